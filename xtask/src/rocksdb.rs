@@ -10,8 +10,8 @@ use anyhow::Result;
 
 use crate::{cargo, print, repo};
 
-/// Compiles RocksDB with the optimization that nodes use. `Cargo.toml` sets a lower level for everyday builds.
-pub(crate) const OPTIMIZED: &str = "--config=profile.release.package.librocksdb-sys.opt-level=3";
+/// The option of cargo that compiles RocksDB for speed. Cargo must run at the root of the repository.
+pub(crate) const OPTIMIZED: &str = "--config=xtask/optimized.toml";
 
 /// The number of source files in the release of RocksDB that `Cargo.lock` names.
 const FILES: usize = 316;
