@@ -178,8 +178,9 @@ pub enum EncodeError<E> {
         expected: u64,
         got: u64,
     },
-    /// After the counts were filled in, the sink returned other bytes than were written to it.
-    #[error("what was written reads differently: its digest was {expected}, and now it is {got}")]
+    /// After the counts were filled in, the sink returned other bytes than were written to it. The fields are
+    /// checksums of these bytes, and not the digest of any file.
+    #[error("what was written reads differently: its checksum was {expected}, and now it is {got}")]
     ReadAgain { expected: Digest, got: Digest },
     /// The sink failed.
     #[error("the sink failed")]

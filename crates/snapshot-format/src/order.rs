@@ -1,6 +1,7 @@
 //! The rule that keys strictly increase within a section: one guard for encoder and decoder.
 
 use crate::id::ObjectId;
+use crate::limits::KEY_LEN;
 
 /// Watches the keys of one section.
 #[derive(Clone, Debug, Default)]
@@ -11,11 +12,11 @@ pub(crate) struct OrderGuard {
 impl OrderGuard {
     /// Admits `key` if it is above the last one, and otherwise returns the last one.
     #[inline]
-    pub(crate) fn admit(&mut self, key: ObjectId) -> Result<(), ObjectId> {
-        match self.last {
-            Some(last) if !is_below(&last, &key) => Err(last),
+    pub(crate) fn admit(&mut self, key: &[u8; KEY_LEN]) -> Result<(), ObjectId> {
+        match &self.last {
+            Some(last) if !is_below(last.as_bytes(), key) => Err(*last),
             _ => {
-                self.last = Some(key);
+                self.last = Some(ObjectId::new(*key));
                 Ok(())
             }
         }
@@ -40,13 +41,13 @@ impl OrderGuard {
 /// Compares by bytes. Object IDs are hashes, so their first bytes nearly always decide. Comparing these as one number
 /// saves a call for each entry.
 #[inline]
-fn is_below(low: &ObjectId, high: &ObjectId) -> bool {
+fn is_below(low: &[u8; KEY_LEN], high: &[u8; KEY_LEN]) -> bool {
     let (low_head, high_head) = (head(low), head(high));
     low_head < high_head || (low_head == high_head && low < high)
 }
 
 #[inline]
-fn head(id: &ObjectId) -> u64 {
-    let [a, b, c, d, e, f, g, h, ..] = *id.as_bytes();
+fn head(key: &[u8; KEY_LEN]) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] = *key;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }

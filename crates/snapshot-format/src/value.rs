@@ -74,8 +74,8 @@ pub struct Fields<'a> {
     len: usize,
 }
 
-// Everything except errors is always inlined. The offset then stays in a register, and reading a value takes only a few
-// nanoseconds.
+// Everything is always inlined, errors too. The offset then stays in a register, and a caller that only asks whether a
+// value is valid has no code for errors.
 #[expect(clippy::missing_errors_doc, reason = "the type says when methods fail")]
 impl<'a> Fields<'a> {
     /// Reads `value` with `read`. Fails if that leaves bytes unread.
@@ -99,8 +99,10 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// The subtraction cannot overflow. A check for that would be made even where no error needs the offset.
+    #[inline(always)]
     const fn offset(&self) -> usize {
-        self.len - self.rest.len()
+        self.len.wrapping_sub(self.rest.len())
     }
 
     #[inline(always)]
@@ -110,7 +112,12 @@ impl<'a> Fields<'a> {
                 self.rest = rest;
                 Ok(array)
             }
-            None => Err(too_short(field, self.len, self.rest.len(), N)),
+            None => Err(ValueError::TooShort {
+                field,
+                offset: self.offset(),
+                needed: N,
+                left: self.rest.len(),
+            }),
         }
     }
 
@@ -130,8 +137,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The rest of a variant index of more than one byte.
-    #[cold]
-    #[inline(never)]
+    #[inline(always)]
     fn long_variant(&mut self, first: u8) -> Result<u32, ValueError> {
         let mut index = u32::from(first & 0x7f);
         for shift in [7, 14, 21, 28] {
@@ -240,17 +246,6 @@ impl<'a> Fields<'a> {
                 count: self.rest.len(),
             })
         }
-    }
-}
-
-#[cold]
-#[inline(never)]
-fn too_short(field: &'static str, len: usize, left: usize, needed: usize) -> ValueError {
-    ValueError::TooShort {
-        field,
-        offset: len - left,
-        needed,
-        left,
     }
 }
 

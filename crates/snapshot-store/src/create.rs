@@ -24,6 +24,7 @@ use snapshot_format::{
 use crate::limits::{self, LimitError};
 use crate::open::Database;
 use crate::plan::{self, KeyRange};
+use crate::read_again::WrittenPart;
 use crate::scan::{ScanError, TableView, get};
 
 /// Options for creating a snapshot.
@@ -193,6 +194,14 @@ impl<'a, W> Output<'a, W> {
     fn file(&self) -> io::Result<&'a dyn FileExt> {
         self.file.ok_or_else(|| io::ErrorKind::NotSeekable.into())
     }
+
+    fn written_part(&self) -> io::Result<WrittenPart<'a>> {
+        Ok(WrittenPart {
+            file: self.file()?,
+            length: self.written,
+            progress: self.progress,
+        })
+    }
 }
 
 impl<W: Write> Sink for Output<'_, W> {
@@ -212,17 +221,11 @@ impl<W: Write> AmendableSink for Output<'_, W> {
     }
 
     fn read_again(&mut self, on_bytes: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let file = self.file()?;
-        let (mut buffer, mut at) = (vec![0; 256 * 1024], 0);
-        while at < self.written {
-            self.progress.check()?;
-            let left = usize::try_from(self.written - at).unwrap_or(usize::MAX);
-            buffer.truncate(left);
-            file.read_exact_at(&mut buffer, at)?;
-            on_bytes(&buffer);
-            at += buffer.len() as u64;
-        }
-        Ok(())
+        self.written_part()?.read(on_bytes)
+    }
+
+    fn read_again_ahead(&mut self, on_bytes: &mut (dyn FnMut(&[u8]) + Send)) -> io::Result<()> {
+        self.written_part()?.read_ahead(on_bytes)
     }
 }
 

@@ -34,6 +34,7 @@ pub mod node;
 mod objects;
 pub mod options;
 mod plan;
+mod read_again;
 pub mod restore;
 mod rocks;
 mod scan;

@@ -2,6 +2,8 @@
 //!
 //! Each field is checked before the next one is read, so that the error for some bytes does not depend on what follows
 //! them. `state` checks what depends on earlier elements.
+//!
+//! The functions for an entry are always inlined: passing their results through memory costs more than reading.
 
 use crate::error::DecodeError;
 use crate::framing::{Framing, sealed};
@@ -83,7 +85,7 @@ pub(super) enum EntryOrEnd<'a> {
 }
 
 /// Reads an entry of the sealed framing, or the end of the section.
-#[inline]
+#[inline(always)]
 pub(super) fn sealed_entry<'a>(reader: &mut Reader<'a>) -> Result<EntryOrEnd<'a>, Stop> {
     let at = reader.location();
     match reader.u8()? {
@@ -100,12 +102,12 @@ pub(super) fn sealed_entry<'a>(reader: &mut Reader<'a>) -> Result<EntryOrEnd<'a>
 }
 
 /// Reads an entry of the counted framing.
-#[inline]
+#[inline(always)]
 pub(super) fn counted_entry<'a>(reader: &mut Reader<'a>) -> Result<RawEntry<'a>, Stop> {
     entry(reader, Reader::uleb128)
 }
 
-#[inline]
+#[inline(always)]
 fn entry<'a>(
     reader: &mut Reader<'a>,
     length: impl Fn(&mut Reader<'a>) -> Result<u32, Stop>,

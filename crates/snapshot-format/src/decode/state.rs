@@ -8,6 +8,7 @@ use crate::error::DecodeError;
 use crate::framing::Framing;
 use crate::header::Header;
 use crate::id::ObjectId;
+use crate::limits::KEY_LEN;
 use crate::location::{Location, Section};
 use crate::order::OrderGuard;
 use crate::record;
@@ -247,7 +248,7 @@ impl Machine {
     }
 
     /// Validates a complete entry, and passes it on.
-    #[inline]
+    #[inline(always)]
     fn entry(
         &mut self,
         table: Table,
@@ -261,26 +262,37 @@ impl Machine {
             value_at,
             value,
         } = *entry;
-        let key = ObjectId::new(*key);
         if !self.validated {
             self.order
                 .admit(key)
-                .map_err(|previous| DecodeError::KeysNotIncreasing {
-                    at: reader.location_of(key_at),
-                    previous,
-                    key,
-                })?;
+                .map_err(|previous| not_increasing(reader.location_of(key_at), previous, key))?;
             record::validate(table, value)
                 .map_err(|source| invalid_value(reader.location_of(value_at), key, source))?;
         }
         self.counts[table] += 1;
+        let key = ObjectId::new(*key);
         on_event(Event::Entry(Entry { table, key, value }));
         Ok(())
     }
 }
 
+// The errors about an entry are made in functions of their own. Inlined, they would make the compiler take every key
+// apart for their layout, also that of a valid entry.
+
 #[cold]
-fn invalid_value(at: Location, key: ObjectId, source: ValueError) -> DecodeError {
+#[inline(never)]
+fn not_increasing(at: Location, previous: ObjectId, key: &[u8; KEY_LEN]) -> DecodeError {
+    DecodeError::KeysNotIncreasing {
+        at,
+        previous,
+        key: ObjectId::new(*key),
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn invalid_value(at: Location, key: &[u8; KEY_LEN], source: ValueError) -> DecodeError {
+    let key = ObjectId::new(*key);
     match source {
         ValueError::UnknownVariant { got } => DecodeError::UnknownVariant {
             at,

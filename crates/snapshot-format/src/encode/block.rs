@@ -65,7 +65,7 @@ impl EntryBlock {
             source,
         })?;
         self.order
-            .admit(id)
+            .admit(key)
             .map_err(|previous| self.order_error(previous, id))?;
         self.first.get_or_insert(id);
         self.framing.put_entry(&mut self.bytes, key, value);

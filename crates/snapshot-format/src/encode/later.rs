@@ -1,7 +1,11 @@
 //! Fills in the counts of the counted framing after all entries are written, so that one pass over the rows is enough.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
+use core::hash::Hasher as _;
+
+use twox_hash::XxHash3_64;
 
 use super::sink::Sink;
 use crate::digest::{Digest, RunningDigest};
@@ -29,23 +33,40 @@ pub trait AmendableSink: Sink {
     ///
     /// If they cannot all be read.
     fn read_again(&mut self, on_bytes: &mut dyn FnMut(&[u8])) -> Result<(), Self::Error>;
+
+    /// As [`read_again`](Self::read_again), but the sink may call `on_bytes` on another thread while it reads ahead.
+    /// The encoder calls this method, which by default does not read ahead.
+    ///
+    /// # Errors
+    ///
+    /// As [`read_again`](Self::read_again).
+    fn read_again_ahead(
+        &mut self,
+        on_bytes: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<(), Self::Error> {
+        self.read_again(on_bytes)
+    }
 }
 
 /// The places of the counts, and the function that fills them in.
 pub(super) struct LaterCounts<S: Sink> {
     /// The offset of each table's count.
     offsets: PerTable<u64>,
+    /// A checksum of the bytes written so far, by which they are recognised when they are read again. It is no part of the
+    /// format, so it can be XXH3, which is twice as fast as the digest.
+    written: Box<XxHash3_64>,
     /// A function pointer, because [`Encoder`](super::Encoder) also accepts sinks that cannot be amended.
     fill: Fill<S>,
 }
 
-/// Writes numbers at their offsets. Takes the digest that the bytes had before, and returns the one they have after.
-type Fill<S> = fn(&mut S, &[(u64, u64)], Digest) -> Result<Digest, EncodeError<<S as Sink>::Error>>;
+/// Writes numbers at their offsets. Takes the checksum that the bytes had before, and returns the digest they have after.
+type Fill<S> = fn(&mut S, &[(u64, u64)], u64) -> Result<Digest, EncodeError<<S as Sink>::Error>>;
 
 impl<S: AmendableSink> LaterCounts<S> {
     pub(super) fn new() -> Self {
         Self {
             offsets: PerTable::default(),
+            written: Box::default(),
             fill,
         }
     }
@@ -57,20 +78,23 @@ impl<S: Sink> LaterCounts<S> {
         self.offsets[table] = offset;
     }
 
-    /// Fills in `counts`, and returns the digest of all bytes. `written` is the digest with zeros instead of the
-    /// counts.
+    /// Takes in the next bytes that were written to the sink, with zeros instead of the counts.
+    pub(super) fn update(&mut self, bytes: &[u8]) {
+        self.written.write(bytes);
+    }
+
+    /// Fills in `counts`, and returns the digest of all bytes.
     pub(super) fn fill(
         &self,
         sink: &mut S,
         counts: &PerTable<u64>,
-        written: Digest,
     ) -> Result<Digest, EncodeError<S::Error>> {
         let fields: Vec<_> = self
             .offsets
             .iter()
             .map(|(table, offset)| (*offset, counts[table]))
             .collect();
-        (self.fill)(sink, &fields, written)
+        (self.fill)(sink, &fields, self.written.finish())
     }
 }
 
@@ -84,7 +108,7 @@ impl<S: Sink> fmt::Debug for LaterCounts<S> {
 fn fill<S: AmendableSink>(
     sink: &mut S,
     fields: &[(u64, u64)],
-    written: Digest,
+    written: u64,
 ) -> Result<Digest, EncodeError<S::Error>> {
     for (offset, number) in fields {
         sink.amend(*offset, &number.to_be_bytes())
@@ -92,7 +116,7 @@ fn fill<S: AmendableSink>(
     }
     let mut offsets: Vec<u64> = fields.iter().map(|(offset, _)| *offset).collect();
     offsets.sort_unstable();
-    let (mut digest, mut with_zeros) = (RunningDigest::new(), RunningDigest::new());
+    let (mut digest, mut with_zeros) = (RunningDigest::new(), XxHash3_64::new());
     let mut at = 0;
     let on_bytes = &mut |bytes: &[u8]| {
         digest.update(bytes);
@@ -105,19 +129,19 @@ fn fill<S: AmendableSink>(
             taken
         };
         for offset in &offsets {
-            with_zeros.update(take(*offset));
+            with_zeros.write(take(*offset));
             let count = take(offset + COUNT_LEN);
-            with_zeros.update(ZEROS.get(..count.len()).unwrap_or_default());
+            with_zeros.write(ZEROS.get(..count.len()).unwrap_or_default());
         }
-        with_zeros.update(take(u64::MAX));
+        with_zeros.write(take(u64::MAX));
     };
-    sink.read_again(on_bytes).map_err(EncodeError::Sink)?;
+    sink.read_again_ahead(on_bytes).map_err(EncodeError::Sink)?;
     // The digest covers the bytes that the sink returned, so these must be the ones written to it.
-    match with_zeros.current() {
+    match with_zeros.finish() {
         same if same == written => Ok(digest.current()),
         got => Err(EncodeError::ReadAgain {
-            expected: written,
-            got,
+            expected: Digest(written),
+            got: Digest(got),
         }),
     }
 }

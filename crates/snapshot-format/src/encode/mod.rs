@@ -231,7 +231,7 @@ impl<S: Sink> Encoder<S> {
             }
             CountPlace::Ahead(_) => {}
             CountPlace::Later(later) => {
-                digest = later.fill(&mut self.sink, &self.counts, digest)?;
+                digest = later.fill(&mut self.sink, &self.counts)?;
             }
         }
         Ok(Encoded {
@@ -258,7 +258,11 @@ impl<S: Sink> Encoder<S> {
     /// Writes bytes to the sink, and adds them to the digest.
     fn put(&mut self, bytes: &[u8]) -> Result<(), EncodeError<S::Error>> {
         self.sink.write(bytes).map_err(EncodeError::Sink)?;
-        self.digest.update(bytes);
+        match &mut self.count_place {
+            // The digest covers the counts, so it is computed when they are known.
+            CountPlace::Later(later) => later.update(bytes),
+            CountPlace::Behind | CountPlace::Ahead(_) => self.digest.update(bytes),
+        }
         self.size += bytes.len() as u64;
         Ok(())
     }
@@ -346,12 +350,12 @@ impl<S: Sink> Encoder<S> {
         };
         // The keys within a block increase already, so only the first one can be out of order.
         self.order
-            .admit(first)
+            .admit(first.as_bytes())
             .and_then(|()| {
                 if first == last {
                     Ok(())
                 } else {
-                    self.order.admit(last)
+                    self.order.admit(last.as_bytes())
                 }
             })
             .map_err(|previous| block.order_error(previous, first))?;

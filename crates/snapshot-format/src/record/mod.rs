@@ -72,6 +72,27 @@ impl Record {
 /// The first error, with its offset from the first byte of the value.
 #[inline]
 pub fn validate(table: Table, value: &[u8]) -> Result<(), ValueError> {
+    if is_valid(table, value) {
+        return Ok(());
+    }
+    explain(table, value)
+}
+
+/// The compiler reduces this function to a few comparisons, because it needs neither the value nor the error.
+#[inline(never)]
+fn is_valid(table: Table, value: &[u8]) -> bool {
+    read(table, value).is_ok()
+}
+
+/// Reads an invalid value again, for its error.
+#[cold]
+#[inline(never)]
+fn explain(table: Table, value: &[u8]) -> Result<(), ValueError> {
+    read(table, value)
+}
+
+#[inline(always)]
+fn read(table: Table, value: &[u8]) -> Result<(), ValueError> {
     match table {
         Table::PerObjectBlobInfo => PerObjectBlobInfo::read(value).map(drop),
         Table::PerObjectPooledBlobInfo => PerObjectPooledBlobInfo::read(value).map(drop),

@@ -59,6 +59,9 @@ fn many_rows_have_the_digest_of_all_their_bytes() {
         (u64::from(count) * u64::from(is_full), all.finalize())
     });
     assert_eq!(hasher.finish(), ContentDigest::of_tables(&tables));
+    let mut at_once = ContentHasher::new();
+    at_once.rows(Table::StoragePoolInfo, count.into(), &rows);
+    assert_eq!(at_once.finish(), ContentDigest::of_tables(&tables));
 }
 
 /// The file without the counts in front of its sections.
