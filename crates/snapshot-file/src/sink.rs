@@ -6,9 +6,7 @@ use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::thread::{self, JoinHandle};
 use std::{mem, panic};
 
-use snapshot_format::{
-    ContentDigest, ContentHasher, Decoder, Entry, Event, RangeHasher, Sink, Table,
-};
+use snapshot_format::{ContentDigest, ContentHasher, Sink};
 
 use crate::publish::PublishError;
 
@@ -18,9 +16,6 @@ pub(crate) const READ_BYTES: usize = 256 * 1024;
 
 /// The size of a batch in bytes. Each batch may wake the other thread, which costs as much as reading 64 KiB.
 const BATCH_BYTES: usize = 4 * READ_BYTES;
-
-/// Additional capacity of a batch for its last row.
-const BATCH_SLACK: usize = 2 * 1024;
 
 /// The number of batches that may wait. Two more are in memory: one is being filled, and another hashed.
 const WAITING: usize = 2;
@@ -34,109 +29,114 @@ pub(crate) fn from_page_start(memory: &mut [u8]) -> &mut [u8] {
     memory.split_at_mut(start).1
 }
 
-/// Computes the [`ContentDigest`] of rows, which must come in key order within each table.
+/// Computes the [`ContentDigest`] of the bytes of a valid snapshot.
+///
+/// The caller puts them into [`room`](Self::room), so that a reader need not copy them. The other thread finds the rows
+/// once more, which costs the reader less than passing on each row.
 #[derive(Debug)]
-pub(crate) enum BackgroundHasher {
-    OtherThread(HashingThread),
-    /// The calling thread hashes the rows, because the system grants no other thread.
+pub(crate) struct BackgroundHasher {
+    batch: Batch,
+    worker: Worker,
+}
+
+#[derive(Debug)]
+enum Worker {
+    /// A thread hashes full batches, and gives back their memory.
+    OtherThread {
+        full: SyncSender<Batch>,
+        emptied: Receiver<Batch>,
+        thread: JoinHandle<ContentHasher>,
+    },
+    /// The calling thread hashes them, because the system grants no other thread.
     Here(Box<ContentHasher>),
 }
 
-/// A thread that hashes batches of rows, and gives back their memory.
-#[derive(Debug)]
-pub(crate) struct HashingThread {
-    batch: Batch,
-    full: SyncSender<Batch>,
-    emptied: Receiver<Batch>,
-    thread: JoinHandle<ContentHasher>,
-}
-
-/// Rows of one table, as [`RangeHasher::put_row`] writes them.
+/// Consecutive bytes of a snapshot: `filled` of them, from the first page of `memory` on.
 #[derive(Debug)]
 struct Batch {
-    table: Table,
-    rows: u64,
-    bytes: Vec<u8>,
+    memory: Vec<u8>,
+    filled: usize,
 }
 
 impl BackgroundHasher {
     pub(crate) fn new() -> Self {
         let (full, batches) = mpsc::sync_channel(WAITING);
         let (back, emptied) = mpsc::channel();
-        let thread = thread::Builder::new().spawn(move || hash(batches, &back));
-        thread.map_or_else(
-            |_| Self::Here(Box::default()),
-            |thread| {
-                Self::OtherThread(HashingThread {
-                    batch: Batch::new(),
-                    full,
-                    emptied,
-                    thread,
-                })
+        let worker = match thread::Builder::new().spawn(move || hash(batches, &back)) {
+            Ok(thread) => Worker::OtherThread {
+                full,
+                emptied,
+                thread,
             },
-        )
+            Err(_) => Worker::Here(Box::default()),
+        };
+        let batch = Batch::new();
+        Self { batch, worker }
     }
 
-    #[inline]
-    pub(crate) fn event(&mut self, event: &Event<'_>) {
-        match (self, event) {
-            (Self::OtherThread(thread), Event::Entry(entry)) => thread.row(entry),
-            (Self::Here(hasher), event) => hasher.event(event),
-            _ => {}
+    /// The memory for the next bytes: at least one, and at most [`READ_BYTES`].
+    pub(crate) fn room(&mut self) -> &mut [u8] {
+        let Batch { memory, filled } = &mut self.batch;
+        &mut from_page_start(memory)[*filled..BATCH_BYTES.min(*filled + READ_BYTES)]
+    }
+
+    /// Takes in the first `length` bytes of [`room`](Self::room).
+    pub(crate) fn advance(&mut self, length: usize) {
+        self.batch.filled += length;
+        if self.batch.filled < BATCH_BYTES {
+            return;
+        }
+        match &mut self.worker {
+            Worker::OtherThread { full, emptied, .. } => {
+                let next = emptied.try_recv().unwrap_or_else(|_| Batch::new());
+                // Sending fails only if the thread has panicked. Joining it passes the panic on.
+                let _ = full.send(mem::replace(&mut self.batch, next));
+            }
+            Worker::Here(hasher) => self.batch.empty_into(hasher),
         }
     }
 
-    pub(crate) fn finish(self) -> ContentDigest {
-        match self {
-            Self::OtherThread(thread) => thread.finish(),
-            Self::Here(hasher) => *hasher,
+    /// Takes in `bytes` by copying them.
+    fn copy(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let room = self.room();
+            let (now, later) = bytes.split_at(bytes.len().min(room.len()));
+            room[..now.len()].copy_from_slice(now);
+            self.advance(now.len());
+            bytes = later;
         }
-        .finish()
-    }
-}
-
-impl HashingThread {
-    #[inline]
-    fn row(&mut self, entry: &Entry<'_>) {
-        if entry.table != self.batch.table || self.batch.bytes.len() >= BATCH_BYTES {
-            self.hand_over();
-            self.batch.table = entry.table;
-        }
-        self.batch.rows += 1;
-        RangeHasher::put_row(&mut self.batch.bytes, &entry.key, entry.value);
     }
 
-    /// Sends the batch to the thread, and begins another.
-    fn hand_over(&mut self) {
-        let next = self.emptied.try_recv().unwrap_or_else(|_| Batch::new());
-        // Sending fails only if the thread has panicked. Joining it passes the panic on.
-        let _ = self.full.send(mem::replace(&mut self.batch, next));
-    }
-
-    fn finish(mut self) -> ContentHasher {
-        self.hand_over();
-        drop(self.full);
-        let hasher = self.thread.join();
-        hasher.unwrap_or_else(|panic| panic::resume_unwind(panic))
+    pub(crate) fn finish(mut self) -> ContentDigest {
+        let mut hasher = match self.worker {
+            Worker::OtherThread { full, thread, .. } => {
+                drop(full);
+                let hasher = thread.join();
+                hasher.unwrap_or_else(|panic| panic::resume_unwind(panic))
+            }
+            Worker::Here(hasher) => *hasher,
+        };
+        self.batch.empty_into(&mut hasher);
+        hasher.finish()
     }
 }
 
 impl Batch {
     fn new() -> Self {
-        Self {
-            table: Table::PerObjectBlobInfo,
-            rows: 0,
-            bytes: Vec::with_capacity(BATCH_BYTES + BATCH_SLACK),
-        }
+        let memory = vec![0; BATCH_BYTES + PAGE];
+        Self { memory, filled: 0 }
+    }
+
+    fn empty_into(&mut self, hasher: &mut ContentHasher) {
+        hasher.file(&from_page_start(&mut self.memory)[..mem::take(&mut self.filled)]);
     }
 }
 
 fn hash(batches: Receiver<Batch>, emptied: &Sender<Batch>) -> ContentHasher {
     let mut hasher = ContentHasher::new();
     for mut batch in batches {
-        hasher.rows(batch.table, mem::take(&mut batch.rows), &batch.bytes);
-        batch.bytes.clear();
-        // Sending fails after the last row, when the receiver is dropped.
+        batch.empty_into(&mut hasher);
+        // Sending fails if the reader has given up, and dropped the receiver.
         let _ = emptied.send(batch);
     }
     hasher
@@ -146,30 +146,28 @@ fn hash(batches: Receiver<Batch>, emptied: &Sender<Batch>) -> ContentHasher {
 #[derive(Debug)]
 pub struct ContentWriter<W> {
     out: W,
-    content: Option<(Decoder, BackgroundHasher)>,
+    content: Option<BackgroundHasher>,
 }
 
 impl<W: Write> ContentWriter<W> {
     /// Writes to `out`, and computes the digest if `content` is set.
     #[must_use]
     pub fn new(out: W, content: bool) -> Self {
-        let content = content.then(|| (Decoder::of_validated(), BackgroundHasher::new()));
+        let content = content.then(BackgroundHasher::new);
         Self { out, content }
     }
 
     /// Returns the writer below, and the digest. Call this after the whole snapshot was written.
     pub fn finish(self) -> (W, Option<ContentDigest>) {
-        (self.out, self.content.map(|(_, content)| content.finish()))
+        (self.out, self.content.map(BackgroundHasher::finish))
     }
 }
 
 impl<W: Write> Write for ContentWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
-        if let Some((decoder, content)) = &mut self.content {
-            let bytes = bytes.get(..written).unwrap_or(bytes);
-            // This cannot fail, because an encoder wrote the bytes.
-            let _ = decoder.push(bytes, |event| content.event(&event));
+        if let Some(content) = &mut self.content {
+            content.copy(bytes.get(..written).unwrap_or(bytes));
         }
         Ok(written)
     }
@@ -218,16 +216,19 @@ impl From<io::Error> for OutputError {
 mod tests {
     use super::*;
     use snapshot_format::{
-        Encoder, Epoch, ObjectId, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1,
+        Encoder, Epoch, ObjectId, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1, Table,
     };
 
     #[test]
     fn without_a_thread_the_digest_is_the_same() {
         let hashers = [
             BackgroundHasher::new(),
-            BackgroundHasher::Here(Box::default()),
+            BackgroundHasher {
+                batch: Batch::new(),
+                worker: Worker::Here(Box::default()),
+            },
         ];
-        assert!(matches!(hashers[0], BackgroundHasher::OtherThread(_)));
+        assert!(matches!(hashers[0].worker, Worker::OtherThread { .. }));
         // Several batches.
         let rows = (0..70_000_u32).map(|number| {
             let mut key = [7; ObjectId::LEN];
@@ -246,7 +247,7 @@ mod tests {
         for hasher in hashers {
             let out = ContentWriter {
                 out: Vec::new(),
-                content: Some((Decoder::of_validated(), hasher)),
+                content: Some(hasher),
             };
             let header = SealedHeader::offline(Epoch(7));
             let mut encoder = Encoder::sealed(WriteSink(out), &header).expect("a header");

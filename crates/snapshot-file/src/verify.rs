@@ -233,22 +233,20 @@ fn decode_with(
     let mut decoder = Decoder::new();
     let mut content = (hashing == Hashing::FileAndContent).then(BackgroundHasher::new);
     let mut memory = vec![0; READ_BYTES + PAGE];
-    let buffer = from_page_start(&mut memory);
     loop {
+        let buffer = match &mut content {
+            Some(content) => content.room(),
+            None => from_page_start(&mut memory),
+        };
         let read = match read(buffer) {
             Ok(0) => break,
             Ok(read) => read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(source) => return Err(ReadError::new(decoder.received(), source)),
         };
-        let bytes = buffer.get(..read).unwrap_or_default();
+        decoder.push(buffer.get(..read).unwrap_or_default(), &mut on_event)?;
         if let Some(content) = &mut content {
-            decoder.push(bytes, |event| {
-                content.event(&event);
-                on_event(event);
-            })?;
-        } else {
-            decoder.push(bytes, &mut on_event)?;
+            content.advance(read);
         }
     }
     let summary = decoder.end()?.into();

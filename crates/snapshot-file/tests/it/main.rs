@@ -1,5 +1,6 @@
 //! Snapshot files, tested through the public API on real file systems.
 
+mod content;
 mod filesystem;
 mod naming;
 mod publish;

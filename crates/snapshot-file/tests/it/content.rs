@@ -1,0 +1,83 @@
+//! The content digest of a snapshot that is read is that of its rows, however its bytes arrive.
+
+use std::io::{self, Read};
+
+use snapshot_file::{Hashing, Progress, ReadError, SnapshotSummary, decode};
+use snapshot_format::{
+    ContentDigest, ContentHasher, CountedHeader, Encoder, Epoch, EventId, ObjectId, Record,
+    SealedHeader, StoragePoolInfo, StoragePoolInfoV1, Table, TransactionDigest,
+};
+
+/// Enough rows that the memory between the two threads is used more than once.
+const ROWS: u32 = 150_000;
+
+/// A snapshot in each framing, and the digest of their rows.
+fn snapshots() -> ([Vec<u8>; 2], ContentDigest) {
+    let counted = CountedHeader {
+        epoch: Epoch(7),
+        event_id: EventId {
+            tx_digest: TransactionDigest::new([1; 32]),
+            event_seq: 0,
+        },
+        next_event_index: 1,
+    };
+    let mut encoders = [
+        Encoder::sealed(Vec::new(), &SealedHeader::offline(Epoch(7))).expect("a header"),
+        Encoder::counted_later(Vec::new(), &counted).expect("a header"),
+    ];
+    let mut content = ContentHasher::new();
+    for number in 0..ROWS {
+        let mut key = [7; ObjectId::LEN];
+        key[..4].copy_from_slice(&number.to_be_bytes());
+        let record = Record::StoragePoolInfo(StoragePoolInfo::V1(StoragePoolInfoV1 {
+            start_epoch: Epoch(1),
+            end_epoch: Epoch(number),
+        }));
+        content.row(Table::StoragePoolInfo, &key.into(), &record.encode());
+        for encoder in &mut encoders {
+            encoder.record(&key.into(), &record).expect("a row");
+        }
+    }
+    let files = encoders.map(|encoder| encoder.finish().expect("complete").sink);
+    (files, content.finish())
+}
+
+/// Returns at most `piece` bytes at a time, as a pipe does.
+struct InPieces<'a> {
+    rest: &'a [u8],
+    piece: usize,
+}
+
+impl Read for InPieces<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = buffer.len().min(self.piece);
+        self.rest.read(&mut buffer[..length])
+    }
+}
+
+fn read(rest: &[u8], piece: usize) -> Result<SnapshotSummary, ReadError> {
+    let reader = InPieces { rest, piece };
+    decode(reader, Hashing::FileAndContent, &Progress::new(), |_| {})
+}
+
+#[test]
+fn the_length_of_reads_does_not_show_in_the_content_digest() {
+    let (files, expected) = snapshots();
+    for file in &files {
+        for piece in [37, 4096, 65_537, usize::MAX] {
+            let summary = read(file, piece).expect("a snapshot");
+            assert_eq!(summary.content, Some(expected), "{piece}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_ends_early_has_no_content_digest() {
+    let (files, _) = snapshots();
+    for file in &files {
+        for length in [1 << 20, (1 << 20) + 1, file.len() - 1] {
+            let error = read(&file[..length], usize::MAX).expect_err("it is cut");
+            assert!(error.is_verdict(), "{error}");
+        }
+    }
+}
