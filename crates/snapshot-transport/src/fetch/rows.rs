@@ -7,6 +7,7 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::pin::pin;
+use std::sync::{Mutex, PoisonError};
 use std::thread::{self, Scope};
 use std::time::Duration;
 
@@ -67,6 +68,7 @@ struct Download<'scope, 'env> {
     candidate: &'scope Candidate,
     scope: &'scope Scope<'scope, 'env>,
     metadata: &'env BlobMetadata,
+    verifiers: &'env Verifiers<'env>,
     part: &'env Part,
     prefix: Prefix,
     /// Limits the threads that verify rows.
@@ -92,11 +94,14 @@ impl Session<'_> {
         let size = metadata.length();
         part.prepare(size)?;
         self.enter("fetching", size);
+        let verifiers = &Verifiers {
+            metadata,
+            idle: Mutex::default(),
+        };
         thread::scope(|scope| {
             let rows = RowVerifier::new(metadata);
             let (mut first, threads) = (pieces(&rows), Semaphore::new(threads(&rows)));
-            // A verifier takes some MiB of memory.
-            drop(rows);
+            verifiers.put_back(rows, Vec::new());
             let others = first.split_off(first.len().min(1));
             let starts = first.iter().chain(&others).map(|piece| piece.bytes.start);
             let source = || Source {
@@ -108,6 +113,7 @@ impl Session<'_> {
                 candidate,
                 scope,
                 metadata,
+                verifiers,
                 part,
                 prefix: Prefix::new(part.file.try_clone()?, size),
                 threads,
@@ -251,8 +257,8 @@ impl Download<'_, '_> {
     /// Verifies rows in the file on another thread.
     async fn judge(&self, rows: Range<usize>) -> io::Result<Verdict> {
         let _permit = self.threads.acquire().await.map_err(io::Error::other)?;
-        let (metadata, part) = (self.metadata, self.part);
-        let work = move || verify(metadata, part, rows);
+        let (verifiers, part) = (self.verifiers, self.part);
+        let work = move || verifiers.verify(part, rows);
         let on_thread = work.clone();
         let (sender, verdict) = oneshot::channel();
         let thread = thread::Builder::new().name("verify".to_owned());
@@ -354,21 +360,51 @@ impl Download<'_, '_> {
     }
 }
 
-fn verify(metadata: &BlobMetadata, part: &Part, rows: Range<usize>) -> Verdict {
-    let mut verifier = RowVerifier::new(metadata);
-    let mut buffer = Vec::new();
+/// The verifiers of a blob's rows. Each is used again, because making its memory takes half as long as verifying a piece.
+struct Verifiers<'a> {
+    metadata: &'a BlobMetadata,
+    /// The verifiers that no thread uses, each with its memory for a row.
+    idle: Mutex<Vec<(RowVerifier, Vec<u8>)>>,
+}
+
+impl Verifiers<'_> {
+    fn verify(&self, part: &Part, rows: Range<usize>) -> Verdict {
+        let idle = self
+            .idle
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .pop();
+        let (mut verifier, mut buffer) =
+            idle.unwrap_or_else(|| (RowVerifier::new(self.metadata), Vec::new()));
+        let verdict = verify(&mut verifier, &mut buffer, part, rows);
+        self.put_back(verifier, buffer);
+        verdict
+    }
+
+    fn put_back(&self, verifier: RowVerifier, buffer: Vec<u8>) {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.push((verifier, buffer));
+    }
+}
+
+fn verify(
+    verifier: &mut RowVerifier,
+    buffer: &mut Vec<u8>,
+    part: &Part,
+    rows: Range<usize>,
+) -> Verdict {
     for row in rows {
         let Range { start, end } = verifier.range(row).unwrap_or_default();
         buffer.resize((end - start) as usize, 0);
-        let read = part.file.read_exact_at(&mut buffer, start);
+        let read = part.file.read_exact_at(buffer, start);
         read.map_err(failed("read back the unfinished file of", &part.path))?;
-        if let Err(error) = verifier.verify(row, &buffer) {
+        if let Err(error) = verifier.verify(row, buffer) {
             return Ok(Err(error));
         }
         if end <= part.leftover {
             // A disk error may have kept the earlier run's bytes from the disk, although they can be read from memory. Bytes
             // that are written again are synced with the file.
-            part.write(&buffer, start)?;
+            part.write(buffer, start)?;
         }
     }
     Ok(Ok(()))
