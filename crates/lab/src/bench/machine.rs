@@ -1,7 +1,8 @@
 //! The machine on which measurements run: its description, its other load, and its preparation for the next measurement.
 
+use std::hint::black_box;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use anyhow::{Context as _, Result, ensure};
@@ -13,6 +14,15 @@ const TMPFS: i64 = 0x0102_1994;
 /// The load by others, in processors, above which times are not to be trusted. The kernel's own work for this program, which
 /// writes to a disk, stays below it.
 const NOISE: f64 = 0.2;
+
+/// The time after which a virtual machine has handed freed memory back to its host. Linux hands back a part every two seconds.
+const REST: Duration = Duration::from_millis(4500);
+
+/// The most bytes that [`rest`] occupies. A machine that has run for long may have all its free memory in small pieces.
+const MAX_OCCUPIED: u64 = 1 << 30;
+
+/// Measurements with fewer rows than this only try the benchmark, and rest for less time.
+const ROWS_FOR_REST: u64 = 1_000_000;
 
 /// Units of processor time in `/proc` per second. Linux reports this value to programs on every machine.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -118,6 +128,33 @@ pub fn settle(dir: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Brings the machine's memory to the state that it has after a long idle time, until the result is dropped.
+///
+/// A virtual machine may hand free memory back to its host, and writing a file then takes five times as long as writing it into
+/// memory that was just freed. Without this function, the tasks before decide which of the two a task meets. Only large pieces
+/// are handed back, so the result occupies the small ones, which would favour the task with the smaller writes.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the kernel has no event for this"
+)]
+pub fn rest(rows: u64) -> Vec<u8> {
+    let share = rows.min(ROWS_FOR_REST) as f64 / ROWS_FOR_REST as f64;
+    thread::sleep(REST.mul_f64(share));
+    let small = small_free_pieces(&read("/proc/buddyinfo")).min(MAX_OCCUPIED);
+    black_box(vec![1; (small as f64 * share) as usize])
+}
+
+/// Bytes of free memory in pieces of less than 2 MiB. A line of `buddyinfo` names a zone in four words, and then counts its free
+/// pieces of 4 KiB, 8 KiB, and so on.
+fn small_free_pieces(buddyinfo: &str) -> u64 {
+    let counts = buddyinfo
+        .lines()
+        .flat_map(|zone| zone.split_whitespace().skip(4).zip(12..21));
+    counts
+        .map(|(count, bits)| count.parse().unwrap_or(0_u64) << bits)
+        .sum()
+}
+
 /// Reads the file `path`, or all files in the directory `path`, so that the page cache has them: some machines, above all
 /// virtual ones, evict pages after a few seconds without use.
 pub fn warm(path: &Path) -> Result<()> {
@@ -139,6 +176,13 @@ mod tests {
         let Noise { others, stolen } = times(all, own);
         assert_eq!((others, stolen), (28.0 - 10.0, 8.0));
         assert!(Watch::start().times.others >= 0.0);
+    }
+
+    #[test]
+    fn only_pieces_below_two_mib_are_small() {
+        let zones =
+            "Node 0, zone DMA 3 0 0 0 0 0 0 0 1 7 7\nNode 0, zone Normal 0 5 0 0 0 0 0 0 0 7 7\n";
+        assert_eq!(small_free_pieces(zones), (3 * 4 + 1024 + 5 * 8) << 10);
     }
 
     #[test]

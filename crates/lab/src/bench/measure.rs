@@ -1,4 +1,4 @@
-//! Measures times. The sides of a comparison take turns, and their medians are compared.
+//! Measures times. The sides of a comparison take turns, and their times in the same turn are compared.
 
 use std::time::Instant;
 
@@ -84,11 +84,22 @@ impl Samples {
         percentile(&self.wall_seconds, 0.5)
     }
 
-    /// The median time, and half the distance between the fastest and the slowest run.
+    /// The median of how many times as long as `other` this side took in each turn.
+    ///
+    /// The speed of a shared machine changes by half within seconds. Runs of one turn mostly meet the same speed, while the
+    /// medians of two sides may come from different ones.
+    pub fn times_as_long_as(&self, other: &Self) -> f64 {
+        let turns = self.wall_seconds.iter().zip(&other.wall_seconds);
+        let ratios: Vec<f64> = turns.map(|(ours, other)| ours / other).collect();
+        percentile(&ratios, 0.5)
+    }
+
+    /// The median time, half the distance between the fastest and the slowest run, and the number of runs.
     pub fn text(&self) -> String {
         let [fastest, slowest] = [0.0, 1.0].map(|share| percentile(&self.wall_seconds, share));
         let spread = (slowest - fastest) / 2.0 / self.median() * 100.0;
-        format!("{:.1} ms +-{spread:.0} %", self.median() * 1e3)
+        let runs = self.wall_seconds.len();
+        format!("{:.1} ms +-{spread:.0} % of {runs}", self.median() * 1e3)
     }
 }
 
@@ -99,4 +110,21 @@ pub fn percentile(values: &[f64], share: f64) -> f64 {
     let index = sorted.len().saturating_sub(1) as f64 * share;
     let at = |index: f64| sorted.get(index as usize).copied().unwrap_or(f64::NAN);
     f64::midpoint(at(index.floor()), at(index.ceil()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_that_slows_down_within_a_turn_does_not_change_the_ratio() {
+        let samples = |seconds: [f64; 5]| Samples {
+            side: String::new(),
+            wall_seconds: seconds.into(),
+            cpu_seconds: Vec::new(),
+        };
+        let (ours, other) = (samples([3., 3., 6., 6., 6.]), samples([2., 2., 2., 4., 4.]));
+        assert_eq!(ours.median() / other.median(), 3.0);
+        assert_eq!(ours.times_as_long_as(&other), 1.5);
+    }
 }

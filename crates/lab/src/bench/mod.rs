@@ -4,6 +4,7 @@
 
 pub mod baseline;
 mod divergence;
+mod growth;
 mod loopback;
 pub mod machine;
 pub mod measure;
@@ -50,7 +51,7 @@ pub enum Step {
     Divergence,
     /// The blob ID of a file against a plain program, its rows one by one, and its memory.
     BlobId,
-    /// Cost for each row as the number of rows grows.
+    /// Cost for each row, and memory, as the number of rows grows.
     Growth,
 }
 

@@ -17,7 +17,7 @@ use rocksdb::{IteratorMode, WriteBatch, WriteOptions};
 use snapshot_format::Epoch;
 use tokio::runtime::{self, Runtime};
 
-use crate::bench::measure::{Sides, Took, percentile, time};
+use crate::bench::measure::{Samples, Sides, Took, percentile, time};
 use crate::bench::report::{self, Row};
 use crate::bench::{Bench, machine, remove, steps, tasks};
 use crate::node::families::{Tuning, of_shard};
@@ -25,6 +25,11 @@ use crate::node::tables::Tables;
 
 /// The pause is measured with the number of rows divided by each of these.
 const PARTS: [u64; 3] = [200, 20, 2];
+
+/// The pause lies within a twentieth of its bar, and single pauses differ by a fifth, so it is measured on this many nodes for
+/// each of `--runs`. One node would not do: each checkpoint adds table files, which make later ones slower and the hook's share
+/// look smaller.
+const NODES_PER_RUN: usize = 3;
 
 /// Shards of the node, which have five column families each.
 const SHARDS: u16 = 20;
@@ -188,6 +193,26 @@ impl Node {
         Ok(took)
     }
 
+    /// The pauses of `runs` boundaries in each mode that takes a checkpoint, and the times of as many checkpoints alone.
+    fn pauses(&self, runs: usize) -> Result<Vec<Samples>> {
+        let hooked = |mode| -> Result<_> {
+            let hook = self.hook(mode)?;
+            Ok(move || {
+                self.end_epoch()?;
+                let took = self.boundary(&hook)?;
+                // The hook's work in the background must not disturb the next measurement.
+                self.runtime.block_on(hook.idle());
+                Ok(took)
+            })
+        };
+        let alone = || self.end_epoch().and_then(|()| self.checkpoint());
+        Sides::default()
+            .with("mode checkpoint", hooked(Mode::Checkpoint)?)
+            .with("mode snapshot", hooked(Mode::Snapshot)?)
+            .with("checkpoint alone", alone)
+            .run(runs)
+    }
+
     /// Seconds of a checkpoint with `bytes` bytes in memory for each column family. If `prepared`, the node has begun to
     /// flush them before, as `SnapshotHook::prepare` does.
     fn checkpoint_of_full(&self, bytes: usize, prepared: bool) -> Result<f64> {
@@ -280,23 +305,14 @@ impl Bench {
         let mut table = Vec::new();
         for part in PARTS {
             let rows = self.rows / part;
-            let node = Node::new(self, rows)?;
-            let hooked = |mode| -> Result<_> {
-                let (hook, node) = (node.hook(mode)?, &node);
-                Ok(move || {
-                    node.end_epoch()?;
-                    let took = node.boundary(&hook)?;
-                    // The hook's work in the background must not disturb the next measurement.
-                    node.runtime.block_on(hook.idle());
-                    Ok(took)
-                })
-            };
-            let alone = || node.end_epoch().and_then(|()| node.checkpoint());
-            let measured = Sides::default()
-                .with("mode checkpoint", hooked(Mode::Checkpoint)?)
-                .with("mode snapshot", hooked(Mode::Snapshot)?)
-                .with("checkpoint alone", alone)
-                .run(self.runs)?;
+            let mut measured = Node::new(self, rows)?.pauses(self.runs)?;
+            for _ in 1..NODES_PER_RUN * self.runs {
+                let more = Node::new(self, rows)?.pauses(self.runs)?;
+                for (side, more) in measured.iter_mut().zip(more) {
+                    side.wall_seconds.extend(more.wall_seconds);
+                    side.cpu_seconds.extend(more.cpu_seconds);
+                }
+            }
             let on = format!("{rows} rows");
             table.extend(report::rows(&measured, &on, 0.0, PAUSE)?);
         }

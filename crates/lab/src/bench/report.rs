@@ -143,8 +143,8 @@ pub fn rows(samples: &[Samples], on: &str, mib: f64, table: &str) -> Result<Vec<
             }
         }
         let ratio = match unit {
-            "times-as-fast" => other.median() / seconds,
-            "times-as-long" => seconds / other.median(),
+            "times-as-fast" => other.times_as_long_as(ours),
+            "times-as-long" => ours.times_as_long_as(other),
             "gib-per-second" => mib / 1024.0 / seconds,
             _ => mib / seconds,
         };
@@ -178,14 +178,30 @@ impl Report {
         let mut lines = vec![HEADS.split('|').map(str::to_owned).collect()];
         lines.extend(self.table.iter().map(Row::cells));
         format!(
-            "{} rows, medians of {} runs of each side in turns; {} processors ({}), Linux {}\n\
-             meanwhile {others:.2} processors were busy with other things, and {stolen:.2} stolen\n{warning}\n{}",
+            "{} rows, medians of at least {} runs of each side in turns; {} processors ({}), Linux {}\n\
+             meanwhile {others:.2} processors were busy with other things, and {stolen:.2} stolen\n{warning}\n{}\n{}",
             self.rows,
             self.runs,
             self.machine.processors,
             self.machine.processor,
             self.machine.kernel,
-            crate::table(&lines)
+            crate::table(&lines),
+            self.verdict()
+        )
+    }
+
+    /// Says how many bars were met, and names the others.
+    fn verdict(&self) -> String {
+        let with_bar = || self.table.iter().filter(|row| row.goal.bar.is_some());
+        let missed = with_bar().filter(|row| row.met == "missed");
+        let missed: Vec<String> = missed
+            .map(|row| format!("MISSED: {} ({})\n", row.what.trim(), row.on))
+            .collect();
+        let bars = with_bar().count();
+        format!(
+            "{} of {bars} bars met\n{}",
+            bars - missed.len(),
+            missed.concat()
         )
     }
 }

@@ -1,19 +1,22 @@
 //! The steps of the benchmark that compare tasks: tables of comparisons, and the databases and files for them.
 //!
-//! A line of a table is `NAME | UNIT | BAR | STRETCH | OUR TASK | OTHER TASK`. Tasks after these are measured as well, since
-//! they are parts of our task or limit its speed. The words of a task are those of `tasks::run`, with placeholders: `IN` for
-//! the step's input, `OUT` for a new path, and `SNAPSHOT` for a file with the rows of all databases.
+//! A line of a table is `TURNS | NAME | UNIT | BAR | STRETCH | OUR TASK | OTHER TASK`. Tasks after these are measured as well,
+//! since they are parts of our task or limit its speed. The tasks of a line take `TURNS` times as many turns as `--runs` says:
+//! single runs differ by a fifth, so a figure that lies near its bar needs many.
+//!
+//! The words of a task are those of `tasks::run`, with placeholders: `IN` for the step's input, `OUT` for a new path, and
+//! `SNAPSHOT` for a file with the rows of all databases. A task that begins with `rested` runs after [`machine::rest`].
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
 use snapshot_transport::{self as transport, DirectoryStore, Parcel};
 
-use crate::bench::measure::{Samples, Sides, percentile};
+use crate::bench::measure::Sides;
 use crate::bench::report::{Row, rows};
 use crate::bench::tasks::{self, Measured};
 use crate::bench::{Bench, loopback, machine, remove};
@@ -24,29 +27,19 @@ const LAYOUTS: [(f64, &str); 2] = [(0.0, "compacted"), (0.25, "1/4 unmerged")];
 /// The sizes at which memory is measured, in quarters of the number of rows.
 const QUARTERS: [u64; 3] = [1, 4, 16];
 
-/// The sizes at which growth is measured, in halves of the number of rows.
-const HALVES: [u64; 5] = [1, 2, 5, 10, 20];
-
 /// The length in bytes of a snapshot of Mainnet, which is the most that blob IDs are measured with, and for each row of
 /// the databases that other steps measure.
 const LARGEST_BLOB: u64 = 223_346_688;
 const BLOB_BYTES_FOR_ROW: u64 = 112;
 
 const BLOB_ID: &str = "\
-blob ID vs a plain program | times-as-fast | 2 | 4 | blob-id IN | plain-blob-id IN | blob-id-bound IN
-rows of a blob verified by one core | mib-per-second | 300 | 600 | blob-rows IN | blob-rows-bound IN";
+1 | blob ID vs a plain program | times-as-fast | 2 | 4 | blob-id IN | plain-blob-id IN | blob-id-bound IN
+1 | rows of a blob verified by one core | mib-per-second | 300 | 600 | blob-rows IN | blob-rows-bound IN";
 
-/// The tasks whose cost grows with the number of rows. `IN.bin` is a snapshot of the database `IN`.
-const GROWTH: [(&str, &str); 5] = [
-    ("growth of create, fsynced", "create sealed IN OUT"),
-    (
-        "growth of create to /dev/null",
-        "create sealed IN /dev/null",
-    ),
-    ("growth of verify", "verify IN.bin"),
-    ("growth of restore", "restore IN.bin OUT"),
-    ("growth of diff", "diff IN.bin IN.bin"),
-];
+/// `FETCH` stands for the task, which has the address of the server.
+const FETCH: &str = "\
+1 | fetch from loopback, fsynced, vs write + fsync | times-as-long | 2 | 1.3 | rested FETCH | rested write IN OUT
+1 |   the same, into memory that was just freed | times-as-long | - | - | FETCH | write-again IN OUT";
 
 /// The peak memory of a task with this number of rows.
 pub(super) struct Peak {
@@ -65,23 +58,24 @@ impl Peak {
 
 impl Bench {
     pub(super) const CREATE: &str = "\
-create, fsynced, vs baseline | times-as-fast | 5 | 7 | create sealed IN OUT | baseline-create IN OUT
-create, fsynced, vs write + fsync | times-as-long | 1.3 | 1.15 | create sealed IN OUT | write SNAPSHOT OUT
-create, counted framing, vs sealed | times-as-long | 1.15 | 1.05 | create counted IN OUT | create sealed IN OUT";
+1 | create, fsynced, vs baseline | times-as-fast | 5 | 7 | rested create sealed IN OUT | rested baseline-create IN OUT
+3 | create, fsynced, vs write + fsync | times-as-long | 1.3 | 1.15 | rested create sealed IN OUT | rested write SNAPSHOT OUT
+1 |   the same, into memory that was just freed | times-as-long | - | - | create sealed IN OUT | write-again SNAPSHOT OUT
+12 | create, counted framing, vs sealed | times-as-long | 1.15 | 1.05 | create counted IN OUT | create sealed IN OUT";
 
     pub(super) const NULL: &str = "\
-create to /dev/null vs bare iteration | times-as-long | 1.5 | 1.15 | create sealed IN /dev/null | iterate IN
-  the same, scanned by one thread | times-as-long | - | - | create sealed IN /dev/null 1 | iterate IN";
+1 | create to /dev/null vs bare iteration | times-as-long | 1.5 | 1.15 | create sealed IN /dev/null | iterate IN
+1 |   the same, scanned by one thread | times-as-long | - | - | create sealed IN /dev/null 1 | iterate IN";
 
     pub(super) const VERIFY: &str = "\
-verify from page cache, one core | gib-per-second | 2 | 3 | verify IN | baseline-read IN | read IN | hash IN
-  the same, vs baseline | times-as-fast | - | - | verify IN | baseline-read IN
-verify with the content digest, vs without | times-as-long | 1.5 | 1.2 | verify-content IN | verify IN";
+4 | verify from page cache, one core | gib-per-second | 2 | 3 | verify IN | read IN | hash IN
+1 |   the same, vs baseline | times-as-fast | - | - | verify IN | baseline-read IN
+12 | verify with the content digest, vs without | times-as-long | 1.5 | 1.2 | verify-content IN | verify IN";
 
     pub(super) const RESTORE: &str = "\
-restore, three tables, verified, vs baseline | times-as-fast | 5 | 6 | load IN OUT | baseline-load IN OUT
-  all tables, read back, vs baseline | times-as-fast | 6 | 8 | restore IN OUT | baseline-restore IN OUT
-  the same from a pipe (`restore -`), vs from a file | times-as-long | 1.1 | - | restore-pipe IN OUT | restore IN OUT";
+1 | restore, three tables, verified, vs baseline | times-as-fast | 5 | 6 | load IN OUT | baseline-load IN OUT
+1 |   all tables, read back, vs baseline | times-as-fast | 6 | 8 | restore IN OUT | baseline-restore IN OUT
+3 |   the same from a pipe (`restore -`), vs from a file | times-as-long | 1.1 | - | restore-pipe IN OUT | restore IN OUT";
 
     /// Makes the comparisons of a table on databases of all layouts.
     pub(super) fn on_databases(&self, table: &str) -> Result<Vec<Row>> {
@@ -101,24 +95,30 @@ restore, three tables, verified, vs baseline | times-as-fast | 5 | 6 | load IN O
     }
 
     fn compare(&self, input: &Path, on: &str, table: &str) -> Result<Vec<Row>> {
-        let tasks = table.lines().flat_map(|line| line.split(" | ").skip(4));
-        let mut tasks: Vec<&str> = tasks.collect();
-        tasks.sort_unstable();
-        tasks.dedup();
-        let sides = tasks.into_iter().fold(Sides::default(), |sides, task| {
-            sides.with(task, move || Ok(self.task(task, input)?.took))
-        });
-        rows(&sides.run(self.runs)?, on, mib(input)?, table)
+        let mut made = Vec::new();
+        for line in table.lines() {
+            let (turns, line) = line.split_once(" | ").context("no columns")?;
+            let turns = self.runs * turns.parse::<usize>()?;
+            let columns: Vec<&str> = line.split(" | ").collect();
+            eprintln!("  {} ({turns} turns)", columns[0].trim());
+            let sides = columns[4..].iter().fold(Sides::default(), |sides, &task| {
+                sides.with(task, move || Ok(self.task(task, input)?.took))
+            });
+            made.extend(rows(&sides.run(turns)?, on, mib(input)?, line)?);
+        }
+        Ok(made)
     }
 
     /// Does a task in a process of its own, after its input was read into memory and the disk has come to rest.
-    fn task(&self, task: &str, input: &Path) -> Result<Measured> {
+    pub(super) fn task(&self, task: &str, input: &Path) -> Result<Measured> {
         let output = self.dir.join("output");
         remove(&output)?;
         machine::settle(&self.dir)?;
+        let rested = task.strip_prefix("rested ");
+        let _at_rest = rested.map(|_| machine::rest(self.rows));
         let mut process = Command::new(&self.program);
         process.arg("child");
-        for word in task.split(' ') {
+        for word in rested.unwrap_or(task).split(' ') {
             let ending = word.strip_prefix("IN");
             if let Some(ending) = ending.filter(|end| end.is_empty() || end.starts_with('.')) {
                 let mut path = input.as_os_str().to_owned();
@@ -158,9 +158,7 @@ restore, three tables, verified, vs baseline | times-as-fast | 5 | 6 | load IN O
         transport::publish(&store, &parcel, options)?;
         let source = loopback::serve(mirror.clone())?;
         let task = format!("fetch http://{source} {} OUT", metadata.blob_id());
-        let what = "fetch from loopback, fsynced, vs write + fsync";
-        let line = format!("{what} | times-as-long | 2 | 1.3 | {task} | write IN OUT");
-        let mut table = self.on_file(&snapshot, &line)?;
+        let mut table = self.on_file(&snapshot, &FETCH.replace("FETCH", &task))?;
         table.push(self.peak_on_file("peak memory of fetch", &snapshot, &task)?);
         fs::remove_dir_all(&mirror)?;
         Ok(table)
@@ -219,34 +217,6 @@ restore, three tables, verified, vs baseline | times-as-fast | 5 | 6 | load IN O
         Ok(table)
     }
 
-    /// The cost of a row as the number of rows grows. The sizes take turns, so that a disturbance affects them all.
-    pub(super) fn growth(&self) -> Result<Vec<Row>> {
-        let mut sizes = Vec::new();
-        for halves in HALVES {
-            let (rows, dir) = (self.rows * halves / 2, format!("growth-{halves}"));
-            let db = self.dir.join(dir);
-            fs::rename(self.database(rows, 0.0)?, &db)?;
-            tasks::create_sealed(&db, &db.with_extension("bin"))?;
-            sizes.push((rows, db));
-        }
-        let mut table = Vec::new();
-        for (what, task) in GROWTH {
-            eprintln!("{what}");
-            let sides = sizes.iter().fold(Sides::default(), |sides, (rows, db)| {
-                sides.with(format!("{rows} rows"), move || {
-                    Ok(self.task(task, db)?.took)
-                })
-            });
-            let rows: Vec<u64> = sizes.iter().map(|(rows, _)| *rows).collect();
-            table.push(cost_of_a_row(what, &rows, sides.run(self.runs)?)?);
-        }
-        for (_, db) in sizes {
-            remove(&db.with_extension("bin"))?;
-            remove(&db)?;
-        }
-        Ok(table)
-    }
-
     /// A sealed snapshot of a compacted database, made when it is first asked for.
     pub(super) fn snapshot(&self) -> Result<PathBuf> {
         let path = self.dir.join("snapshot.bin");
@@ -272,32 +242,6 @@ pub(super) fn row_of_peaks(what: &str, on: &str, peaks: &[Peak]) -> Result<Row> 
         ),
     ];
     Row::new(&format!("{what} | mib | 64 | 32"), on, most, cells)
-}
-
-fn cost_of_a_row(what: &str, rows: &[u64], samples: Vec<Samples>) -> Result<Row> {
-    // The median cost of a row in nanoseconds, at each size.
-    let costs = |seconds: fn(&Samples) -> &[f64]| -> Vec<f64> {
-        let sizes = rows.iter().zip(&samples);
-        let cost = sizes.map(|(rows, of)| percentile(seconds(of), 0.5) * 1e9 / *rows as f64);
-        cost.collect()
-    };
-    let join = |figures: &mut dyn Iterator<Item = f64>| {
-        let figures = figures.map(|figure| figure.to_string());
-        figures.collect::<Vec<_>>().join("/")
-    };
-    let (wall, cpu) = (costs(|of| &of.wall_seconds), costs(|of| &of.cpu_seconds));
-    let cells = [
-        join(&mut wall.iter().map(|cost| cost.round())) + " ns a row",
-        "the cheapest of them".to_owned(),
-        join(&mut cpu.iter().map(|cost| cost.round())) + " ns of processors",
-    ];
-    // The dearest row may cost a tenth more than the cheapest.
-    let head = format!("{what} | cost-spread | 1.1 | -");
-    let on = join(&mut rows.iter().map(|rows| *rows as f64 / 1e6)) + " M rows";
-    let ratio = percentile(&wall, 1.0) / percentile(&wall, 0.0);
-    let mut row = Row::new(&head, &on, ratio, cells)?;
-    row.samples = samples;
-    Ok(row)
 }
 
 /// Bytes without a pattern, the same each time.

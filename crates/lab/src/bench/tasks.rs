@@ -5,13 +5,13 @@
 use std::fs::{self, File};
 use std::hash::Hasher as _;
 use std::hint::black_box;
-use std::io::{self, BufReader, Write as _};
+use std::io::{self, BufReader, Read as _, Write as _};
 use std::num::NonZeroUsize;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::thread;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use blake2b_simd::Params;
 use blake2b_simd::many::{HashManyJob, hash_many};
 use node_tables::ColumnFamily;
@@ -25,9 +25,12 @@ use snapshot_file::{
 use snapshot_format::{
     CountedHeader, Epoch, EventId, Framing, Header, SealedHeader, Table, TransactionDigest,
 };
+use snapshot_store::check::{CheckOptions, Problem, check};
 use snapshot_store::load::bulk_load;
 use snapshot_store::restore::{RestoreOptions, restore as restore_files};
-use snapshot_store::{CreateOptions, Database, Db, OpenOptions, create_file, options};
+use snapshot_store::{
+    CreateOptions, Database, Db, OpenOptions, create as create_stream, create_file, options,
+};
 use snapshot_tools::diff::{Collector, DiffSummary, diff as diff_rows};
 use snapshot_tools::header::Origin;
 use snapshot_tools::rows::{RowSender, side_by_side};
@@ -37,7 +40,7 @@ use snapshot_trust::{BlobMetadata, RowVerifier, ShardCount};
 use twox_hash::XxHash64;
 
 use crate::bench::measure::{Took, time};
-use crate::bench::{baseline, plain_blob_id};
+use crate::bench::{baseline, machine, plain_blob_id};
 
 /// An event ID for headers. No measurement depends on it.
 pub(crate) const EVENT: EventId = EventId {
@@ -97,9 +100,34 @@ fn measure(task: &[&str]) -> Result<Took> {
             let database = baseline::open_with(db.as_ref(), options::reader_options)?;
             time(|| iterate(&database))
         }
-        ["write", from, to] => {
-            let bytes = fs::read(from)?;
-            time(|| write_and_sync(to, &bytes))
+        ["write", from, to] => write_and_sync(from, to),
+        ["write-again", from, to] => {
+            // The first file leaves its memory to the second one.
+            write_and_sync(from, to)?;
+            fs::remove_file(to)?;
+            machine::settle(Path::new(from))?;
+            write_and_sync(from, to)
+        }
+        ["digest", db] => {
+            let (database, header) = (open(db)?, Header::Sealed(header()));
+            let options = CreateOptions {
+                content: true,
+                ..CreateOptions::default()
+            };
+            time(|| {
+                Ok(create_stream(
+                    &database,
+                    &header,
+                    io::sink(),
+                    &options,
+                    &progress,
+                )?)
+            })
+        }
+        ["check", db] => {
+            let (db, options) = (Path::new(db), OpenOptions::default());
+            let database = Database::open_column_families(db, &ColumnFamily::ALL, &options)?;
+            time(|| check_all_rows(&database))
         }
         ["verify", file] => time(|| Ok(verify_file(file.as_ref(), &progress)?)),
         ["verify-content", file] => {
@@ -203,6 +231,21 @@ pub(crate) fn create_sealed(db: &Path, to: &Path) -> Result<SnapshotSummary> {
     create(&open(db)?, Framing::Sealed, to, None)
 }
 
+/// Checks the tables of a restored database. Temporary files lie beside it.
+fn check_all_rows(database: &Database) -> Result<()> {
+    let options = CheckOptions {
+        epoch: None,
+        scratch: database.path().with_file_name(""),
+    };
+    let mut unexpected = 0;
+    let report = check(database, &options, &Progress::new(), |violation| {
+        // The pooled objects of the benchmark's databases name pools that do not exist.
+        unexpected += u64::from(!matches!(violation.problem, Problem::NoPool { .. }));
+    })?;
+    ensure!(unexpected == 0, "the tables disagree: {report:?}");
+    Ok(())
+}
+
 /// The least work that reads a database: one iterator for each table, which touches each key and value.
 fn iterate(db: &Db) -> Result<()> {
     for table in Table::ALL {
@@ -221,12 +264,20 @@ fn iterate(db: &Db) -> Result<()> {
     Ok(())
 }
 
-fn write_and_sync(to: &str, bytes: &[u8]) -> Result<()> {
-    let mut file = File::create_new(to)?;
-    for piece in bytes.chunks(PIECE) {
-        file.write_all(piece)?;
-    }
-    Ok(file.sync_all()?)
+/// Measures writing and syncing a file as long as `from`, which repeats its first piece. Holding all of `from` would take the
+/// free memory that is quickest to get, and then leave it to the other side of the comparison.
+fn write_and_sync(from: &str, to: &str) -> Result<Took> {
+    let (length, mut piece) = (fs::metadata(from)?.len() as usize, Vec::new());
+    File::open(from)?
+        .take(PIECE as u64)
+        .read_to_end(&mut piece)?;
+    time(|| {
+        let mut file = File::create_new(to)?;
+        for start in (0..length).step_by(PIECE) {
+            file.write_all(&piece[..PIECE.min(length - start)])?;
+        }
+        Ok(file.sync_all()?)
+    })
 }
 
 /// Reads a file as fast as the machine can. The buffer is aligned to pages: to where a large vector usually begins, 16 bytes
@@ -236,7 +287,7 @@ fn read_through(path: &str) -> Result<()> {
     struct Pages([u8; 256 << 10]);
     let mut pages = Box::new(Pages([0; 256 << 10]));
     let mut file = File::open(path)?;
-    while io::Read::read(&mut file, &mut pages.0)? > 0 {}
+    while file.read(&mut pages.0)? > 0 {}
     Ok(())
 }
 

@@ -49,7 +49,13 @@ fn every_row_is_in_the_table_and_in_the_json() {
         ("peak memory of blob-id", 1),
         ("growth of create, fsynced", 1),
         ("growth of create to /dev/null", 1),
+        ("growth of digest of a checkpoint", 1),
         ("growth of verify", 1),
+        ("growth of diff", 1),
+        ("growth of restore", 1),
+        ("growth of check", 1),
+        ("  more memory than at the usual size", 7),
+        ("  the same, into memory that was just freed", 3),
     ] {
         let found: Vec<_> = rows.iter().filter(|row| row["what"] == what).collect();
         assert_eq!(found.len(), count, "{what} in {text}");
@@ -95,7 +101,7 @@ fn the_pause_is_measured_at_three_sizes_and_needs_no_other_database() {
         "pause",
     ]);
     assert!(ok, "{errors}");
-    let lines = |what| text.lines().filter(|line| line.contains(what)).count();
+    let lines = |what| text.lines().filter(|line| line.starts_with(what)).count();
     assert_eq!(lines("pause at the boundary, mode checkpoint"), 3, "{text}");
     assert_eq!(lines("pause at the boundary, mode snapshot"), 3, "{text}");
     assert!(!errors.contains("making a database"), "{errors}");
