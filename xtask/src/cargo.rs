@@ -1,4 +1,5 @@
-//! Reads from `cargo metadata`: the members of the workspace, their dependencies, and the target directory.
+//! Reads from `cargo metadata`: the members of the workspace, their dependencies, and the target directory. Also has the
+//! options of cargo that several tasks share.
 
 use std::path::PathBuf;
 
@@ -48,19 +49,9 @@ pub(crate) fn metadata_with(sh: &Shell, options: &[&str]) -> Result<Metadata> {
     serde_json::from_str(&printed).context("cannot read what `cargo metadata` printed")
 }
 
-/// The crates that are tested only without RocksDB, in the step `without-rocksdb`.
-pub(crate) const PURE: [&str; 6] = [
-    "snapshot-format",
-    "snapshot-file",
-    "node-tables",
-    "rocksdb-logs",
-    "snapshot-tools",
-    "snapshot-transport",
-];
+/// The option of cargo for programs that should be compiled quickly. Cargo must run at the root of the repository.
+pub(crate) const QUICK: &str = "--config=xtask/quick.toml";
 
-/// Selects all other crates: those that link RocksDB or have to be built with it.
-pub(crate) fn with_rocksdb(profile: &str) -> Vec<String> {
-    let mut selection = vec![profile.to_owned(), "--workspace".to_owned()];
-    selection.extend(PURE.map(|name| format!("--exclude={name}")));
-    selection
-}
+/// The options of every command that builds tests or runs them. With other packages, dependencies would have other features,
+/// and most of the workspace would be compiled again.
+pub(crate) const TESTS: [&str; 4] = [QUICK, "--locked", "--release", "--workspace"];

@@ -72,7 +72,7 @@ enum Task {
 #[cfg(feature = "checks")]
 #[derive(Subcommand)]
 enum Check {
-    /// Everything that has to hold before a change lands
+    /// Run the tests; with `--all`, everything that has to hold before a change lands
     Test(tasks::test::Options),
     /// Make what operators install: a Debian package, an archive of the same files, and their SHA-256 sums
     Dist(tasks::dist::Options),

@@ -55,7 +55,7 @@ pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
 
 /// Writes the listings of the program and its metrics: the tests that compare them can also write them.
 fn write_program(sh: &Shell, profile: &str) -> Result<()> {
-    let selection = cargo::with_rocksdb(&format!("--profile={profile}"));
+    let selection = [cargo::QUICK, "--workspace", &format!("--profile={profile}")];
     let only = ["--bins", "--tests", "--", "the_listing"];
     cmd!(sh, "cargo test --quiet --locked {selection...} {only...}")
         .env(released::WRITE, "1")

@@ -31,16 +31,6 @@ const WITHOUT_DATABASE: [&str; 4] = [
 /// Adds the commands for databases to the selection.
 const DATABASE: [&str; 2] = ["--features=snapshot-cli/database", "--bin=reference-node"];
 
-/// The demonstration works on little data, so most of what has to be compiled for it alone need not be fast.
-const QUICK: [&str; 6] = [
-    "lab.opt-level=0",
-    "node-hook.opt-level=0",
-    "snapshot-cli.opt-level=0",
-    "snapshot-store.opt-level=1",
-    "snapshot-tools.opt-level=0",
-    "snapshot-trust.opt-level=0",
-];
-
 /// A file that marks a directory as made by this task, which may therefore delete it.
 const MARKER: &str = ".made-by-xtask-demo";
 
@@ -68,13 +58,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let dir = prepare(&sh, options.dir.as_deref())?;
     let release = cargo::metadata(&sh)?.target_directory.join("release");
     let path = format!("{}:{}", release.display(), sh.var("PATH")?);
-    let quick = QUICK.map(|setting| format!("--config=profile.release.package.{setting}"));
-    let mut selection: Vec<&str> = quick.iter().map(String::as_str).collect();
+    let mut selection = vec![cargo::QUICK];
     selection.extend(WITHOUT_DATABASE);
     if !release.join("reference-node").exists() {
         print::heading("build: the commands for snapshot files, about two minutes");
         programs::build(&sh, &selection)?;
-        let files = root.join(FILES);
+        let (files, _here) = (root.join(FILES), sh.push_dir(&dir));
         let files = cmd!(sh, "sh {script} files {files}").env("PATH", &path);
         files.quiet().run()?;
     }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Run by `cargo xtask demo`, with the programs on PATH:
 #
-#   files DIRECTORY             what operators do with files alone, on golden vectors
+#   files DIRECTORY             what operators do with files alone, on copies of the golden vectors in DIRECTORY
 #   all ENTRIES SEED DECODER    the main job, on a database that is made in this directory
 set -eu
 
@@ -37,16 +37,20 @@ agree_on() {
 
 if [ "$1" = files ]; then
     heading "Two nodes compare their snapshots"
-    cd "$2"
-    echo "\$ blob-snapshot digest sealed-typical.bin counted-typical.bin"
-    digests=$(blob-snapshot digest sealed-typical.bin counted-typical.bin)
-    echo "$digests"
-    [ "$(echo "$digests" | cut -d ' ' -f 1 | uniq | wc -l)" -eq 1 ] || fail "these files have the same rows"
+    cp "$2"/*-typical.bin "$2"/*-by-hand.bin .
+    show blob-snapshot verify sealed-typical.bin
+    show blob-snapshot digest sealed-typical.bin counted-typical.bin
+    [ "$(cut -d ' ' -f 1 .shown | uniq | wc -l)" -eq 1 ] || fail "these files have the same rows"
     echo "
     The first word of a line is the content digest. It is the same: these nodes agree, although their files are in
     different formats. The next two do not, and the lines that begin with - and + are the rows in question:
 "
     show_refusal blob-snapshot diff sealed-by-hand.bin counted-by-hand.bin
+    echo
+    show_refusal blob-snapshot report sealed-by-hand.bin counted-by-hand.bin --output compared.html
+    echo "
+    A browser shows the same: $(pwd)/compared.html
+"
     exit
 fi
 

@@ -28,7 +28,13 @@ const RELEASED_PROGRAMS: [&str; 2] = ["bcd5af7", "c21cae8"];
 
 /// Runs the tests that use a node's own database with [`MANY_THREADS`], and then the examples.
 pub(crate) fn run(sh: &Shell) -> Result<()> {
-    let build = ["--locked", "--release", "--features", MANY_THREADS];
+    let build = [
+        cargo::QUICK,
+        "--locked",
+        "--release",
+        "--features",
+        MANY_THREADS,
+    ];
     let tests = ["--package", "snapshot-store", "--test", "it"];
     let messages = ["--no-run", "--message-format", "json-render-diagnostics"];
     let messages = cmd!(sh, "cargo test {build...} {tests...} {messages...}").read()?;

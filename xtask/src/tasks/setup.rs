@@ -63,7 +63,7 @@ const BUILD: [Need; 4] = [
     },
 ];
 
-/// Needed for tests.
+/// Needed for the step `deny` of the tests.
 pub(crate) const CARGO_DENY: Need = Need {
     package: "cargo-deny",
     what: "cargo-deny, which checks dependencies against deny.toml",

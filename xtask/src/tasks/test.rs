@@ -1,4 +1,6 @@
-//! `cargo xtask test`: everything that has to hold before a change lands, in steps.
+//! `cargo xtask test`: the tests, and with `--all` everything that has to hold before a change lands, in steps.
+//!
+//! The steps that run by default share one build, so that a first run ends soon.
 //!
 //! Everything that links RocksDB is built in the release profile and for the whole workspace: another
 //! profile, or another selection of packages with other features, would compile its C++ again.
@@ -17,6 +19,9 @@ use crate::{cargo, golden, print, repo};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
+    /// Run every step, as CI does: also lints, documentation, other selections of features, and the long campaigns
+    #[arg(long)]
+    all: bool,
     /// Run only this step (may be given several times)
     #[arg(long, value_name = "STEP", value_parser = names())]
     only: Vec<String>,
@@ -55,19 +60,38 @@ fuzz | no input fails in ten seconds
 alerts | those in ops/ fire as they should | promtool test rules ops/tests/blob_info_snapshots.test.yml
 clippy | no lints | cargo clippy --locked --release --workspace --all-targets \
     --features rocksdb/multi-threaded-cf -- -D warnings
-doc-tests | examples run | cargo test --locked --release --workspace --doc
-tests | all others, with a real RocksDB
+tests | those of all crates, with a real RocksDB
+doc-tests | examples run
+clusters | simulated ones agree, whatever goes wrong
 faults | some of the fault campaign
 linking | a node can link the libraries
 rustdoc | the documentation builds | \
     RUSTDOCFLAGS='-D warnings' cargo doc --locked --release --workspace --no-deps
 api | what libraries offer is as listed in api/";
 
+/// The steps that run only with `--all` or `--only`: each needs a build of its own, or is a campaign of minutes.
+const ONLY_WITH_ALL: [&str; 9] = [
+    "deny",
+    "without-rocksdb",
+    "fuzz",
+    "clippy",
+    "clusters",
+    "faults",
+    "linking",
+    "rustdoc",
+    "api",
+];
+
+/// A part of the names of the tests that simulate clusters.
+const CLUSTERS: &str = "cluster::";
+
 /// Runs a step that is more than a command.
 fn run_task(sh: &Shell, options: &Options, name: &str) -> Result<()> {
     match name {
         "setup" => {
-            let deny = is_chosen(options, "deny").then_some(setup::CARGO_DENY);
+            let deny = left_out(options, "deny")
+                .is_none()
+                .then_some(setup::CARGO_DENY);
             setup::run(Install::ask_unless(options.yes), deny.as_slice())
         }
         "structure" => structure::run(sh),
@@ -75,7 +99,9 @@ fn run_task(sh: &Shell, options: &Options, name: &str) -> Result<()> {
         "golden" => golden::run(true, false),
         "second-decoder" => second_opinion::run(sh),
         "fuzz" => fuzz::run_briefly(sh),
-        "tests" => run_tests(sh, &cargo::with_rocksdb("--release")),
+        "tests" => run_tests(sh, &cargo::TESTS, &["--skip", CLUSTERS]),
+        "clusters" => run_tests(sh, &cargo::TESTS, &[CLUSTERS]),
+        "doc-tests" => Ok(cmd!(sh, "cargo test --doc").args(cargo::TESTS).run()?),
         "faults" => faults(sh),
         "linking" => linking::run(sh),
         "api" => api::run(true, "release"),
@@ -84,7 +110,7 @@ fn run_task(sh: &Shell, options: &Options, name: &str) -> Result<()> {
 }
 
 /// Steps that need a tool of their own: the step's name, a command that fails without the tool, and where to get it. Without
-/// its tool a step is left out.
+/// its tool a step is skipped.
 const TOOLS: &str = "\
 links | lychee --version | cargo install lychee
 python | ruff --version && mypy --version | pip install ruff mypy
@@ -130,45 +156,98 @@ fn names() -> PossibleValuesParser {
 /// Runs the chosen steps and closes with one line for each.
 pub(crate) fn run(options: &Options) -> Result<()> {
     if options.list {
-        steps().for_each(|step| print::line(&format!("{:<15} {}", step.name, step.claim)));
+        for Step { name, claim, .. } in steps() {
+            let when = if ONLY_WITH_ALL.contains(&name) {
+                " (with --all)"
+            } else {
+                ""
+            };
+            print::line(&format!("{name:<15} {claim}{when}"));
+        }
         return Ok(());
     }
     let sh = repo::shell()?;
-    let (mut summary, mut failed) = (Vec::new(), 0);
+    let mut outcomes = Vec::new();
     for step in steps() {
-        let name = step.name;
-        let mut outcome = "not run".to_owned();
-        if is_chosen(options, name) && (failed == 0 || options.keep_going) {
-            print::heading(&format!("{name}: {}", step.claim));
-            if let Some(remedy) = missing_tool(&sh, name) {
-                print::note(&format!(
-                    "this does NOT run, as its tool is missing: {remedy}"
-                ));
-            } else {
-                let start = Instant::now();
-                let result = step.run(&sh, options);
-                let word = if result.is_ok() { "ok" } else { "FAILED" };
-                outcome = format!("{word:<7} {:>8} s", start.elapsed().as_secs());
-                if let Err(error) = result {
-                    eprintln!("error: {name} failed: {error:#}");
-                    failed += 1;
-                }
+        let has_failed = outcomes
+            .iter()
+            .any(|(_, outcome)| matches!(outcome, Outcome::Failed(_)));
+        let outcome = match left_out(options, step.name) {
+            Some(why) => Outcome::Skipped(why.to_owned()),
+            None if has_failed && !options.keep_going => {
+                Outcome::Skipped("an earlier step failed".to_owned())
             }
-        }
-        summary.push(format!("{name:<15} {outcome}"));
+            None => attempt(&sh, &step, options),
+        };
+        outcomes.push((step.name, outcome));
     }
     print::heading("summary");
-    summary.iter().for_each(|line| print::note(line));
+    summary(&outcomes).iter().for_each(|line| print::note(line));
+    let failed = outcomes
+        .iter()
+        .filter(|(_, outcome)| matches!(outcome, Outcome::Failed(_)));
+    let again: Vec<String> = failed.map(|(name, _)| format!("--only {name}")).collect();
     ensure!(
-        failed == 0,
-        "{failed} steps failed; run one again with `cargo xtask test --only STEP`"
+        again.is_empty(),
+        "run what failed again with `cargo xtask test {}`",
+        again.join(" ")
     );
     Ok(())
 }
 
-fn is_chosen(options: &Options, name: &str) -> bool {
-    let wanted = options.only.is_empty() || options.only.iter().any(|only| only == name);
-    wanted && !options.skip.iter().any(|skip| skip == name)
+/// How a step ended: after how many seconds, or why it did not run.
+enum Outcome {
+    Passed(u64),
+    Failed(u64),
+    Skipped(String),
+}
+
+fn attempt(sh: &Shell, step: &Step, options: &Options) -> Outcome {
+    let name = step.name;
+    print::heading(&format!("{name}: {}", step.claim));
+    if let Some(remedy) = missing_tool(sh, name) {
+        let why = format!("its tool is missing: {remedy}");
+        print::note(&format!("skipped, as {why}"));
+        return Outcome::Skipped(why);
+    }
+    let start = Instant::now();
+    match step.run(sh, options) {
+        Ok(()) => Outcome::Passed(start.elapsed().as_secs()),
+        Err(error) => {
+            eprintln!("error: {name} failed: {error:#}");
+            Outcome::Failed(start.elapsed().as_secs())
+        }
+    }
+}
+
+/// A line for each step, and one that counts them.
+fn summary(outcomes: &[(&str, Outcome)]) -> Vec<String> {
+    let (mut lines, mut passed, mut failed, mut skipped) = (Vec::new(), 0, 0, 0);
+    for (name, outcome) in outcomes {
+        let (count, text) = match outcome {
+            Outcome::Passed(seconds) => (&mut passed, format!("ok       {seconds} s")),
+            Outcome::Failed(seconds) => (&mut failed, format!("FAILED   {seconds} s")),
+            Outcome::Skipped(why) => (&mut skipped, format!("skipped  {why}")),
+        };
+        *count += 1;
+        lines.push(format!("{name:<15} {text}"));
+    }
+    lines.push(format!(
+        "{passed} passed, {failed} failed, {skipped} skipped"
+    ));
+    lines
+}
+
+/// Why the options leave out a step; `None` if it is to run.
+fn left_out(options: &Options, name: &str) -> Option<&'static str> {
+    let is_in = |names: &[String]| names.iter().any(|named| named == name);
+    if is_in(&options.skip) {
+        Some("by --skip")
+    } else if !options.only.is_empty() {
+        (!is_in(&options.only)).then_some("by --only")
+    } else {
+        (ONLY_WITH_ALL.contains(&name) && !options.all).then_some("runs with --all")
+    }
 }
 
 fn missing_tool(sh: &Shell, step: &str) -> Option<&'static str> {
@@ -179,28 +258,41 @@ fn missing_tool(sh: &Shell, step: &str) -> Option<&'static str> {
     probe.is_err().then_some(remedy)
 }
 
-/// Packages that are tested without RocksDB and again with it: the command line, and those whose absence would change the
-/// features of others, so that most of the workspace would compile again.
-const BOTH: [&str; 3] = ["snapshot-cli", "snapshot-trust", "xtask"];
+/// The packages that build without RocksDB, the command line without its default features.
+const WITHOUT_ROCKSDB: [&str; 9] = [
+    "node-tables",
+    "rocksdb-logs",
+    "snapshot-cli",
+    "snapshot-file",
+    "snapshot-format",
+    "snapshot-tools",
+    "snapshot-transport",
+    "snapshot-trust",
+    "xtask",
+];
 
-/// Tests all that needs no RocksDB and builds in a minute, in the profile with overflow checks and debug assertions.
+/// Tests all that needs no RocksDB, in the profile with debug assertions.
 fn without_rocksdb(sh: &Shell) -> Result<()> {
-    let packages = cargo::PURE.into_iter().chain(BOTH);
-    let packages = packages.map(|name| format!("--package={name}"));
-    let selection: Vec<String> = packages
-        .chain(["--no-default-features", "--features=xtask/checks"].map(str::to_owned))
+    let packages = WITHOUT_ROCKSDB.iter().flat_map(|name| ["--package", name]);
+    let selection: Vec<&str> = packages
+        .chain([
+            "--locked",
+            "--no-default-features",
+            "--features=xtask/checks",
+        ])
         .collect();
-    let tree = cmd!(sh, "cargo tree --locked --prefix none")
+    let tree = cmd!(sh, "cargo tree --prefix none")
         .args(&selection)
         .read()?;
     ensure!(
         !tree.contains("librocksdb-sys"),
         "one of these packages depends on RocksDB; `cargo tree --no-default-features --invert rocksdb` says which"
     );
-    run_tests(sh, &selection)
+    run_tests(sh, &selection, &[])
 }
 
-fn run_tests(sh: &Shell, selection: &[String]) -> Result<()> {
+/// Runs the tests of the selected packages whose names pass `filter`.
+fn run_tests(sh: &Shell, selection: &[&str], filter: &[&str]) -> Result<()> {
     // Many tests wait for a disk, a server or a process.
     let threads = 2 * thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let threads = format!("--test-threads={threads}");
@@ -216,7 +308,7 @@ fn run_tests(sh: &Shell, selection: &[String]) -> Result<()> {
     };
     Ok(cmd!(
         sh,
-        "cargo {runner...} --no-fail-fast --locked {selection...}"
+        "cargo {runner...} --no-fail-fast {selection...} -- {filter...}"
     )
     .run()?)
 }
@@ -224,8 +316,7 @@ fn run_tests(sh: &Shell, selection: &[String]) -> Result<()> {
 /// Runs a sample of the fault campaign, in about a minute.
 fn faults(sh: &Shell) -> Result<()> {
     // The programs are built with the tests: alone they have other features, for which most of the workspace compiles again.
-    let selection = cargo::with_rocksdb("--release");
-    cmd!(sh, "cargo test --no-run --locked {selection...}").run()?;
+    cmd!(sh, "cargo test --no-run").args(cargo::TESTS).run()?;
     let program = cargo::metadata(sh)?
         .target_directory
         .join("release/fault-injection");
@@ -239,20 +330,38 @@ mod tests {
 
     #[test]
     fn steps_are_chosen_by_name() {
-        let chosen = |only: &[&str], skip: &[&str]| {
+        let chosen = |all, only: &[&str], skip: &[&str]| {
             let own = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
             let options = Options {
+                all,
                 only: own(only),
                 skip: own(skip),
                 ..Options::default()
             };
             let names = steps().map(|step| step.name);
             names
-                .filter(|name| is_chosen(&options, name))
+                .filter(|name| left_out(&options, name).is_none())
                 .collect::<Vec<_>>()
         };
-        assert_eq!(chosen(&[], &[]).len(), steps().count());
-        assert_eq!(chosen(&["fmt", "clippy"], &["fmt"]), ["clippy"]);
-        assert_eq!(chosen(&[], &["fmt"]).len(), steps().count() - 1);
+        assert_eq!(chosen(true, &[], &[]).len(), steps().count());
+        assert_eq!(chosen(false, &["fmt", "clippy"], &["fmt"]), ["clippy"]);
+        assert_eq!(chosen(true, &[], &["fmt"]).len(), steps().count() - 1);
+        let by_default = chosen(false, &[], &[]);
+        assert_eq!(by_default.len(), steps().count() - ONLY_WITH_ALL.len());
+        assert!(by_default.contains(&"tests") && !by_default.contains(&"clippy"));
+    }
+
+    #[test]
+    fn a_step_that_did_not_run_counts_as_skipped() {
+        let outcomes = [
+            ("fmt", Outcome::Passed(2)),
+            ("fuzz", Outcome::Skipped("its tool is missing".to_owned())),
+        ];
+        let expected = [
+            "fmt             ok       2 s",
+            "fuzz            skipped  its tool is missing",
+            "1 passed, 0 failed, 1 skipped",
+        ];
+        assert_eq!(summary(&outcomes), expected);
     }
 }
