@@ -15,7 +15,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use snapshot_file::publish::{PublishError, PublishWarning, Replace};
+use snapshot_file::publish::Replace;
 use snapshot_file::{Hashing, Progress, decode, with_causes};
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_trust::{
@@ -164,18 +164,28 @@ impl Session<'_> {
     ) -> Result<Fetched, FetchError> {
         let metadata = self.metadata(candidate)?;
         if let Some(existing) = self.find_existing(candidate, metadata.as_ref(), path)? {
-            return self.finish(existing, || Ok(Vec::new()));
+            return self.finish(existing);
         }
         let part = Part::open(path, replace)?;
-        match self.arrive(candidate, metadata.as_ref(), &part) {
-            Ok(arrived) => self.finish(arrived, || part.commit()),
-            Err(error) => {
-                if self.progress.done() > 0 {
-                    part.keep();
+        let (error, can_continue) = match self.arrive(candidate, metadata.as_ref(), &part) {
+            Ok(arrived) => match self.finish(arrived) {
+                Ok(fetched) => {
+                    let warnings = part.commit()?;
+                    return Ok(Fetched {
+                        warnings,
+                        ..fetched
+                    });
                 }
-                Err(error)
-            }
+                // All bytes have arrived. They are of use to the next run, unless they are no snapshot.
+                Err(error @ FetchError::Unsound { .. }) => (error, false),
+                Err(error) => (error, true),
+            },
+            Err(error) => (error, self.progress.done() > 0),
+        };
+        if can_continue {
+            part.keep();
         }
+        Err(error)
     }
 
     /// Looks whether the file at `path` is the blob already: an earlier run may have been killed after it had named the file.
@@ -213,12 +223,8 @@ impl Session<'_> {
         Ok(Some(arrived))
     }
 
-    /// Reads all of a proven blob as a snapshot, and then gives it its name by `appear`.
-    fn finish(
-        &self,
-        arrived: Arrived,
-        appear: impl FnOnce() -> Result<Vec<PublishWarning>, PublishError>,
-    ) -> Result<Fetched, FetchError> {
+    /// Reads all of a proven blob as a snapshot.
+    fn finish(&self, arrived: Arrived) -> Result<Fetched, FetchError> {
         self.enter("verifying", arrived.found.size);
         let (reader, hashing) = (arrived.prefix.reader(), Hashing::FileAndContent);
         let summary = decode(reader, hashing, self.progress, |_| {});
@@ -231,7 +237,7 @@ impl Session<'_> {
             summary,
             resumed: arrived.resumed,
             sources: arrived.sources,
-            warnings: appear()?,
+            warnings: Vec::new(),
         })
     }
 }

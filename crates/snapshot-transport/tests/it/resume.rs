@@ -158,6 +158,27 @@ fn fetch_slowly(path: &Path, meanwhile: impl Fn()) -> Result<(), FetchError> {
 }
 
 #[test]
+fn a_run_that_is_ended_after_the_last_byte_leaves_all_of_them_to_the_next() {
+    let made = made();
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("a.bin");
+    let server = Server::start(made.files.clone(), |_| Fault::Nothing);
+    let options = options(&[server.url()], made.pinned());
+    let progress = Arc::new_cyclic(|itself: &std::sync::Weak<Progress>| {
+        let itself = itself.clone();
+        Progress::cancelled_when(move || {
+            let stage = itself.upgrade().and_then(|progress| progress.stage());
+            stage.is_some_and(|stage| stage.name == "verifying")
+        })
+    });
+    let ended = fetch(&options, &path, Replace::Refuse, &progress, &|_| {});
+    let error = ended.expect_err("it was cancelled");
+    assert!(snapshot_file::Cancelled::is_cause_of(&error), "{error:?}");
+    let fetched = fetch_to(&options, &path).0.expect("it continues");
+    assert_eq!(fetched.resumed, fetched.found.size);
+}
+
+#[test]
 fn two_runs_cannot_write_the_same_file_and_one_that_is_ended_leaves_its_part() {
     let made = made();
     let dir = tempfile::tempdir().expect("a directory");
