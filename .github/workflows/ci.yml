@@ -22,7 +22,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update
-      # RocksDB's C++ takes 10 to 25 minutes to compile.
+      # RocksDB's C++ takes minutes to compile.
       - uses: actions/cache@v5
         with:
           path: ~/.cache/blob-info-snapshot

@@ -1,4 +1,4 @@
-//! Reads a file again that was just written. The digest of a counted snapshot needs this, as its counts come last.
+//! Reads a file again that was just written. The digest of a counted snapshot needs this, as its counts are filled in last.
 
 use std::os::unix::fs::FileExt;
 use std::sync::mpsc;
@@ -9,10 +9,12 @@ use snapshot_file::Progress;
 /// The number of bytes that are read at once. Larger pieces would leave the processor's cache before they are hashed.
 const PIECE: usize = 256 << 10;
 
-/// The number of pieces in memory: one is read, one is hashed, and the others let either thread be late.
+/// The number of pieces in memory while one thread reads ahead of another. With more than two, neither waits for each delay
+/// of the other.
 const PIECES: usize = 8;
 
-/// The kernel copies three times as slowly (AMD Zen 3) to memory that does not begin at a multiple of this.
+/// The kernel copies three times as slowly (AMD Zen 3) to memory that does not begin at a multiple of this, so reading ahead
+/// aligns its pieces.
 const PAGE: usize = 4096;
 
 /// The first `length` bytes of a file.

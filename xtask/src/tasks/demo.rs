@@ -56,14 +56,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let root = sh.current_dir();
     let (script, decoder) = (root.join(SCRIPT), root.join(DECODER));
     let dir = prepare(&sh, options.dir.as_deref())?;
-    let release = cargo::metadata(&sh)?.target_directory.join("release");
+    let target = cargo::metadata(&sh)?.target_directory;
+    let release = target.join("release");
     let path = format!("{}:{}", release.display(), sh.var("PATH")?);
     let mut selection = vec![cargo::QUICK];
     selection.extend(WITHOUT_DATABASE);
     if !release.join("reference-node").exists() {
         print::heading("build: the commands for snapshot files, about two minutes");
         programs::build(&sh, &selection)?;
-        let (files, _here) = (root.join(FILES), sh.push_dir(&dir));
+        // The database is made in an empty directory, so these commands get another one.
+        let _here = sh.push_dir(prepare(&sh, Some(&target.join("demo-files")))?);
+        let files = root.join(FILES);
         let files = cmd!(sh, "sh {script} files {files}").env("PATH", &path);
         files.quiet().run()?;
     }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Run by `cargo xtask demo`, with the programs on PATH:
 #
-#   files DIRECTORY             what operators do with files alone, on copies of the golden vectors in DIRECTORY
+#   files DIRECTORY             what operators do with files alone, on golden vectors that are copied from DIRECTORY
 #   all ENTRIES SEED DECODER    the main job, on a database that is made in this directory
 set -eu
 
@@ -46,10 +46,12 @@ if [ "$1" = files ]; then
     different formats. The next two do not, and the lines that begin with - and + are the rows in question:
 "
     show_refusal blob-snapshot diff sealed-by-hand.bin counted-by-hand.bin
-    echo
+    echo "
+    \`report\` makes a page of it for a ticket. These files were made to differ, so it has to find problems:
+"
     show_refusal blob-snapshot report sealed-by-hand.bin counted-by-hand.bin --output compared.html
     echo "
-    A browser shows the same: $(pwd)/compared.html
+    Open it in a browser: $(pwd)/compared.html
 "
     exit
 fi

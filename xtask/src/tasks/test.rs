@@ -19,7 +19,7 @@ use crate::{cargo, golden, print, repo};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
-    /// Run every step, as CI does: also lints, documentation, other selections of features, and the long campaigns
+    /// Run every step, as CI does: also clippy, documentation, other selections of features, and the long campaigns
     #[arg(long)]
     all: bool,
     /// Run only this step (may be given several times)
@@ -39,7 +39,7 @@ pub(crate) struct Options {
     list: bool,
 }
 
-/// The steps, each with the columns of [`Step`]. Cheap ones come first, and those that need RocksDB last.
+/// The steps, each with the columns of [`Step`]. Those that need RocksDB come last.
 ///
 /// `deny` leaves out advisories: a new one must not fail a change that has nothing to do with it. `clippy` checks the code
 /// with RocksDB's handles for many threads, as nodes have them; the tests are built with the others.

@@ -10,14 +10,14 @@ use crate::bench::measure::{Samples, Sides, Took, percentile};
 use crate::bench::report::Row;
 use crate::bench::{Bench, remove, tasks};
 
-/// The sizes, in halves of the usual number of rows.
+/// The sizes, in halves of `--rows`: 1 to 20 million rows by default.
 const HALVES: [u64; 5] = [1, 2, 5, 10, 20];
 
 /// The place of the usual size in [`HALVES`].
 const USUAL: usize = 1;
 
-/// A smaller size runs several times in each turn, until it has handled this many halves. One short run meets only one of the
-/// machine's changing speeds, and a long run their mean.
+/// A smaller size runs several times for one sample, until it has handled as many rows as this size. The speed of a shared machine
+/// changes within seconds, so samples of short runs would vary much more than those of long ones.
 const HALVES_IN_A_TURN: u64 = 5;
 
 /// What is measured, and its task. `IN.bin` is a snapshot of the database `IN`, and `IN.all` a database restored from that.
@@ -99,7 +99,7 @@ fn cost_of_a_row(what: &str, sizes: &[Size], samples: Vec<Samples>) -> Result<Ro
         "the cheapest of them".to_owned(),
         joined(cpu.iter().map(|cost| cost.round())) + " ns of processors",
     ];
-    // The dearest row may cost a tenth more than the cheapest.
+    // The highest cost of a row may be a tenth more than the lowest.
     let head = format!("growth of {what} | cost-spread | 1.1 | -");
     let ratio = percentile(&wall, 1.0) / percentile(&wall, 0.0);
     let mut row = Row::new(&head, &millions(sizes), ratio, cells)?;
@@ -113,7 +113,7 @@ fn more_memory(sizes: &[Size]) -> Result<Row> {
     let more = percentile(&peaks[USUAL..], 1.0) - peaks[USUAL];
     let cells = [
         joined(peaks.iter().map(|peak| peak.round())) + " MiB",
-        "the second of them".to_owned(),
+        format!("{:.0} MiB at {} rows", peaks[USUAL], sizes[USUAL].rows),
         "buffers, and the indexes of table files".to_owned(),
     ];
     let head = "  more memory than at the usual size | mib | 32 | -";

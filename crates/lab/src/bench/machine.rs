@@ -21,7 +21,7 @@ const REST: Duration = Duration::from_millis(4500);
 /// The most bytes that [`rest`] occupies. A machine that has run for long may have all its free memory in small pieces.
 const MAX_OCCUPIED: u64 = 1 << 30;
 
-/// Measurements with fewer rows than this only try the benchmark, and rest for less time.
+/// Measurements with fewer rows than this are trial runs, and rest for less time.
 const ROWS_FOR_REST: u64 = 1_000_000;
 
 /// Units of processor time in `/proc` per second. Linux reports this value to programs on every machine.
@@ -131,8 +131,8 @@ pub fn settle(dir: &Path) -> Result<()> {
 /// Brings the machine's memory to the state that it has after a long idle time, until the result is dropped.
 ///
 /// A virtual machine may hand free memory back to its host, and writing a file then takes five times as long as writing it into
-/// memory that was just freed. Without this function, the tasks before decide which of the two a task meets. Only large pieces
-/// are handed back, so the result occupies the small ones, which would favour the task with the smaller writes.
+/// memory that was just freed. Without this function, the tasks before decide which of the two a task meets. Only large blocks
+/// of free memory are handed back. The small ones would favour the task with the smaller writes, so the returned vector holds them.
 #[expect(
     clippy::disallowed_methods,
     reason = "the kernel has no event for this"
