@@ -170,6 +170,7 @@ impl Work {
 
     /// The background work after a boundary whose checkpoint exists or is not needed.
     fn after_checkpoint(self: &Arc<Self>, boundary: &BoundaryRecord) {
+        self.artifacts.close_build_directory();
         let epoch = boundary.epoch;
         if let Some(by) = self.turns.latest().filter(|latest| *latest != epoch) {
             // The background work of the later boundary removes this checkpoint.

@@ -14,6 +14,7 @@ use node_hook::{
 use node_tables::ColumnFamily;
 use prometheus::Registry;
 use rocksdb::{IteratorMode, WriteBatch, WriteOptions};
+use snapshot_file::filesystem::sync_dir;
 use snapshot_format::Epoch;
 use tokio::runtime::{self, Runtime};
 
@@ -26,7 +27,7 @@ use crate::node::tables::Tables;
 /// The pause is measured with the number of rows divided by each of these.
 const PARTS: [u64; 3] = [200, 20, 2];
 
-/// The pause lies within a twentieth of its bar, and single pauses differ by a fifth, so it is measured on this many nodes for
+/// The pause lies near its bar, and single pauses differ by a fifth, so it is measured on this many nodes for
 /// each of `--runs`. One node would not do: each checkpoint adds table files, which make later ones slower and the hook's share
 /// look smaller.
 const NODES_PER_RUN: usize = 3;
@@ -186,9 +187,14 @@ impl Node {
         Ok(())
     }
 
+    /// The time of a durable checkpoint alone.
     fn checkpoint(&self) -> Result<Took> {
         let path = self.dir.join("checkpoint");
-        let took = time(|| Ok(self.tables.database().create_checkpoint(&path)?))?;
+        let took = time(|| {
+            self.tables.database().create_checkpoint(&path)?;
+            // RocksDB syncs the checkpoint, but not the directory that has its name.
+            Ok(sync_dir(&self.dir)?)
+        })?;
         remove(&path)?;
         Ok(took)
     }

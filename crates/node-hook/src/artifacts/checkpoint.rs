@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::sync::PoisonError;
 use std::time::SystemTime;
 
 use snapshot_file::naming::ArtifactName;
@@ -63,11 +64,24 @@ impl Artifacts {
             };
             self.probe.step(step, path)
         })?;
+        // The blocks of a removed directory are freed when it is closed. On a disk that is told of freed blocks, that takes
+        // as long as all syncs above, so the boundary leaves it to the background work.
+        self.hold_open(File::open(tmp).ok());
         if let Err(error) = self.remove_all(tmp) {
             tracing::warn!(path = %tmp.display(), error = with_causes(&error), "cannot be removed");
         }
         self.step(Step::CheckpointDone, "publish", path)?;
         Ok(true)
+    }
+
+    /// Closes the removed directory in which the last checkpoint was built.
+    pub(crate) fn close_build_directory(&self) {
+        self.hold_open(None);
+    }
+
+    fn hold_open(&self, directory: Option<File>) {
+        let held = self.build_directory.lock();
+        *held.unwrap_or_else(PoisonError::into_inner) = directory;
     }
 
     /// Writes the record of the boundary into a checkpoint, and syncs it.

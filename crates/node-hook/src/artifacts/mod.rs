@@ -10,8 +10,8 @@ mod known;
 mod snapshot;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
@@ -44,6 +44,8 @@ pub(crate) struct Artifacts {
     pub(crate) path: PathBuf,
     probe: Arc<dyn Probe>,
     is_name_durable: AtomicBool,
+    /// The directory in which the last checkpoint was built, from its removal until the background work closes it.
+    build_directory: Mutex<Option<fs::File>>,
     known: KnownFiles,
 }
 
@@ -62,6 +64,7 @@ impl Artifacts {
             path,
             probe,
             is_name_durable: AtomicBool::new(false),
+            build_directory: Mutex::default(),
         }
     }
 
