@@ -20,7 +20,8 @@ const USUAL: usize = 1;
 /// changes within seconds, so samples of short runs would vary much more than those of long ones.
 const HALVES_IN_A_TURN: u64 = 5;
 
-/// What is measured, and its task. `IN.bin` is a snapshot of the database `IN`, and `IN.all` a database restored from that.
+/// The steps whose growth is measured: the name of each in the table, and its words for `tasks::run`. In these, `IN` is the
+/// database of a size, `IN.bin` its snapshot, and `IN.all` a database restored from that snapshot.
 const TASKS: [(&str, &str); 7] = [
     ("create, fsynced", "rested create sealed IN OUT"),
     ("create to /dev/null", "create sealed IN /dev/null"),
