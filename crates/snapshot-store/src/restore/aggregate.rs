@@ -73,13 +73,14 @@ impl Rebuilt {
             let failed = sort_error(dir.path);
             while let Some(part) = parts.get(next_part.fetch_add(1, Ordering::Relaxed)) {
                 let mut writer = SstWriter::new(dir);
+                let objects_before = rebuilt.summary.objects;
                 groups(sorted, part, budget, &failed, |blob_id, tally, known| {
                     progress.check().map_err(&failed)?;
                     let row = rebuilt.row(*blob_id, tally, known)?;
-                    writer.put(FAMILY, blob_id.as_bytes(), &row.encode())?;
-                    progress.advance(tally.objects());
-                    Ok(())
+                    writer.put(FAMILY, blob_id.as_bytes(), &row.encode())
                 })?;
+                // Threads that advanced for each row would wait for each other at the shared counter.
+                progress.advance(rebuilt.summary.objects - objects_before);
                 rebuilt.files.extend(writer.finish()?);
             }
             Ok(rebuilt)

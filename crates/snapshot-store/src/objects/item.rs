@@ -1,0 +1,191 @@
+//! The items that are sorted by blob ID, and their bytes in a temporary file. The bytes begin with the blob ID.
+
+use std::io;
+
+use node_tables::{BlobObject, PermanentObject};
+use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
+
+/// The bytes of the shortest item, which is a known blob, and of the longest, which is a permanent object.
+pub(super) const SHORTEST: usize = 33;
+pub(super) const LONGEST: usize = 117;
+
+const DELETABLE: u8 = 0;
+const PERMANENT: u8 = 1;
+const POOLED: u8 = 2;
+const KNOWN: u8 = 3;
+
+/// A flag in the first byte: the object is certified, or the known blob is invalid.
+const CERTIFIED: u8 = 0x80;
+const INVALID: u8 = CERTIFIED;
+
+/// A flag in the first byte: the node stores the metadata of the known blob.
+const STORED: u8 = 0x40;
+
+/// Facts about a blob that its objects do not show.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Known {
+    /// If the blob is invalid: the epoch and the event in which that was reported.
+    pub(crate) invalid: Option<(Epoch, EventId)>,
+    /// Whether the node stores the blob's metadata.
+    pub(crate) has_metadata: bool,
+}
+
+/// What is sorted by blob ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Item {
+    Object(BlobObject),
+    Known(Known),
+}
+
+/// Appends the bytes of a blob ID and its item to `out`.
+pub(super) fn write(blob_id: &BlobId, item: &Item, out: &mut Vec<u8>) {
+    out.extend_from_slice(blob_id.as_bytes());
+    let object = match item {
+        Item::Object(object) => object,
+        Item::Known(known) => {
+            let invalid = known.invalid.map_or(0, |_| INVALID);
+            let stored = if known.has_metadata { STORED } else { 0 };
+            out.push(KNOWN | invalid | stored);
+            if let Some((epoch, event)) = &known.invalid {
+                write_epoch(*epoch, out);
+                write_event(event, out);
+            }
+            return;
+        }
+    };
+    let kind = match object {
+        BlobObject::Deletable { .. } => DELETABLE,
+        BlobObject::Permanent(_) => PERMANENT,
+        BlobObject::Pooled { .. } => POOLED,
+    };
+    let certified = object.certified_epoch();
+    out.push(kind | certified.map_or(0, |_| CERTIFIED));
+    write_epoch(certified.unwrap_or_default(), out);
+    match object {
+        BlobObject::Pooled { .. } => {}
+        BlobObject::Deletable { end_epoch, .. } => write_epoch(*end_epoch, out),
+        BlobObject::Permanent(object) => {
+            write_epoch(object.end_epoch, out);
+            write_epoch(object.registered_epoch, out);
+            out.extend_from_slice(object.object_id.as_bytes());
+            write_event(&object.event, out);
+        }
+    }
+}
+
+fn write_epoch(epoch: Epoch, out: &mut Vec<u8>) {
+    out.extend_from_slice(&epoch.0.to_le_bytes());
+}
+
+fn write_event(event: &EventId, out: &mut Vec<u8>) {
+    out.extend_from_slice(event.tx_digest.as_bytes());
+    out.extend_from_slice(&event.event_seq.to_le_bytes());
+}
+
+/// Takes a blob ID and its item from the front of `from`.
+#[inline]
+pub(super) fn read(from: &mut &[u8]) -> io::Result<(BlobId, Item)> {
+    let blob_id = BlobId::new(take(from)?);
+    let [kind] = take(from)?;
+    let has = |flag: u8| kind & flag != 0;
+    if kind & !(INVALID | STORED) == KNOWN {
+        let invalid = match has(INVALID) {
+            true => Some((epoch(from)?, event(from)?)),
+            false => None,
+        };
+        let has_metadata = has(STORED);
+        let known = Known {
+            invalid,
+            has_metadata,
+        };
+        return Ok((blob_id, Item::Known(known)));
+    }
+    let certified_epoch = Some(epoch(from)?).filter(|_| has(CERTIFIED));
+    let object = match kind & !CERTIFIED {
+        DELETABLE => BlobObject::Deletable {
+            certified_epoch,
+            end_epoch: epoch(from)?,
+        },
+        POOLED => BlobObject::Pooled { certified_epoch },
+        PERMANENT => BlobObject::Permanent(PermanentObject {
+            certified_epoch,
+            end_epoch: epoch(from)?,
+            registered_epoch: epoch(from)?,
+            object_id: ObjectId::new(take(from)?),
+            event: event(from)?,
+        }),
+        _ => return Err(changed()),
+    };
+    Ok((blob_id, Item::Object(object)))
+}
+
+fn epoch(from: &mut &[u8]) -> io::Result<Epoch> {
+    take(from).map(u32::from_le_bytes).map(Epoch)
+}
+
+fn event(from: &mut &[u8]) -> io::Result<EventId> {
+    Ok(EventId {
+        tx_digest: TransactionDigest::new(take(from)?),
+        event_seq: u64::from_le_bytes(take(from)?),
+    })
+}
+
+fn take<const N: usize>(from: &mut &[u8]) -> io::Result<[u8; N]> {
+    let (taken, rest) = from.split_first_chunk().ok_or_else(changed)?;
+    *from = rest;
+    Ok(*taken)
+}
+
+#[cold]
+pub(super) fn changed() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "what was written does not read back; do not trust this disk or memory",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn items_read_back_as_they_were_written_and_never_half() {
+        let blob_id = BlobId::new([9; 32]);
+        let event = EventId {
+            tx_digest: TransactionDigest::new([3; 32]),
+            event_seq: u64::MAX,
+        };
+        for certified_epoch in [None, Some(Epoch(0)), Some(Epoch(u32::MAX))] {
+            let permanent = PermanentObject {
+                object_id: ObjectId::new([1; 32]),
+                registered_epoch: Epoch(2),
+                certified_epoch,
+                end_epoch: Epoch(u32::MAX),
+                event,
+            };
+            let deletable = BlobObject::Deletable {
+                certified_epoch,
+                end_epoch: Epoch(5),
+            };
+            let pooled = BlobObject::Pooled { certified_epoch };
+            let known = Known {
+                invalid: certified_epoch.map(|epoch| (epoch, event)),
+                has_metadata: certified_epoch != Some(Epoch(0)),
+            };
+            let permanent = BlobObject::Permanent(permanent);
+            let [a, b, c] = [permanent, deletable, pooled].map(Item::Object);
+            for item in [a, b, c, Item::Known(known)] {
+                let mut bytes = Vec::new();
+                write(&blob_id, &item, &mut bytes);
+                assert!((SHORTEST..=LONGEST).contains(&bytes.len()));
+                for cut in 0..bytes.len() {
+                    assert!(read(&mut &bytes[..cut]).is_err());
+                }
+                bytes.push(0);
+                let mut rest = bytes.as_slice();
+                assert_eq!(read(&mut rest).expect("whole"), (blob_id, item));
+                assert_eq!(rest, [0]);
+            }
+        }
+    }
+}
