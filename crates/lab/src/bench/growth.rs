@@ -2,34 +2,40 @@
 
 use std::cell::Cell;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
 use crate::bench::measure::{Samples, Sides, Took, percentile};
 use crate::bench::report::Row;
-use crate::bench::{Bench, remove, tasks};
+use crate::bench::tasks::Measured;
+use crate::bench::{Bench, machine, remove, tasks};
 
 /// The sizes, in halves of `--rows`: 1 to 20 million rows by default.
 const HALVES: [u64; 5] = [1, 2, 5, 10, 20];
 
-/// The place of the usual size in [`HALVES`].
+/// The places of the usual size, and of ten times that size, in [`HALVES`].
 const USUAL: usize = 1;
+const LARGEST: usize = 4;
 
 /// A smaller size runs several times for one sample, until it has handled as many rows as this size. The speed of a shared machine
 /// changes within seconds, so samples of short runs would vary much more than those of long ones.
-const HALVES_IN_A_TURN: u64 = 5;
+const HALVES_IN_A_TURN: u64 = 10;
 
-/// The steps whose growth is measured: the name of each in the table, and its words for `tasks::run`. In these, `IN` is the
-/// database of a size, `IN.bin` its snapshot, and `IN.all` a database restored from that snapshot.
-const TASKS: [(&str, &str); 7] = [
-    ("create, fsynced", "rested create sealed IN OUT"),
-    ("create to /dev/null", "create sealed IN /dev/null"),
-    ("digest of a checkpoint", "digest IN"),
-    ("verify", "verify IN.bin"),
-    ("diff", "diff IN.bin IN.bin"),
-    ("restore", "rested restore IN.bin OUT"),
-    ("check", "check IN.all"),
+/// The sizes take this many times as many turns as `--runs` says.
+const TURNS: usize = 2;
+
+/// The steps whose growth is measured: the name of each in the table, its words for `tasks::run`, and the bytes for each row that
+/// are [freed](Bench::run_into_freed_memory) before it. In the words, `IN` is the database of a size, `IN.bin` its snapshot, and
+/// `IN.all` a database restored from that snapshot.
+const TASKS: [(&str, &str, u64); 7] = [
+    ("create, fsynced", "create sealed IN OUT", 250),
+    ("create to /dev/null", "create sealed IN /dev/null", 0),
+    ("digest of a checkpoint", "digest IN", 0),
+    ("verify", "verify IN.bin", 0),
+    ("diff", "diff IN.bin IN.bin", 0),
+    ("restore", "restore IN.bin OUT", 500),
+    ("check", "check IN.all", 250),
 ];
 
 struct Size {
@@ -60,30 +66,50 @@ impl Bench {
             });
         }
         let mut table = Vec::new();
-        for (what, task) in TASKS {
-            eprintln!("growth of {what}");
+        for (what, task, freed) in TASKS {
+            let turns = self.runs * TURNS;
+            eprintln!("  {what} ({turns} turns)");
             let sides = sizes.iter().fold(Sides::default(), |sides, size| {
                 size.peak_mib.set(0.0);
-                sides.with(format!("{} rows", size.rows), move || self.turn(task, size))
+                let turn = move || self.turn(task, freed, size);
+                sides.with(format!("{} rows", size.rows), turn)
             });
-            table.push(cost_of_a_row(what, &sizes, sides.run(self.runs)?)?);
-            table.push(more_memory(&sizes)?);
+            let samples = sides.run(turns)?;
+            let ten_times = ten_times(&sizes, &samples)?;
+            let spread = cost_of_a_row(what, &sizes, samples)?;
+            eprintln!("    {}", spread.ours);
+            table.extend([spread, ten_times, more_memory(&sizes)?]);
         }
         remove(&dir)?;
         Ok(table)
     }
 
     /// The mean time of the runs that a size has in one turn.
-    fn turn(&self, task: &str, size: &Size) -> Result<Took> {
+    fn turn(&self, task: &str, freed: u64, size: &Size) -> Result<Took> {
         let runs = HALVES_IN_A_TURN.div_ceil(size.halves);
         let (mut wall, mut cpu) = (0.0, 0.0);
         for _ in 0..runs {
-            let measured = self.task(task, &size.database)?;
+            let measured = self.run_into_freed_memory(task, freed * size.rows, &size.database)?;
             wall += measured.took.wall / runs as f64;
             cpu += measured.took.cpu / runs as f64;
             size.peak_mib.update(|peak| peak.max(measured.peak_mib));
         }
         Ok(Took { wall, cpu })
+    }
+
+    /// Does a task right after `freed` bytes of memory were used and freed.
+    ///
+    /// A virtual machine may hand free memory back to its host, and writing into such memory takes five times as long. A small
+    /// size would fit into the memory that the task before it left, and a large one would not. So `freed` is what the task writes,
+    /// and what the machine hands back while the task runs.
+    fn run_into_freed_memory(&self, task: &str, freed: u64, input: &Path) -> Result<Measured> {
+        self.prepare(task, input)?;
+        let occupied = machine::occupy(freed);
+        // A machine that evicts idle pages takes a file that was read only once for idle.
+        self.prepare(task, input)?;
+        let mut process = self.prepare(task, input)?;
+        drop(occupied);
+        Measured::of(&mut process)
     }
 }
 
@@ -95,17 +121,49 @@ fn cost_of_a_row(what: &str, sizes: &[Size], samples: Vec<Samples>) -> Result<Ro
         cost.collect()
     };
     let (wall, cpu) = (costs(|of| &of.wall_seconds), costs(|of| &of.cpu_seconds));
+    let relative = relative_costs(sizes.iter().map(|size| size.rows), &samples);
     let cells = [
         joined(wall.iter().map(|cost| cost.round())) + " ns a row",
-        "the cheapest of them".to_owned(),
+        joined(relative.iter().map(|cost| (cost * 100.0).round())) + " % of a turn's mean",
         joined(cpu.iter().map(|cost| cost.round())) + " ns of processors",
     ];
     // The highest cost of a row may be a tenth more than the lowest.
     let head = format!("growth of {what} | cost-spread | 1.1 | -");
-    let ratio = percentile(&wall, 1.0) / percentile(&wall, 0.0);
+    let ratio = percentile(&relative, 1.0) / percentile(&relative, 0.0);
     let mut row = Row::new(&head, &millions(sizes), ratio, cells)?;
     row.samples = samples;
     Ok(row)
+}
+
+/// For each size, the median of its cost of a row divided by the mean cost of all sizes in the same turn. The speed of a shared
+/// machine changes from turn to turn, and this division takes the change out.
+fn relative_costs(rows: impl Iterator<Item = u64>, samples: &[Samples]) -> Vec<f64> {
+    let of_size = |(rows, of): (u64, &Samples)| {
+        let costs = of.wall_seconds.iter().map(|wall| wall / rows as f64);
+        costs.collect()
+    };
+    let costs: Vec<Vec<f64>> = rows.zip(samples).map(of_size).collect();
+    let mean = |turn: usize| costs.iter().map(|of| of[turn]).sum::<f64>() / costs.len() as f64;
+    let median = |of: &Vec<f64>| {
+        let relative = of.iter().enumerate().map(|(turn, cost)| cost / mean(turn));
+        percentile(&relative.collect::<Vec<_>>(), 0.5)
+    };
+    costs.iter().map(median).collect()
+}
+
+/// The cost of a row at the largest size, against that at the usual size.
+fn ten_times(sizes: &[Size], samples: &[Samples]) -> Result<Row> {
+    let (large, usual) = (&samples[LARGEST], &samples[USUAL]);
+    let more_rows = sizes[LARGEST].rows as f64 / sizes[USUAL].rows as f64;
+    let busy = percentile(&large.cpu_seconds, 0.5) / large.median();
+    let cells = [
+        large.text(),
+        format!("{}: {}", usual.side, usual.text()),
+        format!("{busy:.1} processors busy"),
+    ];
+    let head = "  a row at ten times the usual size | times-as-long | 1.1 | -";
+    let ratio = large.times_as_long_as(usual) / more_rows;
+    Row::new(head, &large.side, ratio, cells)
 }
 
 /// How much more memory the process took at a larger size than at the usual one, RocksDB's share included.
@@ -128,4 +186,19 @@ fn millions(sizes: &[Size]) -> String {
 fn joined(figures: impl Iterator<Item = f64>) -> String {
     let figures: Vec<String> = figures.map(|figure| figure.to_string()).collect();
     figures.join("/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dearer_size_shows_however_fast_the_machine_is_in_each_turn() {
+        let samples = [[1., 4., 2.], [30., 120., 60.]].map(|seconds| Samples {
+            side: String::new(),
+            wall_seconds: seconds.into(),
+            cpu_seconds: Vec::new(),
+        });
+        assert_eq!(relative_costs([1, 10].into_iter(), &samples), [0.5, 1.5]);
+    }
 }

@@ -141,7 +141,19 @@ pub fn rest(rows: u64) -> Vec<u8> {
     let share = rows.min(ROWS_FOR_REST) as f64 / ROWS_FOR_REST as f64;
     thread::sleep(REST.mul_f64(share));
     let small = small_free_pieces(&read("/proc/buddyinfo")).min(MAX_OCCUPIED);
-    black_box(vec![1; (small as f64 * share) as usize])
+    occupy((small as f64 * share) as u64)
+}
+
+/// Uses this many bytes of memory until the result is dropped, but leaves a quarter of the memory that is available.
+pub fn occupy(bytes: u64) -> Vec<u8> {
+    let most = available(&read("/proc/meminfo")) / 4 * 3;
+    black_box(vec![1; bytes.min(most) as usize])
+}
+
+fn available(meminfo: &str) -> u64 {
+    let mut lines = meminfo.lines();
+    let kib = lines.find_map(|line| line.strip_prefix("MemAvailable:")?.strip_suffix(" kB"));
+    kib.and_then(|kib| kib.trim().parse().ok()).unwrap_or(0_u64) << 10
 }
 
 /// Bytes of free memory in pieces of less than 2 MiB. A line of `buddyinfo` names a zone in four words, and then counts its free
@@ -183,6 +195,12 @@ mod tests {
         let zones =
             "Node 0, zone DMA 3 0 0 0 0 0 0 0 1 7 7\nNode 0, zone Normal 0 5 0 0 0 0 0 0 0 7 7\n";
         assert_eq!(small_free_pieces(zones), (3 * 4 + 1024 + 5 * 8) << 10);
+    }
+
+    #[test]
+    fn available_memory_is_found_where_the_kernel_writes_it() {
+        assert_eq!(available("MemFree:  1 kB\nMemAvailable:    3 kB\n"), 3072);
+        assert_eq!(occupy(5000).len(), 5000);
     }
 
     #[test]

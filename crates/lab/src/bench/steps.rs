@@ -27,9 +27,10 @@ const LAYOUTS: [(f64, &str); 2] = [(0.0, "compacted"), (0.25, "1/4 unmerged")];
 /// The sizes at which memory is measured, in quarters of the number of rows.
 const QUARTERS: [u64; 3] = [1, 4, 16];
 
-/// The length in bytes of a snapshot of Mainnet, which is the most that blob IDs are measured with, and for each row of
-/// the databases that other steps measure.
+/// The length in bytes of a snapshot of Mainnet. Blob IDs are measured with a file of at most this length.
 const LARGEST_BLOB: u64 = 223_346_688;
+
+/// Bytes of that file for each of `--rows`, so that a trial run with few rows has a short file.
 const BLOB_BYTES_FOR_ROW: u64 = 112;
 
 const BLOB_ID: &str = "\
@@ -47,12 +48,12 @@ pub(super) struct Peak {
     /// Of the process that does the task, in MiB.
     work: f64,
     /// Of a process that only prepares the task, in MiB.
-    rest: f64,
+    idle: f64,
 }
 
 impl Peak {
-    fn beyond_rest(&self) -> f64 {
-        self.work - self.rest
+    fn beyond_idle(&self) -> f64 {
+        self.work - self.idle
     }
 }
 
@@ -109,16 +110,30 @@ impl Bench {
         Ok(made)
     }
 
-    /// Does a task in a process of its own, after its input was read into memory and the disk has come to rest.
+    /// Does a task in a process of its own, after its input was read into memory and all writes have reached the disk.
     pub(super) fn task(&self, task: &str, input: &Path) -> Result<Measured> {
+        let Some(task) = task.strip_prefix("rested ") else {
+            return Measured::of(&mut self.prepare(task, input)?);
+        };
+        self.clear_output()?;
+        let _at_rest = machine::rest(self.rows);
+        Measured::of(&mut self.prepare(task, input)?)
+    }
+
+    /// Removes the output of the task before, waits for the disk, and returns the path of the next output.
+    fn clear_output(&self) -> Result<PathBuf> {
         let output = self.dir.join("output");
         remove(&output)?;
         machine::settle(&self.dir)?;
-        let rested = task.strip_prefix("rested ");
-        let _at_rest = rested.map(|_| machine::rest(self.rows));
+        Ok(output)
+    }
+
+    /// Clears the output, reads the input of a task into memory, and returns the process that will do the task.
+    pub(super) fn prepare(&self, task: &str, input: &Path) -> Result<Command> {
+        let output = self.clear_output()?;
         let mut process = Command::new(&self.program);
         process.arg("child");
-        for word in rested.unwrap_or(task).split(' ') {
+        for word in task.split(' ') {
             let ending = word.strip_prefix("IN");
             if let Some(ending) = ending.filter(|end| end.is_empty() || end.starts_with('.')) {
                 let mut path = input.as_os_str().to_owned();
@@ -135,7 +150,7 @@ impl Bench {
                 });
             }
         }
-        Ok(serde_json::from_str(&crate::output(&mut process)?)?)
+        Ok(process)
     }
 
     /// Fetching from a mirror on this machine, where the network costs next to nothing.
@@ -181,12 +196,12 @@ impl Bench {
         row_of_peaks(what, &format!("{:.1} MiB", mib(file)?), &[peak])
     }
 
-    /// The peak memory of the task `work`, and of the task `rest`, which only prepares it.
-    pub(super) fn peak(&self, rows: u64, input: &Path, work: &str, rest: &str) -> Result<Peak> {
+    /// The peak memory of the task `work`, and of the task `idle`, which only prepares it.
+    pub(super) fn peak(&self, rows: u64, input: &Path, work: &str, idle: &str) -> Result<Peak> {
         Ok(Peak {
             rows,
             work: self.task(work, input)?.peak_mib,
-            rest: self.task(rest, input)?.peak_mib,
+            idle: self.task(idle, input)?.peak_mib,
         })
     }
 
@@ -202,8 +217,8 @@ impl Bench {
                 if layout == "compacted" {
                     verify.push(self.peak(rows, &db, "verify IN.bin", "nothing")?);
                     // RocksDB's own share of an open database is no part of a restore.
-                    let (work, rest) = ("restore IN.bin IN.new", "open IN.new");
-                    restore.push(self.peak(rows, &db, work, rest)?);
+                    let (work, idle) = ("restore IN.bin IN.new", "open IN.new");
+                    restore.push(self.peak(rows, &db, work, idle)?);
                 }
             }
             table.push(row_of_peaks("peak memory of create", layout, &create)?);
@@ -231,13 +246,13 @@ impl Bench {
 pub(super) fn row_of_peaks(what: &str, on: &str, peaks: &[Peak]) -> Result<Row> {
     let each =
         |show: &dyn Fn(&Peak) -> String| peaks.iter().map(show).collect::<Vec<_>>().join(" / ");
-    let most = peaks.iter().map(Peak::beyond_rest).fold(f64::NAN, f64::max);
+    let most = peaks.iter().map(Peak::beyond_idle).fold(f64::NAN, f64::max);
     let cells = [
         each(&|peak| format!("{:.1}", peak.work)) + " MiB",
-        each(&|peak| format!("{:.1}", peak.rest)) + " MiB without the work",
+        each(&|peak| format!("{:.1}", peak.idle)) + " MiB without the work",
         format!(
-            "buffers if it does not grow: {} MiB beyond at {} M rows",
-            each(&|peak| format!("{:.1}", peak.beyond_rest())),
+            "the work takes {} MiB at {} M rows",
+            each(&|peak| format!("{:.1}", peak.beyond_idle())),
             each(&|peak| format!("{:.1}", peak.rows as f64 / 1e6)),
         ),
     ];

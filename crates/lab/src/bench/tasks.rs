@@ -9,6 +9,7 @@ use std::io::{self, BufReader, Read as _, Write as _};
 use std::num::NonZeroUsize;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -64,6 +65,13 @@ const NODE: usize = 65;
 pub struct Measured {
     pub took: Took,
     pub peak_mib: f64,
+}
+
+impl Measured {
+    /// Runs a process that does one task, and reads its report.
+    pub(super) fn of(process: &mut Command) -> Result<Self> {
+        Ok(serde_json::from_str(&crate::output(process)?)?)
+    }
 }
 
 /// Does a task in this process, which must do nothing else: the peak memory is that of the whole process.

@@ -54,6 +54,7 @@ fn every_row_is_in_the_table_and_in_the_json() {
         ("growth of diff", 1),
         ("growth of restore", 1),
         ("growth of check", 1),
+        ("  a row at ten times the usual size", 7),
         ("  more memory than at the usual size", 7),
         ("  the same, into memory that was just freed", 3),
     ] {
