@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::hint::select_unpredictable;
-use std::io;
+use std::io::{self, BufReader, Read};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
@@ -17,6 +17,9 @@ use super::{Checksum, Sorted, prefix};
 /// The least and the most bytes that are read from a run at a time.
 const MIN_READ_BUFFER: usize = 4 << 10;
 const MAX_READ_BUFFER: usize = 256 << 10;
+
+/// The bytes of a run that are decoded at a time.
+const WINDOW: usize = 1 << 10;
 
 /// Merges one part of all runs.
 pub(super) struct Merge<'a> {
@@ -40,7 +43,7 @@ impl<'a> Merge<'a> {
     pub(super) fn new(sorted: &'a Sorted, part: Range<usize>, budget: usize) -> io::Result<Self> {
         let most = budget / sorted.runs.len().max(1);
         let most = most.clamp(MIN_READ_BUFFER, MAX_READ_BUFFER);
-        let mut runs = Vec::new();
+        let mut runs = Vec::with_capacity(sorted.runs.len());
         for run in &sorted.runs {
             let unread = run.starts[part.start]..run.starts[part.end];
             if !unread.is_empty() {
@@ -106,31 +109,35 @@ impl<'a> Merge<'a> {
     }
 }
 
-/// Reads the items of one part of a run. Its buffer always holds the whole next item.
+/// Reads the items of one part of a run.
+///
+/// Items are decoded from a short window, which always holds the whole next one. The windows of hundreds of runs fit into the
+/// processor's cache; their buffers do not, and each item taken straight from a buffer would wait for memory.
 struct RunReader<'a> {
-    file: &'a File,
-    /// The bytes of the file that have not been in the buffer yet.
-    unread: Range<u64>,
-    buffer: Vec<u8>,
-    /// Where in the buffer the next item begins.
-    position: usize,
+    from: BufReader<Section<'a>>,
+    /// The number of bytes that have not been in the window yet.
+    unread: u64,
+    /// The bytes of the window that have not been decoded yet.
+    rest: Range<usize>,
+    window: [u8; WINDOW],
 }
 
 impl<'a> RunReader<'a> {
-    fn new(file: &'a File, unread: Range<u64>, most: usize) -> io::Result<Self> {
-        let length = (unread.end - unread.start).min(most as u64) as usize;
+    fn new(file: &'a File, bytes: Range<u64>, most: usize) -> io::Result<Self> {
+        let unread = bytes.end - bytes.start;
+        let buffer = unread.min(most as u64) as usize;
         let mut reader = Self {
-            file,
+            from: BufReader::with_capacity(buffer, Section { file, bytes }),
             unread,
-            buffer: vec![0; length],
-            position: length,
+            rest: 0..0,
+            window: [0; WINDOW],
         };
         reader.fill()?;
         Ok(reader)
     }
 
     fn rest(&self) -> &[u8] {
-        &self.buffer[self.position..]
+        &self.window[self.rest.clone()]
     }
 
     /// The blob ID of the next item, unless the run has ended.
@@ -144,25 +151,38 @@ impl<'a> RunReader<'a> {
         let next = item::read(&mut after)?;
         let length = before.len() - after.len();
         checksum.add(&before[..length]);
-        self.position += length;
-        if self.rest().len() < item::LONGEST && !self.unread.is_empty() {
+        self.rest.start += length;
+        if self.rest.len() < item::LONGEST && self.unread > 0 {
             self.fill()?;
         }
         Ok(next)
     }
 
-    /// Moves the rest to the front of the buffer, and reads as much as fits behind it.
+    /// Moves the rest to the front of the window, and reads as much as fits behind it.
     fn fill(&mut self) -> io::Result<()> {
-        let kept = self.rest().len();
-        let more = (self.unread.end - self.unread.start).min(self.position as u64);
-        self.buffer.copy_within(self.position.., 0);
-        self.buffer.truncate(kept + more as usize);
-        self.position = 0;
-        let (space, offset) = (&mut self.buffer[kept..], self.unread.start);
-        self.unread.start += more;
-        match self.file.read_exact_at(space, offset) {
+        let kept = self.rest.len();
+        let more = self.unread.min((WINDOW - kept) as u64);
+        self.window.copy_within(self.rest.clone(), 0);
+        self.rest = 0..kept + more as usize;
+        self.unread -= more;
+        match self.from.read_exact(&mut self.window[kept..self.rest.end]) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(changed()),
             read => read,
         }
+    }
+}
+
+/// The bytes of a file that are still to be read.
+struct Section<'a> {
+    file: &'a File,
+    bytes: Range<u64>,
+}
+
+impl Read for Section<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = (self.bytes.end - self.bytes.start).min(buffer.len() as u64) as usize;
+        let read = self.file.read_at(&mut buffer[..length], self.bytes.start)?;
+        self.bytes.start += read as u64;
+        Ok(read)
     }
 }
