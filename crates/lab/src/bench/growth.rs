@@ -14,9 +14,9 @@ use crate::bench::{Bench, machine, remove, tasks};
 /// The sizes, in halves of `--rows`: 1 to 20 million rows by default.
 const HALVES: [u64; 5] = [1, 2, 5, 10, 20];
 
-/// The places of the usual size, and of ten times that size, in [`HALVES`].
-const USUAL: usize = 1;
-const LARGEST: usize = 4;
+/// The usual size, and ten times that size.
+const USUAL: u64 = 2;
+const TEN_TIMES: u64 = 20;
 
 /// A smaller size runs several times for one sample, until it has handled as many rows as this size. The speed of a shared machine
 /// changes within seconds, so samples of short runs would vary much more than those of long ones.
@@ -38,6 +38,32 @@ const TASKS: [(&str, &str, u64); 7] = [
     ("check", "check IN.all", 250),
 ];
 
+/// The part of the growth that is measured. By default it is all of it, which takes three quarters of an hour.
+#[derive(Debug, Default, clap::Args)]
+pub struct Scope {
+    /// Measure the growth of this command only (may be given several times)
+    #[arg(long, value_name = "COMMAND", value_parser = ["create", "digest", "verify", "diff", "restore", "check"])]
+    growth_of: Vec<String>,
+    /// Measure growth only from the usual size to ten times that size
+    #[arg(long)]
+    ten_times: bool,
+}
+
+impl Scope {
+    /// Whether a part was asked for.
+    pub fn is_given(&self) -> bool {
+        self.ten_times || !self.growth_of.is_empty()
+    }
+
+    fn has_size(&self, halves: u64) -> bool {
+        !self.ten_times || [USUAL, TEN_TIMES].contains(&halves)
+    }
+
+    fn has_task(&self, task: &str) -> bool {
+        self.growth_of.is_empty() || self.growth_of.iter().any(|name| task.starts_with(name))
+    }
+}
+
 struct Size {
     halves: u64,
     rows: u64,
@@ -52,7 +78,7 @@ impl Bench {
         let dir = self.dir.join("growth");
         fs::create_dir(&dir)?;
         let mut sizes = Vec::new();
-        for halves in HALVES {
+        for halves in HALVES.into_iter().filter(|it| self.growth.has_size(*it)) {
             let (rows, database) = (self.rows * halves / 2, dir.join(halves.to_string()));
             eprintln!("making a database of {rows} rows, its snapshot, and a restored one");
             fs::rename(self.database(rows, 0.0)?, &database)?;
@@ -66,7 +92,7 @@ impl Bench {
             });
         }
         let mut table = Vec::new();
-        for (what, task, freed) in TASKS {
+        for (what, task, freed) in TASKS.into_iter().filter(|it| self.growth.has_task(it.1)) {
             let turns = self.runs * TURNS;
             eprintln!("  {what} ({turns} turns)");
             let sides = sizes.iter().fold(Sides::default(), |sides, size| {
@@ -75,10 +101,10 @@ impl Bench {
                 sides.with(format!("{} rows", size.rows), turn)
             });
             let samples = sides.run(turns)?;
-            let ten_times = ten_times(&sizes, &samples)?;
-            let spread = cost_of_a_row(what, &sizes, samples)?;
-            eprintln!("    {}", spread.ours);
-            table.extend([spread, ten_times, more_memory(&sizes)?]);
+            if !self.growth.ten_times {
+                table.push(cost_of_a_row(what, &sizes, &samples)?);
+            }
+            table.extend([ten_times(what, &sizes, &samples)?, more_memory(&sizes)?]);
         }
         remove(&dir)?;
         Ok(table)
@@ -113,15 +139,15 @@ impl Bench {
     }
 }
 
-fn cost_of_a_row(what: &str, sizes: &[Size], samples: Vec<Samples>) -> Result<Row> {
+fn cost_of_a_row(what: &str, sizes: &[Size], samples: &[Samples]) -> Result<Row> {
     // The median cost of a row in nanoseconds, at each size.
     let costs = |seconds: fn(&Samples) -> &[f64]| -> Vec<f64> {
-        let sizes = sizes.iter().zip(&samples);
+        let sizes = sizes.iter().zip(samples);
         let cost = sizes.map(|(size, of)| percentile(seconds(of), 0.5) * 1e9 / size.rows as f64);
         cost.collect()
     };
     let (wall, cpu) = (costs(|of| &of.wall_seconds), costs(|of| &of.cpu_seconds));
-    let relative = relative_costs(sizes.iter().map(|size| size.rows), &samples);
+    let relative = relative_costs(sizes.iter().map(|size| size.rows), samples);
     let cells = [
         joined(wall.iter().map(|cost| cost.round())) + " ns a row",
         joined(relative.iter().map(|cost| (cost * 100.0).round())) + " % of a turn's mean",
@@ -131,7 +157,7 @@ fn cost_of_a_row(what: &str, sizes: &[Size], samples: Vec<Samples>) -> Result<Ro
     let head = format!("growth of {what} | cost-spread | 1.1 | -");
     let ratio = percentile(&relative, 1.0) / percentile(&relative, 0.0);
     let mut row = Row::new(&head, &millions(sizes), ratio, cells)?;
-    row.samples = samples;
+    row.samples = samples.to_vec();
     Ok(row)
 }
 
@@ -152,31 +178,41 @@ fn relative_costs(rows: impl Iterator<Item = u64>, samples: &[Samples]) -> Vec<f
 }
 
 /// The cost of a row at the largest size, against that at the usual size.
-fn ten_times(sizes: &[Size], samples: &[Samples]) -> Result<Row> {
-    let (large, usual) = (&samples[LARGEST], &samples[USUAL]);
-    let more_rows = sizes[LARGEST].rows as f64 / sizes[USUAL].rows as f64;
+fn ten_times(what: &str, sizes: &[Size], samples: &[Samples]) -> Result<Row> {
+    let (large, usual) = (
+        &samples[place(sizes, TEN_TIMES)],
+        &samples[place(sizes, USUAL)],
+    );
+    let more_rows = (TEN_TIMES / USUAL) as f64;
     let busy = percentile(&large.cpu_seconds, 0.5) / large.median();
     let cells = [
         large.text(),
         format!("{}: {}", usual.side, usual.text()),
         format!("{busy:.1} processors busy"),
     ];
-    let head = "  a row at ten times the usual size | times-as-long | 1.1 | -";
+    let head = format!("a row of {what} at ten times the size | times-as-long | 1.1 | -");
     let ratio = large.times_as_long_as(usual) / more_rows;
-    Row::new(head, &large.side, ratio, cells)
+    let mut row = Row::new(&head, &large.side, ratio, cells)?;
+    row.samples = vec![large.clone(), usual.clone()];
+    Ok(row)
 }
 
 /// How much more memory the process took at a larger size than at the usual one, RocksDB's share included.
 fn more_memory(sizes: &[Size]) -> Result<Row> {
     let peaks: Vec<f64> = sizes.iter().map(|size| size.peak_mib.get()).collect();
-    let more = percentile(&peaks[USUAL..], 1.0) - peaks[USUAL];
+    let usual = place(sizes, USUAL);
+    let more = percentile(&peaks[usual..], 1.0) - peaks[usual];
     let cells = [
         joined(peaks.iter().map(|peak| peak.round())) + " MiB",
-        format!("{:.0} MiB at {} rows", peaks[USUAL], sizes[USUAL].rows),
+        format!("{:.0} MiB at {} rows", peaks[usual], sizes[usual].rows),
         "buffers, and the indexes of table files".to_owned(),
     ];
     let head = "  more memory than at the usual size | mib | 32 | -";
     Row::new(head, &millions(sizes), more, cells)
+}
+
+fn place(sizes: &[Size], halves: u64) -> usize {
+    sizes.partition_point(|size| size.halves < halves)
 }
 
 fn millions(sizes: &[Size]) -> String {

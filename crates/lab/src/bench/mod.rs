@@ -4,7 +4,7 @@
 
 pub mod baseline;
 mod divergence;
-mod growth;
+pub mod growth;
 mod loopback;
 pub mod machine;
 pub mod measure;
@@ -62,6 +62,7 @@ pub struct Bench {
     /// Rows of `per_object_blob_info`.
     pub rows: u64,
     pub runs: usize,
+    pub growth: growth::Scope,
     /// This program, which does tasks in processes of their own.
     pub program: PathBuf,
 }

@@ -9,6 +9,7 @@ use std::{env, fs};
 
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
+use lab::bench::growth::Scope;
 use lab::bench::machine::{self, Machine, Watch};
 use lab::bench::report::Report;
 use lab::bench::{Bench, Step};
@@ -39,6 +40,8 @@ struct Args {
     /// Also measure the cost for each row at 1/2, 1, 5/2, 5 and 10 times as many rows
     #[arg(long)]
     growth: bool,
+    #[command(flatten)]
+    scope: Scope,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -67,17 +70,22 @@ fn run(args: Args) -> Result<()> {
         .prefix("snapshot-bench-")
         .tempdir_in(&parent)
         .with_context(|| format!("cannot make a directory in {}", parent.display()))?;
+    let mut only = args.only;
+    if args.scope.is_given() && !args.growth {
+        only.push(Step::Growth);
+    }
     let bench = Bench {
         dir: dir.path().to_path_buf(),
         rows: args.rows,
         runs: args.runs.into(),
+        growth: args.scope,
         program,
     };
     let watch = Watch::start();
     let table = bench.run(|step| match step {
-        Step::Growth => args.growth || args.only.contains(&step),
-        Step::FullRate => args.only.contains(&step),
-        _ => args.only.is_empty() || args.only.contains(&step),
+        Step::Growth => args.growth || only.contains(&step),
+        Step::FullRate => only.contains(&step),
+        _ => only.is_empty() || only.contains(&step),
     })?;
     let report = Report {
         machine: Machine::detect(),

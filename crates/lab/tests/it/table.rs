@@ -54,7 +54,7 @@ fn every_row_is_in_the_table_and_in_the_json() {
         ("growth of diff", 1),
         ("growth of restore", 1),
         ("growth of check", 1),
-        ("  a row at ten times the usual size", 7),
+        ("a row of restore at ten times the size", 1),
         ("  more memory than at the usual size", 7),
         ("  the same, into memory that was just freed", 3),
     ] {
@@ -90,6 +90,17 @@ fn one_step_alone_can_be_asked_for() {
         text.contains("verify from page cache") && !text.contains("create"),
         "{text}"
     );
+}
+
+#[test]
+fn the_growth_of_one_command_can_be_asked_for_at_two_sizes() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let scratch = dir.path().to_str().expect("text");
+    let (ok, text, errors) = bench(&["--dir", scratch, "--ten-times", "--growth-of", "check"]);
+    assert!(ok, "{errors}");
+    assert!(text.contains("a row of check at ten times"), "{text}");
+    assert!(text.contains(" of 2 bars met"), "{text}");
+    assert_eq!(errors.matches("making a database").count(), 2, "{errors}");
 }
 
 #[test]
