@@ -45,6 +45,9 @@ pub(crate) fn prepare_environment() -> Result<()> {
 /// Has cargo build this program with the feature `checks`, and start it with the same arguments.
 #[cfg(not(feature = "checks"))]
 pub(crate) fn start_with_checks() -> Result<()> {
+    eprintln!(
+        "This task needs the whole of xtask, which takes a minute to compile the first time."
+    );
     let mut cargo = Command::new("cargo");
     cargo.args(["run", "--release", "--package=xtask", "--"]);
     Err(cargo.args(env::args_os().skip(1)).exec()).context("cannot start cargo")

@@ -107,12 +107,12 @@ pub(crate) const DEBOOTSTRAP: Need = Need {
 /// Makes sure that the tools of every build and those in `more` are installed, and prints their versions in one line. If
 /// tools are missing and not to be installed, the error contains the command that installs them.
 pub(crate) fn run(install: Install, more: &[Need]) -> Result<()> {
-    print::heading("setup");
     let sh = Shell::new()?;
     let needs = [&BUILD[..], more].concat();
     let missing = |need: &&Need| find(&sh, need.probe).is_none();
     let wanted: Vec<&Need> = needs.iter().filter(missing).collect();
     if !wanted.is_empty() {
+        print::heading("something is missing");
         for need in &wanted {
             print::note(&format!("missing: {}", need.what));
         }
@@ -130,7 +130,7 @@ pub(crate) fn run(install: Install, more: &[Need]) -> Result<()> {
     }
     let found = needs.iter().filter_map(|need| find(&sh, need.probe));
     let found: Vec<String> = found.collect();
-    print::note(&found.join(", "));
+    print::note(&format!("found {}", found.join(", ")));
     Ok(())
 }
 

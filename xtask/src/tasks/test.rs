@@ -118,6 +118,9 @@ scripts | shellcheck --version | Debian's package `shellcheck`
 fuzz | cargo fuzz --version | cargo install cargo-fuzz
 alerts | promtool --version | Debian's package `prometheus`";
 
+/// The servers that some tests start. The test runner counts a test whose server is missing as passed.
+const SERVERS: [&str; 3] = ["nginx", "rclone", "moto_server"];
+
 struct Step {
     name: &'static str,
     /// What holds when the step passes.
@@ -167,7 +170,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return Ok(());
     }
     let sh = repo::shell()?;
-    let mut outcomes = Vec::new();
+    let chosen = steps().filter(|step| left_out(options, step.name).is_none());
+    let (count, mut number, mut outcomes) = (chosen.count(), 0, Vec::new());
     for step in steps() {
         let has_failed = outcomes
             .iter()
@@ -177,12 +181,22 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             None if has_failed && !options.keep_going => {
                 Outcome::Skipped("an earlier step failed".to_owned())
             }
-            None => attempt(&sh, &step, options),
+            None => {
+                number += 1;
+                let Step { name, claim, .. } = step;
+                print::heading(&format!("step {number} of {count}, {name}: {claim}"));
+                attempt(&sh, &step, options)
+            }
         };
         outcomes.push((step.name, outcome));
     }
     print::heading("summary");
     summary(&outcomes).iter().for_each(|line| print::note(line));
+    if left_out(options, "tests").is_none()
+        && let Some(line) = missing_servers(&sh)
+    {
+        print::note(&line);
+    }
     let failed = outcomes
         .iter()
         .filter(|(_, outcome)| matches!(outcome, Outcome::Failed(_)));
@@ -204,7 +218,6 @@ enum Outcome {
 
 fn attempt(sh: &Shell, step: &Step, options: &Options) -> Outcome {
     let name = step.name;
-    print::heading(&format!("{name}: {}", step.claim));
     if let Some(remedy) = missing_tool(sh, name) {
         let why = format!("its tool is missing: {remedy}");
         print::note(&format!("skipped, as {why}"));
@@ -256,6 +269,21 @@ fn missing_tool(sh: &Shell, step: &str) -> Option<&'static str> {
     let (probe, remedy) = tool.split_once(" | ")?;
     let probe = cmd!(sh, "sh -c {probe}").ignore_stderr().read();
     probe.is_err().then_some(remedy)
+}
+
+/// A line that names the [`SERVERS`] whose tests did not run; `None` if all are installed.
+fn missing_servers(sh: &Shell) -> Option<String> {
+    let is_missing = |server: &&str| {
+        let probe = format!("command -v {server}");
+        cmd!(sh, "/bin/sh -c {probe}").read().is_err()
+    };
+    let missing: Vec<&str> = SERVERS.into_iter().filter(is_missing).collect();
+    let names = missing.join(", ");
+    (!missing.is_empty()).then(|| {
+        format!(
+            "Not installed, so the tests with them did not run: {names}. `.ci/run` fetches them."
+        )
+    })
 }
 
 /// The packages that build without RocksDB, the command line without its default features.
@@ -349,6 +377,20 @@ mod tests {
         let by_default = chosen(false, &[], &[]);
         assert_eq!(by_default.len(), steps().count() - ONLY_WITH_ALL.len());
         assert!(by_default.contains(&"tests") && !by_default.contains(&"clippy"));
+    }
+
+    #[test]
+    fn servers_that_are_not_installed_are_named() {
+        let sh = Shell::new().unwrap();
+        let dir = sh.create_temp_dir().unwrap();
+        let install = |name| std::os::unix::fs::symlink("/bin/sh", dir.path().join(name)).unwrap();
+        sh.set_var("PATH", dir.path());
+        install("rclone");
+        let line = missing_servers(&sh).unwrap();
+        assert!(line.contains(": nginx, moto_server."), "{line}");
+        install("nginx");
+        install("moto_server");
+        assert_eq!(missing_servers(&sh), None);
     }
 
     #[test]
