@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt as _;
 use snapshot_format::BlobId;
 
 use super::item::{self, Item, changed};
-use super::{Checksum, Sorted, prefix};
+use super::sorted::{Checksum, Sorted, prefix};
 
 /// The least and the most bytes that are read from a run at a time.
 const MIN_READ_BUFFER: usize = 4 << 10;

@@ -7,6 +7,7 @@
 
 mod item;
 mod merge;
+mod sorted;
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -17,93 +18,17 @@ use std::sync::Arc;
 use node_tables::Tally;
 use snapshot_file::publish;
 use snapshot_format::BlobId;
-use twox_hash::XxHash3_64;
 
 pub(crate) use item::{Item, Known};
 use merge::Merge;
+pub(crate) use sorted::Sorted;
+use sorted::{FIRST_BYTES, Run, first_byte, prefix};
 
 /// Bytes of memory in which all threads together sort objects, and later merge runs.
 pub(crate) const SORT_BUDGET: usize = 12 << 20;
 
 /// Bytes that are written to a run at a time.
 const WRITE_BUFFER: usize = 256 << 10;
-
-/// About how many objects one SST file of aggregate rows stands for. A row takes at most 158 bytes, so the file is
-/// smaller than a node's own files of 64 MiB.
-const OBJECTS_PER_FILE: u64 = 256 << 10;
-
-/// The number of values that a first byte can have.
-const FIRST_BYTES: usize = 256;
-
-/// A checksum of any number of items, whatever their order. If it is the same for the items that were written and for
-/// those that were read, none was lost or changed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Checksum {
-    objects: u64,
-    checks: u64,
-}
-
-impl Checksum {
-    fn add(&mut self, item: &[u8]) {
-        self.join(Self {
-            objects: 1,
-            checks: XxHash3_64::oneshot(item),
-        });
-    }
-
-    fn join(&mut self, other: Self) {
-        self.objects += other.objects;
-        self.checks = self.checks.wrapping_add(other.checks);
-    }
-}
-
-#[derive(Debug)]
-struct Run {
-    file: Arc<File>,
-    /// Where the objects of each first byte begin, and where the last end.
-    starts: Vec<u64>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Sorted {
-    runs: Vec<Run>,
-    /// The checksums of all items by the first byte of their blob IDs.
-    sums: [Checksum; FIRST_BYTES],
-}
-
-impl Default for Sorted {
-    fn default() -> Self {
-        let (runs, sums) = (Vec::new(), [Checksum::default(); FIRST_BYTES]);
-        Self { runs, sums }
-    }
-}
-
-impl Sorted {
-    /// Divides the blob IDs into parts, given by their first bytes. A thread makes an SST file of each part.
-    pub(crate) fn parts(&self) -> Vec<Range<usize>> {
-        divided(self.objects().div_ceil(OBJECTS_PER_FILE))
-    }
-
-    pub(crate) fn join(&mut self, other: Self) {
-        self.runs.extend(other.runs);
-        for (sum, other) in self.sums.iter_mut().zip(other.sums) {
-            sum.join(other);
-        }
-    }
-
-    pub(crate) fn objects(&self) -> u64 {
-        self.sums.iter().map(|sum| sum.objects).sum()
-    }
-}
-
-/// Divides the first bytes into about `wanted` equal parts. Their number is a power of two.
-fn divided(wanted: u64) -> Vec<Range<usize>> {
-    let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
-    let count = wanted.clamp(1, FIRST_BYTES).next_power_of_two();
-    let each = FIRST_BYTES / count;
-    let parts = (0..count).map(|part| part * each..(part + 1) * each);
-    parts.collect()
-}
 
 /// The place of an item among the bytes that a [`Sorter`] holds.
 #[derive(Clone, Copy)]
@@ -198,17 +123,6 @@ impl<'a> Sorter<'a> {
     }
 }
 
-/// The first eight bytes of a blob ID as a number. Blob IDs are hashes, so it nearly always decides their order.
-fn prefix(blob_id: &BlobId) -> u64 {
-    let (words, _) = blob_id.as_bytes().as_chunks();
-    u64::from_be_bytes(words[0])
-}
-
-fn first_byte(prefix: u64) -> usize {
-    let [first, ..] = prefix.to_be_bytes();
-    usize::from(first)
-}
-
 /// Merges one of the [`parts`](Sorted::parts) with `budget` bytes of memory. Calls `on_group` for each blob ID, in
 /// order, with the count of its objects and what else is known of the blob.
 pub(crate) fn groups<E>(
@@ -245,6 +159,7 @@ mod tests {
     use node_tables::BlobObject;
     use snapshot_format::Epoch;
 
+    use super::sorted::divided;
     use super::*;
 
     fn blob_id(number: u64, spread: u64) -> BlobId {

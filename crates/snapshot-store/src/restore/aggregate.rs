@@ -4,7 +4,7 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::{mem, thread};
 
 use serde::Serialize;
 use snapshot_format::BlobId;
@@ -18,6 +18,9 @@ use node_tables::{BlobInfo, ColumnFamily, Tally};
 use snapshot_file::Progress;
 
 const FAMILY: &str = ColumnFamily::AggregateBlobInfo.name();
+
+/// The objects that a thread reports as progress at a time. Threads that reported each would wait for each other at the counter.
+const PROGRESS_STEP: u64 = 1 << 10;
 
 /// Numbers of the rebuilt `aggregate_blob_info`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -73,14 +76,17 @@ impl Rebuilt {
             let failed = sort_error(dir.path);
             while let Some(part) = parts.get(next_part.fetch_add(1, Ordering::Relaxed)) {
                 let mut writer = SstWriter::new(dir);
-                let objects_before = rebuilt.summary.objects;
+                let mut unreported = 0;
                 groups(sorted, part, budget, &failed, |blob_id, tally, known| {
                     progress.check().map_err(&failed)?;
                     let row = rebuilt.row(*blob_id, tally, known)?;
+                    unreported += tally.objects();
+                    if unreported >= PROGRESS_STEP {
+                        progress.advance(mem::take(&mut unreported));
+                    }
                     writer.put(FAMILY, blob_id.as_bytes(), &row.encode())
                 })?;
-                // Threads that advanced for each row would wait for each other at the shared counter.
-                progress.advance(rebuilt.summary.objects - objects_before);
+                progress.advance(unreported);
                 rebuilt.files.extend(writer.finish()?);
             }
             Ok(rebuilt)

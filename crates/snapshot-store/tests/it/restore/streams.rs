@@ -122,6 +122,7 @@ fn a_run_can_be_cancelled_in_every_stage() {
             cancel_at(1);
             let built = tables.build_aggregate(&progress)?;
             assert_eq!(progress.stage().unwrap().name, "aggregating");
+            assert_eq!(progress.done(), progress.total());
             cancel_at(2);
             built.install(&progress)
         };
