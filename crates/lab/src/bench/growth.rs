@@ -8,15 +8,9 @@ use anyhow::Result;
 
 use crate::bench::measure::{Samples, Sides, Took, percentile};
 use crate::bench::report::Row;
+use crate::bench::scope::{TEN_TIMES, USUAL};
 use crate::bench::tasks::Measured;
 use crate::bench::{Bench, machine, remove, tasks};
-
-/// The sizes, in halves of `--rows`: 1 to 20 million rows by default.
-const HALVES: [u64; 5] = [1, 2, 5, 10, 20];
-
-/// The usual size, and ten times that size.
-const USUAL: u64 = 2;
-const TEN_TIMES: u64 = 20;
 
 /// A smaller size runs several times for one sample, until it has handled as many rows as this size. The speed of a shared machine
 /// changes within seconds, so samples of short runs would vary much more than those of long ones.
@@ -38,32 +32,6 @@ const TASKS: [(&str, &str, u64); 7] = [
     ("check", "check IN.all", 250),
 ];
 
-/// The part of the growth that is measured. By default it is all of it, which takes three quarters of an hour.
-#[derive(Debug, Default, clap::Args)]
-pub struct Scope {
-    /// Measure the growth of this command only (may be given several times)
-    #[arg(long, value_name = "COMMAND", value_parser = ["create", "digest", "verify", "diff", "restore", "check"])]
-    growth_of: Vec<String>,
-    /// Measure growth only from the usual size to ten times that size
-    #[arg(long)]
-    ten_times: bool,
-}
-
-impl Scope {
-    /// Whether a part was asked for.
-    pub fn is_given(&self) -> bool {
-        self.ten_times || !self.growth_of.is_empty()
-    }
-
-    fn has_size(&self, halves: u64) -> bool {
-        !self.ten_times || [USUAL, TEN_TIMES].contains(&halves)
-    }
-
-    fn has_task(&self, task: &str) -> bool {
-        self.growth_of.is_empty() || self.growth_of.iter().any(|name| task.starts_with(name))
-    }
-}
-
 struct Size {
     halves: u64,
     rows: u64,
@@ -78,7 +46,7 @@ impl Bench {
         let dir = self.dir.join("growth");
         fs::create_dir(&dir)?;
         let mut sizes = Vec::new();
-        for halves in HALVES.into_iter().filter(|it| self.growth.has_size(*it)) {
+        for &halves in self.growth.halves() {
             let (rows, database) = (self.rows * halves / 2, dir.join(halves.to_string()));
             eprintln!("making a database of {rows} rows, its snapshot, and a restored one");
             fs::rename(self.database(rows, 0.0)?, &database)?;

@@ -4,7 +4,7 @@
 
 pub mod baseline;
 mod divergence;
-pub mod growth;
+mod growth;
 mod loopback;
 pub mod machine;
 pub mod measure;
@@ -12,6 +12,7 @@ mod node;
 #[path = "../../../snapshot-trust/tests/blob_id/plain.rs"]
 mod plain_blob_id;
 pub mod report;
+pub mod scope;
 mod steps;
 pub mod tasks;
 
@@ -62,7 +63,7 @@ pub struct Bench {
     /// Rows of `per_object_blob_info`.
     pub rows: u64,
     pub runs: usize,
-    pub growth: growth::Scope,
+    pub growth: scope::Scope,
     /// This program, which does tasks in processes of their own.
     pub program: PathBuf,
 }

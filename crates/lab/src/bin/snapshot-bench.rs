@@ -9,9 +9,9 @@ use std::{env, fs};
 
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
-use lab::bench::growth::Scope;
 use lab::bench::machine::{self, Machine, Watch};
 use lab::bench::report::Report;
+use lab::bench::scope::Scope;
 use lab::bench::{Bench, Step};
 
 /// Measures the whole job against the way the released node does it, in one run.
