@@ -335,6 +335,8 @@ impl Tables {
         for row in rows {
             writer.put(&row.family, row.key, &row.value)?;
         }
+        // The tables are read back next. While a large restore aggregated, the kernel may have evicted some of their pages.
+        written.files.iter().for_each(SstFile::read_ahead);
         built.rebuilt.files.extend(written.files);
         built.rebuilt.files.extend(writer.finish()?);
         built.staging = Some(staging);

@@ -63,6 +63,13 @@ pub(super) struct SstFile {
     pub(super) rows: u64,
 }
 
+impl SstFile {
+    /// Tells the kernel to read what the page cache lacks of this file, and does not wait for it.
+    pub(super) fn read_ahead(&self) {
+        let _ = File::open(&self.path).map(|it| fadvise(&it, 0, None, Advice::WillNeed));
+    }
+}
+
 /// Writes one file after the other: at least one for each column family that has rows.
 pub(super) struct SstWriter<'a> {
     dir: &'a SstDir<'a>,
@@ -108,9 +115,8 @@ impl<'a> SstWriter<'a> {
         if let Some((mut writer, mut file)) = self.open.take() {
             writer.finish().map_err(cannot("finish", &file.path))?;
             if self.dir.read_back {
-                // RocksDB drops a finished file from the page cache. This tells the kernel to read it again, without
-                // waiting.
-                let _ = File::open(&file.path).map(|it| fadvise(&it, 0, None, Advice::WillNeed));
+                // RocksDB drops a finished file from the page cache.
+                file.read_ahead();
             }
             file.bytes = writer.file_size();
             self.files.push(file);
