@@ -28,7 +28,7 @@ const TASKS: [(&str, &str, u64); 7] = [
     ("digest of a checkpoint", "digest IN", 0),
     ("verify", "verify IN.bin", 0),
     ("diff", "diff IN.bin IN.bin", 0),
-    ("restore", "restore IN.bin OUT", 500),
+    ("restore", "restore IN.bin OUT", 800),
     ("check", "check IN.all", 250),
 ];
 
