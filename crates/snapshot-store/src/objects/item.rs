@@ -30,7 +30,7 @@ pub(crate) struct Known {
     pub(crate) has_metadata: bool,
 }
 
-/// What is sorted by blob ID.
+/// A blob object, or facts about a blob, as it is sorted by blob ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Item {
     Object(BlobObject),
