@@ -61,8 +61,9 @@ enum Task {
     Faults(tasks::programs::Arguments),
     /// Measure the whole job against the baseline and print one table
     ///
-    /// `--only STEP` measures one step, `--json FILE` writes the table as JSON too, and `--criterion` runs the
-    /// small benchmarks instead.
+    /// The whole table takes about 25 minutes on two idle cores. `--only STEP` measures one step (`create`, `verify`,
+    /// `restore` and others), `--json FILE` writes the table as JSON too, and `--criterion` runs the small benchmarks
+    /// instead.
     Bench(tasks::programs::Arguments),
     #[cfg(feature = "checks")]
     #[command(flatten)]

@@ -108,13 +108,14 @@ show_refusal blob-snapshot verify damaged.bin
 heading "7. A small cluster over several epochs, with crashes"
 echo "
     Each node follows the same events in its own time: it flushes, compacts, collects garbage and crashes when it
-    sees fit. At each boundary the hook takes a checkpoint or a snapshot. These are the digests that they come to:
+    sees fit. At each boundary the hook takes a checkpoint or a snapshot. These are the file digests of their
+    snapshots in the sealed framing:
 "
 show reference-node cluster --dir cluster --seed "$seed" --nodes 4
 last=$(sed -n 's/^ *\([0-9][0-9]*\)  .*/\1/p' .shown | tail -n 1)
 echo "
     What the nodes have kept of the last boundary, looked at from outside: the first word of each line, the content
-    digest, is the same. The second is that of the file's bytes, which a checkpoint does not have.
+    digest, is the same. The second is the file digest, which depends on the framing in which a node keeps its files.
 "
 find cluster -name "checkpoint_epoch_$last" -o -name "snapshot_epoch_$last.bin" | sort > .kept
 # shellcheck disable=SC2046 # The names have no blanks.
@@ -124,9 +125,9 @@ show blob-snapshot digest $(cat .kept)
 heading "What you saw"
 echo "
     A node keeps what it knows about blobs in RocksDB. At an epoch boundary three of its tables are the same on every
-    honest node, so each of them writes the same bytes and prints the same digest. You made such tables, wrote their
-    snapshot in both framings, had two independent decoders verify it, saw a damaged copy refused, and saw a cluster
-    agree at every boundary, crashes or not.
+    honest node, so all of them print the same content digest, and write the same bytes in the same framing. You made
+    such tables, wrote their snapshot in both framings, had two independent decoders verify it, saw a damaged copy
+    refused, and saw a cluster agree at every boundary, crashes or not.
 
     All of it is in $(pwd)
     \`blob-snapshot --help\` shows the rest; docs/format.md describes the bytes."
