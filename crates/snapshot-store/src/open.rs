@@ -53,12 +53,17 @@ pub struct OpenOptions {
     pub allow_live: bool,
 }
 
+/// The bytes that are read at a time past the page cache, where the kernel does not read ahead.
+const DIRECT_READ_BYTES: usize = 512 << 10;
+
 /// A node's database, opened read-only. Its rows do not change while it is open.
 pub struct Database {
     db: ReadOnlyDb,
     path: PathBuf,
     failures: MergeFailures,
     warnings: Vec<OpenWarning>,
+    /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the kernel.
+    pub(crate) read_ahead: usize,
 }
 
 impl std::fmt::Debug for Database {
@@ -156,11 +161,14 @@ impl Database {
             path: path.to_path_buf(),
             failures,
             warnings,
+            read_ahead: 0,
         })
     }
 
     /// Opens the working copy `path` of a database, whose write-ahead logs are in the directory `logs`. The logs are
     /// recovered as a node would do it. No file is checked before.
+    ///
+    /// The tables are read once, so they are read past the page cache, unless the file system refuses that.
     pub(crate) fn open_with_logs(
         path: &Path,
         logs: &Path,
@@ -171,15 +179,21 @@ impl Database {
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_paranoid_checks(true);
             options.set_wal_dir(logs);
-            let descriptors = descriptors(column_families, &failures);
-            Db::open_cf_descriptors_read_only(&options, dir, descriptors, false)
-                .map_err(|source| explain(logs, Damage::NONE, source))
+            let mut open = |is_direct: bool| {
+                options.set_use_direct_reads(is_direct);
+                let descriptors = descriptors(column_families, &failures);
+                Db::open_cf_descriptors_read_only(&options, dir, descriptors, false)
+            };
+            // Opening reads the end of each table file, so a refusal shows now and not during a scan.
+            let opened = open(true).or_else(|_| open(false));
+            opened.map_err(|source| explain(logs, Damage::NONE, source))
         })?;
         Ok(Self {
             db,
             path: path.to_path_buf(),
             failures,
             warnings: Vec::new(),
+            read_ahead: DIRECT_READ_BYTES,
         })
     }
 

@@ -24,18 +24,22 @@ const FILE_SIZE: usize = 64 << 20;
 /// Bytes of the first level below 0, as a node has it.
 const LEVEL_BASE_SIZE: u64 = 512 << 20;
 
-/// The options to read `column_family` with; rows that cannot be merged go to `failures`.
-///
-/// They are for an ordered scan, which reads each block once, so there is no block cache. Without a filter policy,
-/// RocksDB does not load the Bloom filters, which would take more than a byte of memory for each row.
+/// The options to read `column_family` with, in an ordered scan; rows that cannot be merged go to `failures`.
 #[must_use]
 pub fn reader_options(column_family: ColumnFamily, failures: &MergeFailures) -> Options {
+    let mut options = scan_options();
+    merge::register(&mut options, column_family, failures);
+    options
+}
+
+/// The options for a table whose blocks are read at most once, so there is no block cache. Without a filter policy,
+/// RocksDB does not load the Bloom filters, which would take more than a byte of memory for each row.
+pub(crate) fn scan_options() -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.disable_cache();
     let mut options = Options::default();
     options.set_block_based_table_factory(&blocks);
     options.set_disable_auto_compactions(true);
-    merge::register(&mut options, column_family, failures);
     options
 }
 

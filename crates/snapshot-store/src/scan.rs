@@ -123,8 +123,9 @@ impl<'a> RangeScan<'a> {
     ) -> Result<Self, ScanError> {
         let handle = database.handle(table);
         let handle = handle.ok_or(ScanError::NotOpened { table })?;
-        let iterator = database.rocksdb();
-        let iterator = iterator.raw_iterator_cf_opt(handle, range.read_options());
+        let mut options = range.read_options();
+        options.set_readahead_size(database.read_ahead);
+        let iterator = database.rocksdb().raw_iterator_cf_opt(handle, options);
         let failures = Some(database.merge_failures());
         Ok(Self::over(iterator, table, failures))
     }

@@ -134,7 +134,7 @@ fn write_tables(
         parts: Arc::new(Mutex::new(Some(next_parts))),
         reuse,
         preflight,
-        dir: &SstDir::new(path, makes_all_tables),
+        dir: &SstDir::new(path),
         epoch: makes_all_tables.then(|| source.header().epoch()),
         progress,
     };
@@ -324,7 +324,7 @@ impl Tables {
         let known = preflight.sort_known_blobs(&staging.path, progress);
         let known = known.map_err(sort_error(&staging.path))?;
         written.sorted.join(known);
-        let dir = SstDir::new(&staging.path, false);
+        let dir = SstDir::new(&staging.path);
         let threads = preflight.options.threads();
         built.rebuilt = Rebuilt::make(&written.sorted, &dir, threads, progress)?;
         let mut writer = SstWriter::new(&dir);
@@ -335,8 +335,6 @@ impl Tables {
         for row in rows {
             writer.put(&row.family, row.key, &row.value)?;
         }
-        // The tables are read back next. While a large restore aggregated, the kernel may have evicted some of their pages.
-        written.files.iter().for_each(SstFile::read_ahead);
         built.rebuilt.files.extend(written.files);
         built.rebuilt.files.extend(writer.finish()?);
         built.staging = Some(staging);

@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::num::NonZeroUsize;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
@@ -19,9 +20,10 @@ use super::released;
 use super::report::{self, Action, INSTALLING, RestoreReport};
 use super::sst::SstFile;
 use super::state::{self, BYTEWISE};
-use crate::create::{CreateOptions, create};
+use crate::create::{CreateOptions, MAX_THREADS, create};
 use crate::files::if_exists;
 use crate::open::{Damage, Database, OpenError, WalRecovery, explain};
+use crate::options::scan_options;
 use crate::rocks::{Db, MAX_OPEN_FILES, options_with};
 use node_tables::ColumnFamily;
 use snapshot_file::{Progress, filesystem, publish};
@@ -68,7 +70,12 @@ impl Built {
         if verified.snapshot.content.is_some() {
             link_default_family(target, &copy, &after).map_err(cannot("read", target))?;
             let database = Database::open_with_logs(&copy, target, &ColumnFamily::ALL)?;
-            let (header, options) = (&verified.snapshot.header, CreateOptions::default());
+            // With more threads than processors, some scan while others wait for the disk.
+            let options = CreateOptions {
+                threads: NonZeroUsize::new(MAX_THREADS),
+                ..CreateOptions::default()
+            };
+            let header = &verified.snapshot.header;
             let created = create(&database, header, io::sink(), &options, progress);
             let got = created.map_err(RestoreError::ReadBack)?.digest;
             let expected = verified.snapshot.digest;
@@ -140,9 +147,8 @@ fn replace_families(
         let dropped = db.drop_cf(&family.name);
         dropped.map_err(cannot("drop a table of", copy))?;
     }
-    // These options only take over finished files. Without a filter policy, the Bloom filters are not loaded.
-    let mut options = Options::default();
-    options.set_disable_auto_compactions(true);
+    // These options only take over finished files. A block cache would keep the first and the last block of each.
+    let options = scan_options();
     let mut ingest = IngestExternalFileOptions::default();
     ingest.set_move_files(true);
     let shards = present.map(|family| family.name.as_str());

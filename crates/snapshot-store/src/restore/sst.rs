@@ -1,14 +1,12 @@
 //! Writes sorted rows as SST files, which a database then takes over.
 //!
-//! An empty table has no file: RocksDB refuses to write one without a row. Files are synced when they
-//! are finished.
+//! An empty table has no file: RocksDB refuses to write one without a row. RocksDB syncs a finished file,
+//! and drops it from the page cache.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rocksdb::{DBCompressionType, Options, SstFileWriter};
-use rustix::fs::{Advice, fadvise};
 
 use super::error::{RestoreError, cannot};
 use crate::options;
@@ -23,20 +21,14 @@ static BEGUN: AtomicU64 = AtomicU64::new(0);
 pub(super) struct SstDir<'a> {
     pub(super) path: &'a Path,
     options: Options,
-    /// Whether the files are read again soon, and should therefore be in the page cache.
-    read_back: bool,
 }
 
 impl<'a> SstDir<'a> {
-    pub(super) fn new(path: &'a Path, read_back: bool) -> Self {
+    pub(super) fn new(path: &'a Path) -> Self {
         let mut options = options::table_options();
         // Compressing is a third of the work of a restore, and the node compresses what it compacts.
         options.set_compression_type(DBCompressionType::None);
-        Self {
-            path,
-            options,
-            read_back,
-        }
+        Self { path, options }
     }
 
     fn begin(&self, family: &str) -> Result<(SstFileWriter<'_>, SstFile), RestoreError> {
@@ -61,13 +53,6 @@ pub(super) struct SstFile {
     /// The length of the finished file; before that, the bytes of its keys and values.
     pub(super) bytes: u64,
     pub(super) rows: u64,
-}
-
-impl SstFile {
-    /// Tells the kernel to read what the page cache lacks of this file, and does not wait for it.
-    pub(super) fn read_ahead(&self) {
-        let _ = File::open(&self.path).map(|it| fadvise(&it, 0, None, Advice::WillNeed));
-    }
 }
 
 /// Writes one file after the other: at least one for each column family that has rows.
@@ -114,10 +99,6 @@ impl<'a> SstWriter<'a> {
     pub(super) fn close(&mut self) -> Result<(), RestoreError> {
         if let Some((mut writer, mut file)) = self.open.take() {
             writer.finish().map_err(cannot("finish", &file.path))?;
-            if self.dir.read_back {
-                // RocksDB drops a finished file from the page cache.
-                file.read_ahead();
-            }
             file.bytes = writer.file_size();
             self.files.push(file);
         }
