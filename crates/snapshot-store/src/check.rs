@@ -305,8 +305,7 @@ impl Run<'_> {
                     }
                 };
                 if let Some((blob_id, object)) = object {
-                    let item = Item::Object(object);
-                    sorter.push(&blob_id, &item)?;
+                    sorter.push(&blob_id, &Item::counted(object))?;
                 }
             }
         }

@@ -13,6 +13,7 @@ const DELETABLE: u8 = 0;
 const PERMANENT: u8 = 1;
 const POOLED: u8 = 2;
 const KNOWN: u8 = 3;
+const COUNTED: u8 = 4;
 
 /// A flag in the first byte: the object is certified, or the known blob is invalid.
 const CERTIFIED: u8 = 0x80;
@@ -34,7 +35,39 @@ pub(crate) struct Known {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Item {
     Object(BlobObject),
+    /// A permanent object without its ID, registration and event, in a third of the bytes.
+    Counted {
+        certified_epoch: Option<Epoch>,
+        end_epoch: Epoch,
+    },
     Known(Known),
+}
+
+impl Item {
+    /// As much of `object` as [`Tally::exact`](node_tables::Tally::exact) depends on.
+    pub(crate) const fn counted(object: BlobObject) -> Self {
+        match object {
+            BlobObject::Permanent(object) => Self::Counted {
+                certified_epoch: object.certified_epoch,
+                end_epoch: object.end_epoch,
+            },
+            _ => Self::Object(object),
+        }
+    }
+}
+
+/// A permanent object that stands for an [`Item::Counted`] in a tally. What the item lacks is zero.
+pub(super) const fn stand_in(certified_epoch: Option<Epoch>, end_epoch: Epoch) -> BlobObject {
+    BlobObject::Permanent(PermanentObject {
+        object_id: ObjectId::new([0; 32]),
+        registered_epoch: Epoch(0),
+        certified_epoch,
+        end_epoch,
+        event: EventId {
+            tx_digest: TransactionDigest::new([0; 32]),
+            event_seq: 0,
+        },
+    })
 }
 
 /// Appends the bytes of a blob ID and its item to `out`.
@@ -42,6 +75,13 @@ pub(super) fn write(blob_id: &BlobId, item: &Item, out: &mut Vec<u8>) {
     out.extend_from_slice(blob_id.as_bytes());
     let object = match item {
         Item::Object(object) => object,
+        Item::Counted {
+            certified_epoch,
+            end_epoch,
+        } => {
+            write_kind(COUNTED, *certified_epoch, out);
+            return write_epoch(*end_epoch, out);
+        }
         Item::Known(known) => {
             let invalid = known.invalid.map_or(0, |_| INVALID);
             let stored = if known.has_metadata { STORED } else { 0 };
@@ -58,9 +98,7 @@ pub(super) fn write(blob_id: &BlobId, item: &Item, out: &mut Vec<u8>) {
         BlobObject::Permanent(_) => PERMANENT,
         BlobObject::Pooled { .. } => POOLED,
     };
-    let certified = object.certified_epoch();
-    out.push(kind | certified.map_or(0, |_| CERTIFIED));
-    write_epoch(certified.unwrap_or_default(), out);
+    write_kind(kind, object.certified_epoch(), out);
     match object {
         BlobObject::Pooled { .. } => {}
         BlobObject::Deletable { end_epoch, .. } => write_epoch(*end_epoch, out),
@@ -71,6 +109,11 @@ pub(super) fn write(blob_id: &BlobId, item: &Item, out: &mut Vec<u8>) {
             write_event(&object.event, out);
         }
     }
+}
+
+fn write_kind(kind: u8, certified: Option<Epoch>, out: &mut Vec<u8>) {
+    out.push(kind | certified.map_or(0, |_| CERTIFIED));
+    write_epoch(certified.unwrap_or_default(), out);
 }
 
 fn write_epoch(epoch: Epoch, out: &mut Vec<u8>) {
@@ -114,6 +157,13 @@ pub(super) fn read(from: &mut &[u8]) -> io::Result<(BlobId, Item)> {
             object_id: ObjectId::new(take(from)?),
             event: event(from)?,
         }),
+        COUNTED => {
+            let counted = Item::Counted {
+                certified_epoch,
+                end_epoch: epoch(from)?,
+            };
+            return Ok((blob_id, counted));
+        }
         _ => return Err(changed()),
     };
     Ok((blob_id, Item::Object(object)))
@@ -174,7 +224,7 @@ mod tests {
             };
             let permanent = BlobObject::Permanent(permanent);
             let [a, b, c] = [permanent, deletable, pooled].map(Item::Object);
-            for item in [a, b, c, Item::Known(known)] {
+            for item in [a, b, c, Item::counted(permanent), Item::Known(known)] {
                 let mut bytes = Vec::new();
                 write(&blob_id, &item, &mut bytes);
                 assert!((SHORTEST..=LONGEST).contains(&bytes.len()));

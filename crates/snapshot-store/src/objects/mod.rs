@@ -139,6 +139,10 @@ pub(crate) fn groups<E>(
         while let Some((_, item)) = next.filter(|(same, _)| *same == blob_id) {
             match item {
                 Item::Object(object) => tally.add(&object),
+                Item::Counted {
+                    certified_epoch,
+                    end_epoch,
+                } => tally.add(&item::stand_in(certified_epoch, end_epoch)),
                 Item::Known(more) => {
                     known.invalid = known.invalid.or(more.invalid);
                     known.has_metadata |= more.has_metadata;
