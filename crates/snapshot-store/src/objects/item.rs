@@ -22,6 +22,22 @@ const INVALID: u8 = CERTIFIED;
 /// A flag in the first byte: the node stores the metadata of the known blob.
 const STORED: u8 = 0x40;
 
+/// The length of an item by the byte after its blob ID. A table spares the processor a guess for each item.
+const LENGTHS: [u8; 256] = {
+    let (mut lengths, mut byte) = ([0; 256], 0);
+    while byte < lengths.len() {
+        lengths[byte] = match byte as u8 & !(CERTIFIED | STORED) {
+            PERMANENT => LONGEST as u8,
+            POOLED => 37,
+            KNOWN if byte as u8 & INVALID == 0 => SHORTEST as u8,
+            KNOWN => 77,
+            _ => 41,
+        };
+        byte += 1;
+    }
+    lengths
+};
+
 /// Facts about a blob that its objects do not show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Known {
@@ -123,6 +139,14 @@ fn write_epoch(epoch: Epoch, out: &mut Vec<u8>) {
 fn write_event(event: &EventId, out: &mut Vec<u8>) {
     out.extend_from_slice(event.tx_digest.as_bytes());
     out.extend_from_slice(&event.event_seq.to_le_bytes());
+}
+
+/// The blob ID and the length of the item at the front of `bytes`, unless that is incomplete.
+#[inline]
+pub(super) fn peek(bytes: &[u8]) -> Option<(BlobId, usize)> {
+    let (blob_id, rest) = bytes.split_first_chunk()?;
+    let length = usize::from(LENGTHS[usize::from(*rest.first()?)]);
+    (length <= bytes.len()).then_some((BlobId::new(*blob_id), length))
 }
 
 /// Takes a blob ID and its item from the front of `from`.
@@ -230,7 +254,9 @@ mod tests {
                 assert!((SHORTEST..=LONGEST).contains(&bytes.len()));
                 for cut in 0..bytes.len() {
                     assert!(read(&mut &bytes[..cut]).is_err());
+                    assert_eq!(peek(&bytes[..cut]), None);
                 }
+                assert_eq!(peek(&bytes), Some((blob_id, bytes.len())));
                 bytes.push(0);
                 let mut rest = bytes.as_slice();
                 assert_eq!(read(&mut rest).expect("whole"), (blob_id, item));

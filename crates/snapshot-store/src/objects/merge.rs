@@ -1,188 +1,166 @@
 //! Merges sorted runs into the order of blob IDs.
 //!
-//! The number of runs grows with the rows, and the cost of an item hardly may. So the runs meet in a tournament of small
-//! numbers: twice as many runs cost one more comparison, whose result the processor need not guess.
+//! The number of runs grows with the rows, and the cost of an item hardly may. A heap of runs would turn to another run for each
+//! item, and wait for memory each time once there are hundreds. So the merge goes in rounds: it takes from each run all items up to
+//! a common blob ID, and sorts these.
 
 use std::fs::File;
-use std::hint::select_unpredictable;
-use std::io::{self, BufReader, Read};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::{io, iter};
 
 use snapshot_format::BlobId;
 
-use super::item::{self, Item, changed};
-use super::sorted::{Checksum, Sorted, prefix};
+use super::item::{self, Item, LONGEST, changed};
+use super::sorted::{Checksum, Place, Run, Sorted, prefix, sort};
 
-/// The least and the most bytes that are read from a run at a time.
-const MIN_READ_BUFFER: usize = 4 << 10;
-const MAX_READ_BUFFER: usize = 256 << 10;
+/// The least and the most bytes of the buffer of a run.
+const MIN_BUFFER: u64 = 4 << 10;
+const MAX_BUFFER: u64 = 256 << 10;
 
-/// The bytes of a run that are decoded at a time.
-const WINDOW: usize = 1 << 10;
+/// The number of items that are copied before any is decoded, so that the processor waits for the memory of several at once.
+const BATCH: usize = 64;
 
-/// Merges one part of all runs.
-pub(super) struct Merge<'a> {
-    runs: Vec<RunReader<'a>>,
-    /// The second half has the head of each run. Place `n` before it has the first of the places `2n` and `2n + 1`, so
-    /// place 1 has the first of all. Place 0 is not used.
-    tournament: Vec<Head>,
-    /// The items that were read from the part, and those that had been written to it.
-    read: Checksum,
-    written: Checksum,
-}
-
-/// The next blob ID of a run, by its [`prefix`]. A run that has ended has the highest.
-#[derive(Clone, Copy)]
-struct Head {
-    prefix: u64,
-    run: usize,
-}
-
-impl<'a> Merge<'a> {
-    pub(super) fn new(sorted: &'a Sorted, part: Range<usize>, budget: usize) -> io::Result<Self> {
-        let most = budget / sorted.runs.len().max(1);
-        let most = most.clamp(MIN_READ_BUFFER, MAX_READ_BUFFER);
-        let mut runs = Vec::with_capacity(sorted.runs.len());
-        for run in &sorted.runs {
-            let unread = run.starts[part.start]..run.starts[part.end];
-            if !unread.is_empty() {
-                runs.push(RunReader::new(&run.file, unread, most)?);
+/// Calls `on_item` with the items of one part of all runs, in order. After the last one, fails if the checksums differ.
+///
+/// The buffers of the runs take `budget` bytes, and the places of their items up to half as many.
+pub(super) fn merge<E>(
+    sorted: &Sorted,
+    part: &Range<usize>,
+    budget: usize,
+    error: impl Fn(io::Error) -> E,
+    mut on_item: impl FnMut(&BlobId, &Item) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut round = Round::new(sorted, part, budget);
+    let mut read = Checksum::default();
+    let mut batch = [[0; LONGEST]; BATCH];
+    while round.advance().map_err(&error)? {
+        for places in round.places.chunks(BATCH) {
+            for (copy, place) in batch.iter_mut().zip(places) {
+                copy.copy_from_slice(&round.bytes[place.range().start..][..LONGEST]);
+            }
+            for (copy, place) in batch.iter().zip(places) {
+                let mut bytes = &copy[..place.range().len()];
+                read.add(bytes);
+                let (blob_id, item) = item::read(&mut bytes).map_err(&error)?;
+                on_item(&blob_id, &item)?;
             }
         }
-        let mut merge = Self {
+    }
+    let mut written = Checksum::default();
+    let sums = &sorted.sums[part.clone()];
+    sums.iter().for_each(|sum| written.join(*sum));
+    match read == written {
+        true => Ok(()),
+        false => Err(error(changed())),
+    }
+}
+
+/// The items that come next of all runs.
+struct Round<'a> {
+    runs: Vec<RunReader<'a>>,
+    /// The buffers of all runs, and then room for the longest item, so that each item can be copied with that length.
+    bytes: Vec<u8>,
+    /// The items of this round, in order.
+    places: Vec<Place>,
+}
+
+impl<'a> Round<'a> {
+    /// Divides `budget` among the runs by their bytes in `part`, so that all buffers reach about the same blob ID.
+    fn new(sorted: &'a Sorted, part: &Range<usize>, budget: usize) -> Self {
+        let section = |run: &Run| run.starts[part.start]..run.starts[part.end];
+        let total: u64 = sorted.runs.iter().map(|run| length(&section(run))).sum();
+        let share = budget as f64 / total as f64;
+        let (mut runs, mut end) = (Vec::new(), 0);
+        for run in sorted.runs.iter().filter(|run| !section(run).is_empty()) {
+            let (start, unread) = (end, section(run));
+            let wanted = (length(&unread) as f64 * share) as u64;
+            end += wanted.clamp(MIN_BUFFER, MAX_BUFFER).min(length(&unread)) as usize;
+            runs.push(RunReader {
+                file: &run.file,
+                unread,
+                buffer: start..end,
+                rest: start..start,
+                last: None,
+            });
+        }
+        Self {
             runs,
-            tournament: Vec::new(),
-            read: Checksum::default(),
-            written: Checksum::default(),
-        };
-        for sum in &sorted.sums[part] {
-            merge.written.join(*sum);
+            bytes: vec![0; end + LONGEST],
+            places: Vec::new(),
         }
-        let count = merge.runs.len();
-        let heads = (0..count).chain(0..count).map(|run| merge.head(run));
-        merge.tournament = heads.collect();
-        for place in (1..count).rev() {
-            let [a, b] = [2 * place, 2 * place + 1].map(|place| merge.tournament[place]);
-            merge.tournament[place] = merge.first(a, b);
-        }
-        Ok(merge)
     }
 
-    /// The next item. After the last one, fails if the checksums differ.
-    #[inline]
-    pub(super) fn next(&mut self) -> io::Result<Option<(BlobId, Item)>> {
-        let run = self.tournament.get(1).map(|head| head.run);
-        let Some(run) = run.filter(|run| !self.runs[*run].rest().is_empty()) else {
-            return match self.read == self.written {
-                true => Ok(None),
-                false => Err(changed()),
-            };
-        };
-        let next = self.runs[run].next(&mut self.read)?;
-        let (mut place, mut first) = (self.runs.len() + run, self.head(run));
-        while place > 1 {
-            self.tournament[place] = first;
-            first = self.first(first, self.tournament[place ^ 1]);
-            place /= 2;
+    /// Moves on to the next round, and returns whether it has items. It has at least those in the buffer that ends first.
+    fn advance(&mut self) -> io::Result<bool> {
+        for run in &mut self.runs {
+            run.fill(&mut self.bytes)?;
         }
-        self.tournament[1] = first;
-        Ok(Some(next))
-    }
-
-    fn head(&self, run: usize) -> Head {
-        let blob_id = self.runs[run].blob_id();
-        let prefix = blob_id.as_ref().map_or(u64::MAX, prefix);
-        Head { prefix, run }
-    }
-
-    #[inline]
-    fn first(&self, a: Head, b: Head) -> Head {
-        if a.prefix != b.prefix {
-            return select_unpredictable(a.prefix < b.prefix, a, b);
+        // No run has an unread item before this blob ID.
+        let bound = self.runs.iter().filter_map(|run| run.last).min();
+        let bound = bound.unwrap_or(BlobId::new([u8::MAX; 32]));
+        self.places.clear();
+        for run in &mut self.runs {
+            let places = iter::from_fn(|| run.take(&self.bytes, &bound));
+            self.places.extend(places);
         }
-        match (self.runs[a.run].blob_id(), self.runs[b.run].blob_id()) {
-            (Some(of_a), Some(of_b)) if of_b < of_a => b,
-            (Some(_), _) => a,
-            (None, _) => b,
-        }
+        sort(&mut self.places, &self.bytes);
+        Ok(!self.places.is_empty())
     }
 }
 
-/// Reads the items of one part of a run.
-///
-/// Items are decoded from a short window, which always holds the whole next one. The windows of hundreds of runs fit into the
-/// processor's cache; their buffers do not, and each item taken straight from a buffer would wait for memory.
+const fn length(bytes: &Range<u64>) -> u64 {
+    bytes.end - bytes.start
+}
+
+/// Reads one part of a run into its buffer, which is a range of the bytes of a [`Round`].
 struct RunReader<'a> {
-    from: BufReader<Section<'a>>,
-    /// The number of bytes that have not been in the window yet.
-    unread: u64,
-    /// The bytes of the window that have not been decoded yet.
-    rest: Range<usize>,
-    window: [u8; WINDOW],
-}
-
-impl<'a> RunReader<'a> {
-    fn new(file: &'a File, bytes: Range<u64>, most: usize) -> io::Result<Self> {
-        let unread = bytes.end - bytes.start;
-        let buffer = unread.min(most as u64) as usize;
-        let mut reader = Self {
-            from: BufReader::with_capacity(buffer, Section { file, bytes }),
-            unread,
-            rest: 0..0,
-            window: [0; WINDOW],
-        };
-        reader.fill()?;
-        Ok(reader)
-    }
-
-    fn rest(&self) -> &[u8] {
-        &self.window[self.rest.clone()]
-    }
-
-    /// The blob ID of the next item, unless the run has ended.
-    fn blob_id(&self) -> Option<BlobId> {
-        self.rest().first_chunk().copied().map(BlobId::new)
-    }
-
-    #[inline]
-    fn next(&mut self, checksum: &mut Checksum) -> io::Result<(BlobId, Item)> {
-        let (before, mut after) = (self.rest(), self.rest());
-        let next = item::read(&mut after)?;
-        let length = before.len() - after.len();
-        checksum.add(&before[..length]);
-        self.rest.start += length;
-        if self.rest.len() < item::LONGEST && self.unread > 0 {
-            self.fill()?;
-        }
-        Ok(next)
-    }
-
-    /// Moves the rest to the front of the window, and reads as much as fits behind it.
-    fn fill(&mut self) -> io::Result<()> {
-        let kept = self.rest.len();
-        let more = self.unread.min((WINDOW - kept) as u64);
-        self.window.copy_within(self.rest.clone(), 0);
-        self.rest = 0..kept + more as usize;
-        self.unread -= more;
-        match self.from.read_exact(&mut self.window[kept..self.rest.end]) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(changed()),
-            read => read,
-        }
-    }
-}
-
-/// The bytes of a file that are still to be read.
-struct Section<'a> {
     file: &'a File,
-    bytes: Range<u64>,
+    /// The bytes of the file that have not been in the buffer yet.
+    unread: Range<u64>,
+    buffer: Range<usize>,
+    /// The bytes of the buffer that no round has taken yet.
+    rest: Range<usize>,
+    /// The blob ID of the last whole item in the buffer, unless the buffer has the end of the part.
+    last: Option<BlobId>,
 }
 
-impl Read for Section<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = (self.bytes.end - self.bytes.start).min(buffer.len() as u64) as usize;
-        let read = self.file.read_at(&mut buffer[..length], self.bytes.start)?;
-        self.bytes.start += read as u64;
-        Ok(read)
+impl RunReader<'_> {
+    /// Takes the next item of the buffer, unless it comes after `bound`.
+    #[inline]
+    fn take(&mut self, bytes: &[u8], bound: &BlobId) -> Option<Place> {
+        let (blob_id, length) = item::peek(&bytes[self.rest.clone()])?;
+        if prefix(&blob_id) >= prefix(bound) && blob_id > *bound {
+            return None;
+        }
+        let start = self.rest.start;
+        self.rest.start += length;
+        Some(Place::new(&blob_id, start..self.rest.start))
+    }
+
+    /// Fills the buffer, if a quarter of it is free. Filling it in every round would move most of it for a few new items.
+    fn fill(&mut self, bytes: &mut [u8]) -> io::Result<()> {
+        let free = self.buffer.len() - self.rest.len();
+        if self.unread.is_empty() || free < self.buffer.len() / 4 {
+            return Ok(());
+        }
+        let more = length(&self.unread).min(free as u64);
+        let kept_end = self.buffer.start + self.rest.len();
+        bytes.copy_within(self.rest.clone(), self.buffer.start);
+        self.rest = self.buffer.start..kept_end + more as usize;
+        let room = &mut bytes[kept_end..self.rest.end];
+        match self.file.read_exact_at(room, self.unread.start) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(changed()),
+            read => read?,
+        }
+        self.unread.start += more;
+        self.last = None;
+        if !self.unread.is_empty() {
+            let mut rest = &bytes[self.rest.clone()];
+            while let Some((blob_id, length)) = item::peek(rest) {
+                (self.last, rest) = (Some(blob_id), &rest[length..]);
+            }
+        }
+        Ok(())
     }
 }

@@ -20,23 +20,15 @@ use snapshot_file::publish;
 use snapshot_format::BlobId;
 
 pub(crate) use item::{Item, Known};
-use merge::Merge;
+use merge::merge;
 pub(crate) use sorted::Sorted;
-use sorted::{FIRST_BYTES, Run, first_byte, prefix};
+use sorted::{FIRST_BYTES, Place, Run, first_byte, sort};
 
 /// Bytes of memory in which all threads together sort objects, and later merge runs.
 pub(crate) const SORT_BUDGET: usize = 12 << 20;
 
 /// Bytes that are written to a run at a time.
 const WRITE_BUFFER: usize = 256 << 10;
-
-/// The place of an item among the bytes that a [`Sorter`] holds.
-#[derive(Clone, Copy)]
-struct Place {
-    prefix: u64,
-    start: u32,
-    end: u32,
-}
 
 pub(crate) struct Sorter<'a> {
     scratch: &'a Path,
@@ -73,13 +65,9 @@ impl<'a> Sorter<'a> {
         }
         let start = self.bytes.len();
         item::write(blob_id, item, &mut self.bytes);
-        let prefix = prefix(blob_id);
-        self.sorted.sums[first_byte(prefix)].add(&self.bytes[start..]);
-        self.places.push(Place {
-            prefix,
-            start: start as u32,
-            end: self.bytes.len() as u32,
-        });
+        let place = Place::new(blob_id, start..self.bytes.len());
+        self.sorted.sums[first_byte(place.prefix)].add(&self.bytes[start..]);
+        self.places.push(place);
         match self.bytes.len() + size_of_val(self.places.as_slice()) < self.budget {
             true => Ok(()),
             false => self.write_run(),
@@ -102,15 +90,11 @@ impl<'a> Sorter<'a> {
         };
         let mut out = io::BufWriter::with_capacity(WRITE_BUFFER, &*file);
         let mut starts = Vec::with_capacity(FIRST_BYTES + 1);
-        let bytes = |place: &Place| &self.bytes[place.start as usize..place.end as usize];
-        self.places.sort_unstable_by_key(|place| place.prefix);
-        for same in self.places.chunk_by_mut(|a, b| a.prefix == b.prefix) {
-            same.sort_unstable_by_key(bytes);
-        }
+        sort(&mut self.places, &self.bytes);
         for place in &self.places {
             starts.resize(first_byte(place.prefix) + 1, self.length);
-            out.write_all(bytes(place))?;
-            self.length += u64::from(place.end - place.start);
+            out.write_all(&self.bytes[place.range()])?;
+            self.length += place.range().len() as u64;
         }
         self.bytes.clear();
         self.places.clear();
@@ -132,33 +116,35 @@ pub(crate) fn groups<E>(
     error: impl Fn(io::Error) -> E,
     mut on_group: impl FnMut(&BlobId, &Tally, &Known) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut merge = Merge::new(sorted, part.clone(), budget).map_err(&error)?;
-    let mut next = merge.next().map_err(&error)?;
-    while let Some((blob_id, _)) = next {
-        let (mut tally, mut known) = (Tally::default(), Known::default());
-        while let Some((_, item)) = next.filter(|(same, _)| *same == blob_id) {
-            match item {
-                Item::Object(object) => tally.add(&object),
-                Item::Counted {
-                    certified_epoch,
-                    end_epoch,
-                } => tally.add(&item::stand_in(certified_epoch, end_epoch)),
-                Item::Known(more) => {
-                    known.invalid = known.invalid.or(more.invalid);
-                    known.has_metadata |= more.has_metadata;
-                }
-            }
-            next = merge.next().map_err(&error)?;
+    let (mut tally, mut known) = (Tally::default(), Known::default());
+    let mut group = None;
+    merge(sorted, part, budget, error, |blob_id, item| {
+        if let Some(before) = group.replace(*blob_id).filter(|before| before != blob_id) {
+            on_group(&before, &tally, &known)?;
+            (tally, known) = Default::default();
         }
-        on_group(&blob_id, &tally, &known)?;
-    }
-    Ok(())
+        match *item {
+            Item::Object(object) => tally.add(&object),
+            Item::Counted {
+                certified_epoch,
+                end_epoch,
+            } => tally.add(&item::stand_in(certified_epoch, end_epoch)),
+            Item::Known(more) => {
+                known.invalid = known.invalid.or(more.invalid);
+                known.has_metadata |= more.has_metadata;
+            }
+        }
+        Ok(())
+    })?;
+    group.map_or(Ok(()), |last| on_group(&last, &tally, &known))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+    use std::convert::identity;
+    use std::fs;
     use std::os::unix::fs::FileExt as _;
-    use std::{fs, iter};
 
     use node_tables::BlobObject;
     use snapshot_format::Epoch;
@@ -184,9 +170,12 @@ mod tests {
     }
 
     fn merged(sorted: &Sorted, part: Range<usize>) -> io::Result<Vec<BlobId>> {
-        let mut merge = Merge::new(sorted, part, 10_000)?;
-        let items = iter::from_fn(|| merge.next().transpose());
-        items.map(|item| item.map(|(blob_id, _)| blob_id)).collect()
+        let mut found = Vec::new();
+        merge(sorted, &part, 10_000, identity, |blob_id, _| {
+            found.push(*blob_id);
+            Ok(())
+        })?;
+        Ok(found)
     }
 
     #[test]
@@ -210,7 +199,7 @@ mod tests {
 
     #[test]
     fn blob_ids_that_differ_only_in_their_last_bytes_are_ordered() {
-        // The highest prefix is also that of a run which has ended.
+        // The highest prefix is also that of the bound of the last round.
         for fill in [0, 7, 0xff] {
             let blob_ids = (0..3000_u16).map(|number| {
                 let mut bytes = [fill; 32];
@@ -227,6 +216,54 @@ mod tests {
     }
 
     #[test]
+    fn groups_are_whole_across_rounds_and_runs_of_any_density() {
+        let dir = tempfile::tempdir().unwrap();
+        let (certified_epoch, end_epoch) = (Some(Epoch(3)), Epoch(9));
+        let objects = [
+            BlobObject::Pooled { certified_epoch },
+            item::stand_in(certified_epoch, end_epoch),
+        ];
+        let known = Known {
+            invalid: None,
+            has_metadata: true,
+        };
+        // Each run is several times as long as its buffer. The lowest and the highest blob ID alone fill many buffers.
+        let mut sorter = Sorter::new(dir.path(), 60_000);
+        let mut expected = BTreeMap::<BlobId, (u64, bool)>::new();
+        for number in 0..30_000 {
+            let id = match number % 5 {
+                0 => BlobId::new([0; 32]),
+                1 => BlobId::new([0xff; 32]),
+                _ => blob_id(number % 7000, 0x9e37_79b9_7f4a_7c15),
+            };
+            let object = objects[number as usize % 2];
+            let item = match number % 3 {
+                0 => Item::counted(object),
+                _ => Item::Object(object),
+            };
+            sorter.push(&id, &item).unwrap();
+            expected.entry(id).or_default().0 += 1;
+        }
+        // Known blobs come in order, so each of their runs covers a narrow range of blob IDs.
+        for (id, (_, has_metadata)) in expected.iter_mut().step_by(2) {
+            sorter.push(id, &Item::Known(known)).unwrap();
+            *has_metadata = true;
+        }
+        let sorted = sorter.finish().unwrap();
+        for (parts, budget) in [(1, 0), (1, 400_000), (4, 0), (1, usize::MAX)] {
+            let mut found = Vec::new();
+            for part in divided(parts) {
+                let grouped = groups(&sorted, &part, budget, identity, |id, tally, known| {
+                    found.push((*id, (tally.objects(), known.has_metadata)));
+                    Ok(())
+                });
+                grouped.unwrap();
+            }
+            assert_eq!(found, Vec::from_iter(expected.clone()), "{parts}, {budget}");
+        }
+    }
+
+    #[test]
     fn a_run_that_was_cut_is_an_error() {
         let sorted = sort((0..10).map(|number| blob_id(number, 5)), 1 << 16);
         for length in (0..370).rev() {
@@ -238,13 +275,16 @@ mod tests {
 
     #[test]
     fn a_run_that_changed_is_an_error() {
-        let sorted = sort((0..10).map(|number| blob_id(number, 5)), 1 << 16);
+        // The run is longer than its buffer, so that some changes meet the bound of a round.
+        let sorted = sort((0..300).map(|number| blob_id(number, 5)), 1 << 16);
         let file = &sorted.runs[0].file;
-        for offset in [0, 40, 100, 369] {
+        for offset in 0..300 * 37 {
             let mut byte = [0];
             file.read_exact_at(&mut byte, offset).unwrap();
-            file.write_all_at(&[byte[0] ^ 1], offset).unwrap();
-            assert!(merged(&sorted, 0..256).is_err(), "byte {offset}");
+            for bit in [1, 0x80] {
+                file.write_all_at(&[byte[0] ^ bit], offset).unwrap();
+                assert!(merged(&sorted, 0..256).is_err(), "byte {offset}");
+            }
             file.write_all_at(&byte, offset).unwrap();
         }
     }

@@ -1,4 +1,4 @@
-//! Sorted runs in temporary files: where their parts lie, and the checksums of their items.
+//! Sorted runs in temporary files: the order of their items, where their parts lie, and their checksums.
 
 use std::fs::File;
 use std::ops::Range;
@@ -93,4 +93,34 @@ pub(super) fn prefix(blob_id: &BlobId) -> u64 {
 pub(super) fn first_byte(prefix: u64) -> usize {
     let [first, ..] = prefix.to_be_bytes();
     usize::from(first)
+}
+
+/// The place of an item among the bytes of many.
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    pub(super) prefix: u64,
+    start: u32,
+    end: u32,
+}
+
+impl Place {
+    pub(super) fn new(blob_id: &BlobId, bytes: Range<usize>) -> Self {
+        Self {
+            prefix: prefix(blob_id),
+            start: bytes.start as u32,
+            end: bytes.end as u32,
+        }
+    }
+
+    pub(super) const fn range(&self) -> Range<usize> {
+        self.start as usize..self.end as usize
+    }
+}
+
+/// Sorts the places of items in `bytes` by blob ID.
+pub(super) fn sort(places: &mut [Place], bytes: &[u8]) {
+    places.sort_unstable_by_key(|place| place.prefix);
+    for same in places.chunk_by_mut(|a, b| a.prefix == b.prefix) {
+        same.sort_unstable_by_key(|place| &bytes[place.range()]);
+    }
 }
