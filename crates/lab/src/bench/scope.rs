@@ -7,7 +7,7 @@ const HALVES: [u64; 5] = [1, 2, 5, 10, 20];
 pub(super) const USUAL: u64 = 2;
 pub(super) const TEN_TIMES: u64 = 20;
 
-/// The part of the growth that is measured. By default it is all of it, which takes three quarters of an hour.
+/// The part of the growth that is measured. By default it is all of it, which takes about an hour.
 #[derive(Debug, Default, clap::Args)]
 pub struct Scope {
     /// Measure the growth of this command only (may be given several times)

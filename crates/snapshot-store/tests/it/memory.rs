@@ -3,17 +3,22 @@
 //! Each measurement is a process of its own: this test binary, started again for one test.
 #![cfg(target_os = "linux")]
 
+use std::fs::File;
+use std::io::IoSliceMut;
 use std::num::NonZeroUsize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, io, thread};
 
 use crate::common::{create_database, epoch_row};
 use node_tables::ColumnFamily;
 use rocksdb::WriteBatch;
+use rustix::fs::{Advice, fadvise};
+use rustix::io::{ReadWriteFlags, preadv2};
 use snapshot_file::Progress;
 use snapshot_format::{Epoch, Header, SealedHeader, Table};
 use snapshot_store::check::{CheckOptions, check};
+use snapshot_store::wal::read_manifest;
 use snapshot_store::{
     CreateOptions, Database, OpenOptions, RestoreOptions, create, create_file, restore,
 };
@@ -46,10 +51,51 @@ fn a_slow_output_does_not_make_rows_pile_up() {
 #[test]
 fn a_restore_and_a_check_take_no_more_for_more_rows() {
     let dir = tempfile::tempdir().expect("a directory");
-    let db = dir.path().join("db");
+    write_snapshot(dir.path());
+    for threads in ["1", "2", "4"] {
+        let restored = grown_kib("restores_and_checks", dir.path(), threads);
+        assert!(
+            restored < ALLOWED_RESTORE_KIB,
+            "{restored} KiB with {threads} threads"
+        );
+    }
+}
+
+#[test]
+fn a_restore_leaves_its_tables_out_of_the_page_cache() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (snapshot, target) = (write_snapshot(dir.path()), dir.path().join("restored"));
+    let control = File::open(&snapshot).expect("it was written");
+    let was_cached = is_cached(&control);
+    fadvise(&control, 0, None, Advice::DontNeed).expect("the advice is valid");
+    if !was_cached || is_cached(&control) {
+        return eprintln!("skipped: this file system does not tell what is cached");
+    }
+    let options = RestoreOptions::default();
+    restore(&[snapshot], &target, &options, &Progress::new()).expect("the snapshot is sound");
+    let manifest = read_manifest(&target).expect("it is a database");
+    let family = manifest.family(Table::PerObjectBlobInfo.name());
+    let numbers = family.expect("it was restored").tables.keys();
+    let files = numbers.map(|number| File::open(target.join(format!("{number:06}.sst"))));
+    let files: Vec<File> = files.collect::<Result<_, _>>().expect("they exist");
+    // RocksDB looks at both ends of each file, and these may meet in a short one.
+    let cached = files.iter().filter(|file| is_cached(file)).count();
+    assert!(cached < files.len() / 2, "{cached} of {}", files.len());
+}
+
+/// Whether the byte in the middle of `file` can be read without waiting for the disk.
+fn is_cached(file: &File) -> bool {
+    let middle = file.metadata().expect("it is open").len() / 2;
+    let mut byte = [0];
+    let buffers = &mut [IoSliceMut::new(&mut byte)];
+    preadv2(file, buffers, middle, ReadWriteFlags::NOWAIT).is_ok()
+}
+
+/// Writes a database and its snapshot into `dir`, and returns the path of the snapshot.
+fn write_snapshot(dir: &Path) -> PathBuf {
+    let (db, snapshot) = (dir.join("db"), dir.join("snapshot.bin"));
     write_flushed(&db);
     let database = Database::open(&db, &OpenOptions::default()).expect("it is whole");
-    let snapshot = dir.path().join("snapshot.bin");
     create_file(
         &database,
         &Header::Sealed(SealedHeader::offline(Epoch(1))),
@@ -58,13 +104,7 @@ fn a_restore_and_a_check_take_no_more_for_more_rows() {
         &Progress::new(),
     )
     .expect("the rows are sound");
-    for threads in ["1", "2", "4"] {
-        let restored = grown_kib("restores_and_checks", dir.path(), threads);
-        assert!(
-            restored < ALLOWED_RESTORE_KIB,
-            "{restored} KiB with {threads} threads"
-        );
-    }
+    snapshot
 }
 
 /// How much memory the child takes that runs the test `name`.

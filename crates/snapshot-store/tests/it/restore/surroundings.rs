@@ -1,19 +1,25 @@
-//! Databases whose tables cannot be replaced, each found before anything is built.
+//! What surrounds a restore: obstacles, each found before anything is built, and oddities that are none.
 
 use std::fs::File;
 use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::{fs, slice};
+use std::{fs, slice, thread};
 
+use nix::libc::{EINVAL, O_DIRECT, SYS_openat};
 use rocksdb::{DBPath, Options};
+use seccompiler::{
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
+    SeccompRule,
+};
 use snapshot_store::restore::{
     Condition, Finding, Obstacle, Plan, RestoreError, RestoreOptions, RestoreWarning, Source,
     condition,
 };
 use snapshot_store::{Db, OpenError, OpenOptions, WalRecovery};
 
-use super::replace::{OTHER, contents, node_database, options, snapshot};
+use super::replace::{OTHER, assert_replaced, contents, node_database, options, snapshot};
 use super::support::{all_rows, names, restored};
 use crate::common::Fixture;
 
@@ -296,4 +302,39 @@ fn the_tables_of_a_node_that_was_killed_in_a_write_are_replaced() {
     let keys: Vec<_> = rows.into_iter().map(|(key, _)| key).collect();
     assert_eq!(keys, [b"whole"]);
     assert!(matches!(condition(&db), Ok(Condition::Whole { .. })));
+}
+
+#[test]
+fn a_file_system_may_refuse_reads_past_the_page_cache() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
+    node_database(&db);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            refuse_direct_reads();
+            let direct = File::options()
+                .read(true)
+                .custom_flags(O_DIRECT)
+                .open(&file);
+            assert_eq!(direct.unwrap_err().raw_os_error(), Some(EINVAL));
+            restored(&file, &db, &options(true)).unwrap();
+        });
+    });
+    assert_replaced(&db);
+}
+
+/// Makes the kernel answer this thread, and those that it starts, as a file system without `O_DIRECT` does.
+fn refuse_direct_reads() {
+    let flag = O_DIRECT as u64;
+    let has_flag = SeccompCmpOp::MaskedEq(flag);
+    let is_direct = SeccompCondition::new(2, SeccompCmpArgLen::Dword, has_flag, flag).unwrap();
+    let rules = vec![SeccompRule::new(vec![is_direct]).unwrap()];
+    let filter = SeccompFilter::new(
+        [(SYS_openat, rules)].into(),
+        SeccompAction::Allow,
+        SeccompAction::Errno(EINVAL as u32),
+        std::env::consts::ARCH.try_into().unwrap(),
+    );
+    let filter: BpfProgram = filter.unwrap().try_into().unwrap();
+    seccompiler::apply_filter(&filter).unwrap();
 }
