@@ -28,7 +28,7 @@ use snapshot_file::Progress;
 pub struct CheckOptions {
     /// The epoch at whose beginning the tables stand. Without it, rows that have ended are not reported.
     pub epoch: Option<Epoch>,
-    /// An existing directory for temporary files: about as many bytes as the object tables have.
+    /// An existing directory for temporary files: 41 bytes for each object.
     pub scratch: PathBuf,
 }
 

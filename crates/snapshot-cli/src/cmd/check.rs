@@ -41,7 +41,7 @@ pub(crate) struct CheckArgs {
     /// Only check that no file is missing and no restore is unfinished, without opening the database
     #[arg(long, conflicts_with_all = ["epoch", "scratch_dir", "wal_recovery", "allow_live", "threads"])]
     files: bool,
-    /// Directory for temporary files, about as large as the object tables [default: $TMPDIR]
+    /// Directory for temporary files, 41 bytes for each object [default: $TMPDIR]
     #[arg(long, value_name = "DIR")]
     scratch_dir: Option<PathBuf>,
     #[command(flatten)]
