@@ -1,4 +1,4 @@
-//! What surrounds a restore: obstacles, each found before anything is built, and oddities that are none.
+//! A restore refuses an unusable target before it builds anything, and copes with damaged logs and with refused direct reads.
 
 use std::fs::File;
 use std::io::Write as _;
