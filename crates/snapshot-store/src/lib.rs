@@ -22,10 +22,10 @@
 //! rows mean, [`snapshot_format`] the bytes of a snapshot, and [`snapshot_file`] its files.
 
 pub mod check;
-mod files;
 #[deprecated = "use `node_tables` or `snapshot_file`, which have this now"]
 #[doc(hidden)]
-mod former;
+mod compat;
+mod files;
 mod invalid_blobs;
 mod limits;
 pub mod load;
@@ -64,7 +64,7 @@ pub mod open {
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use these names")]
-pub use former::*;
+pub use compat::*;
 pub use inner::create::{CreateError, CreateOptions, create, create_file, create_in, row};
 #[doc(hidden)]
 pub use inner::open::OpenStep;

@@ -14,9 +14,9 @@ use rocksdb_logs::{Family, Manifest};
 
 use super::build::Built;
 use super::error::{RestoreError, cannot};
+use super::legacy;
 use super::logs;
 use super::options::RestoreOptions;
-use super::released;
 use super::report::{self, Action, INSTALLING, RestoreReport};
 use super::sst::SstFile;
 use super::state::{self, BYTEWISE};
@@ -45,7 +45,7 @@ impl Built {
         let (target, options) = (&preflight.target, &preflight.options);
         let Some(mut staging) = self.staging else {
             // An earlier run installed the tables, and may have been killed before it removed the marks of a restore.
-            released::remove_marks(target)?;
+            legacy::remove_marks(target)?;
             return Ok(verified.report());
         };
         let copy = staging.path.join("db");
@@ -88,7 +88,7 @@ impl Built {
         let has_owner = moved.map_err(cannot("move files into", target))?;
         staging.switch(&manifest_name(&after))?;
         staging.finish()?;
-        released::remove_marks(target)?;
+        legacy::remove_marks(target)?;
         Ok(RestoreReport {
             families: report::families(files),
             aggregate: self.rebuilt.summary,

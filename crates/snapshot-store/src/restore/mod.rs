@@ -8,10 +8,10 @@ mod aggregate;
 mod build;
 mod error;
 mod install;
+mod legacy;
 mod logs;
 mod options;
 mod preflight;
-mod released;
 mod report;
 mod source;
 mod sst;
@@ -79,7 +79,7 @@ pub fn recover(
     if files.iter().any(|file| staging::contains(&target, file)) {
         return Ok(());
     }
-    released::finish(&target, options.keep_old)?;
+    legacy::finish(&target, options.keep_old)?;
     // The preflight reports a database that cannot be locked.
     if !staging::is_held(&target)?
         && let Ok(Ok(_held)) = lock::hold(&target)
@@ -122,7 +122,7 @@ pub fn condition(path: &Path) -> Result<Condition, RestoreError> {
     }
     let unreadable = cannot("read", &path);
     if !exists(&path.join("CURRENT")).map_err(&unreadable)? {
-        if staging::is_left(&path).map_err(&unreadable)? || released::is_unnamed(&path)? {
+        if staging::is_left(&path).map_err(&unreadable)? || legacy::is_unnamed(&path)? {
             return Ok(Condition::Unnamed);
         }
         let obstacle = staging::find_obstacle(&path).map_err(&unreadable)?;

@@ -12,7 +12,7 @@ use super::options::{CursorError, RestoreOptions};
 use super::report::{Action, READING, RestoreReport, RestoreWarning};
 use super::source::{Counts, Source};
 use super::state::{self, BYTEWISE, BlobSample, Previous, REVERSE};
-use super::{logs, released, staging};
+use super::{legacy, logs, staging};
 use crate::files::{exists, if_exists};
 use crate::limits;
 use crate::open::{self, OpenError, OpenOptions, WalRecovery};
@@ -67,7 +67,7 @@ impl Plan {
             target,
         };
         preflight.check_header(&source);
-        let leftover = released::obstacle(&preflight.target)?;
+        let leftover = legacy::obstacle(&preflight.target)?;
         preflight.findings.extend(leftover);
         preflight.check_target()?;
         let space = too_little_space(&preflight.target, preflight.needed);
