@@ -36,9 +36,7 @@ pub fn bulk_load(
         return Err(Obstacle::NotEmpty.at(dir).into());
     }
     let source = Source::open(&[snapshot.to_path_buf()])?;
-    let report = Plan::new(source, dir, &RestoreOptions::default())?
-        .build_tables_only(progress)?
-        .install(progress)?;
+    let report = Plan::new(source, dir, &RestoreOptions::default())?.load(progress)?;
     let of = |value: fn(&FamilySummary) -> u64| {
         PerTable::from_fn(|table| {
             let families = report.families.iter();

@@ -51,6 +51,14 @@ pub struct BlobCounts {
     pub without_objects: u64,
 }
 
+impl BlobCounts {
+    pub(super) const NONE: Self = Self {
+        certified: 0,
+        invalid: 0,
+        without_objects: 0,
+    };
+}
+
 /// The rebuilt table, or the part of it that one thread made.
 #[derive(Debug, Default)]
 pub(super) struct Rebuilt {

@@ -9,20 +9,20 @@ use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, iter, mem, thread};
 
-use snapshot_format::{Entry, Epoch, InvalidBlobs, ObjectId, Table};
+use snapshot_file::{Hashing, Progress, SnapshotSummary};
+use snapshot_format::{Entry, Epoch, InvalidBlob, ObjectId, Table};
 
-use super::aggregate::{BlobCounts, Rebuilt, sort_error};
+use super::aggregate::{Rebuilt, sort_error};
 use super::error::{RestoreError, cannot};
-use super::preflight::{Plan, Preflight, Verified, too_little_space, yet_needed};
-use super::report::{AGGREGATING, Action, BUILDING, RestoreReport};
+use super::preflight::{Preflight, too_little_space, yet_needed};
+use super::report::{AGGREGATING, BUILDING, RestoreWarning};
 use super::source::{Counts, Source};
 use super::sst::{SstDir, SstFile, SstWriter};
-use super::staging::{self, OLD, Staging};
 use super::state::{self, Previous};
+use super::target::Target;
 use crate::limits;
 use crate::objects::{Item, Known, SORT_BUDGET, Sorted, Sorter};
 use crate::open::OpenError;
-use snapshot_file::{Hashing, Progress, SnapshotSummary};
 
 /// Bytes of rows in a part. Each part becomes an SST file, which must be worth its sync. Each thread has one in memory.
 const PART_BYTES: usize = 4 << 20;
@@ -30,112 +30,45 @@ const PART_BYTES: usize = 4 << 20;
 /// Additional capacity of a part, in bytes, for the row with which it reaches its size.
 const PART_SLACK: usize = 4 << 10;
 
-/// A verified snapshot whose three tables are SST files, and whose objects are sorted. Dropping this removes the files.
-#[derive(Debug)]
-pub struct Tables {
-    verified: Verified,
-    /// `None` if the target has these tables already.
-    made: Option<(Staging, Written)>,
-}
-
-/// All tables as SST files beside the target. Dropping this removes the files.
-#[derive(Debug)]
-pub struct Built {
-    pub(super) verified: Verified,
-    /// `None` if the target has these tables already.
-    pub(super) staging: Option<Staging>,
-    /// The rebuilt `aggregate_blob_info`, and the files of all tables.
-    pub(super) rebuilt: Rebuilt,
+/// Which tables are built.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// All tables that a node resumes from. They are read back before they are installed.
+    AllTables,
+    /// Only the rows of the snapshot, to measure how long loading them takes. Nothing is sorted or read back.
+    SnapshotTablesOnly,
 }
 
 /// What one thread or all threads wrote.
 #[derive(Debug, Default)]
-struct Written {
-    files: Vec<SstFile>,
+pub(super) struct Written {
+    pub(super) files: Vec<SstFile>,
     sorted: Sorted,
-    counts: Counts,
-}
-
-impl Plan {
-    /// Reads and verifies the snapshot, and meanwhile builds its three tables as SST files beside the target, and sorts
-    /// the objects. `progress` advances in bytes of the snapshot's files.
-    ///
-    /// # Errors
-    ///
-    /// [`RestoreError::Refused`] if there is an obstacle, or another error if the snapshot cannot be read or is
-    /// damaged, or something cannot be written. The target is not changed.
-    pub fn build(self, progress: &Progress) -> Result<Tables, RestoreError> {
-        self.build_tables(Hashing::FileAndContent, progress)
-    }
-
-    /// As [`build`](Self::build), for a database of the three tables alone.
-    pub(crate) fn build_tables_only(self, progress: &Progress) -> Result<Built, RestoreError> {
-        let Tables { verified, made } = self.build_tables(Hashing::File, progress)?;
-        let (staging, written) = made.unzip();
-        let rebuilt = Rebuilt {
-            files: written.unwrap_or_default().files,
-            ..Rebuilt::default()
-        };
-        Ok(Built {
-            verified,
-            staging,
-            rebuilt,
-        })
-    }
-
-    /// Builds the three tables. If `hashing` includes the content, the other tables are to follow, so objects are
-    /// sorted.
-    fn build_tables(
-        mut self,
-        hashing: Hashing,
-        progress: &Progress,
-    ) -> Result<Tables, RestoreError> {
-        self.require_clear()?;
-        if !self.preflight.work_findings.is_empty() {
-            // Something is in the way of writing tables. That does not matter if the target has these tables already.
-            let mut verified = self.verify(progress)?;
-            verified.require_clear()?;
-            let made = None;
-            return Ok(Tables { verified, made });
-        }
-        let (source, mut preflight) = (self.source, self.preflight);
-        let staging = Staging::make(&preflight.target, preflight.lock.take())?;
-        if preflight.options.keep_old {
-            staging::keep(&preflight.target, &staging.path.join(OLD), progress)?;
-        }
-        let (snapshot, written) =
-            write_tables(source, hashing, &preflight, &staging.path, progress)?;
-        preflight.check_snapshot(&snapshot, progress)?;
-        let mut verified = Verified {
-            snapshot,
-            counts: written.counts,
-            preflight,
-        };
-        verified.require_clear()?;
-        let is_wanted = verified.preflight.action != Action::Nothing;
-        let made = is_wanted.then_some((staging, written));
-        Ok(Tables { verified, made })
-    }
+    pub(super) counts: Counts,
 }
 
 /// Reads and verifies the snapshot, while other threads write its tables into the directory `path`.
-fn write_tables(
+pub(super) fn write_tables(
     source: Source,
-    hashing: Hashing,
-    preflight: &Preflight,
+    scope: Scope,
+    target: &Target,
     path: &Path,
     progress: &Progress,
 ) -> Result<(SnapshotSummary, Written), RestoreError> {
-    let makes_all_tables = hashing == Hashing::FileAndContent;
+    let hashing = match scope {
+        Scope::AllTables => Hashing::FileAndContent,
+        Scope::SnapshotTablesOnly => Hashing::File,
+    };
     // With a capacity of 0, sending a part waits until a thread takes it.
     let (parts, next_parts) = mpsc::sync_channel(0);
     let (reuse, emptied) = mpsc::channel();
     let job = Job {
         parts: Arc::new(Mutex::new(Some(next_parts))),
         reuse,
-        preflight,
+        target,
+        scope,
         dir: &SstDir::new(path),
-        epoch: makes_all_tables.then(|| source.header().epoch()),
+        epoch: source.header().epoch(),
         progress,
     };
     let mut feed = Feed {
@@ -144,13 +77,13 @@ fn write_tables(
         part: Part::new(Table::PerObjectBlobInfo, 0, Vec::new()),
     };
     progress.enter(BUILDING, source.length().unwrap_or_default());
-    thread::scope(|scope| {
+    thread::scope(|threads| {
         let work = move || {
             // Dropping the receiver ends the reader and the other threads.
             let give_up = |_: &RestoreError| drop(job.parts().take());
             job.write().inspect_err(give_up)
         };
-        let workers = limits::spawn_up_to(scope, preflight.options.threads(), work);
+        let workers = limits::spawn_up_to(threads, target.options.threads(), work);
         let workers = workers.map_err(OpenError::from)?;
         let read = source.read(hashing, progress, |entry| feed.push(entry));
         // Sends the last rows. The part that this begins stays empty, so its table does not matter.
@@ -175,10 +108,11 @@ struct Job<'a> {
     parts: Arc<Mutex<Option<Receiver<Part>>>>,
     /// Returns the memory of written parts to the reader.
     reuse: Sender<Vec<u8>>,
-    preflight: &'a Preflight,
+    target: &'a Target,
+    scope: Scope,
     dir: &'a SstDir<'a>,
-    /// The epoch of the snapshot, if its objects are to be sorted and counted.
-    epoch: Option<Epoch>,
+    /// The epoch of the snapshot.
+    epoch: Epoch,
     progress: &'a Progress,
 }
 
@@ -192,20 +126,21 @@ impl Job<'_> {
     }
 
     fn write(&self) -> Result<Written, RestoreError> {
-        let (path, preflight) = (self.dir.path, self.preflight);
+        let path = self.dir.path;
+        let target = self.target;
         let mut writer = SstWriter::new(self.dir);
-        let mut sorter = Sorter::new(path, SORT_BUDGET / preflight.options.threads());
+        let mut sorter = Sorter::new(path, SORT_BUDGET / target.options.threads());
         let mut counts = Counts::default();
         while let Some(mut part) = self.next_part() {
-            if let Some(finding) = too_little_space(&preflight.target, yet_needed(part.before)) {
+            if let Some(finding) = too_little_space(&target.path, yet_needed(part.before)) {
                 return Err(finding.into());
             }
             for entry in part.entries() {
                 writer.put(entry.table.name(), entry.key.as_bytes(), entry.value)?;
-                if let Some(epoch) = self.epoch
-                    && let Some((id, object)) = counts.row(epoch, &entry)
+                if self.scope == Scope::AllTables
+                    && let Some((id, object)) = counts.row(self.epoch, &entry)
                 {
-                    preflight.sample.mark_found(&id);
+                    target.sample.mark_found(&id);
                     let sorted = sorter.push(&id, &Item::Object(object));
                     sorted.map_err(sort_error(path))?;
                 }
@@ -297,82 +232,59 @@ impl Feed {
     }
 }
 
-impl Tables {
-    /// The report of this restore as far as it is known before anything is installed.
-    #[must_use]
-    pub fn report(&self) -> RestoreReport {
-        self.verified.report()
+/// Writes `aggregate_blob_info` and the state with which a node resumes into the directory `path`. The result has the
+/// files of all tables. Closes the previous database, which must not be open while it is changed.
+pub(super) fn write_derived_tables(
+    mut written: Written,
+    listed: &[InvalidBlob],
+    target: &mut Target,
+    preflight: &mut Preflight,
+    path: &Path,
+    progress: &Progress,
+) -> Result<Rebuilt, RestoreError> {
+    progress.enter(AGGREGATING, written.sorted.objects());
+    let previous = target.previous.take();
+    let warnings = &mut preflight.warnings;
+    let known = sort_known_blobs(listed, previous.as_ref(), warnings, path, progress);
+    written.sorted.join(known.map_err(sort_error(path))?);
+    let dir = SstDir::new(path);
+    let mut rebuilt = Rebuilt::make(&written.sorted, &dir, target.options.threads(), progress)?;
+    let mut writer = SstWriter::new(&dir);
+    let mut rows = state::rows(preflight.resume);
+    rows.extend(previous.iter().flat_map(Previous::progress_rows));
+    for row in rows {
+        writer.put(&row.family, row.key, &row.value)?;
     }
-
-    /// Rebuilds `aggregate_blob_info` from the sorted objects, and writes the state with which a node resumes.
-    /// `progress` advances in objects.
-    ///
-    /// # Errors
-    ///
-    /// If something cannot be written. The target is not changed.
-    pub fn build_aggregate(self, progress: &Progress) -> Result<Built, RestoreError> {
-        let mut built = Built {
-            verified: self.verified,
-            staging: None,
-            rebuilt: Rebuilt::default(),
-        };
-        let Some((staging, mut written)) = self.made else {
-            return Ok(built);
-        };
-        progress.enter(AGGREGATING, written.sorted.objects());
-        let preflight = &mut built.verified.preflight;
-        let known = preflight.sort_known_blobs(&staging.path, progress);
-        let known = known.map_err(sort_error(&staging.path))?;
-        written.sorted.join(known);
-        let dir = SstDir::new(&staging.path);
-        let threads = preflight.options.threads();
-        built.rebuilt = Rebuilt::make(&written.sorted, &dir, threads, progress)?;
-        let mut writer = SstWriter::new(&dir);
-        let mut rows = state::rows(preflight.resume);
-        // The database is closed when this function ends, before it is changed.
-        let previous = preflight.previous.take();
-        rows.extend(previous.iter().flat_map(Previous::progress_rows));
-        for row in rows {
-            writer.put(&row.family, row.key, &row.value)?;
-        }
-        built.rebuilt.files.extend(written.files);
-        built.rebuilt.files.extend(writer.finish()?);
-        built.staging = Some(staging);
-        Ok(built)
-    }
+    rebuilt.files.extend(written.files);
+    rebuilt.files.extend(writer.finish()?);
+    Ok(rebuilt)
 }
 
-impl Preflight {
-    /// Sorts what the list of invalid blobs and the replaced database say of blobs, beside the snapshot's objects.
-    fn sort_known_blobs(&mut self, dir: &Path, progress: &Progress) -> io::Result<Sorted> {
-        let listed = self.invalid.as_ref().map(InvalidBlobs::blobs);
-        let listed = listed.unwrap_or_default();
-        let mut sorter = Sorter::new(dir, SORT_BUDGET);
-        for blob in listed {
-            let known = Known {
-                invalid: Some((blob.epoch, blob.event_id)),
-                has_metadata: false,
-            };
-            sorter.push(&blob.blob_id, &Item::Known(known))?;
-        }
-        if let Some(previous) = &self.previous {
-            previous.blobs(&mut self.warnings, |blob_id, mut known| {
-                progress.check()?;
-                if (listed.binary_search_by_key(blob_id, |it| it.blob_id)).is_ok() {
-                    // The list is the same on all nodes, so its epoch and event count.
-                    known.invalid = None;
-                }
-                sorter.push(blob_id, &Item::Known(known))
-            })?;
-        }
-        sorter.finish()
+/// Sorts what the list of invalid blobs and the previous database record about blobs.
+fn sort_known_blobs(
+    listed: &[InvalidBlob],
+    previous: Option<&Previous>,
+    warnings: &mut Vec<RestoreWarning>,
+    dir: &Path,
+    progress: &Progress,
+) -> io::Result<Sorted> {
+    let mut sorter = Sorter::new(dir, SORT_BUDGET);
+    for blob in listed {
+        let known = Known {
+            invalid: Some((blob.epoch, blob.event_id)),
+            has_metadata: false,
+        };
+        sorter.push(&blob.blob_id, &Item::Known(known))?;
     }
-}
-
-impl Built {
-    /// Numbers of blobs: those whose data a node will fetch, and those whose data it will delete.
-    #[must_use]
-    pub const fn blobs(&self) -> BlobCounts {
-        self.rebuilt.blobs
+    if let Some(previous) = previous {
+        previous.blobs(warnings, |blob_id, mut known| {
+            progress.check()?;
+            if (listed.binary_search_by_key(blob_id, |it| it.blob_id)).is_ok() {
+                // The list is the same on all nodes, so its epoch and event count.
+                known.invalid = None;
+            }
+            sorter.push(blob_id, &Item::Known(known))
+        })?;
     }
+    sorter.finish()
 }

@@ -12,46 +12,45 @@ use std::path::{Path, PathBuf};
 use rocksdb::{ColumnFamilyDescriptor, IngestExternalFileOptions, Options};
 use rocksdb_logs::{Family, Manifest};
 
-use super::build::Built;
 use super::error::{RestoreError, cannot};
-use super::legacy;
 use super::logs;
 use super::options::RestoreOptions;
-use super::report::{self, Action, INSTALLING, RestoreReport};
+use super::report::Action;
 use super::sst::SstFile;
+use super::staging::Staging;
 use super::state::{self, BYTEWISE};
+use super::target::Target;
 use crate::create::{CreateOptions, MAX_THREADS, create};
 use crate::files::if_exists;
 use crate::open::{Damage, Database, OpenError, WalRecovery, explain};
 use crate::options::scan_options;
 use crate::rocks::{Db, MAX_OPEN_FILES, options_with};
 use node_tables::ColumnFamily;
-use snapshot_file::{Progress, filesystem, publish};
+use snapshot_file::{Progress, SnapshotSummary, filesystem, publish};
 
 /// The number of levels that a column family has by default.
 const LEVELS: i32 = 7;
 
-impl Built {
-    /// Installs the tables, and checks what was installed. `progress` advances in rows.
-    ///
-    /// # Errors
-    ///
-    /// If something cannot be written, or the installed tables are not those of the snapshot. A new database then does
-    /// not appear, and an existing one is as it was. After [`RestoreError::NotDurable`] and
-    /// [`RestoreError::Unfinished`] the tables are there.
-    pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
-        let (verified, files) = (self.verified, &self.rebuilt.files);
-        let preflight = &verified.preflight;
-        let (target, options) = (&preflight.target, &preflight.options);
-        let Some(mut staging) = self.staging else {
-            // An earlier run installed the tables, and may have been killed before it removed the marks of a restore.
-            legacy::remove_marks(target)?;
-            return Ok(verified.report());
-        };
-        let copy = staging.path.join("db");
-        progress.enter(INSTALLING, 0);
+/// The working copy of a database, with the new tables in it.
+pub(super) struct WorkingCopy<'a> {
+    path: PathBuf,
+    target: &'a Path,
+    manifest: Manifest,
+}
 
-        let before = match preflight.action {
+impl<'a> WorkingCopy<'a> {
+    /// Creates the working copy of `target` in `staging`, and ingests `files` as its tables.
+    pub(super) fn ingest(
+        target: &'a Target,
+        action: Action,
+        staging: &Staging,
+        files: &[SstFile],
+        progress: &Progress,
+    ) -> Result<Self, RestoreError> {
+        let options = &target.options;
+        let target = target.path.as_path();
+        let copy = staging.path.join("db");
+        let before = match action {
             Action::Replace => Some(rocksdb_logs::read_manifest(target).map_err(OpenError::from)?),
             _ => None,
         };
@@ -66,34 +65,49 @@ impl Built {
                 logs::cut(target, options.wal_recovery)?;
             }
         }
-        // Without a content digest this is `bulk_load`, which only measures: what it built is not read back.
-        if verified.snapshot.content.is_some() {
-            link_default_family(target, &copy, &after).map_err(cannot("read", target))?;
-            let database = Database::open_with_logs(&copy, target, &ColumnFamily::ALL)?;
-            // With more threads than processors, some scan while others wait for the disk.
-            let options = CreateOptions {
-                threads: NonZeroUsize::new(MAX_THREADS),
-                ..CreateOptions::default()
-            };
-            let header = &verified.snapshot.header;
-            let created = create(&database, header, io::sink(), &options, progress);
-            let got = created.map_err(RestoreError::ReadBack)?.digest;
-            let expected = verified.snapshot.digest;
-            if got != expected {
-                return Err(RestoreError::InstalledDiffers { expected, got });
-            }
-        }
-        let names = made_files(&after);
-        let moved = publish::move_files(&copy, target, &names, staging.owner, progress);
-        let has_owner = moved.map_err(cannot("move files into", target))?;
-        staging.switch(&manifest_name(&after))?;
-        staging.finish()?;
-        legacy::remove_marks(target)?;
-        Ok(RestoreReport {
-            families: report::families(files),
-            aggregate: self.rebuilt.summary,
-            ..verified.report_of(preflight.action, has_owner)
+        Ok(Self {
+            path: copy,
+            target,
+            manifest: after,
         })
+    }
+
+    /// Creates a snapshot from the ingested tables, and fails unless it has the digest of `snapshot`.
+    pub(super) fn read_back(
+        &self,
+        snapshot: &SnapshotSummary,
+        progress: &Progress,
+    ) -> Result<(), RestoreError> {
+        link_default_family(self.target, &self.path, &self.manifest)
+            .map_err(cannot("read", self.target))?;
+        let database = Database::open_with_logs(&self.path, self.target, &ColumnFamily::ALL)?;
+        // With more threads than processors, some scan while others wait for the disk.
+        let options = CreateOptions {
+            threads: NonZeroUsize::new(MAX_THREADS),
+            ..CreateOptions::default()
+        };
+        let created = create(&database, &snapshot.header, io::sink(), &options, progress);
+        let got = created.map_err(RestoreError::ReadBack)?.digest;
+        let expected = snapshot.digest;
+        if got != expected {
+            return Err(RestoreError::InstalledDiffers { expected, got });
+        }
+        Ok(())
+    }
+
+    /// Moves the new files into the database and renames `CURRENT`. Returns whether all files got the right owner.
+    pub(super) fn switch(
+        self,
+        mut staging: Staging,
+        progress: &Progress,
+    ) -> Result<bool, RestoreError> {
+        let names = made_files(&self.manifest);
+        let has_owner =
+            publish::move_files(&self.path, self.target, &names, staging.owner, progress)
+                .map_err(cannot("move files into", self.target))?;
+        staging.switch(&manifest_name(&self.manifest))?;
+        staging.finish()?;
+        Ok(has_owner)
     }
 }
 

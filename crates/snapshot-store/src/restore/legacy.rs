@@ -22,9 +22,9 @@ use snapshot_file::{filesystem, publish};
 /// The name of the working directory inside the database, and the end of the name of the one beside it.
 const WORKING: &str = "restore.tmp";
 
-/// Removes the marks of a restore in place from the database in `target`, whose tables are complete now, and syncs the
-/// directory. The working directory was removed last, so it can be there without the other mark.
-pub(super) fn remove_marks(target: &Path) -> Result<(), RestoreError> {
+/// Removes the markers of a restore in place from the database in `target`, whose tables are complete now, and syncs the
+/// directory. The working directory was removed last, so it can be there without the other marker.
+pub(super) fn remove_markers(target: &Path) -> Result<(), RestoreError> {
     let (file, dir) = (target.join(UNFINISHED_FILE), target.join(WORKING));
     if exists(&dir.join(UNFINISHED_FILE)).map_err(cannot("read", &dir))? {
         filesystem::remove_tree(&dir).map_err(cannot("remove", &dir))?;

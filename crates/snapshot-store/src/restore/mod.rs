@@ -1,11 +1,18 @@
-//! Restores the tables of a node from a snapshot, which is verified meanwhile (`docs/recovery.md`).
+//! Restores the tables of a node from a snapshot, which is verified while it is read (`docs/recovery.md`).
 //!
-//! [`restore`] does everything. A caller that wants to stop in between calls the stages one by one: [`Source::open`],
-//! [`Plan::new`], [`Plan::build`], [`Tables::build_aggregate`], [`Built::install`]. Only the last one changes the
-//! target. Each ends soon after its [`Progress`] is cancelled.
+//! [`restore`] runs these stages, and this file has them in that order. A caller can also run them one by one. Each
+//! ends soon after its [`Progress`] is cancelled.
+//!
+//! 1. [`recover`] finishes an interrupted restore.
+//! 2. [`Plan::new`] locks and examines the target.
+//! 3. [`Plan::build`] writes the snapshot's tables while it verifies the snapshot. If the target already has these
+//!    tables, the remaining stages write none.
+//! 4. [`Tables::build_aggregate`] writes the derived tables.
+//! 5. [`Built::install`] reads the tables back and switches the database to them. Only this stage changes the target.
 
 mod aggregate;
 mod build;
+mod condition;
 mod error;
 mod install;
 mod legacy;
@@ -17,25 +24,33 @@ mod source;
 mod sst;
 mod staging;
 pub(crate) mod state;
+mod target;
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 /// Released under these names, before they moved to `node_tables`.
 #[doc(hidden)]
 pub use node_tables::{BlobObject, Doubts, PermanentObject, Tally, TooManyObjects};
+use snapshot_file::{Hashing, Progress, SnapshotSummary, lock};
+use snapshot_format::{InvalidBlob, InvalidBlobs};
 
+use self::aggregate::Rebuilt;
 pub use self::aggregate::{AggregateSummary, BlobCounts};
-pub use self::build::{Built, Tables};
+use self::build::{Scope, Written};
+pub use self::condition::{Condition, condition};
 use self::error::cannot;
 pub use self::error::{Finding, Obstacle, RestoreError};
+use self::install::WorkingCopy;
 pub use self::options::{CursorError, MAX_THREADS, OtherFamilies, RestoreOptions, ToldCursor};
-pub use self::preflight::{Plan, Preflight, Verified};
+pub use self::preflight::Preflight;
 pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
+use self::report::{INSTALLING, READING};
+use self::source::Counts;
 pub use self::source::Source;
 pub use self::staging::kept;
-use crate::files::exists;
-use crate::open::{self, OpenOptions, OpenWarning, WalRecovery};
-use snapshot_file::{Progress, lock};
+use self::staging::{OLD, Staging};
+use self::target::Target;
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all chunks of one snapshot.
 ///
@@ -75,7 +90,7 @@ pub fn recover(
     target: &Path,
     options: &RestoreOptions,
 ) -> Result<(), RestoreError> {
-    let target = preflight::resolve(target)?;
+    let target = target::resolve(target)?;
     if files.iter().any(|file| staging::contains(&target, file)) {
         return Ok(());
     }
@@ -89,59 +104,380 @@ pub fn recover(
     Ok(())
 }
 
-/// The condition of a database before a node starts on it.
+/// The restore of a snapshot to a target. Only the header of the snapshot was read yet.
 #[derive(Debug)]
-#[non_exhaustive]
-pub enum Condition {
-    /// All files that the manifest names are there, with the right lengths, and the logs are intact as far as the node
-    /// needs them.
-    Whole {
-        /// Which writes the node will drop from its logs, and which files it does not need.
-        warnings: Vec<OpenWarning>,
-    },
-    /// There is neither a database nor an interrupted restore. A node would make an empty database.
-    Absent,
-    /// A restore is running. A node that starts now has no database, or one that is being replaced.
-    Restoring,
-    /// A restore was killed before the database was complete, or in earlier versions before it had its name. A node
-    /// would make an empty database, so restore again first.
-    Unnamed,
+pub struct Plan {
+    source: Source,
+    run: Run,
 }
 
-/// Tells in which condition the database in the directory `path` is, from its files alone: RocksDB does not open it,
-/// and nothing is written.
-///
-/// # Errors
-///
-/// [`RestoreError::Open`] if files are missing or damaged, or another process has the database open;
-/// [`RestoreError::Refused`] if something else has the name of a database that was being replaced.
-pub fn condition(path: &Path) -> Result<Condition, RestoreError> {
-    let path = preflight::resolve(path)?;
-    if staging::is_held(&path)? {
-        return Ok(Condition::Restoring);
-    }
-    let unreadable = cannot("read", &path);
-    if !exists(&path.join("CURRENT")).map_err(&unreadable)? {
-        if staging::is_left(&path).map_err(&unreadable)? || legacy::is_unnamed(&path)? {
-            return Ok(Condition::Unnamed);
+/// The state that all stages share.
+#[derive(Debug)]
+struct Run {
+    target: Target,
+    list: Option<InvalidBlobs>,
+    preflight: Preflight,
+}
+
+impl Plan {
+    /// Examines the header and the target. Nothing is written.
+    ///
+    /// # Errors
+    ///
+    /// If something cannot be examined. Obstacles are no errors yet: see [`Preflight::findings`].
+    pub fn new(
+        source: Source,
+        target: &Path,
+        options: &RestoreOptions,
+    ) -> Result<Self, RestoreError> {
+        let mut preflight = Preflight::new(&source, target::resolve(target)?, options);
+        preflight
+            .findings
+            .extend(legacy::obstacle(&preflight.target)?);
+        let target = Target::examine(options, &mut preflight)?;
+        preflight.check_work(options, source.length().unwrap_or_default());
+        // Without the state that a restore writes, the database cannot have these tables already.
+        if target.restored_at(preflight.resume).is_none() {
+            preflight.findings.append(&mut preflight.work_findings);
         }
-        let obstacle = staging::find_obstacle(&path).map_err(&unreadable)?;
-        if obstacle.is_none() {
-            return Ok(Condition::Absent);
+        let run = Run {
+            target,
+            list: None,
+            preflight,
+        };
+        Ok(Self { source, run })
+    }
+
+    /// Restores these blobs as invalid. Without this list, a node asks for the slivers of invalid blobs without end,
+    /// and may not become active as long as such blobs exist.
+    #[must_use]
+    pub fn with_invalid_blobs(mut self, blobs: InvalidBlobs) -> Self {
+        let (list, snapshot) = (blobs.epoch(), self.source.header().epoch());
+        if list != snapshot {
+            let finding = Finding::InvalidBlobsEpoch { list, snapshot };
+            self.run.preflight.findings.push(finding);
+        }
+        self.run.list = Some(blobs);
+        self
+    }
+
+    /// The obstacles, and what will be done.
+    #[must_use]
+    pub const fn preflight(&self) -> &Preflight {
+        &self.run.preflight
+    }
+
+    /// Fails if there are obstacles.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`].
+    pub fn require_clear(&mut self) -> Result<(), RestoreError> {
+        self.run.preflight.require_clear()
+    }
+
+    /// Reads and verifies the snapshot, and writes nothing. This shows what a restore would do. `progress` advances in
+    /// bytes of the snapshot's files.
+    ///
+    /// # Errors
+    ///
+    /// If the snapshot cannot be read, or is damaged.
+    pub fn verify(self, progress: &Progress) -> Result<Verified, RestoreError> {
+        let Self { source, mut run } = self;
+        let epoch = source.header().epoch();
+        let length = source.length();
+        let mut counts = Counts::default();
+        progress.enter(READING, length.unwrap_or_default());
+        let snapshot = source.read(Hashing::FileAndContent, progress, |entry| {
+            if let Some((blob_id, _)) = counts.row(epoch, entry) {
+                run.target.sample.mark_found(&blob_id);
+            }
+            ControlFlow::Continue(())
+        })?;
+        run.preflight.check_size(length, snapshot.size);
+        run.decide(snapshot, counts, progress)
+    }
+
+    /// Reads and verifies the snapshot, and meanwhile builds its three tables as SST files beside the target, and sorts
+    /// the objects. `progress` advances in bytes of the snapshot's files.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`] if there is an obstacle, or another error if the snapshot cannot be read or is
+    /// damaged, or something cannot be written. The target is not changed.
+    pub fn build(self, progress: &Progress) -> Result<Tables, RestoreError> {
+        self.build_scope(Scope::AllTables, progress)
+    }
+
+    fn build_scope(mut self, scope: Scope, progress: &Progress) -> Result<Tables, RestoreError> {
+        self.require_clear()?;
+        if !self.run.preflight.work_findings.is_empty() {
+            // No table can be written, which is an error unless the target has these tables already.
+            let mut verified = self.verify(progress)?;
+            verified.require_clear()?;
+            return Ok(Tables {
+                verified,
+                work: Work::Unneeded,
+            });
+        }
+        let Self { source, mut run } = self;
+        let target = &mut run.target;
+        let staging = Staging::make(&target.path, target.lock.take())?;
+        if target.options.keep_old {
+            staging::keep(&target.path, &staging.path.join(OLD), progress)?;
+        }
+        let (snapshot, written) =
+            build::write_tables(source, scope, target, &staging.path, progress)?;
+        let mut verified = run.decide(snapshot, written.counts, progress)?;
+        verified.require_clear()?;
+        let work = match verified.preflight().action {
+            Action::Nothing => Work::Unneeded,
+            _ => Work::Staged(staging, written),
+        };
+        Ok(Tables { verified, work })
+    }
+
+    /// Builds and installs only the rows of the snapshot.
+    pub(crate) fn load(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
+        let scope = Scope::SnapshotTablesOnly;
+        let Tables { verified, work } = self.build_scope(scope, progress)?;
+        let work = work.then(|_, Written { files, .. }| {
+            Ok(Rebuilt {
+                files,
+                ..Rebuilt::default()
+            })
+        })?;
+        Built {
+            verified,
+            work,
+            scope,
+        }
+        .install(progress)
+    }
+}
+
+impl Run {
+    /// Decides what to do with `snapshot`, which was read to its end.
+    fn decide(
+        mut self,
+        snapshot: SnapshotSummary,
+        counts: Counts,
+        progress: &Progress,
+    ) -> Result<Verified, RestoreError> {
+        let Self {
+            target,
+            list,
+            preflight,
+        } = &mut self;
+        preflight.check_digests(&snapshot, &target.options);
+        if preflight.findings.is_empty()
+            && target.holds(&snapshot, listed(list.as_ref()), preflight.resume, progress)
+        {
+            preflight.action = Action::Nothing;
+            preflight.work_findings.clear();
+        }
+        preflight.findings.append(&mut preflight.work_findings);
+        if preflight.findings.is_empty() && preflight.action == Action::Replace {
+            let previous = target.previous.as_ref();
+            preflight
+                .warnings
+                .extend(previous.and_then(|it| it.goes_back(snapshot.header.epoch())));
+        }
+        progress.check().map_err(cannot("read", &target.path))?;
+        Ok(Verified {
+            snapshot,
+            counts,
+            run: self,
+        })
+    }
+}
+
+fn listed(list: Option<&InvalidBlobs>) -> &[InvalidBlob] {
+    list.map(InvalidBlobs::blobs).unwrap_or_default()
+}
+
+/// The restore of a snapshot that was read to its end and is valid, with all obstacles.
+#[derive(Debug)]
+pub struct Verified {
+    snapshot: SnapshotSummary,
+    counts: Counts,
+    run: Run,
+}
+
+impl Verified {
+    /// The snapshot.
+    #[must_use]
+    pub const fn snapshot(&self) -> &SnapshotSummary {
+        &self.snapshot
+    }
+
+    /// The obstacles, and what will be done.
+    #[must_use]
+    pub const fn preflight(&self) -> &Preflight {
+        &self.run.preflight
+    }
+
+    /// The report of this restore as far as it is known before anything is installed.
+    #[must_use]
+    pub fn report(&self) -> RestoreReport {
+        let preflight = &self.run.preflight;
+        let has_owner =
+            preflight.action == Action::Nothing || staging::may_give_owner(&preflight.target);
+        self.report_of(Action::Nothing, has_owner)
+    }
+
+    /// The report of a restore that did `action`. `has_owner` says whether all files could be given their owner.
+    fn report_of(&self, action: Action, has_owner: bool) -> RestoreReport {
+        let preflight = &self.run.preflight;
+        let counts = &self.counts;
+        let resume = preflight.resume;
+        let mut warnings = preflight.warnings.clone();
+        warnings.extend(self.run.target.sample.warning());
+        if !has_owner {
+            let path = preflight.target.clone();
+            warnings.push(RestoreWarning::Owner { path });
+        }
+        if counts.later > 0 && resume.is_some() {
+            warnings.push(RestoreWarning::TakenLate {
+                objects: counts.later,
+            });
+        }
+        if self.run.list.is_none() && preflight.action != Action::Nothing {
+            warnings.push(RestoreWarning::NoInvalidBlobs);
+        }
+        RestoreReport {
+            target: preflight.target.clone(),
+            action,
+            snapshot: self.snapshot,
+            families: Vec::new(),
+            aggregate: AggregateSummary::default(),
+            next_event_index: resume.map(|cursor| cursor.next_event_index()),
+            event_id: resume.map(|cursor| cursor.event_id()),
+            ended_objects: counts.ended,
+            deleted_objects: counts.deleted,
+            contradictory_objects: counts.contradictory,
+            warnings,
         }
     }
-    let wal_recovery = match rocksdb_logs::opened_for_writing(&path) {
-        Some(_) => WalRecovery::Absolute,
-        // A checkpoint has all rows in its tables, and may have a part of the record that the node wrote meanwhile.
-        None => WalRecovery::TolerateTornTail,
-    };
-    let options = OpenOptions {
-        wal_recovery,
-        ..OpenOptions::default()
-    };
-    open::require_finished(&path)?;
-    let mut warnings = Vec::new();
-    open::examine(&path, &options, &mut warnings)?;
-    open::require_all_files(&path)?;
-    Ok(Condition::Whole { warnings })
+
+    /// Fails if there are obstacles, as a restore would.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`].
+    pub fn require_clear(&mut self) -> Result<(), RestoreError> {
+        self.run.preflight.require_clear()
+    }
+}
+
+/// The files that a stage has written into the working directory.
+#[derive(Debug)]
+enum Work<T> {
+    /// The target has these tables already.
+    Unneeded,
+    Staged(Staging, T),
+}
+
+impl<T> Work<T> {
+    /// Runs the next stage in the working directory, if there is work.
+    fn then<U>(
+        self,
+        stage: impl FnOnce(&Path, T) -> Result<U, RestoreError>,
+    ) -> Result<Work<U>, RestoreError> {
+        let Self::Staged(staging, files) = self else {
+            return Ok(Work::Unneeded);
+        };
+        let files = stage(&staging.path, files)?;
+        Ok(Work::Staged(staging, files))
+    }
+}
+
+/// A verified snapshot whose three tables are SST files, and whose objects are sorted. Dropping this removes the files.
+#[derive(Debug)]
+pub struct Tables {
+    verified: Verified,
+    work: Work<Written>,
+}
+
+impl Tables {
+    /// The report of this restore as far as it is known before anything is installed.
+    #[must_use]
+    pub fn report(&self) -> RestoreReport {
+        self.verified.report()
+    }
+
+    /// Rebuilds `aggregate_blob_info` from the sorted objects, and writes the state with which a node resumes.
+    /// `progress` advances in objects.
+    ///
+    /// # Errors
+    ///
+    /// If something cannot be written. The target is not changed.
+    pub fn build_aggregate(self, progress: &Progress) -> Result<Built, RestoreError> {
+        let Self { mut verified, work } = self;
+        let Run {
+            target,
+            list,
+            preflight,
+        } = &mut verified.run;
+        let listed = listed(list.as_ref());
+        let work = work.then(|dir, written| {
+            build::write_derived_tables(written, listed, target, preflight, dir, progress)
+        })?;
+        Ok(Built {
+            verified,
+            work,
+            scope: Scope::AllTables,
+        })
+    }
+}
+
+/// All tables as SST files beside the target. Dropping this removes the files.
+#[derive(Debug)]
+pub struct Built {
+    verified: Verified,
+    work: Work<Rebuilt>,
+    scope: Scope,
+}
+
+impl Built {
+    /// Numbers of blobs: those whose data a node will fetch, and those whose data it will delete.
+    #[must_use]
+    pub const fn blobs(&self) -> BlobCounts {
+        match &self.work {
+            Work::Unneeded => BlobCounts::NONE,
+            Work::Staged(_, rebuilt) => rebuilt.blobs,
+        }
+    }
+
+    /// Installs the tables, and checks what was installed. `progress` advances in rows.
+    ///
+    /// # Errors
+    ///
+    /// If something cannot be written, or the installed tables are not those of the snapshot. A new database then does
+    /// not appear, and an existing one is as it was. After [`RestoreError::NotDurable`] and
+    /// [`RestoreError::Unfinished`] the tables are there.
+    pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
+        let verified = &self.verified;
+        let target = &verified.run.target;
+        let action = verified.preflight().action;
+        let report = match self.work {
+            Work::Unneeded => verified.report(),
+            Work::Staged(staging, rebuilt) => {
+                progress.enter(INSTALLING, 0);
+                let copy = WorkingCopy::ingest(target, action, &staging, &rebuilt.files, progress)?;
+                if self.scope == Scope::AllTables {
+                    copy.read_back(&verified.snapshot, progress)?;
+                }
+                let has_owner = copy.switch(staging, progress)?;
+                RestoreReport {
+                    families: report::families(&rebuilt.files),
+                    aggregate: rebuilt.summary,
+                    ..verified.report_of(action, has_owner)
+                }
+            }
+        };
+        // Also without work: an earlier run may have been killed between its switch and this step.
+        legacy::remove_markers(&target.path)?;
+        Ok(report)
+    }
 }

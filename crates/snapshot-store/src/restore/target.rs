@@ -1,0 +1,220 @@
+//! The directory to which a snapshot is restored: its lock, and the database that is in it. Nothing here writes.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use node_tables::StoredEventCursor;
+use snapshot_file::filesystem::is_immutable;
+use snapshot_file::lock::HeldLock;
+use snapshot_file::{Progress, SnapshotSummary, filesystem, lock};
+use snapshot_format::InvalidBlob;
+
+use super::error::{Finding, Obstacle, RestoreError, cannot};
+use super::options::RestoreOptions;
+use super::preflight::Preflight;
+use super::report::{Action, RestoreWarning};
+use super::state::{self, BYTEWISE, BlobSample, Previous, REVERSE};
+use super::{logs, staging};
+use crate::files::{exists, if_exists};
+use crate::open::{self, OpenError, OpenOptions, WalRecovery};
+use crate::rocks::MAX_OPEN_FILES;
+
+#[derive(Debug)]
+pub(super) struct Target {
+    pub(super) path: PathBuf,
+    /// The caller's options, with the recovery mode that the logs of this database need.
+    pub(super) options: RestoreOptions,
+    /// The lock of the database. It is taken before the database is examined.
+    pub(super) lock: Option<HeldLock>,
+    /// The database, if its tables can be replaced.
+    pub(super) previous: Option<Previous>,
+    pub(super) sample: BlobSample,
+}
+
+impl Target {
+    /// Locks and examines the target of `preflight`, and records the results there.
+    pub(super) fn examine(
+        options: &RestoreOptions,
+        preflight: &mut Preflight,
+    ) -> Result<Self, RestoreError> {
+        let mut target = Self {
+            path: preflight.target.clone(),
+            options: options.clone(),
+            lock: None,
+            previous: None,
+            sample: BlobSample::default(),
+        };
+        target.check_directory(preflight)?;
+        preflight.check_space();
+        if preflight.action == Action::Replace && preflight.findings.is_empty() {
+            let previous = Previous::open(&target.path, &mut preflight.warnings);
+            target.previous = preflight.note(previous);
+            target.sample = target
+                .previous
+                .as_ref()
+                .map(Previous::sample)
+                .unwrap_or_default();
+        }
+        Ok(target)
+    }
+
+    /// The database, if it has the state that a restore writes for a node that resumes at `resume`.
+    pub(super) fn restored_at(&self, resume: Option<StoredEventCursor>) -> Option<&Previous> {
+        self.previous.as_ref().filter(|it| it.has_state(resume))
+    }
+
+    /// Whether the database is already what a restore of `snapshot` with the `listed` invalid blobs would build.
+    pub(super) fn holds(
+        &self,
+        snapshot: &SnapshotSummary,
+        listed: &[InvalidBlob],
+        resume: Option<StoredEventCursor>,
+        progress: &Progress,
+    ) -> bool {
+        self.restored_at(resume)
+            .is_some_and(|it| it.are_invalid(listed.iter().map(|blob| blob.blob_id)))
+            && state::holds_tables(&self.path, snapshot, progress)
+    }
+
+    /// Checks that the target can take a new database, or that its tables can be replaced.
+    fn check_directory(&mut self, preflight: &mut Preflight) -> Result<(), RestoreError> {
+        let target = self.path.clone();
+        let parent = filesystem::parent(&target);
+        let found = &mut preflight.findings;
+        let unreadable = cannot("read", &target);
+        let metadata = |path: &Path| if_exists(fs::metadata(path)).map_err(&unreadable);
+        for above in parent.ancestors() {
+            if metadata(&above.join("CURRENT"))?.is_some_and(|it| it.is_file()) {
+                found.push(Obstacle::IsDatabase.at(above));
+                break;
+            }
+        }
+        if target.to_str().is_none() {
+            found.push(Obstacle::NotUtf8.at(&target));
+            return Ok(());
+        }
+        let has_current = exists(&target.join("CURRENT"));
+        if matches!(has_current, Ok(true)) {
+            preflight.action = Action::Replace;
+        }
+        // The directory in which the restore makes its first file or directory.
+        let dir = match exists(&target).map_err(&unreadable)? {
+            true => target.as_path(),
+            false => parent,
+        };
+        let obstacle = match metadata(dir)?.map(|it| it.is_dir()) {
+            None if dir == target => Some(Obstacle::Dangling),
+            Some(false) if dir == target => Some(Obstacle::NotADirectory),
+            None | Some(false) => Some(Obstacle::NoParent),
+            Some(true) if is_immutable(dir) => Some(Obstacle::Immutable),
+            Some(true) => match filesystem::require_writable_dir(dir).map_err(|it| it.kind()) {
+                Err(io::ErrorKind::ReadOnlyFilesystem) => Some(Obstacle::ReadOnly),
+                Err(_) => Some(Obstacle::NoPermission),
+                Ok(()) => staging::is_held(&target)?.then_some(Obstacle::Busy),
+            },
+        };
+        if let Some(obstacle) = obstacle {
+            found.push(obstacle.at(dir));
+        } else if has_current.map_err(&unreadable)? {
+            let checked = self.check_database(preflight);
+            preflight.note(checked);
+        } else {
+            let other = staging::find_obstacle(&target).map_err(&unreadable)?;
+            found.extend(match other {
+                None
+                | Some(Finding::Path {
+                    what: Obstacle::NotEmpty,
+                    ..
+                }) if self.options.replace_tables => Some(Obstacle::NothingToReplace.at(&target)),
+                other => other,
+            });
+        }
+        Ok(())
+    }
+
+    /// Checks the database in the target, after taking its lock.
+    fn check_database(&mut self, preflight: &mut Preflight) -> Result<(), OpenError> {
+        let path = self.path.clone();
+        match lock::hold(&path)? {
+            Ok(held) => self.lock = Some(held),
+            Err(pid) => return Err(OpenError::InUse { path, pid }),
+        }
+        let reading = OpenOptions {
+            wal_recovery: self.options.wal_recovery,
+            ..OpenOptions::default()
+        };
+        let mut warnings = Vec::new();
+        let damage = open::examine(&path, &reading, &mut warnings)?;
+        if damage.is_torn_tail && self.options.wal_recovery == WalRecovery::Absolute {
+            // The node was killed in the midst of a write. The restore cuts the incomplete record off, which the node drops.
+            self.options.wal_recovery = WalRecovery::TolerateTornTail;
+        }
+        let warnings = warnings.into_iter().map(RestoreWarning::Database);
+        preflight.warnings.extend(warnings);
+        if self.options.replace_tables {
+            self.check_replacement(preflight)?;
+        }
+        Ok(())
+    }
+
+    fn check_replacement(&self, preflight: &mut Preflight) -> Result<(), OpenError> {
+        let path = &self.path;
+        let current = path.join("CURRENT");
+        if is_immutable(&current) {
+            preflight.findings.push(Obstacle::Immutable.at(&current));
+        }
+        if self.options.keep_old {
+            let copied = staging::bytes_to_keep(path, &mut preflight.work_findings);
+            preflight.needed += copied.map_err(open::unreadable(path))?;
+        }
+        let manifest = rocksdb_logs::read_manifest(path)?;
+        if self.options.wal_recovery == WalRecovery::PointInTime {
+            preflight.findings.extend(logs::examine(path, &manifest)?);
+        }
+        let families = manifest.families;
+        let tables: usize = families.values().map(|family| family.tables.len()).sum();
+        let files = tables.min(MAX_OPEN_FILES.into()) as u64;
+        preflight.note(open::require_open_files(path, files));
+        for family in families.into_values() {
+            match open::require_family_files(path, &family) {
+                // The restore replaces this column family, so its files are not needed.
+                Err(
+                    OpenError::MissingFile { .. }
+                    | OpenError::WrongSize { .. }
+                    | OpenError::CutTable { .. },
+                ) if state::is_replaced(&family.name) => {}
+                found => drop(preflight.note(found)),
+            }
+            preflight.note(open::require_known_format(path, &family));
+            let known = ["", BYTEWISE, REVERSE].contains(&family.comparator.as_str())
+                || state::is_replaced(&family.name);
+            if !known && self.options.other_families.of(&family.name).is_none() {
+                preflight.findings.push(Finding::Comparator {
+                    path: path.to_path_buf(),
+                    family: family.name,
+                    comparator: family.comparator,
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Resolves the links in the path of the target, so that files made beside the target are on its file system.
+pub(super) fn resolve(target: &Path) -> Result<PathBuf, RestoreError> {
+    match target.canonicalize() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let parent = filesystem::parent(target).canonicalize();
+            Ok(match (parent, target.file_name()) {
+                (Ok(parent), Some(name)) => parent.join(name),
+                // `check_directory` reports a missing parent as an obstacle.
+                _ => target.to_path_buf(),
+            })
+        }
+        other => other.map_err(|error| {
+            // The deepest directory whose metadata can be read is the one that may not be entered.
+            let closed = target.ancestors().find(|it| fs::metadata(it).is_ok());
+            cannot("enter", closed.unwrap_or(target))(error)
+        }),
+    }
+}
