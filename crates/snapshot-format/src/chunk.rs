@@ -2,12 +2,13 @@
 //!
 //! The decoder reads each chunk like any other file. The caller finds and reads the files.
 
-use crate::decode::{Entry, Event};
+use crate::decode::{Entry, Event, Item};
 use crate::framing::Framing;
 use crate::header::{ChunkPosition, Header, SealedHeader};
-use crate::id::ObjectId;
-use crate::size::{empty_size, entry_size};
+use crate::id::{BlobId, ObjectId};
+use crate::size::{empty_size, entry_size, marks_size};
 use crate::table::Table;
+use crate::version::FormatVersion;
 
 /// Why files are not the chunks of one snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +36,22 @@ pub enum ChunkError {
     /// An earlier chunk has entries of a later section.
     #[error("entries of {table} follow those of {previous} in a chunk before")]
     TableOrder { table: Table, previous: Table },
+    /// A mark is not above the last one of the chunks before.
+    #[error(
+        "marks of invalid blobs must strictly increase across chunks, but {blob_id} follows {previous}"
+    )]
+    MarksNotIncreasing { previous: BlobId, blob_id: BlobId },
+    /// An earlier chunk has marks, which follow all tables.
+    #[error("entries of {table} follow the marks of invalid blobs in an earlier chunk")]
+    EntryAfterMarks { table: Table },
+    /// The chunks have different format versions.
+    #[error(
+        "this chunk has format version {got}, but chunk 0 has version {expected}: the chunks belong to different snapshots"
+    )]
+    Version {
+        expected: FormatVersion,
+        got: FormatVersion,
+    },
     /// Chunks are missing at the end.
     #[error("the snapshot has {expected} chunks, but only {got} are given: give all of them")]
     Missing { expected: u32, got: u32 },
@@ -70,13 +87,29 @@ pub struct ChunkPlan {
 }
 
 impl ChunkPlan {
-    /// The plan of a snapshot with `header` and chunks of at most `limit` bytes.
+    /// The plan of a version 1 snapshot with `header` and chunks of at most `limit` bytes.
     ///
     /// # Errors
     ///
     /// [`ChunkError::Limit`] if not even a snapshot without entries fits.
     pub fn new(header: &SealedHeader, limit: u64) -> Result<Self, ChunkError> {
-        let empty = empty_size(&Header::Sealed(*header));
+        Self::new_versioned(header, FormatVersion::V1, limit)
+    }
+
+    /// As [`Self::new`], for a snapshot of `version`. A mark counts as an entry.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::new`].
+    pub fn new_versioned(
+        header: &SealedHeader,
+        version: FormatVersion,
+        limit: u64,
+    ) -> Result<Self, ChunkError> {
+        let mut empty = empty_size(&Header::Sealed(*header));
+        if version.has_marks() {
+            empty += marks_size(Framing::Sealed, 0);
+        }
         if empty > limit {
             let needed = empty;
             return Err(ChunkError::Limit { limit, needed });
@@ -143,6 +176,9 @@ pub struct ChunkSet {
     chunks: u32,
     /// The last entry.
     last: Option<(Table, ObjectId)>,
+    /// The version of chunk 0.
+    version: Option<FormatVersion>,
+    last_mark: Option<BlobId>,
 }
 
 impl ChunkSet {
@@ -162,6 +198,28 @@ impl ChunkSet {
             Event::Header(header) => self.header(header),
             Event::Entry(entry) => self.entry(entry),
             Event::SectionStart(_) | Event::SectionEnd(_) => Ok(()),
+        }
+    }
+
+    /// Takes the next item of a [`VersionedDecoder`](crate::VersionedDecoder) that reads the chunks.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::admit`].
+    pub fn admit_item(&mut self, item: &Item<'_>) -> Result<(), ChunkError> {
+        match *item {
+            Item::Version(got) => match *self.version.get_or_insert(got) {
+                expected if expected != got => Err(ChunkError::Version { expected, got }),
+                _ => Ok(()),
+            },
+            Item::Event(event) => self.admit(&event),
+            Item::Mark(mark) => match self.last_mark.replace(mark.blob_id) {
+                Some(previous) if previous >= mark.blob_id => Err(ChunkError::MarksNotIncreasing {
+                    previous,
+                    blob_id: mark.blob_id,
+                }),
+                _ => Ok(()),
+            },
         }
     }
 
@@ -214,6 +272,7 @@ impl ChunkSet {
     fn entry(&mut self, entry: &Entry<'_>) -> Result<(), ChunkError> {
         let Entry { table, key, .. } = *entry;
         match self.last {
+            _ if self.last_mark.is_some() => return Err(ChunkError::EntryAfterMarks { table }),
             Some((previous, _)) if previous > table => {
                 return Err(ChunkError::TableOrder { table, previous });
             }

@@ -8,10 +8,11 @@ use alloc::vec::Vec;
 
 use blake3::Hasher;
 
-use crate::decode::{Decoder, Event};
+use crate::decode::{Event, Item, VersionedDecoder};
 use crate::digest::digest256;
 use crate::framing::Framing;
 use crate::id::ObjectId;
+use crate::record::MARKS_TAG;
 use crate::table::{PerTable, Table};
 
 /// The context string from which BLAKE3 derives the key for ranges of rows.
@@ -27,20 +28,31 @@ const HASHED_AT_ONCE: usize = 65_536;
 digest256! {
     /// The digest of all rows of a snapshot, printed as 64 lower-case hex digits.
     ///
-    /// Two snapshots have the same digest if and only if they have the same rows. It does not cover the header, so
-    /// compare the epochs too. Source: `docs/fingerprint.md`, "The digests".
+    /// Two snapshots have the same digest if and only if they have the same format version and rows. It does not cover the
+    /// header, so compare the epochs too. Source: `docs/fingerprint.md`, "The digests".
     ContentDigest, "a content digest"
 }
 
 impl ContentDigest {
-    /// The digest of all tables, from the number of rows in each and its digest ([`RangeHasher::finalize`]).
+    /// The digest of a version 1 snapshot, from the number of rows in each table and its digest
+    /// ([`RangeHasher::finalize`]).
     #[must_use]
     pub fn of_tables(tables: &PerTable<(u64, [u8; 32])>) -> Self {
+        Self::of_tables_and_marks(tables, None)
+    }
+
+    /// As [`Self::of_tables`]. With the number and the digest of the `marks`, the digest of a version 2 snapshot.
+    #[must_use]
+    pub fn of_tables_and_marks(
+        tables: &PerTable<(u64, [u8; 32])>,
+        marks: Option<(u64, [u8; 32])>,
+    ) -> Self {
         let mut hasher = Hasher::new_derive_key(CONTENT);
-        for (table, (rows, digest)) in tables.iter() {
-            hasher.update(&[tag(table)]);
+        let tables = tables.iter().map(|(table, hashed)| (tag(table), *hashed));
+        for (tag, (rows, digest)) in tables.chain(marks.map(|hashed| (MARKS_TAG, hashed))) {
+            hasher.update(&[tag]);
             hasher.update(&rows.to_be_bytes());
-            hasher.update(digest);
+            hasher.update(&digest);
         }
         Self(hasher.finalize().into())
     }
@@ -61,9 +73,19 @@ impl RangeHasher {
     /// Makes a hasher for the rows of `table` whose keys begin with `prefix`, of at most 32 bytes; empty for all rows.
     #[must_use]
     pub fn new(table: Table, prefix: &[u8]) -> Self {
+        Self::tagged(tag(table), prefix)
+    }
+
+    /// As [`Self::new`], for the marks of invalid blobs.
+    #[must_use]
+    pub fn of_marks(prefix: &[u8]) -> Self {
+        Self::tagged(MARKS_TAG, prefix)
+    }
+
+    fn tagged(tag: u8, prefix: &[u8]) -> Self {
         let mut hasher = Hasher::new_derive_key(RANGE);
         let level = u8::try_from(prefix.len()).unwrap_or(u8::MAX);
-        hasher.update(&[tag(table), level]);
+        hasher.update(&[tag, level]);
         hasher.update(prefix);
         let pending = Vec::new();
         Self(Buffered { hasher, pending })
@@ -113,8 +135,15 @@ impl RangeHasher {
 /// Makes the [`ContentDigest`] of rows that pass, in key order within each table.
 #[derive(Clone, Debug)]
 pub struct ContentHasher {
+    sections: Sections,
+    file: VersionedDecoder,
+}
+
+#[derive(Clone, Debug)]
+struct Sections {
     tables: PerTable<TableHasher>,
-    file: Decoder,
+    /// `None` in version 1.
+    marks: Option<TableHasher>,
 }
 
 #[derive(Clone, Debug)]
@@ -133,25 +162,26 @@ impl ContentHasher {
     /// Makes a hasher without rows.
     #[must_use]
     pub fn new() -> Self {
+        let tables = PerTable::from_fn(|table| TableHasher::new(tag(table)));
         Self {
-            tables: PerTable::from_fn(|table| TableHasher {
-                rows: 0,
-                hasher: RangeHasher::new(table, &[]),
-            }),
-            file: Decoder::of_validated(),
+            sections: Sections {
+                tables,
+                marks: None,
+            },
+            file: VersionedDecoder::of_validated(),
         }
     }
 
-    /// Takes in the next bytes of a file, in slices of any size. They are not validated: the digest is that of the rows
-    /// only if a [`Decoder`] accepts the file.
+    /// Takes in the next bytes of a file of any version, in slices of any size. They are not validated: the digest is
+    /// correct only if a [`VersionedDecoder`] accepts the file.
     pub fn file(&mut self, bytes: &[u8]) {
-        let Self { tables, file } = self;
-        // A `Decoder` that validates the file reports this error to the caller.
-        let _ = file.push(bytes, |event| {
-            if let Event::Entry(entry) = event {
-                tables[entry.table].row(&entry.key, entry.value);
-            }
-        });
+        // The decoder that validates the file reports this error to the caller.
+        let _ = self.file.push(bytes, |item| self.sections.item(&item));
+    }
+
+    /// Takes in the next item of a decoder. The digest depends on [`Item::Version`] too.
+    pub fn item(&mut self, item: &Item<'_>) {
+        self.sections.item(item);
     }
 
     /// Takes in the next event of a decoder.
@@ -163,12 +193,12 @@ impl ContentHasher {
 
     /// Takes in the next row of `table`.
     pub fn row(&mut self, table: Table, key: &ObjectId, value: &[u8]) {
-        self.tables[table].row(key, value);
+        self.sections.tables[table].row(key, value);
     }
 
     /// Takes in the next `count` rows of `table`, as [`RangeHasher::put_row`] writes them.
     pub fn rows(&mut self, table: Table, count: u64, rows: &[u8]) {
-        let hashed = &mut self.tables[table];
+        let hashed = &mut self.sections.tables[table];
         hashed.rows += count;
         hashed.hasher.update(rows);
     }
@@ -176,14 +206,42 @@ impl ContentHasher {
     /// The digest of all rows so far.
     #[must_use]
     pub fn finish(self) -> ContentDigest {
-        ContentDigest::of_tables(&PerTable::from_fn(|table| {
-            let hashed = &self.tables[table];
-            (hashed.rows, hashed.hasher.finalize())
-        }))
+        let Sections { tables, marks } = &self.sections;
+        let tables = PerTable::from_fn(|table| tables[table].finalize());
+        ContentDigest::of_tables_and_marks(&tables, marks.as_ref().map(TableHasher::finalize))
+    }
+}
+
+impl Sections {
+    #[inline(always)]
+    fn item(&mut self, item: &Item<'_>) {
+        match item {
+            Item::Event(Event::Entry(entry)) => {
+                self.tables[entry.table].row(&entry.key, entry.value);
+            }
+            Item::Version(version) if version.has_marks() => _ = self.marks(),
+            Item::Mark(mark) => self.marks().row(&mark.key(), &mark.value()),
+            Item::Event(_) | Item::Version(_) => {}
+        }
+    }
+
+    /// The hasher of the marks, which from now on are part of the digest.
+    fn marks(&mut self) -> &mut TableHasher {
+        self.marks
+            .get_or_insert_with(|| TableHasher::new(MARKS_TAG))
     }
 }
 
 impl TableHasher {
+    fn new(tag: u8) -> Self {
+        let hasher = RangeHasher::tagged(tag, &[]);
+        Self { rows: 0, hasher }
+    }
+
+    fn finalize(&self) -> (u64, [u8; 32]) {
+        (self.rows, self.hasher.finalize())
+    }
+
     #[inline]
     fn row(&mut self, key: &ObjectId, value: &[u8]) {
         self.rows += 1;

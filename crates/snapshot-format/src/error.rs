@@ -3,15 +3,20 @@
 
 #![expect(missing_docs, reason = "the messages say what the fields are")]
 
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 use crate::digest::Digest;
 use crate::framing::Framing;
-use crate::id::ObjectId;
-use crate::limits::{MAGIC, VERSION};
+use crate::id::{BlobId, ObjectId};
+use crate::limits::MAGIC;
 use crate::location::Location;
+use crate::record::InvalidBlob;
 use crate::table::Table;
 use crate::value::ValueError;
+use crate::version::FormatVersion;
 
 /// Why bytes are not a snapshot (`docs/format.md`, "Rules of the decoder"). `at` is the place of the wrong bytes, `got`
 /// is what they say, and `expected` what they must say.
@@ -21,11 +26,8 @@ pub enum DecodeError {
     /// The file does not begin with the magic number.
     #[error("{at}: not a blob info snapshot: magic is {got:#010x}, expected {MAGIC:#010x}")]
     WrongMagic { at: Location, got: u32 },
-    /// The file is of a version this crate does not know.
-    #[error(
-        "{at}: unknown format version {got}, expected {VERSION}: written by newer software; use a \
-         newer version of this program"
-    )]
+    /// The file has a version that this crate does not know, or that the entry point cannot represent.
+    #[error("{at}: {}; use a newer version of this program", unsupported(*got))]
     UnknownVersion { at: Location, got: u32 },
     /// The file is of the other framing than the caller requires.
     #[error("{at}: framing is {got}, expected {expected}")]
@@ -104,6 +106,41 @@ pub enum DecodeError {
         expected: Digest,
         got: Digest,
     },
+    /// The section with the marks of invalid blobs breaks the rule that `cause` names. [`Section`](crate::Section) has
+    /// no name for this section, and the keys in `cause` have the bytes of blob IDs.
+    #[error("section {} at byte {}: {}", InvalidBlob::TABLE, at.offset, about_marks(cause))]
+    Marks { at: Location, cause: Box<Self> },
+}
+
+fn unsupported(version: u32) -> String {
+    match FormatVersion::from_number(version) {
+        Some(_) => format!(
+            "format version {version} has the marks of invalid blobs, which this reader cannot represent"
+        ),
+        None => {
+            format!("unknown format version {version}, expected 1 or 2: written by newer software")
+        }
+    }
+}
+
+/// The message of `cause` without its location, and with keys printed as blob IDs.
+fn about_marks(cause: &DecodeError) -> String {
+    let (keys, detail) = match cause {
+        DecodeError::KeysNotIncreasing { previous, key, .. } => (&[*previous, *key][..], None),
+        DecodeError::InvalidValue { key, source, .. } => (&[*key][..], Some(source)),
+        DecodeError::UnknownVariant { key, .. } => (&[*key][..], None),
+        _ => (&[][..], None),
+    };
+    let mut message = cause
+        .to_string()
+        .replacen(&format!("{}: ", cause.location()), "", 1);
+    for key in keys {
+        message = message.replace(&key.to_string(), &BlobId::new(*key.as_bytes()).to_string());
+    }
+    match detail {
+        Some(detail) => format!("{message}: {detail}"),
+        None => message,
+    }
 }
 
 impl DecodeError {
@@ -127,6 +164,7 @@ impl DecodeError {
             | Self::OversizedUleb128 { at }
             | Self::UnexpectedEnd { at }
             | Self::TrailingBytes { at }
+            | Self::Marks { at, .. }
             | Self::ChecksumMismatch { at, .. } => *at,
         }
     }
@@ -178,6 +216,18 @@ pub enum EncodeError<E> {
         expected: u64,
         got: u64,
     },
+    /// A mark was given for a snapshot of version 1.
+    #[error("format version 1 cannot hold the marks of invalid blobs")]
+    MarkInVersion1,
+    /// The blob ID of a mark is not above the one before it.
+    #[error("marks of invalid blobs must strictly increase, but {blob_id} follows {previous}")]
+    MarksNotIncreasing { previous: BlobId, blob_id: BlobId },
+    /// Entries of a table came after a mark.
+    #[error("entries of {table} came after the marks of invalid blobs")]
+    EntryAfterMarks { table: Table },
+    /// The number of marks given in advance is not the number that came.
+    #[error("{expected} marks of invalid blobs were announced, but {got} came")]
+    MarkCountMismatch { expected: u64, got: u64 },
     /// After the counts were filled in, the sink returned other bytes than were written to it. The fields are
     /// checksums of these bytes, and not the digest of any file.
     #[error("what was written reads differently: its checksum was {expected}, and now it is {got}")]

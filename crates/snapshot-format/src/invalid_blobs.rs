@@ -1,20 +1,22 @@
-//! The list of invalid blobs that goes with a snapshot (`docs/format.md`, "The list of invalid blobs").
+//! The list of invalid blobs that goes with a version 1 snapshot (`docs/format.md`, "The list of invalid blobs").
 //!
-//! The network may find out that a certified blob was encoded wrongly. A node records this in a table that snapshots do
-//! not have, so a restored node learns it from this list. `snapshot-store` decides which blobs are in a list.
+//! The network may find out that a certified blob was encoded wrongly. A node records this in a table that version 1
+//! snapshots do not have, so a restored node learns it from this list. `snapshot-store` decides which blobs are in a list.
 
 use alloc::vec::Vec;
 
-use serde::Serialize;
-
 use crate::digest::digest256;
 use crate::id::{BlobId, Epoch, EventId, TransactionDigest};
+use crate::record::InvalidBlob;
 
 /// The context string from which BLAKE3 derives the key for lists of invalid blobs.
 const CONTEXT: &str = "blob-snapshot invalid blobs v1";
 
-/// The version that is written, and the only one there is so far.
-const VERSION: u32 = 1;
+/// The version of a list that has only the blobs with a certified object.
+const PARTIAL: u32 = 1;
+
+/// The version of a list that has every invalid blob.
+const COMPLETE: u32 = 2;
 
 /// Bytes of a list before its entries: magic, version, epoch and count.
 const HEADER_LEN: usize = 4 + 4 + 4 + 8;
@@ -28,25 +30,16 @@ const DIGEST_LEN: usize = 32;
 digest256! {
     /// The digest of a list of invalid blobs, printed as 64 lower-case hex digits.
     ///
-    /// Two lists have the same digest if and only if they have the same epoch and entries; nobody can forge it. It
+    /// Two lists have the same digest if and only if they have the same version, epoch and entries; nobody can forge it. It
     /// never equals a [`ContentDigest`](crate::ContentDigest). Source: `docs/format.md`, "The list of invalid blobs".
     InvalidBlobsDigest, "a digest of invalid blobs"
 }
 
-/// A blob that the network found to be encoded wrongly.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
-pub struct InvalidBlob {
-    /// The blob.
-    pub blob_id: BlobId,
-    /// The epoch in which it was found invalid.
-    pub epoch: Epoch,
-    /// The event that reported the blob as invalid.
-    pub event_id: EventId,
-}
-
-/// The blobs that were found invalid before the snapshot of an epoch and have a certified object in it.
+/// The blobs that were found invalid before the snapshot of an epoch: [all](Self::is_complete) of them, or only those
+/// with a certified object in the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidBlobs {
+    version: u32,
     epoch: Epoch,
     blobs: Vec<InvalidBlob>,
 }
@@ -83,7 +76,7 @@ pub enum InvalidBlobsDecodeError {
     WrongMagic { got: u32 },
     /// The file is of a version that this crate does not know.
     #[error(
-        "byte 4: unknown version {got} of a list of invalid blobs, expected {VERSION}: written by newer software; \
+        "byte 4: unknown version {got} of a list of invalid blobs, expected {PARTIAL} or {COMPLETE}: written by newer software; \
          use a newer version of this program"
     )]
     UnknownVersion { got: u32 },
@@ -131,7 +124,7 @@ impl InvalidBlobs {
     /// The first four bytes of every list, big-endian. No snapshot begins with them.
     pub const MAGIC: u32 = 0xb10b_1bad;
 
-    /// The list that goes with the snapshot of `epoch`.
+    /// A list of version 1: the invalid blobs that have a certified object in the snapshot of `epoch`.
     ///
     /// # Errors
     ///
@@ -142,7 +135,29 @@ impl InvalidBlobs {
             admit(epoch, previous, blob)?;
             previous = Some(blob.blob_id);
         }
-        Ok(Self { epoch, blobs })
+        Ok(Self {
+            version: PARTIAL,
+            epoch,
+            blobs,
+        })
+    }
+
+    /// A list of version 2: every blob that was found invalid before `epoch`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::new`].
+    pub fn complete(epoch: Epoch, blobs: Vec<InvalidBlob>) -> Result<Self, InvalidBlobsError> {
+        Self::new(epoch, blobs).map(|list| Self {
+            version: COMPLETE,
+            ..list
+        })
+    }
+
+    /// Whether the list has every invalid blob, which a node needs to write the same version 2 snapshots as others.
+    #[must_use]
+    pub const fn is_complete(&self) -> bool {
+        self.version == COMPLETE
     }
 
     /// The epoch of the snapshot that the list goes with.
@@ -178,7 +193,7 @@ impl InvalidBlobs {
             return Err(InvalidBlobsDecodeError::WrongMagic { got: magic });
         }
         let version = reader.u32()?;
-        if version != VERSION {
+        if !matches!(version, PARTIAL | COMPLETE) {
             return Err(InvalidBlobsDecodeError::UnknownVersion { got: version });
         }
         let epoch = Epoch(reader.u32()?);
@@ -225,7 +240,11 @@ impl InvalidBlobs {
                 offset: reader.offset(),
             });
         }
-        Ok(Self { epoch, blobs })
+        Ok(Self {
+            version,
+            epoch,
+            blobs,
+        })
     }
 
     /// The digest that operators compare and nodes sign. It is also the last 32 bytes of the file.
@@ -239,7 +258,7 @@ impl InvalidBlobs {
         let len = HEADER_LEN + self.blobs.len() * ENTRY_LEN + DIGEST_LEN;
         let mut bytes = Vec::with_capacity(len);
         bytes.extend_from_slice(&Self::MAGIC.to_be_bytes());
-        bytes.extend_from_slice(&VERSION.to_be_bytes());
+        bytes.extend_from_slice(&self.version.to_be_bytes());
         bytes.extend_from_slice(&self.epoch.0.to_be_bytes());
         bytes.extend_from_slice(&(self.blobs.len() as u64).to_be_bytes());
         for blob in &self.blobs {

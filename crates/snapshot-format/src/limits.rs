@@ -3,7 +3,7 @@
 /// The first four bytes of every snapshot, big-endian.
 pub const MAGIC: u32 = 0xb10b_1f05;
 
-/// The format version this crate writes, and the only one there is so far.
+/// The format version of the entry points that take no [`FormatVersion`](crate::FormatVersion).
 pub const VERSION: u32 = 1;
 
 /// Longest header in bytes that is read: the longest known has 94, and a claimed length must not
@@ -14,7 +14,7 @@ pub const MAX_HEADER_LEN: usize = 1024;
 /// room for variants to come.
 pub const MAX_FIELD_LEN: usize = 1024;
 
-/// Length in bytes of every key: an object ID.
+/// Length in bytes of every key: an object ID or a blob ID.
 pub const KEY_LEN: usize = 32;
 
 /// Bytes that a [`crate::Encoder`] collects before it hands them to its sink, 64 KiB: enough to make the

@@ -15,7 +15,8 @@ pub enum Section {
     Table(Table),
     /// The checksum of the sealed framing.
     Trailer,
-    /// Behind the last byte of the snapshot.
+    /// After the last byte of the snapshot. In [`DecodeError::Marks`](crate::DecodeError::Marks), the section after the
+    /// three tables.
     End,
 }
 

@@ -8,10 +8,10 @@ use crate::framing::Framing;
 use crate::header::{ChunkPosition, CountedHeader, Header, SealedHeader};
 use crate::id::{Epoch, EventId, TransactionDigest};
 use crate::limits::KEY_LEN;
-use crate::record::{PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo};
+use crate::record::{InvalidBlob, PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo};
 use crate::table::{PerTable, Table};
 
-/// Length in bytes of a snapshot with `header` and no entries.
+/// Length in bytes of a version 1 snapshot with `header` and no entries.
 pub(crate) fn empty_size(header: &Header) -> u64 {
     let sink = CountingSink::default();
     let encoded = match header {
@@ -36,7 +36,7 @@ pub(crate) fn entry_size(framing: Framing, value_len: usize) -> u64 {
     bytes.len() as u64
 }
 
-/// Length in bytes of a snapshot whose tables have these entries, given as lengths of values.
+/// Length in bytes of a version 1 snapshot whose tables have these entries, given as lengths of values.
 ///
 /// This counts the bytes that an [`Encoder`] writes, so the size is exact.
 pub fn size(header: &Header, values: impl IntoIterator<Item = usize>) -> u64 {
@@ -48,8 +48,8 @@ pub fn size(header: &Header, values: impl IntoIterator<Item = usize>) -> u64 {
             .sum::<u64>()
 }
 
-/// The largest size in bytes of a snapshot with this many entries in each table, which it has if all objects are
-/// certified. This serves to check the disk space before anything is written.
+/// The largest size in bytes of a version 1 snapshot with this many entries in each table, which it has if all objects
+/// are certified. This serves to check the disk space before anything is written.
 #[must_use]
 pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
     let header = match framing {
@@ -73,6 +73,16 @@ pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
         count.saturating_mul(entry_size(framing, value_len))
     });
     entries.fold(empty_size(&header), u64::saturating_add)
+}
+
+/// Length in bytes of the section with `count` marks, by which a version 2 snapshot is longer than version 1.
+#[must_use]
+pub fn marks_size(framing: Framing, count: u64) -> u64 {
+    // The tag and the count, and in the sealed framing the end marker.
+    let empty = 1 + 8 + u64::from(framing == Framing::Sealed);
+    count
+        .saturating_mul(entry_size(framing, InvalidBlob::VALUE_LEN))
+        .saturating_add(empty)
 }
 
 /// An event ID to compute lengths with. All event IDs have the same length.

@@ -8,12 +8,16 @@
 use crate::error::DecodeError;
 use crate::framing::{Framing, sealed};
 use crate::header::{CountedHeader, Header, SealedHeader};
-use crate::limits::{KEY_LEN, MAGIC, MAX_FIELD_LEN, MAX_HEADER_LEN, VERSION};
+use crate::limits::{KEY_LEN, MAGIC, MAX_FIELD_LEN, MAX_HEADER_LEN};
 use crate::location::Location;
+use crate::version::FormatVersion;
 use crate::wire::{Reader, Stop};
 
-/// Reads magic and version.
-pub(super) fn preamble(reader: &mut Reader<'_>) -> Result<(), Stop> {
+/// Reads the magic and the version, which must not be above `newest`.
+pub(super) fn preamble(
+    reader: &mut Reader<'_>,
+    newest: FormatVersion,
+) -> Result<FormatVersion, Stop> {
     let at = reader.location();
     let got = reader.u32_be()?;
     if got != MAGIC {
@@ -21,10 +25,9 @@ pub(super) fn preamble(reader: &mut Reader<'_>) -> Result<(), Stop> {
     }
     let at = reader.location();
     let got = reader.u32_be()?;
-    if got != VERSION {
-        return Err(DecodeError::UnknownVersion { at, got }.into());
-    }
-    Ok(())
+    FormatVersion::from_number(got)
+        .filter(|version| *version <= newest)
+        .ok_or_else(|| DecodeError::UnknownVersion { at, got }.into())
 }
 
 /// Reads the header with its length. The first byte shows the framing.

@@ -2,9 +2,34 @@
 
 use crate::header::Header;
 use crate::id::ObjectId;
-use crate::record::Record;
+use crate::record::{InvalidBlob, Record};
 use crate::table::Table;
 use crate::value::ValueError;
+use crate::version::FormatVersion;
+
+/// A part of a snapshot of any version. Items come in the order of these variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Item<'a> {
+    /// The version. It is always the first item.
+    Version(FormatVersion),
+    /// A part that all versions have: the header, or a part of the three tables.
+    Event(Event<'a>),
+    /// The mark of an invalid blob; its blob ID is above the one before.
+    Mark(InvalidBlob),
+}
+
+impl<'a> Item<'a> {
+    /// The event, if the item is one.
+    #[inline]
+    #[must_use]
+    pub const fn event(self) -> Option<Event<'a>> {
+        match self {
+            Self::Event(event) => Some(event),
+            _ => None,
+        }
+    }
+}
 
 /// A part of a snapshot that the decoder has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,13 @@
-//! The decoder takes bytes in slices of any size, and passes on borrowed events.
+//! The decoder takes bytes in slices of any size, and passes on borrowed items.
 //!
 //! `element` reads single elements from contiguous bytes, and `state` knows their order. This module joins elements
-//! that are cut by the end of a slice, and computes the digest. `event` has the results.
+//! that are cut by the end of a slice, and computes the digest. `event` has the results, and `version1` the
+//! adapter for callers that only know version 1.
 
 mod element;
 mod event;
 mod state;
+mod version1;
 
 use alloc::vec::Vec;
 
@@ -16,10 +18,12 @@ use crate::header::Header;
 use crate::limits::KEY_LEN;
 use crate::location::{Location, Section};
 use crate::table::PerTable;
+use crate::version::{FormatVersion, Versioned};
 use crate::wire::{Reader, Stop};
 use element::EntryOrEnd;
-pub use event::{Entry, Event};
+pub use event::{Entry, Event, Item};
 use state::Machine;
+pub use version1::Decoder;
 
 /// An upper bound in bytes on one element: the longest is an entry with a value of
 /// [`MAX_FIELD_LEN`](crate::limits::MAX_FIELD_LEN), which takes 1,065.
@@ -43,7 +47,7 @@ pub(crate) fn entries(
     })
 }
 
-/// Wraps a callback that can fail, for [`Decoder::push`], which takes one that cannot.
+/// Wraps a callback that can fail, for [`Decoder::push`] or [`VersionedDecoder::push`], which take one that cannot.
 ///
 /// After its first error the callback is not called any more, and the decoder still reads the snapshot to its end.
 /// [`finish`](Self::finish) returns the error. So the caller can report first that a snapshot is invalid.
@@ -80,7 +84,25 @@ impl<E, F: FnMut(Event<'_>) -> Result<(), E>> FallibleCallback<F, E> {
             self.result = (self.callback)(event);
         }
     }
+}
 
+impl<E, F: FnMut(Item<'_>) -> Result<(), E>> FallibleCallback<F, E> {
+    /// Wraps a `callback` that takes items.
+    pub const fn of_items(callback: F) -> Self {
+        let result = Ok(());
+        Self { callback, result }
+    }
+
+    /// Passes the next item to the callback, unless it has failed before.
+    #[inline]
+    pub fn item(&mut self, item: Item<'_>) {
+        if self.result.is_ok() {
+            self.result = (self.callback)(item);
+        }
+    }
+}
+
+impl<F, E> FallibleCallback<F, E> {
     /// Ends the events.
     ///
     /// # Errors
@@ -113,29 +135,29 @@ pub struct Decoded {
     pub counts: PerTable<u64>,
 }
 
-/// Decodes a snapshot of either framing, strictly (`docs/format.md`, "Rules of the decoder").
+/// Decodes a snapshot of any version and framing, strictly (`docs/format.md`, "Rules of the decoder").
 ///
-/// Exactly one byte string is accepted for one content. The events and the outcome do not depend on
+/// Exactly one byte string is accepted for one content. The items and the outcome do not depend on
 /// how the input is sliced. Memory is bounded by the longest entry, whatever lengths the input
 /// claims. A failed decoder returns its error again.
 ///
 /// ```
-/// use snapshot_format::{Decoder, Encoder, Epoch, Event, SealedHeader};
+/// use snapshot_format::{Encoder, Epoch, FormatVersion, Item, SealedHeader, VersionedDecoder};
 ///
 /// let header = SealedHeader::offline(Epoch(7));
-/// let file = Encoder::sealed(Vec::new(), &header)?.finish()?.sink;
+/// let file = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?.finish()?.sink;
 ///
-/// let mut decoder = Decoder::new();
-/// let mut entries = 0;
+/// let mut decoder = VersionedDecoder::new();
+/// let mut marks = 0;
 /// for slice in file.chunks(10) {
-///     decoder.push(slice, |event| entries += u64::from(matches!(event, Event::Entry(_))))?;
+///     decoder.push(slice, |item| marks += u64::from(matches!(item, Item::Mark(_))))?;
 /// }
 /// let decoded = decoder.end()?;
-/// assert_eq!((decoded.header.epoch(), decoded.counts.total(), entries), (Epoch(7), 0, 0));
+/// assert_eq!((decoded.header.epoch(), decoded.version, marks), (Epoch(7), FormatVersion::V2, 0));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
-pub struct Decoder {
+pub struct VersionedDecoder {
     machine: Machine,
     digest: RunningDigest,
     /// Whether the digest has all the bytes it covers.
@@ -147,13 +169,13 @@ pub struct Decoder {
     failure: Option<DecodeError>,
 }
 
-impl Default for Decoder {
+impl Default for VersionedDecoder {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Decoder {
+impl VersionedDecoder {
     /// A decoder that tells the framing from the file.
     #[must_use]
     pub fn new() -> Self {
@@ -173,6 +195,13 @@ impl Decoder {
         Self::begin(None, true)
     }
 
+    /// Rejects versions above `newest`, for a caller that cannot represent them.
+    #[must_use]
+    pub const fn up_to(mut self, newest: FormatVersion) -> Self {
+        self.machine.newest = newest;
+        self
+    }
+
     fn begin(expected: Option<Framing>, validated: bool) -> Self {
         Self {
             machine: Machine::new(expected, validated),
@@ -184,23 +213,24 @@ impl Decoder {
         }
     }
 
-    /// Decodes the next bytes of the file, and calls `on_event` for each event.
+    /// Decodes the next bytes of the file, and calls `on_item` for each item.
     ///
     /// # Errors
     ///
-    /// The first rule that the bytes break. The events so far are then those of an invalid file.
+    /// The first rule that the bytes break. The items so far then belong to an invalid file.
     pub fn push(
         &mut self,
         input: &[u8],
-        mut on_event: impl FnMut(Event<'_>),
+        mut on_item: impl FnMut(Item<'_>),
     ) -> Result<Status, DecodeError> {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
-        match self.advance(input, &mut on_event) {
+        match self.advance(input, &mut on_item) {
             Ok(()) if self.machine.is_complete() => Ok(Status::Complete),
             Ok(()) => Ok(Status::NeedMore),
             Err(error) => {
+                let error = self.machine.locate(error);
                 self.failure = Some(error.clone());
                 Err(error)
             }
@@ -218,36 +248,36 @@ impl Decoder {
     /// # Errors
     ///
     /// If the snapshot is not complete, or an earlier call failed.
-    pub fn end(self) -> Result<Decoded, DecodeError> {
+    pub fn end(self) -> Result<Versioned<Decoded>, DecodeError> {
         if let Some(failure) = self.failure {
             return Err(failure);
         }
         match self.machine.outcome() {
-            Some((header, counts)) => Ok(Decoded {
+            Some((header, counts)) => Ok(counts.map(|counts| Decoded {
                 header,
                 digest: self.digest.current(),
                 size: self.received,
                 counts,
-            }),
-            None => Err(DecodeError::UnexpectedEnd {
+            })),
+            None => Err(self.machine.locate(DecodeError::UnexpectedEnd {
                 at: Location {
                     section: self.machine.section(),
                     offset: self.received,
                 },
-            }),
+            })),
         }
     }
 
     fn advance(
         &mut self,
         input: &[u8],
-        on_event: &mut impl FnMut(Event<'_>),
+        on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), DecodeError> {
         let base = self.received;
         self.received += input.len() as u64;
         let mut rest = input;
         if !self.carry.is_empty() {
-            let Some(after) = self.join(input, base, on_event)? else {
+            let Some(after) = self.join(input, base, on_item)? else {
                 self.hash(input);
                 return Ok(());
             };
@@ -273,7 +303,7 @@ impl Decoder {
                 };
             }
             let offset = self.received - rest.len() as u64;
-            match self.machine.step(rest, offset, &self.digest, on_event) {
+            match self.machine.step(rest, offset, &self.digest, on_item) {
                 Ok(consumed) => rest = rest.get(consumed..).unwrap_or_default(),
                 Err(Stop::Error(error)) => return Err(error),
                 Err(Stop::NeedMore) => {
@@ -298,7 +328,7 @@ impl Decoder {
         &mut self,
         input: &'a [u8],
         base: u64,
-        on_event: &mut impl FnMut(Event<'_>),
+        on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<Option<&'a [u8]>, DecodeError> {
         let carried = self.carry.len();
         let offset = base - carried as u64;
@@ -306,7 +336,7 @@ impl Decoder {
         self.carry.extend_from_slice(taken);
         match self
             .machine
-            .step(&self.carry, offset, &self.digest, on_event)
+            .step(&self.carry, offset, &self.digest, on_item)
         {
             Ok(consumed) => {
                 self.carry.clear();

@@ -1,19 +1,22 @@
 //! Knows in which order the elements of a snapshot follow each other, and checks the rules about several elements: the
 //! order of keys, and counts.
 
+use alloc::boxed::Box;
+
 use super::element::{self, EntryOrEnd, RawEntry};
-use super::event::{Entry, Event};
+use super::event::{Entry, Event, Item};
 use crate::digest::{Digest, RunningDigest};
 use crate::error::DecodeError;
 use crate::framing::Framing;
 use crate::header::Header;
-use crate::id::ObjectId;
+use crate::id::{BlobId, ObjectId};
 use crate::limits::KEY_LEN;
 use crate::location::{Location, Section};
 use crate::order::OrderGuard;
-use crate::record;
+use crate::record::{self, InvalidBlob, MARKS_TAG};
 use crate::table::{PerTable, Table};
 use crate::value::ValueError;
+use crate::version::{FormatVersion, Versioned};
 use crate::wire::{Reader, Stop};
 
 /// The element that comes next.
@@ -21,12 +24,13 @@ use crate::wire::{Reader, Stop};
 pub(super) enum State {
     Preamble,
     Header,
-    /// The start of the section of the framing's table with this index.
+    /// The start of the section with this index.
     SectionStart(usize),
     /// An entry of the section, or its end. In the counted framing, `left` entries remain.
     Entries {
         index: usize,
-        table: Table,
+        /// `None` in the section with the marks.
+        table: Option<Table>,
         left: u64,
     },
     Trailer,
@@ -39,10 +43,15 @@ pub(super) struct Machine {
     expected: Option<Framing>,
     /// Whether another decoder or the encoder vouches for rows and checksum, so that they are not validated.
     validated: bool,
+    /// The newest version that is accepted.
+    pub(super) newest: FormatVersion,
     state: State,
     header: Option<Header>,
     order: OrderGuard,
-    counts: PerTable<u64>,
+    /// The version, and the entries of the sections that have ended.
+    counts: Versioned<PerTable<u64>>,
+    /// The entries of the open section so far.
+    count: u64,
 }
 
 impl Machine {
@@ -50,10 +59,12 @@ impl Machine {
         Self {
             expected,
             validated,
+            newest: FormatVersion::V2,
             state: State::Preamble,
             header: None,
             order: OrderGuard::default(),
-            counts: PerTable::default(),
+            counts: Versioned::default(),
+            count: 0,
         }
     }
 
@@ -69,7 +80,7 @@ impl Machine {
     }
 
     /// Header and counts, once complete.
-    pub(super) fn outcome(&self) -> Option<(Header, PerTable<u64>)> {
+    pub(super) fn outcome(&self) -> Option<(Header, Versioned<PerTable<u64>>)> {
         self.header
             .filter(|_| self.is_complete())
             .map(|header| (header, self.counts))
@@ -80,13 +91,23 @@ impl Machine {
         match self.state {
             State::Preamble => Section::Preamble,
             State::Header => Section::Header,
-            State::SectionStart(index) => self
-                .tables()
-                .get(index)
-                .map_or(Section::Header, |table| Section::Table(*table)),
-            State::Entries { table, .. } => Section::Table(table),
+            State::SectionStart(index) | State::Entries { index, .. } => {
+                self.table(index).map_or(Section::End, Section::Table)
+            }
             State::Trailer => Section::Trailer,
             State::Complete => Section::End,
+        }
+    }
+
+    /// Names the section with the marks in `error`, if the next element belongs to that section.
+    #[cold]
+    pub(super) fn locate(&self, error: DecodeError) -> DecodeError {
+        if self.section() != Section::End || self.is_complete() {
+            return error;
+        }
+        DecodeError::Marks {
+            at: error.location(),
+            cause: Box::new(error),
         }
     }
 
@@ -98,8 +119,9 @@ impl Machine {
             .map_or(Framing::Sealed, Header::framing)
     }
 
-    fn tables(&self) -> [Table; 3] {
-        self.framing().tables()
+    /// The table of the section with this index; `None` for the section with the marks.
+    fn table(&self, index: usize) -> Option<Table> {
+        self.framing().tables().get(index).copied()
     }
 
     /// Reads one element, or all complete entries that follow each other, from the beginning of `bytes`, and returns
@@ -112,25 +134,26 @@ impl Machine {
         bytes: &[u8],
         offset: u64,
         digest: &RunningDigest,
-        on_event: &mut impl FnMut(Event<'_>),
+        on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<usize, Stop> {
         let mut reader = Reader::new(bytes, offset, self.section());
         match self.state {
             State::Preamble => {
-                element::preamble(&mut reader)?;
+                self.counts.version = element::preamble(&mut reader, self.newest)?;
+                on_item(Item::Version(self.counts.version));
                 self.state = State::Header;
             }
             State::Header => {
                 let header = element::header(&mut reader, self.expected)?;
-                on_event(Event::Header(&header));
+                on_item(Item::Event(Event::Header(&header)));
                 self.header = Some(header);
                 self.state = State::SectionStart(0);
             }
-            State::SectionStart(index) => self.section_start(index, &mut reader, on_event)?,
+            State::SectionStart(index) => self.section_start(index, &mut reader, on_item)?,
             State::Entries { index, table, left } => match self.framing() {
-                Framing::Sealed => self.sealed_entries(index, table, &mut reader, on_event)?,
+                Framing::Sealed => self.sealed_entries(index, table, &mut reader, on_item)?,
                 Framing::Counted => {
-                    self.counted_entries(index, table, left, &mut reader, on_event)?;
+                    self.counted_entries(index, table, left, &mut reader, on_item)?;
                 }
             },
             State::Trailer => {
@@ -151,14 +174,11 @@ impl Machine {
         &mut self,
         index: usize,
         reader: &mut Reader<'_>,
-        on_event: &mut impl FnMut(Event<'_>),
+        on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), Stop> {
         let framing = self.framing();
-        let Some(&table) = framing.tables().get(index) else {
-            self.state = State::Trailer;
-            return Ok(());
-        };
-        element::tag(reader, framing.tag(table))?;
+        let table = self.table(index);
+        element::tag(reader, table.map_or(MARKS_TAG, |table| framing.tag(table)))?;
         let left = match framing {
             Framing::Sealed => 0,
             // The count may not be filled in yet, so the section ends where no entry begins.
@@ -166,20 +186,34 @@ impl Machine {
             Framing::Counted => reader.u64_be()?,
         };
         self.order.reset();
-        on_event(Event::SectionStart(table));
+        self.count = 0;
+        if let Some(table) = table {
+            on_item(Item::Event(Event::SectionStart(table)));
+        }
         if framing == Framing::Counted && left == 0 {
-            self.section_end(index, table, on_event);
+            self.section_end(index, table, on_item);
         } else {
             self.state = State::Entries { index, table, left };
         }
         Ok(())
     }
 
-    fn section_end(&mut self, index: usize, table: Table, on_event: &mut impl FnMut(Event<'_>)) {
-        on_event(Event::SectionEnd(table));
-        let framing = self.framing();
-        self.state = match framing {
-            _ if index + 1 < framing.tables().len() => State::SectionStart(index + 1),
+    fn section_end(
+        &mut self,
+        index: usize,
+        table: Option<Table>,
+        on_item: &mut impl FnMut(Item<'_>),
+    ) {
+        match table {
+            Some(table) => {
+                self.counts.base[table] = self.count;
+                on_item(Item::Event(Event::SectionEnd(table)));
+            }
+            None => self.counts.marks = self.count,
+        }
+        let sections = Table::ALL.len() + usize::from(self.counts.version.has_marks());
+        self.state = match self.framing() {
+            _ if index + 1 < sections => State::SectionStart(index + 1),
             Framing::Sealed => State::Trailer,
             Framing::Counted => State::Complete,
         };
@@ -189,17 +223,17 @@ impl Machine {
     fn sealed_entries(
         &mut self,
         index: usize,
-        table: Table,
+        table: Option<Table>,
         reader: &mut Reader<'_>,
-        on_event: &mut impl FnMut(Event<'_>),
+        on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), Stop> {
         let mut has_entries = false;
         loop {
             let mut ahead = reader.clone();
             match element::sealed_entry(&mut ahead) {
-                Ok(EntryOrEnd::Entry(entry)) => self.entry(table, &entry, &ahead, on_event)?,
+                Ok(EntryOrEnd::Entry(entry)) => self.entry(table, &entry, &ahead, on_item)?,
                 Ok(EntryOrEnd::End { at, count }) => {
-                    let expected = self.counts[table];
+                    let expected = self.count;
                     if count != expected {
                         return Err(DecodeError::CountMismatch {
                             at,
@@ -209,7 +243,7 @@ impl Machine {
                         .into());
                     }
                     *reader = ahead;
-                    self.section_end(index, table, on_event);
+                    self.section_end(index, table, on_item);
                     return Ok(());
                 }
                 Err(Stop::NeedMore) if has_entries => return Ok(()),
@@ -224,16 +258,16 @@ impl Machine {
     fn counted_entries(
         &mut self,
         index: usize,
-        table: Table,
+        table: Option<Table>,
         mut left: u64,
         reader: &mut Reader<'_>,
-        on_event: &mut impl FnMut(Event<'_>),
+        on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), Stop> {
         let mut has_entries = false;
         while left > 0 {
             let mut ahead = reader.clone();
             match element::counted_entry(&mut ahead) {
-                Ok(entry) => self.entry(table, &entry, &ahead, on_event)?,
+                Ok(entry) => self.entry(table, &entry, &ahead, on_item)?,
                 Err(Stop::NeedMore) if has_entries => return Ok(()),
                 Err(Stop::Error(_)) if self.validated => break,
                 Err(stop) => return Err(stop),
@@ -243,7 +277,7 @@ impl Machine {
             self.state = State::Entries { index, table, left };
             *reader = ahead;
         }
-        self.section_end(index, table, on_event);
+        self.section_end(index, table, on_item);
         Ok(())
     }
 
@@ -251,10 +285,10 @@ impl Machine {
     #[inline(always)]
     fn entry(
         &mut self,
-        table: Table,
+        table: Option<Table>,
         entry: &RawEntry<'_>,
         reader: &Reader<'_>,
-        on_event: &mut impl FnMut(Event<'_>),
+        on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), DecodeError> {
         let RawEntry {
             key_at,
@@ -266,12 +300,20 @@ impl Machine {
             self.order
                 .admit(key)
                 .map_err(|previous| not_increasing(reader.location_of(key_at), previous, key))?;
-            record::validate(table, value)
-                .map_err(|source| invalid_value(reader.location_of(value_at), key, source))?;
         }
-        self.counts[table] += 1;
-        let key = ObjectId::new(*key);
-        on_event(Event::Entry(Entry { table, key, value }));
+        let invalid = |source| invalid_value(reader.location_of(value_at), key, source);
+        if let Some(table) = table {
+            if !self.validated {
+                record::validate(table, value).map_err(invalid)?;
+            }
+            let key = ObjectId::new(*key);
+            on_item(Item::Event(Event::Entry(Entry { table, key, value })));
+        } else {
+            on_item(Item::Mark(
+                InvalidBlob::decode(BlobId::new(*key), value).map_err(invalid)?,
+            ));
+        }
+        self.count += 1;
         Ok(())
     }
 }

@@ -10,7 +10,6 @@ use twox_hash::XxHash3_64;
 use super::sink::Sink;
 use crate::digest::{Digest, RunningDigest};
 use crate::error::EncodeError;
-use crate::table::{PerTable, Table};
 
 /// The size of a count in bytes.
 const COUNT_LEN: u64 = 8;
@@ -50,8 +49,8 @@ pub trait AmendableSink: Sink {
 
 /// The places of the counts, and the function that fills them in.
 pub(super) struct LaterCounts<S: Sink> {
-    /// The offset of each table's count.
-    offsets: PerTable<u64>,
+    /// The offset and the value of each section's count, in file order.
+    counts: Vec<(u64, u64)>,
     /// A checksum of the bytes written so far, by which they are recognised when they are read again. It is no part of the
     /// format, so it can be XXH3, which is twice as fast as the digest.
     written: Box<XxHash3_64>,
@@ -65,7 +64,7 @@ type Fill<S> = fn(&mut S, &[(u64, u64)], u64) -> Result<Digest, EncodeError<<S a
 impl<S: AmendableSink> LaterCounts<S> {
     pub(super) fn new() -> Self {
         Self {
-            offsets: PerTable::default(),
+            counts: Vec::new(),
             written: Box::default(),
             fill,
         }
@@ -73,9 +72,16 @@ impl<S: AmendableSink> LaterCounts<S> {
 }
 
 impl<S: Sink> LaterCounts<S> {
-    /// Remembers that the count of `table` belongs at `offset`.
-    pub(super) fn set_offset(&mut self, table: Table, offset: u64) {
-        self.offsets[table] = offset;
+    /// Remembers that the count of the section that has just opened belongs at `offset`.
+    pub(super) fn open(&mut self, offset: u64) {
+        self.counts.push((offset, 0));
+    }
+
+    /// Remembers the count of the open section.
+    pub(super) fn close(&mut self, count: u64) {
+        if let Some((_, value)) = self.counts.last_mut() {
+            *value = count;
+        }
     }
 
     /// Takes in the next bytes that were written to the sink, with zeros instead of the counts.
@@ -83,24 +89,15 @@ impl<S: Sink> LaterCounts<S> {
         self.written.write(bytes);
     }
 
-    /// Fills in `counts`, and returns the digest of all bytes.
-    pub(super) fn fill(
-        &self,
-        sink: &mut S,
-        counts: &PerTable<u64>,
-    ) -> Result<Digest, EncodeError<S::Error>> {
-        let fields: Vec<_> = self
-            .offsets
-            .iter()
-            .map(|(table, offset)| (*offset, counts[table]))
-            .collect();
-        (self.fill)(sink, &fields, self.written.finish())
+    /// Fills in the counts, and returns the digest of all bytes.
+    pub(super) fn fill(&self, sink: &mut S) -> Result<Digest, EncodeError<S::Error>> {
+        (self.fill)(sink, &self.counts, self.written.finish())
     }
 }
 
 impl<S: Sink> fmt::Debug for LaterCounts<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("LaterCounts").field(&self.offsets).finish()
+        f.debug_tuple("LaterCounts").field(&self.counts).finish()
     }
 }
 
@@ -114,8 +111,6 @@ fn fill<S: AmendableSink>(
         sink.amend(*offset, &number.to_be_bytes())
             .map_err(EncodeError::Sink)?;
     }
-    let mut offsets: Vec<u64> = fields.iter().map(|(offset, _)| *offset).collect();
-    offsets.sort_unstable();
     let (mut digest, mut with_zeros) = (RunningDigest::new(), XxHash3_64::new());
     let mut at = 0;
     let on_bytes = &mut |bytes: &[u8]| {
@@ -128,7 +123,7 @@ fn fill<S: AmendableSink>(
             (rest, at) = (behind, at + len);
             taken
         };
-        for offset in &offsets {
+        for (offset, _) in fields {
             with_zeros.write(take(*offset));
             let count = take(offset + COUNT_LEN);
             with_zeros.write(ZEROS.get(..count.len()).unwrap_or_default());

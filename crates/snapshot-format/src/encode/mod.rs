@@ -1,6 +1,6 @@
 //! The encoder takes entries in order, and writes bytes to a sink, in constant memory.
 //!
-//! Only [`EntryBlock`] frames entries. Several threads may fill blocks at the same time; the bytes depend on the
+//! Only [`EntryBlock`] frames the entries of tables. Several threads may fill blocks at the same time; the bytes depend on the
 //! entries alone.
 
 mod block;
@@ -17,11 +17,12 @@ use crate::digest::{Digest, RunningDigest};
 use crate::error::EncodeError;
 use crate::framing::{Framing, sealed};
 use crate::header::{CountedHeader, Header, SealedHeader};
-use crate::id::ObjectId;
-use crate::limits::{ENCODE_BUFFER, MAGIC, VERSION};
+use crate::id::{BlobId, ObjectId};
+use crate::limits::{ENCODE_BUFFER, MAGIC};
 use crate::order::OrderGuard;
-use crate::record::Record;
+use crate::record::{InvalidBlob, MARKS_TAG, Record};
 use crate::table::{PerTable, Table};
+use crate::version::{FormatVersion, Versioned};
 use later::LaterCounts;
 
 /// A finished snapshot.
@@ -39,8 +40,9 @@ pub struct Encoded<S> {
 
 /// Encodes a snapshot of either framing into a sink (`docs/format.md`).
 ///
-/// Entries must come in the order of [`Framing::tables`], and by key within a table. Tables may have no entries. After
-/// an error, further calls return [`EncodeError::Poisoned`], and the sink holds no valid snapshot.
+/// Entries must come in the order of [`Framing::tables`], and by key within a table. In version 2, the
+/// [marks](Self::mark) of invalid blobs follow. Sections may be empty. After an error, further calls return
+/// [`EncodeError::Poisoned`], and the sink holds no valid snapshot.
 ///
 /// ```
 /// use snapshot_format::{Encoder, Epoch, ObjectId, Record, SealedHeader, StoragePoolInfo};
@@ -63,8 +65,11 @@ pub struct Encoder<S: Sink> {
     section: usize,
     /// Entries of the open section that the sink does not have yet.
     pending: EntryBlock,
+    /// Framed marks that the sink does not have yet.
+    pending_marks: Vec<u8>,
     order: OrderGuard,
-    counts: PerTable<u64>,
+    /// The version, and the entries of each section so far.
+    counts: Versioned<PerTable<u64>>,
     count_place: CountPlace<S>,
     poisoned: bool,
 }
@@ -75,23 +80,39 @@ enum CountPlace<S: Sink> {
     /// The count follows the entries, as in the sealed framing.
     Behind,
     /// The count precedes the entries, as in the counted framing, and is known from the beginning.
-    Ahead(PerTable<u64>),
+    Ahead(Versioned<PerTable<u64>>),
     /// The count precedes the entries, and is filled in at the end.
     Later(LaterCounts<S>),
 }
 
+/// The index of the section with the marks.
+const MARKS: usize = Table::ALL.len();
+
 impl<S: Sink> Encoder<S> {
-    /// Begins a sealed snapshot.
+    /// Begins a sealed snapshot of version 1.
     ///
     /// # Errors
     ///
     /// If the header contradicts itself or the sink fails.
     pub fn sealed(sink: S, header: &SealedHeader) -> Result<Self, EncodeError<S::Error>> {
-        header.check().map_err(EncodeError::InvalidHeader)?;
-        Self::begin(sink, Header::Sealed(*header), CountPlace::Behind)
+        Self::sealed_versioned(sink, header, FormatVersion::V1)
     }
 
-    /// Begins a counted snapshot, whose tables will have exactly `counts` entries.
+    /// Begins a sealed snapshot of `version`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::sealed`].
+    pub fn sealed_versioned(
+        sink: S,
+        header: &SealedHeader,
+        version: FormatVersion,
+    ) -> Result<Self, EncodeError<S::Error>> {
+        header.check().map_err(EncodeError::InvalidHeader)?;
+        Self::begin(sink, Header::Sealed(*header), version, CountPlace::Behind)
+    }
+
+    /// Begins a counted snapshot of version 1, whose tables will have exactly `counts` entries.
     ///
     /// # Errors
     ///
@@ -101,11 +122,32 @@ impl<S: Sink> Encoder<S> {
         header: &CountedHeader,
         counts: PerTable<u64>,
     ) -> Result<Self, EncodeError<S::Error>> {
-        Self::begin(sink, Header::Counted(*header), CountPlace::Ahead(counts))
+        Self::counted_versioned(sink, header, Versioned::v1(counts))
     }
 
-    /// Begins a counted snapshot, whose counts are filled in when it is [finished](Self::finish). All bytes are then
-    /// read once more, as the digest covers the counts.
+    /// Begins a counted snapshot that will have exactly the version, the entries and the marks that `counts` gives.
+    ///
+    /// # Errors
+    ///
+    /// If the sink fails, or marks are announced for version 1.
+    pub fn counted_versioned(
+        sink: S,
+        header: &CountedHeader,
+        counts: Versioned<PerTable<u64>>,
+    ) -> Result<Self, EncodeError<S::Error>> {
+        if counts.marks > 0 && !counts.version.has_marks() {
+            return Err(EncodeError::MarkInVersion1);
+        }
+        Self::begin(
+            sink,
+            Header::Counted(*header),
+            counts.version,
+            CountPlace::Ahead(counts),
+        )
+    }
+
+    /// Begins a counted snapshot of version 1, whose counts are filled in when it is [finished](Self::finish). All
+    /// bytes are then read once more, as the digest covers the counts.
     ///
     /// # Errors
     ///
@@ -114,13 +156,30 @@ impl<S: Sink> Encoder<S> {
     where
         S: AmendableSink,
     {
+        Self::counted_later_versioned(sink, header, FormatVersion::V1)
+    }
+
+    /// As [`Self::counted_later`], for a snapshot of `version`.
+    ///
+    /// # Errors
+    ///
+    /// If the sink fails.
+    pub fn counted_later_versioned(
+        sink: S,
+        header: &CountedHeader,
+        version: FormatVersion,
+    ) -> Result<Self, EncodeError<S::Error>>
+    where
+        S: AmendableSink,
+    {
         let later = CountPlace::Later(LaterCounts::new());
-        Self::begin(sink, Header::Counted(*header), later)
+        Self::begin(sink, Header::Counted(*header), version, later)
     }
 
     fn begin(
         sink: S,
         header: Header,
+        version: FormatVersion,
         count_place: CountPlace<S>,
     ) -> Result<Self, EncodeError<S::Error>> {
         let framing = header.framing();
@@ -131,8 +190,9 @@ impl<S: Sink> Encoder<S> {
             size: 0,
             section: 0,
             pending: EntryBlock::new(framing, first),
+            pending_marks: Vec::new(),
             order: OrderGuard::default(),
-            counts: PerTable::default(),
+            counts: Versioned::new(PerTable::default(), version, 0),
             count_place,
             poisoned: false,
         };
@@ -140,7 +200,7 @@ impl<S: Sink> Encoder<S> {
         let header_len = u32::try_from(header.len()).expect("a header is shorter than 100 bytes");
         let mut bytes = Vec::with_capacity(header.len() + 16);
         bytes.extend_from_slice(&MAGIC.to_be_bytes());
-        bytes.extend_from_slice(&VERSION.to_be_bytes());
+        bytes.extend_from_slice(&version.number().to_be_bytes());
         framing.put_header_len(&mut bytes, header_len);
         bytes.extend_from_slice(&header);
         encoder.put(&bytes)?;
@@ -209,19 +269,55 @@ impl<S: Sink> Encoder<S> {
         })
     }
 
+    /// Appends the mark of an invalid blob. The first mark closes the sections of all tables.
+    ///
+    /// # Errors
+    ///
+    /// If the version is 1, the blob ID is not above the last one, or the sink fails.
+    pub fn mark(&mut self, mark: &InvalidBlob) -> Result<(), EncodeError<S::Error>> {
+        self.guarded(|encoder| {
+            if !encoder.counts.version.has_marks() {
+                return Err(EncodeError::MarkInVersion1);
+            }
+            encoder.advance_to(MARKS)?;
+            let key = mark.blob_id.as_bytes();
+            encoder
+                .order
+                .admit(key)
+                .map_err(|previous| EncodeError::MarksNotIncreasing {
+                    previous: BlobId::new(*previous.as_bytes()),
+                    blob_id: mark.blob_id,
+                })?;
+            encoder
+                .framing()
+                .put_entry(&mut encoder.pending_marks, key, &mark.value());
+            encoder.counts.marks += 1;
+            if encoder.pending_marks.len() >= ENCODE_BUFFER {
+                encoder.flush_marks()?;
+            }
+            Ok(())
+        })
+    }
+
     /// Ends the snapshot: closes its sections and seals it.
     ///
     /// # Errors
     ///
-    /// If a table does not have the announced number of entries, or the sink fails.
-    pub fn finish(mut self) -> Result<Encoded<S>, EncodeError<S::Error>> {
+    /// If a section does not have the announced number of entries, or the sink fails.
+    pub fn finish(self) -> Result<Encoded<S>, EncodeError<S::Error>> {
+        self.finish_versioned().map(|encoded| encoded.base)
+    }
+
+    /// As [`Self::finish`], and also returns the version and the number of marks.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::finish`].
+    pub fn finish_versioned(mut self) -> Result<Versioned<Encoded<S>>, EncodeError<S::Error>> {
         if self.poisoned {
             return Err(EncodeError::Poisoned);
         }
-        let last = self.framing().tables().len() - 1;
-        while self.section < last {
-            self.next_section()?;
-        }
+        self.advance_to(MARKS - usize::from(!self.counts.version.has_marks()))?;
         self.close_section()?;
         let mut digest = self.digest.current();
         match &self.count_place {
@@ -230,16 +326,14 @@ impl<S: Sink> Encoder<S> {
                 self.put(&trailer)?;
             }
             CountPlace::Ahead(_) => {}
-            CountPlace::Later(later) => {
-                digest = later.fill(&mut self.sink, &self.counts)?;
-            }
+            CountPlace::Later(later) => digest = later.fill(&mut self.sink)?,
         }
-        Ok(Encoded {
+        Ok(self.counts.map(|counts| Encoded {
             sink: self.sink,
             digest,
             size: self.size,
-            counts: self.counts,
-        })
+            counts,
+        }))
     }
 
     /// Runs `call`, unless an earlier one failed.
@@ -272,36 +366,42 @@ impl<S: Sink> Encoder<S> {
     fn enter(&mut self, table: Table) -> Result<(), EncodeError<S::Error>> {
         let wanted = usize::from(self.framing().tag(table)) - 1;
         if wanted < self.section {
-            return Err(EncodeError::TableOrder {
-                table,
-                current: self.pending.table(),
+            return Err(match self.open_table() {
+                Some(current) => EncodeError::TableOrder { table, current },
+                None => EncodeError::EntryAfterMarks { table },
             });
         }
+        self.advance_to(wanted)
+    }
+
+    /// The table of the open section; `None` for the section with the marks.
+    fn open_table(&self) -> Option<Table> {
+        self.framing().tables().get(self.section).copied()
+    }
+
+    /// Opens the section with index `wanted`, unless it is open, and closes those before it.
+    #[inline]
+    fn advance_to(&mut self, wanted: usize) -> Result<(), EncodeError<S::Error>> {
         while self.section < wanted {
-            self.next_section()?;
+            self.close_section()?;
+            self.section += 1;
+            if let Some(table) = self.open_table() {
+                self.pending.reset(table);
+            }
+            self.order.reset();
+            self.open_section()?;
         }
         Ok(())
     }
 
-    fn next_section(&mut self) -> Result<(), EncodeError<S::Error>> {
-        self.close_section()?;
-        self.section += 1;
-        let framing = self.framing();
-        if let Some(table) = framing.tables().get(self.section) {
-            self.pending = EntryBlock::new(framing, *table);
-            self.order.reset();
-        }
-        self.open_section()
-    }
-
     fn open_section(&mut self) -> Result<(), EncodeError<S::Error>> {
-        let table = self.pending.table();
-        self.put(&[self.framing().tag(table)])?;
+        let table = self.open_table();
+        self.put(&[table.map_or(MARKS_TAG, |table| self.framing().tag(table))])?;
         let count: u64 = match &mut self.count_place {
             CountPlace::Behind => return Ok(()),
-            CountPlace::Ahead(counts) => counts[table],
+            CountPlace::Ahead(counts) => count_of(counts, table),
             CountPlace::Later(later) => {
-                later.set_offset(table, self.size);
+                later.open(self.size);
                 0
             }
         };
@@ -310,24 +410,37 @@ impl<S: Sink> Encoder<S> {
 
     fn close_section(&mut self) -> Result<(), EncodeError<S::Error>> {
         self.flush_pending()?;
-        let table = self.pending.table();
-        let got = self.counts[table];
-        match &self.count_place {
-            CountPlace::Ahead(counts) if counts[table] != got => {
-                let expected = counts[table];
-                Err(EncodeError::CountMismatch {
+        self.flush_marks()?;
+        let table = self.open_table();
+        let got = count_of(&self.counts, table);
+        match &mut self.count_place {
+            CountPlace::Ahead(counts) => match (count_of(counts, table), table) {
+                (expected, _) if expected == got => Ok(()),
+                (expected, Some(table)) => Err(EncodeError::CountMismatch {
                     table,
                     expected,
                     got,
-                })
+                }),
+                (expected, None) => Err(EncodeError::MarkCountMismatch { expected, got }),
+            },
+            CountPlace::Later(later) => {
+                later.close(got);
+                Ok(())
             }
-            CountPlace::Ahead(_) | CountPlace::Later(_) => Ok(()),
             CountPlace::Behind => {
                 let mut end = Vec::with_capacity(9);
                 sealed::put_section_end(&mut end, got);
                 self.put(&end)
             }
         }
+    }
+
+    fn flush_marks(&mut self) -> Result<(), EncodeError<S::Error>> {
+        if self.pending_marks.is_empty() {
+            return Ok(());
+        }
+        let marks = core::mem::take(&mut self.pending_marks);
+        self.put(&marks)
     }
 
     /// Writes the pending entries. The block keeps its memory and its last key.
@@ -360,7 +473,12 @@ impl<S: Sink> Encoder<S> {
             })
             .map_err(|previous| block.order_error(previous, first))?;
         self.put(block.as_bytes())?;
-        self.counts[block.table()] += block.count();
+        self.counts.base[block.table()] += block.count();
         Ok(())
     }
+}
+
+/// The number of entries of `table`, or of marks if there is no table.
+fn count_of(counts: &Versioned<PerTable<u64>>, table: Option<Table>) -> u64 {
+    table.map_or(counts.marks, |table| counts[table])
 }

@@ -1,4 +1,4 @@
-//! The bytes of the counted framing, version 1 (`docs/format.md`, "Counted framing").
+//! The bytes of the counted framing (`docs/format.md`, "Counted framing").
 
 use alloc::vec::Vec;
 

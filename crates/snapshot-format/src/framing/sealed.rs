@@ -1,4 +1,4 @@
-//! The bytes of the sealed framing, version 1 (`docs/format.md`, "Sealed framing").
+//! The bytes of the sealed framing (`docs/format.md`, "Sealed framing").
 
 use alloc::vec::Vec;
 

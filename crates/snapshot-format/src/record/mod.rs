@@ -3,10 +3,13 @@
 //! Each record has a file of its own. `decode` is written by hand and `encode` is derived by serde, so that tests can
 //! compare the two.
 
+mod mark;
 mod per_object;
 mod pooled;
 mod storage_pool;
 
+pub use mark::InvalidBlob;
+pub(crate) use mark::MARKS_TAG;
 pub use per_object::{PerObjectBlobInfo, PerObjectBlobInfoV1};
 pub use pooled::{PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1};
 pub use storage_pool::{StoragePoolInfo, StoragePoolInfoV1};

@@ -1,0 +1,66 @@
+//! The mark of an invalid blob: an entry of section 4, and of the list of invalid blobs.
+
+use serde::Serialize;
+
+use crate::id::{BlobId, Epoch, EventId, ObjectId};
+use crate::value::{Fields, ValueError, to_bcs};
+
+/// The tag of the section with the marks, in both framings.
+pub(crate) const MARKS_TAG: u8 = 4;
+
+/// A blob that the network found to be encoded wrongly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+pub struct InvalidBlob {
+    /// The blob.
+    pub blob_id: BlobId,
+    /// The epoch in which it was found invalid.
+    pub epoch: Epoch,
+    /// The event that reported the blob as invalid.
+    pub event_id: EventId,
+}
+
+/// The value of a mark in a snapshot.
+#[derive(Serialize)]
+enum Value {
+    V1 { epoch: Epoch, event_id: EventId },
+}
+
+impl InvalidBlob {
+    /// The name of the section with the marks, in messages and results.
+    pub const TABLE: &str = "invalid_blobs";
+
+    /// Length in bytes of a mark's value in a snapshot.
+    pub const VALUE_LEN: usize = 46;
+
+    /// The key of the mark in a snapshot: the bytes of the blob ID, in the type that the keys of all tables have.
+    #[must_use]
+    pub const fn key(&self) -> ObjectId {
+        ObjectId::new(*self.blob_id.as_bytes())
+    }
+
+    /// The value of the mark in a snapshot, in canonical BCS.
+    #[must_use]
+    pub fn value(&self) -> [u8; Self::VALUE_LEN] {
+        let (epoch, event_id) = (self.epoch, self.event_id);
+        to_bcs(&Value::V1 { epoch, event_id }, Self::VALUE_LEN)
+            .try_into()
+            .expect("all fields have a fixed length")
+    }
+
+    /// Decodes the value of the mark of `blob_id` strictly.
+    ///
+    /// # Errors
+    ///
+    /// If `value` is not the canonical BCS of a known variant.
+    pub fn decode(blob_id: BlobId, value: &[u8]) -> Result<Self, ValueError> {
+        let mut fields = Fields::new(value);
+        fields.variant_v1()?;
+        let mark = Self {
+            blob_id,
+            epoch: fields.epoch("epoch")?,
+            event_id: fields.event_id("event")?,
+        };
+        fields.end()?;
+        Ok(mark)
+    }
+}

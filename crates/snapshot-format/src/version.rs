@@ -1,0 +1,120 @@
+//! The versions of the format (`docs/format.md`, "Version history").
+
+use core::fmt;
+use core::ops::Deref;
+use core::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::ParseIdError;
+
+/// A version of the snapshot format. It is printed, parsed and serialized as its number.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[serde(into = "u32", try_from = "u32")]
+#[non_exhaustive]
+pub enum FormatVersion {
+    /// The three tables.
+    #[default]
+    V1 = 1,
+    /// The three tables, and the marks of invalid blobs as a fourth section.
+    V2 = 2,
+}
+
+impl FormatVersion {
+    /// All versions that this crate reads and writes, oldest first.
+    pub const ALL: &[Self] = &[Self::V1, Self::V2];
+
+    /// The value of the version field.
+    #[must_use]
+    pub const fn number(self) -> u32 {
+        self as u32
+    }
+
+    /// The version with this number; `None` if it is unknown.
+    #[must_use]
+    pub fn from_number(number: u32) -> Option<Self> {
+        Self::ALL.iter().copied().find(|it| it.number() == number)
+    }
+
+    /// Whether a snapshot has the section with the marks of invalid blobs.
+    #[must_use]
+    pub const fn has_marks(self) -> bool {
+        !matches!(self, Self::V1)
+    }
+}
+
+impl From<FormatVersion> for u32 {
+    fn from(version: FormatVersion) -> Self {
+        version.number()
+    }
+}
+
+impl TryFrom<u32> for FormatVersion {
+    type Error = ParseIdError;
+
+    fn try_from(number: u32) -> Result<Self, ParseIdError> {
+        Self::from_number(number).ok_or_else(|| unknown(&alloc::format!("{number}")))
+    }
+}
+
+impl FromStr for FormatVersion {
+    type Err = ParseIdError;
+
+    fn from_str(text: &str) -> Result<Self, ParseIdError> {
+        let version = text.parse().ok().and_then(Self::from_number);
+        version.ok_or_else(|| unknown(text))
+    }
+}
+
+fn unknown(text: &str) -> ParseIdError {
+    ParseIdError::new(text, "a known format version: expected 1 or 2")
+}
+
+impl fmt::Display for FormatVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.number().fmt(f)
+    }
+}
+
+/// A description of a snapshot of any version. `T` describes the header and the three tables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Versioned<T> {
+    /// The part that all versions share. A digest or size in it covers the entire snapshot, including the marks.
+    pub base: T,
+    /// The version of the snapshot.
+    pub version: FormatVersion,
+    /// The number of marks of invalid blobs; 0 in version 1.
+    pub marks: u64,
+}
+
+impl<T> Versioned<T> {
+    /// Describes a snapshot of `version` with this number of marks.
+    pub const fn new(base: T, version: FormatVersion, marks: u64) -> Self {
+        Self {
+            base,
+            version,
+            marks,
+        }
+    }
+
+    /// Describes a snapshot of version 1.
+    pub const fn v1(base: T) -> Self {
+        Self::new(base, FormatVersion::V1, 0)
+    }
+
+    /// Converts the base, and keeps the version and the number of marks.
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Versioned<U> {
+        Versioned::new(convert(self.base), self.version, self.marks)
+    }
+}
+
+impl<T> Deref for Versioned<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.base
+    }
+}
