@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::{io, thread};
 
-use snapshot_format::limits;
+use snapshot_format::Versioned;
 use snapshot_trust::{
     BlobEncoder, BlobMetadata, EncodeError, EncodingType, Network, ReadAt, ShardCount, Spill,
     Statement,
@@ -65,18 +65,28 @@ pub fn encode_blob(
     Ok(metadata)
 }
 
-/// What a node signs about a snapshot. `summary` and `metadata` must be of the same file.
+/// As [`statement_versioned`], for a snapshot of version 1.
 #[must_use]
 pub fn statement(
     network: Network,
     summary: &SnapshotSummary,
     metadata: &BlobMetadata,
 ) -> Statement {
+    statement_versioned(network, &Versioned::v1(*summary), metadata)
+}
+
+/// The statement that a node signs about a snapshot. `summary` and `metadata` must describe the same file.
+#[must_use]
+pub fn statement_versioned(
+    network: Network,
+    summary: &Versioned<SnapshotSummary>,
+    metadata: &BlobMetadata,
+) -> Statement {
     Statement {
         network,
         epoch: summary.header.epoch(),
         framing: summary.header.framing(),
-        version: limits::VERSION,
+        version: summary.version.number(),
         size: summary.size,
         digest: summary.digest,
         encoding_type: EncodingType::Rs2,

@@ -10,8 +10,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::{
-    BlobId, ChunkPosition, CountedHeader, Epoch, EventCursor, EventId, Framing, Header,
-    SealedHeader,
+    BlobId, ChunkPosition, CountedHeader, Epoch, EventCursor, EventId, FormatVersion, Framing,
+    Header, SealedHeader,
 };
 
 use crate::filesystem::if_exists;
@@ -27,6 +27,16 @@ pub struct BoundaryRecord {
     pub event_index: u64,
 }
 
+/// The content of the file.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    #[serde(flatten)]
+    record: BoundaryRecord,
+    /// Absent for version 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    format_version: Option<FormatVersion>,
+}
+
 impl BoundaryRecord {
     /// The name of the file in the checkpoint.
     pub const FILE: &str = "BOUNDARY";
@@ -40,6 +50,15 @@ impl BoundaryRecord {
     ///
     /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record.
     pub fn read(checkpoint: &Path) -> io::Result<Option<Self>> {
+        Ok(Self::read_versioned(checkpoint)?.map(|(record, _)| record))
+    }
+
+    /// As [`Self::read`], and also returns the format version of the node's snapshot at that boundary.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn read_versioned(checkpoint: &Path) -> io::Result<Option<(Self, FormatVersion)>> {
         let path = checkpoint.join(Self::FILE);
         let Some(found) = if_exists(fs::metadata(&path))? else {
             return Ok(None);
@@ -53,17 +72,29 @@ impl BoundaryRecord {
             .take(Self::MAX_LEN)
             .read_to_end(&mut text)?;
         serde_json::from_slice(&text)
-            .map(Some)
+            .map(|stored: Stored| Some((stored.record, stored.format_version.unwrap_or_default())))
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    /// The content of the file.
+    /// The content of the file, for a snapshot of version 1.
     ///
     /// # Errors
     ///
     /// None: the serializer cannot fail for these fields.
     pub fn encode(&self) -> io::Result<Vec<u8>> {
-        Ok(serde_json::to_vec(self)?)
+        self.encode_versioned(FormatVersion::V1)
+    }
+
+    /// The content of the file, for a snapshot of `version`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::encode`].
+    pub fn encode_versioned(&self, version: FormatVersion) -> io::Result<Vec<u8>> {
+        Ok(serde_json::to_vec(&Stored {
+            record: *self,
+            format_version: (version != FormatVersion::V1).then_some(version),
+        })?)
     }
 
     /// The position from which a node continues: after the event that began the epoch.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use snapshot_format::{
     ChunkError, ChunkPlan, ChunkPosition, ChunkSet, EncodeError, Encoder, Entry, Event,
-    FallibleCallback, Header, SealedHeader,
+    FallibleCallback, FormatVersion, Header, InvalidBlob, Item, SealedHeader, Versioned,
 };
 
 use crate::causes::with_causes;
@@ -21,7 +21,8 @@ use crate::progress::Progress;
 use crate::publish::{AtomicFile, FileSet, PublishError, PublishWarning, Replace};
 use crate::sink::{ContentWriter, OutputError, WriteSink};
 use crate::summary::SnapshotSummary;
-use crate::verify::{Hashing, ReadBackError, SnapshotReader, VerifyError, decode_file, read_back};
+use crate::verify::{Hashing, ReadBackError, SnapshotReader, VerifyError, read_back};
+use crate::version1::decode_file;
 
 /// Why chunks could not be written or joined.
 #[derive(Debug, thiserror::Error)]
@@ -88,6 +89,7 @@ pub struct ChunkOptions {
 /// is dropped before, no chunk appears, and existing ones stay.
 pub struct ChunkWriter {
     header: SealedHeader,
+    version: FormatVersion,
     options: ChunkOptions,
     plan: ChunkPlan,
     count: u32,
@@ -98,7 +100,7 @@ pub struct ChunkWriter {
     only: Option<AtomicFile>,
     /// The chunk that entries go to.
     encoder: Option<ChunkEncoder<OutputFile>>,
-    written: Vec<ChunkFile>,
+    written: Vec<Versioned<ChunkFile>>,
 }
 
 type ChunkEncoder<W> = Encoder<WriteSink<ContentWriter<W>>>;
@@ -122,8 +124,8 @@ pub fn chunks_beside(whole: &Path, count: u32) -> Vec<PathBuf> {
 }
 
 impl ChunkWriter {
-    /// Begins a snapshot of `count` chunks, a number that a [`ChunkPlan`] computes. The names of the chunks derive from
-    /// `whole`, the path of a snapshot in one file.
+    /// Begins a version 1 snapshot of `count` chunks, a number that a [`ChunkPlan`] computes. The names of the chunks
+    /// derive from `whole`, the path of a snapshot in one file.
     ///
     /// # Errors
     ///
@@ -134,10 +136,27 @@ impl ChunkWriter {
         whole: &Path,
         options: ChunkOptions,
     ) -> Result<Self, ChunkFileError> {
-        let plan = ChunkPlan::new(header, options.limit).map_err(chunk_error(whole))?;
+        Self::new_versioned(header, FormatVersion::V1, count, whole, options)
+    }
+
+    /// As [`Self::new`], for a snapshot of `version`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::new`].
+    pub fn new_versioned(
+        header: &SealedHeader,
+        version: FormatVersion,
+        count: u32,
+        whole: &Path,
+        options: ChunkOptions,
+    ) -> Result<Self, ChunkFileError> {
+        let plan =
+            ChunkPlan::new_versioned(header, version, options.limit).map_err(chunk_error(whole))?;
         let set = (count > 1).then(|| begin_set(whole, count, options.replace));
         let mut writer = Self {
             header: *header,
+            version,
             options,
             plan,
             count,
@@ -157,13 +176,26 @@ impl ChunkWriter {
     ///
     /// If the entry does not fit into a chunk, or a file cannot be written.
     pub fn entry(&mut self, entry: &Entry<'_>) -> Result<(), ChunkFileError> {
-        let begins_chunk = self.plan.admit(entry.value.len());
+        self.item(entry.value.len(), &Item::Event(Event::Entry(*entry)))
+    }
+
+    /// Writes the next mark of an invalid blob.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::entry`], or if the version is 1.
+    pub fn mark(&mut self, mark: &InvalidBlob) -> Result<(), ChunkFileError> {
+        self.item(InvalidBlob::VALUE_LEN, &Item::Mark(*mark))
+    }
+
+    fn item(&mut self, value_len: usize, item: &Item<'_>) -> Result<(), ChunkFileError> {
+        let begins_chunk = self.plan.admit(value_len);
         if begins_chunk.map_err(chunk_error(&self.whole))? {
             self.end()?;
             self.begin()?;
         }
         if let Some(encoder) = &mut self.encoder {
-            put(encoder, entry)?;
+            put(encoder, item)?;
         }
         Ok(())
     }
@@ -173,7 +205,20 @@ impl ChunkWriter {
     /// # Errors
     ///
     /// If a file cannot be written, or there are not `count` chunks.
-    pub fn finish(mut self) -> Result<WrittenChunks, ChunkFileError> {
+    pub fn finish(self) -> Result<WrittenChunks, ChunkFileError> {
+        let (chunks, warnings) = self.finish_versioned()?;
+        let chunks = chunks.into_iter().map(|chunk| chunk.base).collect();
+        Ok(WrittenChunks { chunks, warnings })
+    }
+
+    /// As [`Self::finish`], and also returns the number of marks in each chunk.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::finish`].
+    pub fn finish_versioned(
+        mut self,
+    ) -> Result<(Vec<Versioned<ChunkFile>>, Vec<PublishWarning>), ChunkFileError> {
         self.end()?;
         if self.plan.chunks() != self.count {
             let (expected, got) = (self.count, self.plan.chunks());
@@ -185,10 +230,7 @@ impl ChunkWriter {
             (None, Some(file)) => file.commit(),
             (None, None) => Ok(Vec::new()),
         };
-        Ok(WrittenChunks {
-            chunks: self.written,
-            warnings: warnings.map_err(OutputError::from)?,
-        })
+        Ok((self.written, warnings.map_err(OutputError::from)?))
     }
 
     /// The header of the chunk after the written ones.
@@ -210,7 +252,8 @@ impl ChunkWriter {
         };
         let file = OutputFile::over(file, is_named_compressed(&path))?;
         let sink = WriteSink(ContentWriter::new(file, true));
-        self.encoder = Some(Encoder::sealed(sink, &header).map_err(encode_error)?);
+        self.encoder =
+            Some(Encoder::sealed_versioned(sink, &header, self.version).map_err(encode_error)?);
         Ok(())
     }
 
@@ -233,11 +276,11 @@ impl ChunkWriter {
             None => self.only = Some(file),
             Some(set) => set.add(file).map_err(OutputError::from)?,
         }
-        self.written.push(ChunkFile {
+        self.written.push(summary.map(|summary| ChunkFile {
             path,
             summary,
             written,
-        });
+        }));
         Ok(())
     }
 }
@@ -260,8 +303,8 @@ fn begin_set(whole: &Path, count: u32, replace: Replace) -> Result<FileSet, Publ
     Ok(set)
 }
 
-/// Joins the chunks in `files`, given in any order, and writes the snapshot to `out`. After an error, `out` has no
-/// valid snapshot.
+/// Joins the version 1 chunks in `files`, given in any order, and writes the snapshot to `out`. After an error, `out`
+/// has no valid snapshot.
 ///
 /// Each file is verified while it is read. `progress` advances in bytes, and starts over with each file.
 ///
@@ -288,6 +331,27 @@ pub fn join_with(
     out: impl Write,
     mut decode: impl FnMut(&Path, &mut dyn FnMut(Event<'_>)) -> Result<SnapshotSummary, VerifyError>,
 ) -> Result<SnapshotSummary, ChunkFileError> {
+    let joined = join_versioned(files, out, |path, on_item| {
+        let on_event = &mut |event: Event<'_>| on_item(Item::Event(event));
+        decode(path, on_event).map(Versioned::v1)
+    })?;
+    Ok(joined.base)
+}
+
+/// As [`join_with`], for chunks of any version. `decode` is usually
+/// [`decode_file_versioned`](crate::decode_file_versioned).
+///
+/// # Errors
+///
+/// As [`join`].
+pub fn join_versioned(
+    files: &[PathBuf],
+    out: impl Write,
+    mut decode: impl FnMut(
+        &Path,
+        &mut dyn FnMut(Item<'_>),
+    ) -> Result<Versioned<SnapshotSummary>, VerifyError>,
+) -> Result<Versioned<SnapshotSummary>, ChunkFileError> {
     // A set of chunks may be replaced while it is read. If each path leads to the same file before the first is opened
     // and after the last is read, all chunks are of one set.
     let before: Vec<_> = files.iter().map(|path| identity(path)).collect();
@@ -299,18 +363,21 @@ pub fn join_with(
         return Err(chunk_error(first.path)(ChunkError::Counted));
     };
     let sink = WriteSink(ContentWriter::new(out, true));
-    let mut encoder = Encoder::sealed(sink, &header).map_err(encode_error)?;
+    let mut encoder =
+        Encoder::sealed_versioned(sink, &header, first.version).map_err(encode_error)?;
     let mut set = ChunkSet::new();
     for SortedChunk { path, .. } in &chunks {
-        let mut joining = FallibleCallback::new(|event: Event<'_>| {
-            set.admit(&event).map_err(chunk_error(path))?;
-            match event {
-                Event::Entry(entry) => put(&mut encoder, &entry).map_err(ChunkFileError::Write),
-                _ => Ok(()),
-            }
+        let mut joining = FallibleCallback::of_items(|item: Item<'_>| {
+            set.admit_item(&item).map_err(chunk_error(path))?;
+            put(&mut encoder, &item).map_err(ChunkFileError::Write)
         });
-        decode(path, &mut |event| joining.call(event))?;
+        let got = decode(path, &mut |item| joining.item(item))?.version;
         joining.finish()?;
+        // A `decode` that passes on no version must not turn version 2 into a snapshot without marks.
+        if got != first.version {
+            let expected = first.version;
+            return Err(chunk_error(path)(ChunkError::Version { expected, got }));
+        }
     }
     let header = set.end().map_err(chunk_error(last.path))?;
     let (mut out, summary) = finish(encoder, header)?;
@@ -329,20 +396,28 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     found.as_ref().map(file_id)
 }
 
-fn put<W: Write>(encoder: &mut ChunkEncoder<W>, entry: &Entry<'_>) -> Result<(), OutputError> {
-    let put = encoder.entry(entry.table, entry.key.as_bytes(), entry.value);
-    put.map_err(encode_error)
+/// Encodes `item` if it is an entry or a mark.
+fn put<W: Write>(encoder: &mut ChunkEncoder<W>, item: &Item<'_>) -> Result<(), OutputError> {
+    match item {
+        Item::Event(Event::Entry(entry)) => {
+            encoder.entry(entry.table, entry.key.as_bytes(), entry.value)
+        }
+        Item::Mark(mark) => encoder.mark(mark),
+        _ => Ok(()),
+    }
+    .map_err(encode_error)
 }
 
 /// Ends a snapshot with this header. Returns the writer below, and the summary.
 fn finish<W: Write>(
     encoder: ChunkEncoder<W>,
     header: SealedHeader,
-) -> Result<(W, SnapshotSummary), OutputError> {
-    let encoded = encoder.finish().map_err(encode_error)?;
+) -> Result<(W, Versioned<SnapshotSummary>), OutputError> {
+    let encoded = encoder.finish_versioned().map_err(encode_error)?;
     let summary = SnapshotSummary::encoded(Header::Sealed(header), None, &encoded);
-    let (out, content) = encoded.sink.0.finish();
-    Ok((out, SnapshotSummary { content, ..summary }))
+    let (out, content) = encoded.base.sink.0.finish();
+    let summary = SnapshotSummary { content, ..summary };
+    Ok((out, Versioned::new(summary, encoded.version, encoded.marks)))
 }
 
 /// The header of the snapshot whose chunks are in `files`, taken from the first chunk. Only headers are read.
@@ -360,6 +435,7 @@ pub fn header(files: &[PathBuf]) -> Result<Header, ChunkFileError> {
 struct SortedChunk<'a> {
     path: &'a Path,
     header: Header,
+    version: FormatVersion,
 }
 
 impl SortedChunk<'_> {
@@ -378,8 +454,12 @@ impl SortedChunk<'_> {
 fn sorted_chunks(files: &[PathBuf]) -> Result<Vec<SortedChunk<'_>>, VerifyError> {
     let mut chunks = Vec::new();
     for path in files {
-        let header = *SnapshotReader::open(path)?.header();
-        chunks.push(SortedChunk { path, header });
+        let reader = SnapshotReader::open(path)?;
+        chunks.push(SortedChunk {
+            path,
+            header: *reader.header(),
+            version: reader.version(),
+        });
     }
     chunks.sort_by_key(|chunk| chunk.header.chunk().index);
     Ok(chunks)

@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::pipe::fcntl_setpipe_size;
-use snapshot_format::{DecodeError, Decoder, Digest, Event, Header};
+use snapshot_format::{
+    DecodeError, Digest, Event, FormatVersion, Header, Item, Versioned, VersionedDecoder,
+};
 
 use crate::compression::{Foreign, Transport, ZstdError};
 use crate::progress::Progress;
@@ -35,6 +37,7 @@ const PIPE: usize = 1 << 20;
 pub struct SnapshotReader {
     path: PathBuf,
     header: Header,
+    version: FormatVersion,
     /// The bytes that were read to find the header. `rest` has the following ones.
     beginning: Cursor<Vec<u8>>,
     rest: Transport<File>,
@@ -93,10 +96,11 @@ impl SnapshotReader {
             let _ = fcntl_setpipe_size(&file, PIPE);
         }
         let mut rest = Transport::new(file).map_err(opening(path))?;
-        let (beginning, header) = begin(&mut rest).map_err(VerifyError::reading(path))?;
+        let (beginning, header, version) = begin(&mut rest).map_err(VerifyError::reading(path))?;
         Ok(Self {
             path: path.to_path_buf(),
             header,
+            version,
             beginning: Cursor::new(beginning),
             rest,
             is_stream: !metadata.is_file(),
@@ -110,24 +114,40 @@ impl SnapshotReader {
         &self.header
     }
 
+    /// The format version.
+    #[must_use]
+    pub const fn version(&self) -> FormatVersion {
+        self.version
+    }
+
     /// The size of the file in bytes, compressed or not; `None` for a stream of unknown length.
     #[must_use]
     pub const fn length(&self) -> Option<u64> {
         self.length
     }
 
-    /// Reads the snapshot to its end, and calls `on_event` for each event until that breaks. `progress` advances in
+    /// Reads the snapshot to its end, and calls `on_item` for each item until that breaks. `progress` advances in
     /// bytes of the file, compressed or not; for a compressed stream, in uncompressed bytes.
     ///
     /// # Errors
     ///
-    /// If the file cannot be read or is invalid, or `on_event` broke.
-    pub fn decode(
-        mut self,
+    /// If the file cannot be read or is invalid, or `on_item` broke.
+    pub fn decode_versioned(
+        self,
         hashing: Hashing,
         progress: &Progress,
-        mut on_event: impl FnMut(Event<'_>) -> ControlFlow<()>,
-    ) -> Result<SnapshotSummary, VerifyError> {
+        on_item: impl FnMut(Item<'_>) -> ControlFlow<()>,
+    ) -> Result<Versioned<SnapshotSummary>, VerifyError> {
+        self.decode_with(VersionedDecoder::new(), hashing, progress, on_item)
+    }
+
+    pub(crate) fn decode_with(
+        mut self,
+        decoder: VersionedDecoder,
+        hashing: Hashing,
+        progress: &Progress,
+        mut on_item: impl FnMut(Item<'_>) -> ControlFlow<()>,
+    ) -> Result<Versioned<SnapshotSummary>, VerifyError> {
         let is_wanted = Cell::new(true);
         let mut counted = 0;
         let read = |buffer: &mut [u8]| {
@@ -150,12 +170,12 @@ impl SnapshotReader {
             counted = position;
             Ok(read)
         };
-        let on_event = |event: Event<'_>| {
+        let on_item = |item: Item<'_>| {
             if is_wanted.get() {
-                is_wanted.set(on_event(event).is_continue());
+                is_wanted.set(on_item(item).is_continue());
             }
         };
-        decode_with(read, hashing, on_event).map_err(VerifyError::reading(&self.path))
+        decode_bytes(decoder, read, hashing, on_item).map_err(VerifyError::reading(&self.path))
     }
 
     /// Waits until a stream has bytes, or the job is cancelled. A plain read could not be cancelled.
@@ -176,31 +196,44 @@ impl SnapshotReader {
 /// # Errors
 ///
 /// If the file cannot be read or is invalid. [`VerifyError::is_verdict`] tells which.
-pub fn verify_file(path: &Path, progress: &Progress) -> Result<SnapshotSummary, VerifyError> {
-    decode_file(path, Hashing::File, progress, |_| {})
+pub fn verify_file_versioned(
+    path: &Path,
+    progress: &Progress,
+) -> Result<Versioned<SnapshotSummary>, VerifyError> {
+    decode_file_versioned(path, Hashing::File, progress, |_| {})
 }
 
-/// As [`verify_file`], and calls `on_event` for each event. `progress` advances in bytes of the file, compressed or
+/// As [`verify_file_versioned`], and calls `on_item` for each item. `progress` advances in bytes of the file, compressed or
 /// not.
 ///
 /// # Errors
 ///
-/// As [`verify_file`].
-pub fn decode_file(
+/// As [`verify_file_versioned`].
+pub fn decode_file_versioned(
     path: &Path,
     hashing: Hashing,
     progress: &Progress,
-    mut on_event: impl FnMut(Event<'_>),
-) -> Result<SnapshotSummary, VerifyError> {
+    on_item: impl FnMut(Item<'_>),
+) -> Result<Versioned<SnapshotSummary>, VerifyError> {
+    decode_file_with(VersionedDecoder::new(), path, hashing, progress, on_item)
+}
+
+pub(crate) fn decode_file_with(
+    decoder: VersionedDecoder,
+    path: &Path,
+    hashing: Hashing,
+    progress: &Progress,
+    mut on_item: impl FnMut(Item<'_>),
+) -> Result<Versioned<SnapshotSummary>, VerifyError> {
     let reader = SnapshotReader::open(path)?;
     progress.begin(reader.length().unwrap_or_default());
-    reader.decode(hashing, progress, |event| {
-        on_event(event);
+    reader.decode_with(decoder, hashing, progress, |item| {
+        on_item(item);
         ControlFlow::Continue(())
     })
 }
 
-/// Decodes a snapshot from `reader` to its end, and calls `on_event` for each event. Compressed input needs a
+/// Decodes a snapshot from `reader` to its end, and calls `on_item` for each item. Compressed input needs a
 /// [`Transport`] in between.
 ///
 /// `progress` advances in bytes. One chunk of several is decoded like any file; see
@@ -209,28 +242,38 @@ pub fn decode_file(
 /// # Errors
 ///
 /// If `reader` fails, or the snapshot is invalid.
-pub fn decode(
+pub fn decode_versioned(
+    reader: impl Read,
+    hashing: Hashing,
+    progress: &Progress,
+    on_item: impl FnMut(Item<'_>),
+) -> Result<Versioned<SnapshotSummary>, ReadError> {
+    decode_reader(VersionedDecoder::new(), reader, hashing, progress, on_item)
+}
+
+pub(crate) fn decode_reader(
+    decoder: VersionedDecoder,
     mut reader: impl Read,
     hashing: Hashing,
     progress: &Progress,
-    on_event: impl FnMut(Event<'_>),
-) -> Result<SnapshotSummary, ReadError> {
+    on_item: impl FnMut(Item<'_>),
+) -> Result<Versioned<SnapshotSummary>, ReadError> {
     let read = |buffer: &mut [u8]| {
         progress.check()?;
         let read = reader.read(buffer)?;
         progress.advance(read as u64);
         Ok(read)
     };
-    decode_with(read, hashing, on_event)
+    decode_bytes(decoder, read, hashing, on_item)
 }
 
-/// As [`decode`], for the bytes that `read` puts into a buffer. Their number is 0 at the end.
-fn decode_with(
+/// As [`decode_versioned`], for the bytes that `read` puts into a buffer. Their number is 0 at the end.
+fn decode_bytes(
+    mut decoder: VersionedDecoder,
     mut read: impl FnMut(&mut [u8]) -> io::Result<usize>,
     hashing: Hashing,
-    mut on_event: impl FnMut(Event<'_>),
-) -> Result<SnapshotSummary, ReadError> {
-    let mut decoder = Decoder::new();
+    mut on_item: impl FnMut(Item<'_>),
+) -> Result<Versioned<SnapshotSummary>, ReadError> {
     let mut content = (hashing == Hashing::FileAndContent).then(BackgroundHasher::new);
     let mut memory = vec![0; READ_BYTES + PAGE];
     loop {
@@ -244,16 +287,15 @@ fn decode_with(
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(source) => return Err(ReadError::new(decoder.received(), source)),
         };
-        decoder.push(buffer.get(..read).unwrap_or_default(), &mut on_event)?;
+        decoder.push(buffer.get(..read).unwrap_or_default(), &mut on_item)?;
         if let Some(content) = &mut content {
             content.advance(read);
         }
     }
-    let summary = decoder.end()?.into();
-    Ok(SnapshotSummary {
+    Ok(decoder.end()?.map(|decoded| SnapshotSummary {
         content: content.map(BackgroundHasher::finish),
-        ..summary
-    })
+        ..decoded.into()
+    }))
 }
 
 /// Verifies an output before it appears: makes the unfinished `file` durable, reads it back and compares it with what
@@ -400,7 +442,10 @@ impl ReadBackError {
     }
 }
 
-fn read_unfinished(file: &AtomicFile, progress: &Progress) -> Result<SnapshotSummary, ReadError> {
+fn read_unfinished(
+    file: &AtomicFile,
+    progress: &Progress,
+) -> Result<Versioned<SnapshotSummary>, ReadError> {
     let failed = |source: io::Error| ReadError::new(0, source);
     let mut reader = file.file();
     reader.rewind().map_err(failed)?;
@@ -411,7 +456,7 @@ fn read_unfinished(file: &AtomicFile, progress: &Progress) -> Result<SnapshotSum
     } else {
         file.written()
     });
-    decode(reader, Hashing::File, progress, |_| {})
+    decode_versioned(reader, Hashing::File, progress, |_| {})
 }
 
 fn opening(path: &Path) -> impl Fn(io::Error) -> VerifyError {
@@ -422,9 +467,10 @@ fn opening(path: &Path) -> impl Fn(io::Error) -> VerifyError {
 }
 
 /// Reads until the header is complete. Errors after the header are found when the snapshot is decoded.
-fn begin(reader: &mut impl Read) -> Result<(Vec<u8>, Header), ReadError> {
+fn begin(reader: &mut impl Read) -> Result<(Vec<u8>, Header, FormatVersion), ReadError> {
     let (mut bytes, mut header) = (Vec::new(), None);
-    let mut decoder = Decoder::new();
+    let mut version = FormatVersion::V1;
+    let mut decoder = VersionedDecoder::new();
     loop {
         let mut space = [0; PAGE];
         let read = match reader.read(&mut space) {
@@ -433,18 +479,18 @@ fn begin(reader: &mut impl Read) -> Result<(Vec<u8>, Header), ReadError> {
         };
         let (read, _) = space.split_at(read);
         bytes.extend_from_slice(read);
-        let pushed = decoder.push(read, |event| {
-            if let Event::Header(found) = event {
-                header = Some(*found);
-            }
+        let pushed = decoder.push(read, |item| match item {
+            Item::Version(found) => version = found,
+            Item::Event(Event::Header(found)) => header = Some(*found),
+            _ => {}
         });
         if let Some(header) = header {
-            return Ok((bytes, header));
+            return Ok((bytes, header, version));
         }
         pushed?;
         if read.is_empty() {
             // This fails, because the input ended within the header.
-            return Ok((bytes, decoder.end()?.header));
+            return Ok((bytes, decoder.end()?.header, version));
         }
     }
 }
