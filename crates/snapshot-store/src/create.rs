@@ -17,11 +17,12 @@ use snapshot_file::compression::OutputFile;
 use snapshot_file::publish::Replace;
 use snapshot_file::{ContentWriter, OutputError, Progress, SnapshotSummary, with_causes};
 use snapshot_format::{
-    AmendableSink, EncodeError, Encoder, EntryBlock, EntryError, Framing, Header, ObjectId,
-    PerTable, Record, Sink, Table,
+    AmendableSink, EncodeError, Encoder, EntryBlock, EntryError, FormatVersion, Framing, Header,
+    ObjectId, PerTable, Record, Sink, Table, Versioned,
 };
 
 use crate::limits::{self, LimitError};
+use crate::marks::{InvalidBlobsScanError, for_each_mark};
 use crate::open::Database;
 use crate::plan::{self, KeyRange};
 use crate::read_again::WrittenPart;
@@ -69,7 +70,7 @@ pub fn row(
     })
 }
 
-/// Writes a snapshot of the rows in `view` to `out`.
+/// Writes a version 1 snapshot of the rows in `view` to `out`.
 ///
 /// `progress` counts rows, and estimates their total number. In the counted framing, the number of rows comes before
 /// the rows, so this function reads them twice. [`create_in`] reads them once.
@@ -84,7 +85,16 @@ pub fn create(
     options: &CreateOptions,
     progress: &Progress,
 ) -> Result<SnapshotSummary, CreateError> {
-    write(view, header, out, None, options, progress)
+    Ok(create_versioned(
+        view,
+        header,
+        FormatVersion::V1,
+        out,
+        None,
+        options,
+        progress,
+    )?
+    .base)
 }
 
 /// As [`create`], for a stream that ends in a file. After `out` is flushed, `file` must have exactly the bytes written
@@ -102,17 +112,33 @@ pub fn create_in(
     options: &CreateOptions,
     progress: &Progress,
 ) -> Result<SnapshotSummary, CreateError> {
-    write(view, header, out, Some(file), options, progress)
+    Ok(create_versioned(
+        view,
+        header,
+        FormatVersion::V1,
+        out,
+        Some(file),
+        options,
+        progress,
+    )?
+    .base)
 }
 
-fn write(
+/// Writes a snapshot of `version`: as [`create_in`] if there is a `file`, and as [`create`] otherwise. For version 2,
+/// `view` must include `aggregate_blob_info`, which has the marks of invalid blobs.
+///
+/// # Errors
+///
+/// As [`create_in`], or if any row of `aggregate_blob_info` cannot be read for version 2.
+pub fn create_versioned(
     view: &dyn TableView,
     header: &Header,
+    version: FormatVersion,
     out: impl Write,
     file: Option<&dyn FileExt>,
     options: &CreateOptions,
     progress: &Progress,
-) -> Result<SnapshotSummary, CreateError> {
+) -> Result<Versioned<SnapshotSummary>, CreateError> {
     let rows = Rows::of(view, options.threads())?;
     let estimate = view.estimated_counts().total();
     progress.begin(estimate);
@@ -127,16 +153,24 @@ fn write(
         progress.check().map_err(write_error)
     };
     let encoder = match header {
-        Header::Sealed(sealed) => Encoder::sealed(out, sealed),
-        Header::Counted(counted) if file.is_some() => Encoder::counted_later(out, counted),
+        Header::Sealed(sealed) => Encoder::sealed_versioned(out, sealed, version),
+        Header::Counted(counted) if file.is_some() => {
+            Encoder::counted_later_versioned(out, counted, version)
+        }
         Header::Counted(counted) => {
             progress.begin(estimate * 2);
-            let mut counts = PerTable::default();
+            let mut counts = Versioned::new(PerTable::default(), version, 0);
             rows.blocks(Framing::Counted, |block| {
-                counts[block.table()] += block.count();
+                counts.base[block.table()] += block.count();
                 advance(block)
             })?;
-            Encoder::counted(out, counted, counts)
+            if version.has_marks() {
+                for_each_mark(view, progress, |_| {
+                    counts.marks += 1;
+                    Ok::<_, CreateError>(())
+                })?;
+            }
+            Encoder::counted_versioned(out, counted, counts)
         }
     };
     let mut encoder = encoder.map_err(|error| CreateError::encode(view, error))?;
@@ -145,19 +179,23 @@ fn write(
         appended.map_err(|error| CreateError::encode(view, error))?;
         advance(block)
     })?;
-    let encoded = encoder.finish();
-    let mut encoded = encoded.map_err(|error| CreateError::encode(view, error))?;
-    encoded.sink.out.flush().map_err(write_error)?;
-    Ok(SnapshotSummary {
+    let failed = |error| CreateError::encode(view, error);
+    if version.has_marks() {
+        for_each_mark(view, progress, |mark| encoder.mark(&mark).map_err(failed))?;
+    }
+    let mut encoded = encoder.finish_versioned().map_err(failed)?;
+    encoded.base.sink.out.flush().map_err(write_error)?;
+    Ok(encoded.map(|encoded| SnapshotSummary {
         header: *header,
         content: encoded.sink.out.finish().1,
         digest: encoded.digest,
         size: encoded.size,
         counts: encoded.counts,
-    })
+    }))
 }
 
-/// Writes a snapshot of the rows in `view` to the file `path`. The file appears complete and durable, or not at all.
+/// Writes a version 1 snapshot of the rows in `view` to the file `path`. The file appears complete and durable, or not at
+/// all.
 ///
 /// A special file such as `/dev/null` or a pipe is written directly. If the name ends in `.zst`, the file is
 /// compressed; digest and size are those of the uncompressed snapshot.
@@ -173,10 +211,26 @@ pub fn create_file(
     options: &CreateOptions,
     progress: &Progress,
 ) -> Result<SnapshotSummary, CreateError> {
+    Ok(create_file_versioned(view, header, FormatVersion::V1, path, options, progress)?.base)
+}
+
+/// As [`create_file`], for a snapshot of `version`.
+///
+/// # Errors
+///
+/// As [`create_file`] and [`create_versioned`].
+pub fn create_file_versioned(
+    view: &dyn TableView,
+    header: &Header,
+    version: FormatVersion,
+    path: &Path,
+    options: &CreateOptions,
+    progress: &Progress,
+) -> Result<Versioned<SnapshotSummary>, CreateError> {
     let mut out = OutputFile::create(path, options.replace).map_err(OutputError::from)?;
     let file = out.uncompressed().map_err(OutputError::from)?;
     let file = file.as_ref().map(|file| file as &dyn FileExt);
-    let summary = write(view, header, &mut out, file, options, progress)?;
+    let summary = create_versioned(view, header, version, &mut out, file, options, progress)?;
     out.commit().map_err(OutputError::from)?;
     Ok(summary)
 }
@@ -246,6 +300,18 @@ pub enum CreateError {
     Limit(#[from] LimitError),
     #[error("a scanning thread panicked; this is a bug, please report it")]
     Thread,
+    #[error(transparent)]
+    Marks(Box<InvalidBlobsScanError>),
+}
+
+impl From<InvalidBlobsScanError> for CreateError {
+    fn from(error: InvalidBlobsScanError) -> Self {
+        match error {
+            InvalidBlobsScanError::Scan { path, source } => Self::Scan { path, source },
+            InvalidBlobsScanError::Cancelled(error) => write_error(error),
+            error => Self::Marks(Box::new(error)),
+        }
+    }
 }
 
 impl CreateError {

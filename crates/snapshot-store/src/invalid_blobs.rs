@@ -6,54 +6,46 @@
 //! event the snapshot is taken at. So the findings before the snapshot are exactly those of earlier epochs. A node that
 //! went on still has them: no event and no garbage collection changes or removes them.
 
-use std::io;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily};
-use snapshot_file::{Hashing, Progress, SnapshotReader, Stage, Unit, VerifyError};
+use snapshot_file::{Hashing, Progress, SnapshotReader, Stage, Unit};
 use snapshot_format::{
-    BlobId, Epoch, Event, InvalidBlob, InvalidBlobs, InvalidBlobsError, NotWhole,
-    PerObjectBlobInfo, PerObjectPooledBlobInfo, Table, ValueError,
+    BlobId, Epoch, Event, InvalidBlob, InvalidBlobs, Item, PerObjectBlobInfo,
+    PerObjectPooledBlobInfo, Table, ValueError,
 };
 
+use crate::marks::{FAMILY, InvalidBlobsScanError, for_each_mark, invalid, row_error, scan_error};
 use crate::plan::KeyRange;
-use crate::scan::{ScanError, TableView};
-
-const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;
+use crate::scan::TableView;
 
 /// The number of invalid blobs whose objects are searched for in one pass over all objects. They take 10 MiB. A network
 /// has only a few invalid blobs, but a database could have any number.
 const BLOBS_PER_PASS: usize = 1 << 17;
 
-/// Why a list of invalid blobs cannot be made.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "each message names its fields")]
-pub enum InvalidBlobsScanError {
-    #[error("cannot read the rows of {path}")]
-    Scan { path: PathBuf, source: ScanError },
-    #[error(
-        "the row {} of {family} in {path} cannot be read; the database is damaged, or newer software wrote it",
-        family.key_text(key)
-    )]
-    Row {
-        path: PathBuf,
-        family: ColumnFamily,
-        key: Vec<u8>,
-        source: Option<ValueError>,
-    },
-    #[error(transparent)]
-    Snapshot(#[from] VerifyError),
-    #[error("{path}")]
-    Chunk { path: PathBuf, source: NotWhole },
-    #[error("the rows of {FAMILY} are out of order; the database is damaged")]
-    List(#[from] InvalidBlobsError),
-    #[error(transparent)]
-    Cancelled(#[from] io::Error),
+/// Makes the complete list for the snapshot of `epoch`: every blob that was found invalid in an earlier epoch.
+///
+/// `view` must include `aggregate_blob_info`, and its node must have reached `epoch`. The node may have processed any
+/// number of events since.
+///
+/// # Errors
+///
+/// If a row cannot be read.
+pub fn all_invalid_blobs(
+    view: &dyn TableView,
+    epoch: Epoch,
+    progress: &Progress,
+) -> Result<InvalidBlobs, InvalidBlobsScanError> {
+    progress.enter(INVALID, 0);
+    let mut blobs = Vec::new();
+    for_each_mark(view, progress, |mark| {
+        blobs.extend((mark.epoch < epoch).then_some(mark));
+        Ok::<_, InvalidBlobsScanError>(())
+    })?;
+    Ok(InvalidBlobs::complete(epoch, blobs)?)
 }
 
-/// Makes the list for the snapshot of `epoch`, whose rows are in `view`.
+/// Makes the partial list for the snapshot of `epoch`, whose rows are in `view`: only blobs with a certified object.
 ///
 /// `view` must include `aggregate_blob_info`; a [`Database`](crate::Database) has to be opened with it. `view` must be
 /// of the epoch boundary: after that, the list can lack blobs whose last object was deleted.
@@ -87,8 +79,8 @@ pub fn invalid_blobs(
     })
 }
 
-/// Makes the list for the snapshot in the file `snapshot`, from the rows of `aggregate_blob_info` in `view`. The node
-/// may have processed any number of events since the snapshot.
+/// Makes the partial list for the snapshot in the file `snapshot`, from the rows of `aggregate_blob_info` in `view`. The
+/// node may have processed any number of events since the snapshot.
 ///
 /// # Errors
 ///
@@ -110,8 +102,8 @@ pub fn invalid_blobs_of_snapshot(
         let reader = first.take();
         let reader = reader.map_or_else(|| SnapshotReader::open(snapshot), Ok)?;
         progress.enter(SNAPSHOT, reader.length().unwrap_or_default());
-        reader.decode(Hashing::File, progress, |event| {
-            if let Event::Entry(entry) = event {
+        reader.decode_versioned(Hashing::File, progress, |item| {
+            if let Item::Event(Event::Entry(entry)) = item {
                 // The decoder has validated the value.
                 let object = certified(entry.table, entry.value).unwrap_or_default();
                 mark(found, object);
@@ -195,39 +187,4 @@ fn certified(table: Table, value: &[u8]) -> Result<Option<(BlobId, Epoch)>, Valu
         Table::StoragePoolInfo => return Ok(None),
     };
     Ok(epoch.map(|epoch| (blob_id, epoch)))
-}
-
-/// The blob of a row of `aggregate_blob_info`, if it is invalid.
-fn invalid(key: &[u8], value: &[u8]) -> Result<Option<InvalidBlob>, Option<ValueError>> {
-    let blob_id = BlobId::new(key.try_into().map_err(|_| None)?);
-    Ok(match BlobInfo::decode(value)? {
-        BlobInfo::V1(BlobInfoV1::Invalid { epoch, event })
-        | BlobInfo::V2(BlobInfoV2::Invalid { epoch, event }) => Some(InvalidBlob {
-            blob_id,
-            epoch,
-            event_id: event,
-        }),
-        _ => None,
-    })
-}
-
-fn scan_error(view: &dyn TableView) -> impl Fn(ScanError) -> InvalidBlobsScanError {
-    move |source| InvalidBlobsScanError::Scan {
-        path: view.path().to_path_buf(),
-        source,
-    }
-}
-
-fn row_error<E: Into<Option<ValueError>>>(
-    view: &dyn TableView,
-    family: impl Into<ColumnFamily>,
-    key: &[u8],
-) -> impl FnOnce(E) -> InvalidBlobsScanError {
-    let family = family.into();
-    move |source| InvalidBlobsScanError::Row {
-        path: view.path().to_path_buf(),
-        family,
-        key: key.to_vec(),
-        source: source.into(),
-    }
 }

@@ -29,6 +29,7 @@ mod files;
 mod invalid_blobs;
 mod limits;
 pub mod load;
+mod marks;
 pub mod merge;
 pub mod node;
 mod objects;
@@ -65,14 +66,19 @@ pub mod open {
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use these names")]
 pub use compat::*;
-pub use inner::create::{CreateError, CreateOptions, create, create_file, create_in, row};
+pub use inner::create::{
+    CreateError, CreateOptions, create, create_file, create_file_versioned, create_in,
+    create_versioned, row,
+};
 #[doc(hidden)]
 pub use inner::open::OpenStep;
 pub use inner::open::{
     Database, OpenError, OpenOptions, OpenWarning, OptionsFileError, WalRecovery,
+    retry_while_running,
 };
-pub use invalid_blobs::{InvalidBlobsScanError, invalid_blobs, invalid_blobs_of_snapshot};
+pub use invalid_blobs::{all_invalid_blobs, invalid_blobs, invalid_blobs_of_snapshot};
 pub use limits::LimitError;
+pub use marks::{InvalidBlobsScanError, for_each_mark, mark};
 pub use plan::{Extent, KeyRange};
 pub use restore::state::{collection_epoch, is_collecting, next_event_index, node_status};
 pub use restore::{RestoreError, RestoreOptions, RestoreReport, restore};

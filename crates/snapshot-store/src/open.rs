@@ -3,6 +3,7 @@
 
 mod error;
 mod examine;
+mod running;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -33,6 +34,7 @@ pub(crate) use self::examine::{
     Damage, require_all_files, require_family_files, require_known_format,
 };
 use self::examine::{require_files, require_own_logs, verify_logs};
+pub use self::running::retry_while_running;
 
 /// How far the opening of a database is.
 #[doc(hidden)]

@@ -148,6 +148,10 @@ pub enum OpenError {
          moment; stop the node, or give a checkpoint of it"
     )]
     Changed { path: PathBuf },
+    #[error(
+        "cannot open {path}: its running node flushed the tables during every attempt; retry when the node is less busy"
+    )]
+    Busy { path: PathBuf },
     #[error(transparent)]
     OptionsFile(#[from] OptionsFileError),
     #[error(transparent)]

@@ -1,0 +1,112 @@
+//! Reads the marks of invalid blobs, which are rows of `aggregate_blob_info`.
+
+use std::io;
+use std::path::PathBuf;
+
+use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily};
+use snapshot_file::{Progress, VerifyError};
+use snapshot_format::{BlobId, InvalidBlob, InvalidBlobsError, NotWhole, ValueError};
+
+use crate::open::Database;
+use crate::scan::{ScanError, TableView, get};
+
+pub(crate) const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;
+
+/// Why the invalid blobs of a database cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each message names its fields")]
+pub enum InvalidBlobsScanError {
+    #[error("cannot read the rows of {path}")]
+    Scan { path: PathBuf, source: ScanError },
+    #[error(
+        "the row {} of {family} in {path} cannot be read; the database is damaged, or newer software wrote it",
+        family.key_text(key)
+    )]
+    Row {
+        path: PathBuf,
+        family: ColumnFamily,
+        key: Vec<u8>,
+        source: Option<ValueError>,
+    },
+    #[error(transparent)]
+    Snapshot(#[from] VerifyError),
+    #[error("{path}")]
+    Chunk { path: PathBuf, source: NotWhole },
+    #[error("the rows of {FAMILY} are out of order; the database is damaged")]
+    List(#[from] InvalidBlobsError),
+    #[error(transparent)]
+    Cancelled(#[from] io::Error),
+}
+
+/// Calls `on_mark` for every invalid blob in `view`, by increasing blob ID. `view` must include `aggregate_blob_info`.
+/// `progress` can cancel the scan, and does not advance.
+///
+/// # Errors
+///
+/// If any row of `aggregate_blob_info` cannot be read, or `on_mark` fails.
+pub fn for_each_mark<E: From<InvalidBlobsScanError>>(
+    view: &dyn TableView,
+    progress: &Progress,
+    mut on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut rows = view.scan_aggregate().map_err(scan_error(view))?;
+    while let Some((key, value)) = rows.next().map_err(scan_error(view))? {
+        progress.check().map_err(InvalidBlobsScanError::from)?;
+        if let Some(mark) = invalid(key, value).map_err(row_error(view, FAMILY, key))? {
+            on_mark(mark)?;
+        }
+    }
+    Ok(())
+}
+
+/// Reads the mark of a single blob; `None` if the blob is not invalid.
+///
+/// # Errors
+///
+/// If the blob's row cannot be read.
+pub fn mark(
+    database: &Database,
+    blob_id: &BlobId,
+) -> Result<Option<InvalidBlob>, InvalidBlobsScanError> {
+    let key = blob_id.as_bytes();
+    let value = get(database, FAMILY, key).map_err(scan_error(database))?;
+    value
+        .map_or(Ok(None), |value| invalid(key, &value))
+        .map_err(row_error(database, FAMILY, key))
+}
+
+/// The blob of a row of `aggregate_blob_info`, if it is invalid.
+pub(crate) fn invalid(key: &[u8], value: &[u8]) -> Result<Option<InvalidBlob>, Option<ValueError>> {
+    let blob_id = BlobId::new(key.try_into().map_err(|_| None)?);
+    Ok(match BlobInfo::decode(value)? {
+        BlobInfo::V1(BlobInfoV1::Invalid { epoch, event })
+        | BlobInfo::V2(BlobInfoV2::Invalid { epoch, event }) => Some(InvalidBlob {
+            blob_id,
+            epoch,
+            event_id: event,
+        }),
+        _ => None,
+    })
+}
+
+pub(crate) fn scan_error(view: &dyn TableView) -> impl Fn(ScanError) -> InvalidBlobsScanError {
+    move |source| InvalidBlobsScanError::Scan {
+        path: view.path().to_path_buf(),
+        source,
+    }
+}
+
+pub(crate) fn row_error<E: Into<Option<ValueError>>>(
+    view: &dyn TableView,
+    family: impl Into<ColumnFamily>,
+    key: &[u8],
+) -> impl FnOnce(E) -> InvalidBlobsScanError {
+    let family = family.into();
+    move |source| InvalidBlobsScanError::Row {
+        path: view.path().to_path_buf(),
+        family,
+        key: key.to_vec(),
+        source: source.into(),
+    }
+}
