@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ColorChoice, ValueEnum};
-use snapshot_format::{Epoch, Framing, ObjectId, ParseIdError, Table};
+use snapshot_format::{Epoch, FormatVersion, Framing, ObjectId, ParseIdError, Table};
 use snapshot_tools::filter::Filter;
 
 #[derive(Debug, Args)]
@@ -109,6 +109,14 @@ pub(crate) fn framing() -> impl TypedValueParser<Value = Framing> {
     };
     PossibleValuesParser::new([Framing::Sealed, Framing::Counted].map(value))
         .try_map(|name| name.parse::<Framing>())
+}
+
+pub(crate) fn format_version() -> impl TypedValueParser<Value = FormatVersion> {
+    PossibleValuesParser::new([
+        PossibleValue::new("1").help("The three tables"),
+        PossibleValue::new("2").help("The three tables, and the marks of invalid blobs"),
+    ])
+    .try_map(|number| number.parse::<FormatVersion>())
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

@@ -9,7 +9,7 @@ use std::io::Seek as _;
 
 use serde::Serialize;
 use snapshot_file::publish::Replace;
-use snapshot_file::{Hashing, Progress, ReadError, decode};
+use snapshot_file::{Hashing, Progress, ReadError, decode_versioned};
 use snapshot_format::{
     BlobId, Epoch, Event, InvalidBlobs, PerObjectBlobInfo, PerObjectPooledBlobInfo, Table,
 };
@@ -126,8 +126,8 @@ pub fn publish_invalid_blobs(
     Ok(steps.sent)
 }
 
-/// The blobs of `list` of which the snapshot in `file` has no certified object. A snapshot's own list has no such blob
-/// (SF-110 in `docs/format.md`), so the list is from another network.
+/// The blobs of `list` of which the snapshot in `file` has no certified object. A snapshot's own partial list has no such
+/// blob (SF-110 in `docs/format.md`), so the list is from another network. A complete list may have any blob.
 ///
 /// # Errors
 ///
@@ -138,12 +138,14 @@ pub fn foreign_blobs(
     progress: &Progress,
 ) -> Result<Vec<BlobId>, ReadError> {
     let mut foreign: BTreeSet<BlobId> = list.blobs().iter().map(|blob| blob.blob_id).collect();
-    if foreign.is_empty() {
+    if foreign.is_empty() || list.is_complete() {
         return Ok(Vec::new());
     }
     file.rewind().map_err(|error| ReadError::new(0, error))?;
-    decode(file, Hashing::File, progress, |event| {
-        let Event::Entry(entry) = event else { return };
+    decode_versioned(file, Hashing::File, progress, |item| {
+        let Some(Event::Entry(entry)) = item.event() else {
+            return;
+        };
         let certified = match entry.table {
             Table::PerObjectBlobInfo => PerObjectBlobInfo::decode(entry.value)
                 .map(|PerObjectBlobInfo::V1(row)| (row.blob_id, row.certified_epoch)),

@@ -9,7 +9,7 @@ use clap::{Args, ValueHint};
 use rustix::fs::{StatVfsMountFlags, fstatvfs};
 use rustix::process::geteuid;
 use serde::Serialize;
-use snapshot_file::statement;
+use snapshot_file::statement_versioned;
 use snapshot_format::{Framing, InvalidBlobs};
 use snapshot_trust::{
     Attestation, InvalidBlobsCertificate, InvalidBlobsStatement, Network, SecretKey, ShardCount,
@@ -85,7 +85,7 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
         out.warn("no node can resume from this snapshot, as it has no event cursor: attest the file that your node wrote");
     }
     let metadata = blob.encode(args.n_shards, out)?;
-    let statement = statement(args.network, &summary, &metadata);
+    let statement = statement_versioned(args.network, &summary, &metadata);
     let Ok(attestation) = Attestation::sign(statement, &key);
     drop(key);
     let text = format!(

@@ -175,7 +175,7 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
             return Err(CliError::not_a_file(output.display()));
         }
     }
-    let database = open_database(db, &args.open, out)?;
+    let database = open_database(db, args.header.version(db, None), &args.open, out)?;
     let header = args.header.resolve(db, out)?;
     interrupt::clean_up_on_signals();
     // At the same time there are the loaded tables, one compressed file, and the snapshot itself if it is not kept in an

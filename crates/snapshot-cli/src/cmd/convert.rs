@@ -1,12 +1,12 @@
-//! `convert`: the same content in the other framing, or under a header that says more.
+//! `convert`: writes the same content in the other framing, with a more complete header, or in format version 1.
 
 use std::slice;
 
 use clap::Args;
-use snapshot_format::{BlobId, Framing, Header};
+use snapshot_format::{BlobId, FormatVersion, Framing, Header};
 use snapshot_tools::header::Origin;
 
-use crate::error::{Result, with_exit_codes};
+use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ExpectArgs, Input, InputArgs, Source, require_whole};
 use crate::output::{Content, Escaped, Output, OutputArgs};
 
@@ -16,6 +16,10 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "cursor, which a snapshot created from a checkpoint may lack. A counted file has no checksum: before you ",
     "convert it to the sealed format, have it compared with the content digest that other nodes have, or with the ",
     "file digest that the node logged.\n",
+    "\n",
+    "The output has the format version of the input. --format-version 1 drops the marks of invalid blobs from a ",
+    "version 2 file, and keeps the framing unless --framing is given. A version 1 file cannot become version 2, because ",
+    "it does not have the marks.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot convert snapshot_epoch_11.bin --output sealed.bin \\\n",
@@ -44,10 +48,10 @@ pub(crate) struct ConvertArgs {
 
 impl ConvertArgs {
     /// Whether the output gets a checksum of content that has none, and that no expected file digest proves.
-    fn seals_unproven(&self, input: &Input) -> bool {
+    fn seals_unproven(&self, input: &Input, framing: Option<Framing>) -> bool {
         input.origin() == Origin::Found
             && input.framing == Framing::Counted
-            && self.input.read.header.framing != Some(Framing::Counted)
+            && framing != Some(Framing::Counted)
             && self.expect.expect_digest.is_none()
     }
 }
@@ -64,7 +68,19 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     let summary = input.read_keeping_copy(out, |_| {})?;
     require_whole(&summary.header, &source.name())?;
     out.require_expected(args.expect.differences(&source.name(), &summary))?;
-    if args.seals_unproven(&input) {
+    let mut options = read.header;
+    let version = options.format_version.unwrap_or(summary.version);
+    if version != summary.version {
+        require_marks(version, &source.name())?;
+        options.framing.get_or_insert(input.framing);
+        out.warn(format_args!(
+            "format version {version} cannot hold the marks of invalid blobs, so the {} marks of {} are dropped; a restore \
+             of the output needs a list of invalid blobs",
+            summary.marks,
+            Escaped(source.name())
+        ));
+    }
+    if args.seals_unproven(&input, options.framing) {
         let remark = if args.expect.expect_content.is_some() {
             "its rows have the expected digest, but corruption of its epoch or event cursor would go unnoticed"
         } else {
@@ -77,7 +93,7 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     let header = match source {
         // The header was made of the options already.
         Source::Database(_) => summary.header,
-        _ => read.header.converted(&summary.header)?,
+        _ => options.converted(&summary.header)?,
     };
     if let (Header::Sealed(from), Header::Counted(_)) = (&summary.header, &header)
         && from.prev_snapshot_blob_id != BlobId::ZERO
@@ -89,6 +105,17 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
         ));
     }
     args.output.write_and_print(out, |sink, progress| {
-        input.write_as(&header, &summary, sink, progress)
+        input.write_as(&header, version, &summary, sink, progress)
     })
+}
+
+/// Rejects the conversion of the file `name`, which has another version, to a `version` with marks.
+fn require_marks(version: FormatVersion, name: &str) -> Result<()> {
+    if !version.has_marks() {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "cannot convert {name} to format version {version}: a version 1 file does not have the marks of invalid blobs; \
+         run `blob-snapshot create --format-version {version}` on a checkpoint of that epoch"
+    )))
 }

@@ -25,7 +25,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "The file is read back and compared with what was written before it appears under its name. An interrupted ",
     "run leaves no partial file. Compare the first line of the result with other nodes. A checkpoint that a node ",
     "took at an epoch boundary contains the event cursor, in the file BOUNDARY, so the result is identical to ",
-    "the node's own snapshot. Cursor options override BOUNDARY.\n",
+    "the node's own snapshot. BOUNDARY also has the format version. Options override BOUNDARY.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot create /data/blob_info_snapshots/checkpoint_epoch_11\n",
@@ -33,6 +33,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "  blob-snapshot create checkpoint_epoch_11 --output snapshot_epoch_11.bin.zst\n",
     "  blob-snapshot create checkpoint_epoch_11 --framing counted\n",
     "      writes the format that nodes write since v1.51\n",
+    "  blob-snapshot create checkpoint_epoch_11 --format-version 2\n",
+    "      includes the marks of invalid blobs, so a restore needs no separate list\n",
     "  blob-snapshot create db --epoch 11 --event-tx-digest <BASE58> --event-seq 1 \\\n",
     "      --next-event-index 35939\n",
     "      sets the cursor for a database without a BOUNDARY file"
@@ -90,7 +92,7 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
         None => output.prepare(Content::Snapshot, slice::from_ref(&source), out)?,
     }
     let start = Instant::now();
-    let database = open_database(db, &args.open, out)?;
+    let database = open_database(db, args.header.version(db, None), &args.open, out)?;
     if header.event_cursor().event_id.is_none() {
         out.note(
             "a node cannot resume from this snapshot, because its event cursor is unknown; you can still compare it, \

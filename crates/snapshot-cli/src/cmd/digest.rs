@@ -1,17 +1,19 @@
 //! `digest`: prints the digests of snapshots and checkpoints, and compares them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::Hashing;
-use snapshot_format::{Epoch, Table};
+use snapshot_format::{ContentDigest, ContentHasher, Epoch, FormatVersion};
 use snapshot_tools::groups::{by_epoch, by_key, largest_first};
 use snapshot_tools::header::{HeaderFacts, Origin};
 
 use crate::error::{CliError, Exit, Result, with_exit_codes};
-use crate::input::{ExpectArgs, InputsArgs, ListReport, Source, read_if_list, require_whole};
+use crate::input::{
+    ExpectArgs, InputsArgs, ListReport, Source, known_version, read_if_list, require_whole,
+};
 use crate::output::{Escaped, Output, SnapshotReport, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -19,6 +21,9 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "that a database has no such value. The content digest covers only the rows: it is the same for a checkpoint ",
     "and for files of either format, with or without an event cursor. Exit code 1 means that rows or epochs ",
     "differ.\n",
+    "\n",
+    "The content digest also depends on the format version. A database gets the version of the files that it is ",
+    "compared with. Inputs of different versions never agree, but their three common tables are compared.\n",
     "\n",
     "With --files, each line is a file digest and the path, and only files of the same format and epoch are ",
     "compared. For a database, that is the file that `create` would write with the same options.\n",
@@ -64,26 +69,39 @@ struct InputReport {
     /// `None` for a database if neither its name nor an option has the epoch.
     #[serde(skip)]
     epoch: Option<Epoch>,
+    /// The content digest in version 1, which covers the three tables; `None` if all inputs have version 2.
+    #[serde(skip)]
+    tables: Option<ContentDigest>,
 }
 
 pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
     let sources = &args.inputs.sources;
     args.inputs.read.check(sources, out)?;
-    let (mut inputs, mut differences) = (Vec::new(), Vec::new());
-    for source in sources {
+    let mut like = sources.iter().filter_map(known_version).max();
+    // A stream shows its version only when it is read, so databases wait for streams.
+    let has_stream = sources.iter().any(Source::is_stream);
+    let mut sorted: Vec<_> = sources.iter().enumerate().collect();
+    sorted.sort_by_key(|(_, source)| has_stream && matches!(source, Source::Database(_)));
+    let (mut waiting, mut inputs, mut differences) = (BTreeMap::new(), Vec::new(), Vec::new());
+    for (index, source) in sorted {
         let mut input = InputReport {
             path: source.name(),
             kind: source.kind(),
             ..InputReport::default()
         };
-        match args.read(source, &mut input, out) {
-            Ok(from_expected) => {
-                differences.extend(from_expected);
-                out.line(args.line(&input))?;
-            }
+        match args.read(source, like, &mut input, out) {
+            Ok(from_expected) => differences.extend(from_expected),
             Err(error) => input.error = Some(out.failed(&error)),
         }
-        inputs.push(input);
+        like = like.max(input.version());
+        waiting.insert(index, input);
+        // Lines are printed in the order of the arguments.
+        while let Some(input) = waiting.remove(&inputs.len()) {
+            if input.error.is_none() {
+                out.line(args.line(&input))?;
+            }
+            inputs.push(input);
+        }
     }
     differences.extend(args.compare(&inputs, out));
     out.unexpected(&differences);
@@ -91,11 +109,29 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
     out.json_result(&json!({ "agree": agree, "inputs": inputs }))
 }
 
+impl InputReport {
+    fn version(&self) -> Option<FormatVersion> {
+        self.snapshot.map(|snapshot| snapshot.version)
+    }
+}
+
 impl DigestArgs {
+    /// Whether an input other than `source` may have version 1.
+    fn may_mix_versions(&self, source: &Source) -> bool {
+        let mut others = self.inputs.sources.iter().filter(|other| *other != source);
+        others.any(|other| match other {
+            Source::Database(_) => {
+                self.inputs.read.header.format_version == Some(FormatVersion::V1)
+            }
+            _ => known_version(other) != Some(FormatVersion::V2),
+        })
+    }
+
     /// Reads `source` to its end, and adds what it is to `input`. Returns how it differs from what is expected.
     fn read(
         &self,
         source: &Source,
+        like: Option<FormatVersion>,
         input: &mut InputReport,
         out: &mut Output,
     ) -> Result<Vec<CliError>> {
@@ -106,13 +142,26 @@ impl DigestArgs {
             return Ok(self.expect.list_differences(&input.path, &list));
         }
         let read = &self.inputs.read;
-        let mut opened = read.open(source, out)?;
+        let mut opened = read.open_like(source, like, out)?;
         let hashing = if self.files && self.expect.expect_content.is_none() {
             Hashing::File
         } else {
             Hashing::FileAndContent
         };
-        let mut summary = opened.summarize(hashing, out)?;
+        let mut summary = if opened.version.has_marks() && self.may_mix_versions(source) {
+            let mut tables = ContentHasher::new();
+            let summary = out.meter().stage(opened.stage(), |progress| {
+                opened.read(hashing, progress, |item| {
+                    item.event().iter().for_each(|event| tables.event(event));
+                })
+            })?;
+            input.tables = Some(tables.finish());
+            summary
+        } else {
+            let summary = opened.summarize(hashing, out)?;
+            input.tables = summary.content.filter(|_| !summary.version.has_marks());
+            summary
+        };
         if !self.chunk {
             require_whole(&summary.header, &input.path)?;
         }
@@ -121,6 +170,17 @@ impl DigestArgs {
             out.warn(format_args!(
                 "{} is in the {framing} format: --framing only applies to databases",
                 Escaped(&input.path)
+            ));
+        }
+        if read
+            .header
+            .format_version
+            .is_some_and(|requested| requested != summary.version)
+        {
+            out.warn(format_args!(
+                "{} has format version {}: --format-version only applies to databases",
+                Escaped(&input.path),
+                summary.version
             ));
         }
         // A database has no file digest of its own: the expected one can be that of any file made from it.
@@ -135,7 +195,12 @@ impl DigestArgs {
         };
         input.epoch = HeaderFacts::new(&summary.header, origin).epoch();
         input.snapshot = Some((&summary).into());
-        Ok(self.expect.differences(&input.path, &summary))
+        let differences = self.expect.differences(&input.path, &summary);
+        let is_default = origin == Origin::Assumed && like.or(read.header.format_version).is_none();
+        if is_default && !differences.is_empty() {
+            out.note("the database was read as format version 1; if the expected digest belongs to version 2, add --format-version 2");
+        }
+        Ok(differences)
     }
 
     fn line(&self, input: &InputReport) -> String {
@@ -190,29 +255,48 @@ fn compare_rows(snapshots: &[&InputReport], out: &mut Output) -> Vec<CliError> {
             );
         }
         for chunk in chunks {
-            let counts = differing_counts(&chunk.members)
-                .unwrap_or_else(|| "the same number in each table".to_owned());
             let epoch = of_epoch(epoch.key);
-            let what =
-                format!("the rows{epoch} differ ({counts}); `blob-snapshot diff` shows which");
-            reasons.extend(disagreement(chunk.members, |it| it.digest.clone(), &what));
+            reasons.extend(compare_versions(&chunk.members, &epoch));
+            for version in by_key(chunk.members, |it| it.version()) {
+                let counts = differing_counts(&version.members)
+                    .unwrap_or_else(|| "the same number in each table".to_owned());
+                let what =
+                    format!("the rows{epoch} differ ({counts}); `blob-snapshot diff` shows which");
+                reasons.extend(disagreement(version.members, |it| it.digest.clone(), &what));
+            }
         }
     }
     reasons
 }
 
+/// Reports snapshots of one epoch that have different format versions, and whether their three tables are equal.
+fn compare_versions(snapshots: &[&InputReport], epoch: &str) -> Option<CliError> {
+    let tables = if by_key(snapshots, |it| it.tables).len() == 1 {
+        "the three tables that both versions have are equal; upgrade the older node, or check the nodes' activation epochs"
+    } else {
+        "the three tables that both versions have are not equal either; `blob-snapshot diff` shows where"
+    };
+    disagreement(
+        snapshots.iter().copied(),
+        |it| format!("version {}", it.version().unwrap_or_default()),
+        &format!("the format versions{epoch} differ, and {tables}"),
+    )
+}
+
 fn compare_files(snapshots: &[&InputReport], out: &mut Output) -> Vec<CliError> {
     let kinds = by_key(snapshots.iter().copied(), |file| {
-        let header = file.snapshot.map(|snapshot| snapshot.header);
-        header.map(|header| (header.framing(), header.epoch(), header.chunk()))
+        file.snapshot
+            .map(|it| (it.framing, it.epoch, it.header.chunk()))
     });
     if kinds.len() > 1 {
         out.warn("only files of the same format and epoch are compared");
     }
     let differ = kinds.into_iter().filter_map(|kind| {
         let (framing, epoch, _) = kind.key?;
+        let versions = by_key(&kind.members, |file| file.version());
         let headers = by_key(&kind.members, |file| file.snapshot.map(|it| it.header));
         let how: &str = match differing_counts(&kind.members) {
+            _ if versions.len() > 1 => "in their format versions: omit --files to compare the three tables",
             Some(counts) => &format!("in the number of rows ({counts})"),
             None if headers.len() > 1 => {
                 "in their headers (event cursor or previous blob ID), and possibly in their rows: omit --files to \
@@ -247,13 +331,19 @@ fn disagreement<'a>(
 }
 
 fn differing_counts(snapshots: &[&InputReport]) -> Option<String> {
-    let of_table = |table: Table| {
-        let counts: BTreeSet<u64> = snapshots
-            .iter()
-            .filter_map(|it| Some(it.snapshot?.counts[table]))
-            .collect();
-        (counts.len() > 1).then(|| format!("{table}: {}", joined(counts, " or ")))
-    };
-    let tables: Vec<String> = Table::ALL.into_iter().filter_map(of_table).collect();
+    let mut counts: Vec<(&str, BTreeSet<u64>)> = Vec::new();
+    for snapshot in snapshots.iter().filter_map(|it| it.snapshot.as_ref()) {
+        for (table, rows) in snapshot.counts.named() {
+            match counts.iter_mut().find(|(name, _)| *name == table) {
+                Some((_, seen)) => _ = seen.insert(rows),
+                None => counts.push((table, BTreeSet::from([rows]))),
+            }
+        }
+    }
+    let tables: Vec<String> = counts
+        .into_iter()
+        .filter(|(_, seen)| seen.len() > 1)
+        .map(|(table, seen)| format!("{table}: {}", joined(seen, " or ")))
+        .collect();
     (!tables.is_empty()).then(|| tables.join("; "))
 }

@@ -126,7 +126,9 @@ fn write<W: Write + Send>(
     });
     // The input is read to its end even if the output fails: an invalid input is the more important error.
     let summary = out.meter().stage(input.stage(), |progress| {
-        input.read(Hashing::File, progress, |event| rows.call(event))
+        input.read(Hashing::File, progress, |item| {
+            item.event().into_iter().for_each(|event| rows.call(event));
+        })
     })?;
     rows.finish().map_err(failed)?;
     if !args.chunk {

@@ -23,8 +23,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "continues. Exit code 1 means that what arrived is wrong, 3 that it did not arrive: try again later, or another ",
     "mirror.\n",
     "\n",
-    "The list of invalid blobs, which a restored node needs, comes with the snapshot if a mirror has it, and is written beside ",
-    "it as NAME.invalid-blobs.\n",
+    "A restore of a version 1 snapshot also needs the list of invalid blobs. If a mirror has the list, it is written next ",
+    "to the snapshot as NAME.invalid-blobs. A version 2 snapshot needs no list.\n",
     "\n",
     "Mirrors are directories, http://, https://, s3://, gs:// and az:// addresses that `publish` has filled, and Walrus ",
     "aggregators, as walrus+https://aggregator.example.com. Buckets take credentials from the environment.\n",
@@ -68,7 +68,7 @@ struct FetchReport {
     output: String,
     resumed_bytes: u64,
     sources: Vec<Share>,
-    /// `null` if no mirror has it.
+    /// `null` if no mirror has it, or the snapshot needs none.
     invalid_blobs: Option<FetchedList>,
 }
 
@@ -156,7 +156,12 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
     ));
     warn_of(&fetched.warnings, out);
     let found = fetched.found;
-    let invalid_blobs = args.list(&options, found.header.epoch(), out)?;
+    let invalid_blobs =
+        if fetched.summary.version.has_marks() && args.expect_invalid_blobs.is_none() {
+            None
+        } else {
+            args.list(&options, found.header.epoch(), out)?
+        };
     let sources = fetched.sources.into_iter();
     out.result(&FetchReport {
         dry_run: false,

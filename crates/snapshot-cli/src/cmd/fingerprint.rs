@@ -3,14 +3,14 @@
 use std::slice;
 
 use clap::Args;
-use snapshot_file::{Hashing, SnapshotSummary, Unit};
+use snapshot_file::{Hashing, Unit};
 use snapshot_format::{Framing, Table};
 use snapshot_tools::fingerprint::{Digests, Fingerprint, Fingerprinter, Focus, InputKind, Prefix};
 use snapshot_tools::header::reframed;
 
 use crate::args::table;
 use crate::error::{Result, with_exit_codes};
-use crate::input::{Input, InputArgs, Source, note_unproven, require_whole};
+use crate::input::{Input, InputArgs, Source, Summary, note_unproven, require_whole};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -74,10 +74,14 @@ pub(crate) fn fingerprint_of(
     input: &mut Input,
     focus: Focus,
     out: &Output,
-) -> Result<(Fingerprint, SnapshotSummary)> {
+) -> Result<(Fingerprint, Summary)> {
     let mut fingerprinter = Fingerprinter::new(focus);
     let summary = out.meter().stage(input.stage(), |progress| {
-        input.read(Hashing::File, progress, |event| fingerprinter.event(&event))
+        input.read(Hashing::File, progress, |item| {
+            item.event()
+                .iter()
+                .for_each(|event| fingerprinter.event(event));
+        })
     })?;
     let kind = match input.source {
         Source::Stdin => InputKind::Stdin,

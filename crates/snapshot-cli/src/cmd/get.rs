@@ -114,7 +114,9 @@ impl Search<'_> {
             }
             _ => Ok(()),
         });
-        let summary = input.read(Hashing::File, &Progress::new(), |event| rows.call(event));
+        let summary = input.read(Hashing::File, &Progress::new(), |item| {
+            item.event().into_iter().for_each(|event| rows.call(event));
+        });
         rows.finish()?;
         let header = summary?.header;
         if !self.args.chunk {

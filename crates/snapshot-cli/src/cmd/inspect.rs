@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::Hashing;
-use snapshot_format::{BlobId, Event, InvalidBlobs, PerTable};
+use snapshot_format::{BlobId, InvalidBlobs, Item, PerTable};
 use snapshot_tools::statistics::{EpochRange, Statistics, TableStatistics};
 use snapshot_trust::ShardCount;
 
@@ -70,7 +70,11 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     read.check(slice::from_ref(source), out)?;
     let mut statistics = Statistics::default();
     let mut input = read.open(source, out)?;
-    let on_event = |event: Event<'_>| statistics.event(&event);
+    let on_event = |item: Item<'_>| {
+        item.event()
+            .iter()
+            .for_each(|event| statistics.event(event));
+    };
     let (summary, blob_id) = if args.blob_id {
         let summary = input.read_keeping_copy(out, on_event)?;
         (summary, blob_id(&input, &summary, args.n_shards, out)?)

@@ -1,4 +1,4 @@
-//! `invalid-blobs`: writes the list of invalid blobs that a restored node needs beside its snapshot.
+//! `invalid-blobs`: writes the list of invalid blobs that a restored node needs with a version 1 snapshot.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -6,30 +6,32 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueHint};
 use node_tables::{ColumnFamily, NodeStatus};
 use snapshot_file::{Hashing, SnapshotReader, Unit};
-use snapshot_format::{BlobId, Epoch, Event, Table};
+use snapshot_format::{BlobId, Epoch, Event, Header, InvalidBlobs, Table};
 use snapshot_store::{
-    InvalidBlobsScanError, TableView, collection_epoch, invalid_blobs, invalid_blobs_of_snapshot,
-    next_event_index, node_status,
+    Database, InvalidBlobsScanError, TableView, all_invalid_blobs, collection_epoch, invalid_blobs,
+    invalid_blobs_of_snapshot, next_event_index, node_status, retry_while_running,
 };
 use snapshot_tools::filter::blob_id;
 
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Input, ListReport, Source, epoch_of_checkpoint, open_families};
-use crate::output::{Content, Destination, DocumentReport, Escaped, ForceArg, Output};
+use crate::output::{Content, Destination, DocumentReport, Escaped, ForceArg, OUTPUT_DISK, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "A blob can be certified and found invalid afterwards. Nodes keep that beside the tables that a snapshot has, and a ",
-    "restored node that does not know of such a blob asks for it without end. `restore --invalid-blobs` takes this list.\n",
+    "The network can declare a blob invalid. A version 1 snapshot does not record this, so a restore needs this list: pass ",
+    "it to `restore --invalid-blobs`. A version 2 snapshot needs no list.\n",
     "\n",
-    "With --snapshot, every healthy node writes the same file, whatever happened since: compare it with `digest`. Without ",
-    "it, the list is for the epoch that the database is in, and a node that went on since the epoch began can lack blobs ",
-    "whose last object was deleted.\n",
+    "Use --all. It lists every blob that was declared invalid before the epoch, and the node can keep running. Every healthy ",
+    "node that has reached the epoch writes the same file: compare the files with `digest`.\n",
+    "\n",
+    "Without --all, the list has only the blobs with a certified object, and the node must be stopped. A node that is ",
+    "restored with such a list differs from other nodes once the network writes version 2.\n",
     "\n",
     "Examples:\n",
-    "  blob-snapshot invalid-blobs /data/db --snapshot snapshot_epoch_11.bin \\\n",
+    "  blob-snapshot invalid-blobs /opt/walrus/db --all --epoch 11 \\\n",
     "      --output snapshot_epoch_11.invalid-blobs\n",
-    "  blob-snapshot invalid-blobs checkpoint_epoch_11 \\\n",
+    "  blob-snapshot invalid-blobs /opt/walrus/db --all --snapshot snapshot_epoch_11.bin \\\n",
     "      --output snapshot_epoch_11.invalid-blobs"
 );
 
@@ -37,6 +39,9 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct InvalidBlobsArgs {
     #[command(flatten)]
     db: DatabaseArg,
+    /// List every invalid blob (recommended); the node can keep running
+    #[arg(long)]
+    all: bool,
     /// Snapshot that the list is for; the database can be of the same epoch or any later one
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     snapshot: Option<PathBuf>,
@@ -58,27 +63,14 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     let inputs: Vec<Source> = paths.map(|path| Source::of(path.to_path_buf())).collect();
     args.output.prepare(Content::InvalidBlobs, &inputs, out)?;
 
-    let mut families = vec![ColumnFamily::AggregateBlobInfo];
-    if args.snapshot.is_none() {
-        families.extend(Table::ALL.map(ColumnFamily::from));
-    }
-    let database = open_families(path, &families, &args.open, out)?;
-    let view = &database.opened;
-    let list = match &args.snapshot {
-        Some(snapshot) => {
-            require_reached(path, snapshot)?;
-            out.meter()
-                .stages(|progress| invalid_blobs_of_snapshot(view, snapshot, progress))
-        }
-        None => {
-            let epoch = args.epoch(out)?;
-            out.meter()
-                .stages(|progress| invalid_blobs(view, epoch, progress))
-        }
+    let (database, list) = if args.all {
+        args.complete_list(out)?
+    } else {
+        args.partial_list(out)?
     };
-    let list = list?;
+    let view = &database;
     if let Some(snapshot) = &args.snapshot
-        && list.blobs().is_empty()
+        && (args.all || list.blobs().is_empty())
         && is_foreign(view, snapshot, out)?
     {
         out.warn(format_args!(
@@ -88,7 +80,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
             Escaped(snapshot.display())
         ));
     }
-    if node_status(path)? == Some(NodeStatus::RecoveryCatchUp) {
+    if retry_while_running(path, || node_status(path))? == Some(NodeStatus::RecoveryCatchUp) {
         out.warn(format_args!(
             "the node of {} has not caught up since its database was restored, or it fell behind: the database knows only \
              the invalid blobs that the restore was given, so the list can lack some; make it from the database of a node \
@@ -104,21 +96,24 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     out.json_result(&DocumentReport { content, output })
 }
 
-/// Refuses a database whose node has not handled all events before the epoch of `snapshot`.
-fn require_reached(path: &Path, snapshot: &Path) -> Result<()> {
+/// Rejects a database whose node has not handled all events before the epoch of `snapshot`. Returns the snapshot's header.
+fn require_reached(path: &Path, snapshot: &Path) -> Result<Header> {
     let reader = SnapshotReader::open(snapshot)?;
-    let header = reader.header();
-    let next = next_event_index(path)?;
+    let header = *reader.header();
+    let next = retry_while_running(path, || next_event_index(path))?;
     // The snapshot's cursor is behind the event that begins the epoch. A checkpoint is taken while that event is handled.
     if next.is_some_and(|next| next.saturating_add(1) < header.event_cursor().element_index) {
-        return Err(CliError::usage(format!(
-            "the node of {} has not reached epoch {}, which the snapshot is of, and may not know all of its invalid \
-             blobs: use the database of a node that has",
-            path.display(),
-            header.epoch()
-        )));
+        return Err(not_reached(path, header.epoch()));
     }
-    Ok(())
+    Ok(header)
+}
+
+fn not_reached(path: &Path, epoch: Epoch) -> CliError {
+    CliError::usage(format!(
+        "the node of {} has not reached epoch {epoch}, and may not know all of its invalid blobs: use the database of a \
+         node that has",
+        path.display()
+    ))
 }
 
 const SAMPLE: usize = 1000;
@@ -127,8 +122,8 @@ const SAMPLE: usize = 1000;
 fn is_foreign(view: &dyn TableView, snapshot: &Path, out: &Output) -> Result<bool> {
     let mut blobs = BTreeSet::new();
     out.meter().during("comparing", Unit::Bytes, |progress| {
-        Input::file(snapshot).read(Hashing::File, progress, |event| {
-            if let Event::Entry(entry) = event
+        Input::file(snapshot).read(Hashing::File, progress, |item| {
+            if let Some(Event::Entry(entry)) = item.event()
                 && blobs.len() < SAMPLE
                 && let Ok(record) = entry.record()
             {
@@ -151,13 +146,83 @@ fn is_foreign(view: &dyn TableView, snapshot: &Path, out: &Output) -> Result<boo
 }
 
 impl InvalidBlobsArgs {
+    /// Lists every invalid blob. The node's progress is read before its marks, so a running node has written them all.
+    fn complete_list(&self, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
+        let path = self.db.path();
+        let open = || {
+            let (families, spare) = ([ColumnFamily::AggregateBlobInfo], OUTPUT_DISK.get());
+            let recovery = self.open.wal_recovery.into();
+            Database::open_running(
+                path,
+                &families,
+                recovery,
+                spare.map(PathBuf::as_path),
+                |_| {},
+            )
+        };
+        if !path.join("CURRENT").is_file() {
+            // Opening explains best why this is not a database.
+            open()?;
+        }
+        let header = self
+            .snapshot
+            .as_ref()
+            .map(|file| require_reached(path, file))
+            .transpose()?;
+        let epoch = header.map_or_else(|| self.epoch(out), |header| Ok(header.epoch()))?;
+        if header.is_none_or(|header| header.event_cursor().event_id.is_none()) {
+            let collected = retry_while_running(path, || collection_epoch(path))?;
+            match collected.max(epoch_of_checkpoint(path)) {
+                Some(reached) if reached < epoch => return Err(not_reached(path, epoch)),
+                Some(_) => {}
+                None => out.warn(format_args!(
+                    "cannot confirm that the node of {} has reached epoch {epoch}, so the list may be incomplete: pass \
+                     the node's snapshot of that epoch with --snapshot",
+                    Escaped(path.display())
+                )),
+            }
+        }
+        let database = open()?;
+        for warning in database.warnings() {
+            out.warn(format_args!("{}: {warning}", path.display()));
+        }
+        let list = out
+            .meter()
+            .stages(|progress| all_invalid_blobs(&database, epoch, progress))?;
+        Ok((database, list))
+    }
+
+    /// Lists the invalid blobs that have a certified object.
+    fn partial_list(&self, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
+        let path = self.db.path();
+        let mut families = vec![ColumnFamily::AggregateBlobInfo];
+        if self.snapshot.is_none() {
+            families.extend(Table::ALL.map(ColumnFamily::from));
+        }
+        let database = open_families(path, &families, &self.open, out)?.opened;
+        let list = match &self.snapshot {
+            Some(snapshot) => {
+                require_reached(path, snapshot)?;
+                out.meter()
+                    .stages(|progress| invalid_blobs_of_snapshot(&database, snapshot, progress))
+            }
+            None => {
+                let epoch = self.epoch(out)?;
+                out.meter()
+                    .stages(|progress| invalid_blobs(&database, epoch, progress))
+            }
+        }?;
+        out.note("this list has only the blobs with a certified object: add --all, or the restored node will differ from others in format version 2");
+        Ok((database, list))
+    }
+
     /// The epoch of the list: as given, from the name of the checkpoint, or read from the database.
     fn epoch(&self, out: &Output) -> Result<Epoch> {
         let path = self.db.path();
         if let Some(epoch) = self.epoch.or_else(|| epoch_of_checkpoint(path)) {
             return Ok(epoch);
         }
-        let epoch = collection_epoch(path)?.ok_or_else(|| {
+        let epoch = retry_while_running(path, || collection_epoch(path))?.ok_or_else(|| {
             let path = path.display();
             CliError::usage(format!(
                 "{path} does not say of which epoch it is: pass --epoch, or the snapshot with --snapshot"

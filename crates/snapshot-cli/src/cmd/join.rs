@@ -1,7 +1,8 @@
 //! `join`: joins the chunk files of a snapshot.
 
 use clap::{Args, ValueHint};
-use snapshot_file::chunks::join;
+use snapshot_file::chunks::join_versioned;
+use snapshot_file::{Hashing, decode_file_versioned};
 
 use crate::error::{Result, with_exit_codes};
 use crate::input::{Source, require_files};
@@ -34,6 +35,9 @@ pub(crate) fn run(args: &JoinArgs, out: &mut Output) -> Result<()> {
         .prepare(Content::Snapshot, &args.chunks, out)?;
     let paths = args.chunks.iter().map(|chunk| chunk.path().to_path_buf());
     let chunks: Vec<_> = paths.collect();
-    args.output
-        .write_and_print(out, |sink, progress| Ok(join(&chunks, sink, progress)?))
+    args.output.write_and_print(out, |sink, progress| {
+        Ok(join_versioned(&chunks, sink, |path, on_item| {
+            decode_file_versioned(path, Hashing::File, progress, on_item)
+        })?)
+    })
 }

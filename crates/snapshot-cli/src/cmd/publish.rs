@@ -17,7 +17,7 @@ use snapshot_trust::{BlobMetadata, Certificate, InvalidBlobsCertificate, ShardCo
 
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
-    Blob, CertificateArgs, ListReport, Source, location, mismatch, note_delay, read_list,
+    Blob, CertificateArgs, ListReport, Source, Summary, location, mismatch, note_delay, read_list,
     require_whole, shards, with_store, writing_command, writing_command_of,
 };
 use crate::interrupt;
@@ -47,7 +47,7 @@ pub(crate) struct PublishArgs {
     /// Snapshot file; use - for standard input
     #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath)]
     file: Source,
-    /// List of invalid blobs to publish with it [default: the one beside the snapshot, if there is one]
+    /// List of invalid blobs to publish with a version 1 snapshot [default: the one beside the snapshot, if there is one]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     invalid_blobs: Option<PathBuf>,
     /// Where to publish it; can be given several times
@@ -106,7 +106,7 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     let publication = Publication {
         args,
         epoch: summary.header.epoch(),
-        list: args.list(summary.header.epoch(), out)?,
+        list: args.list(&summary, out)?,
         blob,
         metadata,
         certificate,
@@ -133,7 +133,8 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
                     ));
                 }
                 if let Some(replaced) = published.replaced
-                    && (publication.list.is_none() || publication.certificate.is_none())
+                    && ((publication.list.is_none() && !summary.version.has_marks())
+                        || publication.certificate.is_none())
                 {
                     out.warn(format_args!(
                         "the certificate and the list of invalid blobs of the replaced snapshot, {replaced}, go with it, if \
@@ -207,17 +208,23 @@ impl PublishArgs {
         }
     }
 
-    fn list(&self, epoch: Epoch, out: &Output) -> Result<Option<CertifiedList>> {
+    fn list(&self, snapshot: &Summary, out: &Output) -> Result<Option<CertifiedList>> {
+        let epoch = snapshot.header.epoch();
+        let needs_list = !snapshot.version.has_marks();
         let beside = match &self.file {
-            Source::File(snapshot) => Some(invalid_blobs_path(snapshot)).filter(|it| it.exists()),
+            Source::File(snapshot) if needs_list => {
+                Some(invalid_blobs_path(snapshot)).filter(|it| it.exists())
+            }
             _ => None,
         };
         let Some(path) = self.invalid_blobs.clone().or(beside) else {
-            out.note(format_args!(
+            if needs_list {
+                out.note(format_args!(
                 "there is no list of invalid blobs beside the snapshot, which restored nodes need: write one with \
                  `{}`, and publish again",
                 self.list_command(epoch)
             ));
+            }
             // A certificate without a list is an error.
             return self.certificates.read_for_list("", None).map(|_| None);
         };

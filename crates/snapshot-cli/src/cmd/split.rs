@@ -5,18 +5,19 @@ use std::slice;
 
 use clap::Args;
 use serde::Serialize;
+use snapshot_file::Hashing;
 use snapshot_file::chunks::{ChunkOptions, ChunkWriter, chunks_beside};
 use snapshot_file::filesystem::is_same_file;
 use snapshot_file::naming::chunk_path;
 use snapshot_file::publish::{Destination as Kind, FileSet, Replace};
-use snapshot_file::{Hashing, SnapshotSummary};
 use snapshot_format::{
-    ChunkError, ChunkPlan, ChunkPosition, Event, FallibleCallback, Header, SealedHeader,
+    ChunkError, ChunkPlan, ChunkPosition, Event, FallibleCallback, Header, InvalidBlob, Item,
+    SealedHeader,
 };
 
 use crate::args::ByteSize;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{Input, InputArgs, Source, require_whole};
+use crate::input::{Input, InputArgs, Source, Summary, require_whole};
 use crate::interrupt;
 use crate::output::{
     Content, Destination, Escaped, Output, SnapshotReport, WriteArgs, check_output, is_overwritten,
@@ -139,24 +140,27 @@ impl ChunkOutput<'_> {
         };
         interrupt::clean_up_on_signals();
         let unit = input.stage().unit;
-        let written = out.meter().during("writing", unit, |progress| {
-            let mut writer = ChunkWriter::new(&header, count, self.output, options)?;
-            let mut writing = FallibleCallback::new(|event| match event {
-                Event::Entry(entry) => Ok(writer.entry(&entry)?),
+        let (written, warnings) = out.meter().during("writing", unit, |progress| {
+            let mut writer =
+                ChunkWriter::new_versioned(&header, summary.version, count, self.output, options)?;
+            let mut writing = FallibleCallback::of_items(|item| match item {
+                Item::Event(Event::Entry(entry)) => Ok(writer.entry(&entry)?),
+                Item::Mark(mark) => Ok(writer.mark(&mark)?),
                 _ => Ok::<_, CliError>(()),
             });
-            let again = input.read(Hashing::File, progress, |event| writing.call(event))?;
+            let again = input.read(Hashing::File, progress, |item| writing.item(item))?;
             writing.finish()?;
             input.require_same(&summary, &again)?;
-            Ok::<_, CliError>(writer.finish()?)
+            Ok::<_, CliError>(writer.finish_versioned()?)
         })?;
-        warn_of(&written.warnings, out);
+        warn_of(&warnings, out);
         let snapshot = SnapshotReport::from(&summary);
         out.line(snapshot)?;
         let mut chunks = Vec::new();
-        for chunk in &written.chunks {
+        for chunk in &written {
             let output = chunk.path.display().to_string();
-            let snapshot = SnapshotReport::from(&chunk.summary);
+            let snapshot =
+                SnapshotReport::from(&Summary::new(chunk.summary, chunk.version, chunk.marks));
             let size = written_size(chunk.written, snapshot.size);
             let (rows, digest) = (snapshot.rows, snapshot.digest);
             let name = Escaped(&output);
@@ -206,25 +210,25 @@ impl ChunkOutput<'_> {
     }
 
     /// Reads the input once, to verify it and to count the chunks.
-    fn plan(
-        &self,
-        input: &mut Input,
-        out: &Output,
-    ) -> Result<(SnapshotSummary, SealedHeader, u32)> {
+    fn plan(&self, input: &mut Input, out: &Output) -> Result<(Summary, SealedHeader, u32)> {
         let mut plan: Option<ChunkPlan> = None;
-        let mut planning = FallibleCallback::new(|event| {
-            match (event, &mut plan) {
-                (Event::Header(Header::Sealed(header)), None) => {
-                    plan = Some(ChunkPlan::new(header, self.limit.0)?);
+        let version = input.version;
+        let mut planning = FallibleCallback::of_items(|item| {
+            match (item, &mut plan) {
+                (Item::Event(Event::Header(Header::Sealed(header))), None) => {
+                    plan = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
                 }
-                (Event::Entry(entry), Some(plan)) => {
+                (Item::Mark(_), Some(plan)) => {
+                    plan.admit(InvalidBlob::VALUE_LEN)?;
+                }
+                (Item::Event(Event::Entry(entry)), Some(plan)) => {
                     plan.admit(entry.value.len())?;
                 }
                 _ => {}
             }
             Ok(())
         });
-        let summary = input.read_keeping_copy(out, |event| planning.call(event))?;
+        let summary = input.read_keeping_copy(out, |item| planning.item(item))?;
         let name = input.source.name();
         require_whole(&summary.header, &name)?;
         (planning.finish())

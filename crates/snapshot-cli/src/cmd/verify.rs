@@ -5,14 +5,14 @@ use std::fmt::{self, Display, Formatter};
 use clap::{Args, ValueHint};
 use serde::Serialize;
 use serde_json::json;
-use snapshot_file::{Hashing, SnapshotSummary};
+use snapshot_file::Hashing;
 use snapshot_format::{BlobId, Framing, InvalidBlobs};
 
 use crate::args::{OpenArgs, framing};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
-    Blob, Claim, ExpectArgs, Input, ListReport, Proof, Source, TrustArgs, mismatch, note_unproven,
-    read_if_list, require_whole,
+    Blob, Claim, ExpectArgs, Input, ListReport, Proof, Source, Summary, TrustArgs, mismatch,
+    note_unproven, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport};
 
@@ -193,7 +193,7 @@ impl VerifyArgs {
     }
 
     /// The proof of a snapshot without a certificate or an expected blob ID. A note names what stays unproven.
-    fn proof(&self, source: &Source, summary: &SnapshotSummary, out: &Output) -> Option<Proof> {
+    fn proof(&self, source: &Source, summary: &Summary, out: &Output) -> Option<Proof> {
         let framing = summary.header.framing();
         let proof = self.expect.proof(summary);
         if proof.is_none() {

@@ -11,14 +11,12 @@ use std::time::SystemTime;
 
 use clap::builder::TypedValueParser;
 use snapshot_file::compression::Transport;
-use snapshot_file::{
-    Hashing, ReadError, SnapshotSummary, Unit, VerifyError, chunks, decode, encode_blob,
-};
+use snapshot_file::{Hashing, ReadError, Unit, VerifyError, chunks, decode_versioned, encode_blob};
 use snapshot_format::BlobId;
 use snapshot_trust::{BlobMetadata, BlobTooLarge, EncodeError, ShardCount};
 
 use crate::error::{CliError, Result};
-use crate::input::{Input, Source, Tee, temporary_file};
+use crate::input::{Input, Source, Summary, Tee, temporary_file};
 use crate::output::{CountingWriter, Output};
 
 /// The maximum number of threads: the node may need the other processors.
@@ -31,7 +29,7 @@ pub(crate) fn shards() -> impl TypedValueParser<Value = ShardCount> {
 /// The blob ID of the snapshot that `input` has read. `None` for a database, and for a stream that was not copied.
 pub(crate) fn blob_id(
     input: &Input,
-    summary: &SnapshotSummary,
+    summary: &Summary,
     shards: ShardCount,
     out: &Output,
 ) -> Result<Option<BlobId>> {
@@ -173,13 +171,13 @@ impl Blob {
         Err(self.source.changed("it was written to"))
     }
 
-    pub(crate) fn verify(&mut self, out: &Output) -> Result<SnapshotSummary> {
+    pub(crate) fn verify(&mut self, out: &Output) -> Result<Summary> {
         let failed = |error| self.source.unreadable(error);
         (self.file.rewind()).map_err(|error| failed(ReadError::new(0, error)))?;
         let length = self.file.metadata().map_or(0, |metadata| metadata.len());
         let summary = out.meter().during("reading", Unit::Bytes, |progress| {
             progress.begin(length);
-            decode(&self.file, Hashing::FileAndContent, progress, |_| {})
+            decode_versioned(&self.file, Hashing::FileAndContent, progress, |_| {})
         });
         summary.map_err(failed)
     }

@@ -3,25 +3,43 @@
 use std::fs::File;
 use std::io::Write;
 use std::num::NonZeroUsize;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use node_tables::ColumnFamily;
-use snapshot_file::{Hashing, Progress, SnapshotSummary};
-use snapshot_format::{Header, ObjectId, Record, Table};
-use snapshot_store::{CreateOptions, OpenOptions, WalRecovery, create, create_in};
+use snapshot_file::{Hashing, Progress};
+use snapshot_format::{BlobId, FormatVersion, Header, InvalidBlob, ObjectId, Record, Table};
+use snapshot_store::{CreateOptions, OpenOptions, WalRecovery, create_versioned};
 
 use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
+use crate::input::Summary;
 use crate::output::{OUTPUT_DISK, Output};
 
 pub(crate) struct Database {
     pub(crate) opened: snapshot_store::Database,
+    /// The format version that the database is serialized in.
+    pub(crate) version: FormatVersion,
     threads: Option<NonZeroUsize>,
 }
 
-/// Opens the tables of a database that a snapshot has, and prints its warnings.
-pub(crate) fn open_database(path: &Path, args: &OpenArgs, out: &mut Output) -> Result<Database> {
-    open_families(path, &Table::ALL.map(ColumnFamily::from), args, out)
+/// Opens the tables of a database that a snapshot of `version` needs, and prints its warnings.
+pub(crate) fn open_database(
+    path: &Path,
+    version: FormatVersion,
+    args: &OpenArgs,
+    out: &mut Output,
+) -> Result<Database> {
+    let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
+    families.extend(
+        version
+            .has_marks()
+            .then_some(ColumnFamily::AggregateBlobInfo),
+    );
+    Ok(Database {
+        version,
+        ..open_families(path, &families, args, out)?
+    })
 }
 
 /// As [`open_database`], for the column families given.
@@ -41,7 +59,11 @@ pub(crate) fn open_families(
         out.warn(format_args!("{}: {warning}", path.display()));
     }
     let threads = args.threads;
-    Ok(Database { opened, threads })
+    Ok(Database {
+        opened,
+        version: FormatVersion::V1,
+        threads,
+    })
 }
 
 impl Database {
@@ -53,16 +75,26 @@ impl Database {
         file: Option<&File>,
         hashing: Hashing,
         progress: &Progress,
-    ) -> Result<SnapshotSummary> {
+    ) -> Result<Summary> {
         let options = CreateOptions {
             threads: self.threads,
             content: hashing == Hashing::FileAndContent,
             ..CreateOptions::default()
         };
-        Ok(match file {
-            Some(file) => create_in(&self.opened, header, sink, file, &options, progress)?,
-            None => create(&self.opened, header, sink, &options, progress)?,
-        })
+        let file = file.map(|file| file as &dyn FileExt);
+        Ok(create_versioned(
+            &self.opened,
+            header,
+            self.version,
+            sink,
+            file,
+            &options,
+            progress,
+        )?)
+    }
+
+    pub(crate) fn mark(&self, blob_id: &BlobId) -> Result<Option<InvalidBlob>> {
+        Ok(snapshot_store::mark(&self.opened, blob_id)?)
     }
 
     pub(crate) fn row(&self, table: Table, key: &ObjectId) -> Result<Option<Record>> {

@@ -5,14 +5,13 @@ use std::str::FromStr;
 
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use snapshot_file::SnapshotSummary;
 use snapshot_format::{
-    ContentDigest, Digest, Epoch, EventCursor, Header, InvalidBlobs, InvalidBlobsDigest,
-    ParseIdError, SealedHeader,
+    ContentDigest, Digest, Epoch, EventCursor, FormatVersion, Header, InvalidBlobs,
+    InvalidBlobsDigest, ParseIdError, SealedHeader,
 };
 
 use crate::error::{CliError, Result};
-use crate::input::{Input, Proof};
+use crate::input::{Input, Proof, Summary};
 use crate::output::Output;
 
 /// The digests and the epoch that each input must have.
@@ -101,10 +100,17 @@ impl FromArgMatches for ExpectArgs {
 
 impl ExpectArgs {
     /// How the snapshot called `name` is not as expected.
-    pub(crate) fn differences(&self, name: &str, summary: &SnapshotSummary) -> Vec<CliError> {
+    pub(crate) fn differences(&self, name: &str, summary: &Summary) -> Vec<CliError> {
         let content = summary
             .content
-            .and_then(|got| mismatch(name, "content digest", self.expect_content, got));
+            .and_then(|got| mismatch(name, "content digest", self.expect_content, got))
+            .map(|error| match summary.version {
+                FormatVersion::V1 => error,
+                version => CliError::unexpected(format!(
+                    "{error}; this snapshot has format version {version}, and the same tables have another content \
+                     digest in version 1"
+                )),
+            });
         let expects_list = self.expect_invalid_blobs.is_some() && !self.expects_snapshot();
         let other_file = mismatch(name, "file digest", self.expect_digest, summary.digest);
         let digest = other_file.map(|error| {
@@ -142,9 +148,9 @@ impl ExpectArgs {
     pub(crate) fn match_without_cursor(
         &self,
         input: &mut Input,
-        summary: &SnapshotSummary,
+        summary: &Summary,
         out: &mut Output,
-    ) -> Result<Option<SnapshotSummary>> {
+    ) -> Result<Option<Summary>> {
         let (Some(expected), Header::Sealed(header)) = (self.expect_digest, summary.header) else {
             return Ok(None);
         };
@@ -169,7 +175,7 @@ impl ExpectArgs {
         Ok(matching)
     }
 
-    pub(crate) fn proof(&self, summary: &SnapshotSummary) -> Option<Proof> {
+    pub(crate) fn proof(&self, summary: &Summary) -> Option<Proof> {
         if self.expect_digest == Some(summary.digest) {
             Some(Proof::ExpectedDigest)
         } else if self.expect_content.is_some() && self.expect_content == summary.content {

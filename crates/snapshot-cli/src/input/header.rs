@@ -7,11 +7,11 @@ use clap::Args;
 use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{
-    BlobId, CountedHeader, Epoch, EventCursor, EventId, Framing, Header, SealedHeader,
-    TransactionDigest,
+    BlobId, CountedHeader, Epoch, EventCursor, EventId, FormatVersion, Framing, Header,
+    SealedHeader, TransactionDigest,
 };
 
-use crate::args::framing;
+use crate::args::{format_version, framing};
 use crate::error::{CliError, Result};
 use crate::output::{Escaped, Output, one_line};
 
@@ -21,6 +21,9 @@ pub(crate) struct HeaderArgs {
     /// Snapshot format [default: sealed; for `convert`: the other format]
     #[arg(long, value_parser = framing())]
     pub(crate) framing: Option<Framing>,
+    /// Format version [default: the version of the input files or in the checkpoint's BOUNDARY, or else 1]
+    #[arg(long, value_name = "VERSION", value_parser = format_version())]
+    pub(crate) format_version: Option<FormatVersion>,
     /// Epoch that starts at the snapshot [default: from the directory name, checkpoint_epoch_<N>]
     #[arg(long, value_name = "N")]
     pub(crate) epoch: Option<Epoch>,
@@ -81,9 +84,18 @@ impl HeaderArgs {
 
     pub(crate) const fn is_given(&self) -> bool {
         self.framing.is_some()
+            || self.format_version.is_some()
             || self.epoch.is_some()
             || self.cursor.is_given()
             || self.prev_snapshot_blob_id.is_some()
+    }
+
+    /// The format version of a snapshot of the database at `path`. `like` is the newest version among the inputs that
+    /// the database is compared with.
+    pub(crate) fn version(&self, path: &Path, like: Option<FormatVersion>) -> FormatVersion {
+        self.format_version
+            .or_else(|| recorded_version(path).max(like))
+            .unwrap_or_default()
     }
 
     /// The header of a snapshot of the database at `path`. Warnings say what is doubtful about it.
@@ -96,7 +108,7 @@ impl HeaderArgs {
         let file = Escaped(record_path.display());
         let record = BoundaryRecord::read(path).unwrap_or_else(|error| {
             out.warn(format_args!(
-                "{file}: {}; its event cursor is not used",
+                "{file}: {}; its event cursor and format version are not used",
                 one_line(&error)
             ));
             None
@@ -215,6 +227,12 @@ fn reconcile<T: PartialEq + std::fmt::Display>(
         ))),
         (given, found) => Ok(given.or(found)),
     }
+}
+
+/// The format version that the node recorded in its checkpoint.
+pub(crate) fn recorded_version(path: &Path) -> Option<FormatVersion> {
+    let (_, version) = BoundaryRecord::read_versioned(path).ok()??;
+    Some(version)
 }
 
 /// The epoch of a checkpoint, by its name or by what the node recorded in it.

@@ -23,6 +23,8 @@ pub(crate) struct ListReport {
     pub(crate) digest: InvalidBlobsDigest,
     pub(crate) epoch: Epoch,
     pub(crate) blobs: usize,
+    /// Whether the list has every invalid blob, and not only those with a certified object.
+    pub(crate) complete: bool,
 }
 
 impl From<&InvalidBlobs> for ListReport {
@@ -31,6 +33,7 @@ impl From<&InvalidBlobs> for ListReport {
             digest: list.digest(),
             epoch: list.epoch(),
             blobs: list.blobs().len(),
+            complete: list.is_complete(),
         }
     }
 }
@@ -38,7 +41,11 @@ impl From<&InvalidBlobs> for ListReport {
 impl Display for ListReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (digest, epoch, blobs) = (self.digest, self.epoch, self.blobs);
-        write!(f, "{LIST_DIGEST} {digest} (epoch {epoch}, {blobs} blobs)")
+        let kind = if self.complete { ", complete" } else { "" };
+        write!(
+            f,
+            "{LIST_DIGEST} {digest} (epoch {epoch}, {blobs} blobs{kind})"
+        )
     }
 }
 
@@ -46,7 +53,7 @@ impl Display for ListReport {
 pub(crate) fn writing_command(snapshot: &Path) -> String {
     let list = invalid_blobs_path(snapshot);
     let [snapshot, list] = [snapshot, &list].map(|path| quoted(&path.to_string_lossy()));
-    format!("blob-snapshot invalid-blobs /path/to/db --snapshot {snapshot} -o {list}")
+    format!("blob-snapshot invalid-blobs /path/to/db --all --snapshot {snapshot} -o {list}")
 }
 
 /// As [`writing_command`], for the snapshot that nodes write of `epoch`.

@@ -22,12 +22,12 @@ use clap::{Args, ValueHint};
 use snapshot_file::compression::{Foreign, Transport};
 use snapshot_file::filesystem::in_temporary_dir;
 use snapshot_file::{
-    Hashing, Progress, ReadError, SnapshotSummary, Stage, Unit, VerifyError, WriteSink,
-    compression, decode, decode_file,
+    ContentWriter, Hashing, Progress, ReadError, SnapshotSummary, Stage, Unit, VerifyError,
+    WriteSink, compression, decode_file_versioned, decode_versioned,
 };
 use snapshot_format::{
-    Decoder, EncodeError, Encoder, Epoch, Event, FallibleCallback, Framing, Header, ObjectId,
-    Record, SealedHeader, Table,
+    BlobId, EncodeError, Encoder, Epoch, Event, FallibleCallback, FormatVersion, Framing, Header,
+    InvalidBlob, Item, ObjectId, Record, SealedHeader, Table, Versioned, VersionedDecoder,
 };
 use snapshot_tools::header::Origin;
 use snapshot_tools::rows::passes;
@@ -39,7 +39,7 @@ pub(crate) use self::database::{Database, open_database, open_families};
 pub(crate) use self::expect::{
     ExpectArgs, LIST_DIGEST, list_for_snapshot, mismatch, snapshot_for_list,
 };
-pub(crate) use self::header::{CursorArgs, HeaderArgs, epoch_of_checkpoint};
+pub(crate) use self::header::{CursorArgs, HeaderArgs, epoch_of_checkpoint, recorded_version};
 pub(crate) use self::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
 };
@@ -59,6 +59,9 @@ pub(crate) use self::trust::{
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result};
 use crate::output::{OUTPUT_DISK, Output};
+
+/// The properties of a snapshot that was read or written to its end.
+pub(crate) type Summary = Versioned<SnapshotSummary>;
 
 /// One input. Flatten this last: clap puts the options that follow under the headings of these.
 #[derive(Debug, Args)]
@@ -106,7 +109,43 @@ impl ReadArgs {
     }
 
     pub(crate) fn open(&self, source: &Source, out: &mut Output) -> Result<Input> {
-        Input::open(source, &self.open, Some(&self.header), out)
+        self.open_like(source, None, out)
+    }
+
+    /// As [`Self::open`]. A database gets the version `like`, unless an option or its checkpoint names another one.
+    pub(crate) fn open_like(
+        &self,
+        source: &Source,
+        like: Option<FormatVersion>,
+        out: &mut Output,
+    ) -> Result<Input> {
+        let version = self.header.version(source.path(), like);
+        Input::open_versioned(source, version, &self.open, Some(&self.header), out)
+    }
+
+    /// Opens inputs that are compared with each other. Databases get the newest version among the other inputs.
+    pub(crate) fn open_all(&self, sources: &[Source], out: &mut Output) -> Result<Vec<Input>> {
+        // A stream shows its version only when it is opened, so databases are opened last.
+        let mut sorted: Vec<_> = sources.iter().enumerate().collect();
+        sorted.sort_by_key(|(_, source)| matches!(source, Source::Database(_)));
+        let mut like = sources.iter().filter_map(known_version).max();
+        let mut inputs = Vec::new();
+        for (index, source) in sorted {
+            let input = self.open_like(source, like, out)?;
+            like = like.max(Some(input.version));
+            inputs.push((index, input));
+        }
+        inputs.sort_by_key(|(index, _)| *index);
+        Ok(inputs.into_iter().map(|(_, input)| input).collect())
+    }
+}
+
+/// The format version of a file, or the version in a checkpoint's `BOUNDARY`. Streams are not read.
+pub(crate) fn known_version(source: &Source) -> Option<FormatVersion> {
+    match source {
+        Source::File(path) => version_of(&first_bytes(compression::open(path).ok()?)),
+        Source::Database(path) => recorded_version(path),
+        Source::Stdin | Source::Special(_) => None,
     }
 }
 
@@ -115,6 +154,8 @@ pub(crate) struct Input {
     pub(crate) source: Source,
     medium: Medium,
     pub(crate) framing: Framing,
+    /// The format version; 1 if the input does not begin as a snapshot.
+    pub(crate) version: FormatVersion,
     /// Whether the input begins as a JSON object does, which no snapshot does.
     pub(crate) is_json: bool,
 }
@@ -138,6 +179,21 @@ impl Input {
         header: Option<&HeaderArgs>,
         out: &mut Output,
     ) -> Result<Self> {
+        let version = header
+            .copied()
+            .unwrap_or_default()
+            .version(source.path(), None);
+        Self::open_versioned(source, version, args, header, out)
+    }
+
+    /// As [`Self::open`]. A database is serialized in `version`.
+    pub(crate) fn open_versioned(
+        source: &Source,
+        version: FormatVersion,
+        args: &OpenArgs,
+        header: Option<&HeaderArgs>,
+        out: &mut Output,
+    ) -> Result<Self> {
         let mut reader: Box<dyn Read + Send> = match source {
             Source::File(path) => return Ok(Self::file(path)),
             #[cfg(not(feature = "database"))]
@@ -148,7 +204,7 @@ impl Input {
             }
             #[cfg(feature = "database")]
             Source::Database(path) => {
-                let database = open_database(path, args, out)?;
+                let database = open_database(path, version, args, out)?;
                 let header = match header {
                     Some(header) => header.resolve(path, out)?,
                     None => Header::Sealed(SealedHeader::offline(Epoch(0))),
@@ -179,6 +235,7 @@ impl Input {
         Self {
             source,
             framing: header.framing(),
+            version: database.version,
             medium: Medium::Database(Box::new(database), header),
             is_json: false,
         }
@@ -189,6 +246,7 @@ impl Input {
             source,
             medium,
             framing: framing_of(begin),
+            version: version_of(begin).unwrap_or_default(),
             is_json: is_json(begin),
         }
     }
@@ -213,33 +271,33 @@ impl Input {
         Stage { name, unit }
     }
 
-    /// Reads the input to its end, and hands each event to `on_event`.
+    /// Reads the input to its end, and hands each item to `on_item`.
     pub(crate) fn read(
         &mut self,
         hashing: Hashing,
         progress: &Progress,
-        on_event: impl FnMut(Event<'_>),
-    ) -> Result<SnapshotSummary> {
+        on_item: impl FnMut(Item<'_>),
+    ) -> Result<Summary> {
         let unreadable = |error| self.source.unreadable(error);
         match &mut self.medium {
-            Medium::File => Ok(decode_file(
+            Medium::File => Ok(decode_file_versioned(
                 self.source.path(),
                 hashing,
                 progress,
-                on_event,
+                on_item,
             )?),
             Medium::Stream(reader) => {
-                decode(reader, hashing, progress, on_event).map_err(unreadable)
+                decode_versioned(reader, hashing, progress, on_item).map_err(unreadable)
             }
             Medium::Copied(file) => (file.rewind())
                 .map_err(|source| ReadError::new(0, source))
-                .and_then(|()| decode(file, hashing, progress, on_event))
+                .and_then(|()| decode_versioned(file, hashing, progress, on_item))
                 .map_err(unreadable),
             #[cfg(feature = "database")]
             Medium::Database(database, header) => {
                 let sink = DecodingWriter {
-                    decoder: Decoder::new(),
-                    on_event,
+                    decoder: VersionedDecoder::new(),
+                    on_item,
                 };
                 database.write(header, sink, None, hashing, progress)
             }
@@ -247,7 +305,7 @@ impl Input {
     }
 
     /// As [`Self::read`], for the summary alone: the rows of a database are not decoded. Shows the progress.
-    pub(crate) fn summarize(&mut self, hashing: Hashing, out: &Output) -> Result<SnapshotSummary> {
+    pub(crate) fn summarize(&mut self, hashing: Hashing, out: &Output) -> Result<Summary> {
         out.meter().stage(self.stage(), |progress| {
             #[cfg(feature = "database")]
             if let Medium::Database(database, header) = &self.medium {
@@ -261,15 +319,15 @@ impl Input {
     pub(crate) fn read_keeping_copy(
         &mut self,
         out: &Output,
-        on_event: impl FnMut(Event<'_>),
-    ) -> Result<SnapshotSummary> {
+        on_item: impl FnMut(Item<'_>),
+    ) -> Result<Summary> {
         out.meter().stage(self.stage(), |progress| {
             let Medium::Stream(reader) = &mut self.medium else {
-                return self.read(Hashing::FileAndContent, progress, on_event);
+                return self.read(Hashing::FileAndContent, progress, on_item);
             };
             let (mut file, _) = temporary_file()?;
             let copied = Tee(reader, &mut file);
-            let summary = decode(copied, Hashing::FileAndContent, progress, on_event)
+            let summary = decode_versioned(copied, Hashing::FileAndContent, progress, on_item)
                 .map_err(|error| self.source.unreadable(error))?;
             self.medium = Medium::Copied(file);
             Ok(summary)
@@ -283,55 +341,76 @@ impl Input {
         }
     }
 
-    /// Writes the same rows with `header`, of either framing, to `out`. `summary` is that of an earlier reading.
+    /// Writes the same rows with `header`, of either framing, to `out`. `summary` comes from an earlier reading.
+    ///
+    /// `version` must be the input's version, or 1 to drop the marks of a file.
     pub(crate) fn write_as(
         &mut self,
         header: &Header,
-        summary: &SnapshotSummary,
+        version: FormatVersion,
+        summary: &Summary,
         out: &mut dyn Write,
         progress: &Progress,
-    ) -> Result<SnapshotSummary> {
+    ) -> Result<Summary> {
         #[cfg(feature = "database")]
         if let Medium::Database(database, _) = &self.medium {
-            return Ok(SnapshotSummary {
-                content: summary.content,
-                ..database.write(header, out, None, Hashing::File, progress)?
-            });
+            let mut written = database.write(header, out, None, Hashing::File, progress)?;
+            written.base.content = summary.content;
+            return Ok(written);
         }
+        // The content digest depends on the version.
+        let sink = WriteSink(ContentWriter::new(out, version != summary.version));
+        let marks = if version.has_marks() {
+            summary.marks
+        } else {
+            0
+        };
+        let counts = Versioned::new(summary.counts, version, marks);
         let mut encoder = match header {
-            Header::Sealed(header) => Encoder::sealed(WriteSink(out), header),
-            Header::Counted(header) => Encoder::counted(WriteSink(out), header, summary.counts),
+            Header::Sealed(header) => Encoder::sealed_versioned(sink, header, version),
+            Header::Counted(header) => Encoder::counted_versioned(sink, header, counts),
         }
         .map_err(|error| self.not_encoded(error))?;
         // The other framing has its tables in another order, so that the input is read several times.
-        for pass in passes(self.framing, header.framing()) {
-            if pass.iter().all(|table| summary.counts[*table] == 0) {
-                continue;
-            }
-            let mut encoding = FallibleCallback::new(|event| match event {
-                Event::Entry(entry) if pass.contains(&entry.table) => {
+        let mut passes = passes(self.framing, header.framing());
+        passes.retain(|pass| pass.iter().any(|table| counts[*table] > 0));
+        if passes.is_empty() && marks > 0 {
+            passes.push(Vec::new());
+        }
+        for (index, pass) in passes.iter().enumerate() {
+            // The marks follow the tables in both framings.
+            let takes_marks = marks > 0 && index + 1 == passes.len();
+            let mut encoding = FallibleCallback::of_items(|item| match item {
+                Item::Event(Event::Entry(entry)) if pass.contains(&entry.table) => {
                     encoder.entry(entry.table, entry.key.as_bytes(), entry.value)
                 }
+                Item::Mark(mark) if takes_marks => encoder.mark(&mark),
                 _ => Ok(()),
             });
-            let again = self.read(Hashing::File, progress, |event| encoding.call(event))?;
+            let again = self.read(Hashing::File, progress, |item| encoding.item(item))?;
             encoding.finish().map_err(|error| self.not_encoded(error))?;
             self.require_same(summary, &again)?;
         }
-        let encoded = encoder.finish().map_err(|error| self.not_encoded(error))?;
-        let content = summary.content;
-        Ok(SnapshotSummary::encoded(*header, content, &encoded))
+        let encoded = encoder
+            .finish_versioned()
+            .map_err(|error| self.not_encoded(error))?;
+        Ok(encoded.map(|encoded| {
+            let written = SnapshotSummary::encoded(*header, None, &encoded);
+            let content = encoded.sink.0.finish().1.or(summary.content);
+            SnapshotSummary { content, ..written }
+        }))
     }
 
     /// The summary of the same rows under `header`, if there is one. `None` if the input cannot be read again.
     pub(crate) fn summarize_as(
         &mut self,
         header: Option<Header>,
-        summary: &SnapshotSummary,
+        summary: &Summary,
         progress: &Progress,
-    ) -> Result<Option<SnapshotSummary>> {
+    ) -> Result<Option<Summary>> {
         let header = header.filter(|_| !self.is_stream());
-        let written = header.map(|it| self.write_as(&it, summary, &mut io::sink(), progress));
+        let written = header
+            .map(|it| self.write_as(&it, summary.version, summary, &mut io::sink(), progress));
         written.transpose()
     }
 
@@ -340,6 +419,17 @@ impl Input {
         #[cfg(feature = "database")]
         if let Medium::Database(database, _) = &self.medium {
             return database.row(table, key);
+        }
+        Ok(None)
+    }
+
+    /// As [`Self::row`], for the mark of an invalid blob. A database has marks only in version 2.
+    pub(crate) fn mark(&self, blob_id: &BlobId) -> Result<Option<InvalidBlob>> {
+        #[cfg(feature = "database")]
+        if let Medium::Database(database, _) = &self.medium
+            && self.version.has_marks()
+        {
+            return database.mark(blob_id);
         }
         Ok(None)
     }
@@ -365,11 +455,7 @@ impl Input {
         }
     }
 
-    pub(crate) fn require_same(
-        &self,
-        before: &SnapshotSummary,
-        again: &SnapshotSummary,
-    ) -> Result<()> {
+    pub(crate) fn require_same(&self, before: &Summary, again: &Summary) -> Result<()> {
         if before.is_same(again) {
             return Ok(());
         }
@@ -407,6 +493,17 @@ fn framing_of(begin: &[u8]) -> Framing {
     }
 }
 
+fn version_of(begin: &[u8]) -> Option<FormatVersion> {
+    let mut version = None;
+    // An error is reported when the input is read to its end.
+    let _ = VersionedDecoder::new().push(begin, |item| {
+        if let Item::Version(found) = item {
+            version = Some(found);
+        }
+    });
+    version
+}
+
 fn is_json(begin: &[u8]) -> bool {
     // Editors on Windows put a mark before the text, or write it in UTF-16.
     let text = begin.strip_prefix(b"\xef\xbb\xbf").unwrap_or(begin);
@@ -439,14 +536,14 @@ impl<R: Read, W: Write> Read for Tee<R, W> {
 }
 
 struct DecodingWriter<F> {
-    decoder: Decoder,
-    on_event: F,
+    decoder: VersionedDecoder,
+    on_item: F,
 }
 
-impl<F: FnMut(Event<'_>)> Write for DecodingWriter<F> {
+impl<F: FnMut(Item<'_>)> Write for DecodingWriter<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.decoder
-            .push(bytes, &mut self.on_event)
+            .push(bytes, &mut self.on_item)
             .map_err(io::Error::other)?;
         Ok(bytes.len())
     }

@@ -4,15 +4,15 @@
 use std::fmt::Display;
 
 use serde::Serialize;
-use snapshot_file::{Hashing, Progress, SnapshotSummary};
-use snapshot_format::{Epoch, Event, Framing, Header};
+use snapshot_file::{Hashing, Progress};
+use snapshot_format::{Epoch, Framing, Header, Item};
 use snapshot_tools::diff::{Cause, Collector, DiffError, DiffSummary, RowDifference, diff};
 use snapshot_tools::rows::{Interrupted, RowSender, passes, side_by_side};
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::statistics::Statistics;
 
 use crate::error::{CliError, Result};
-use crate::input::Input;
+use crate::input::{Input, Summary};
 use crate::output::one_line;
 
 /// An event of the comparison: the headers come first, then each row that differs.
@@ -25,7 +25,7 @@ pub(crate) enum DiffEvent<'a> {
 }
 
 pub(crate) struct ComparedRows {
-    pub(crate) snapshots: Sides<SnapshotSummary>,
+    pub(crate) snapshots: Sides<Summary>,
     pub(crate) differences: DiffSummary,
     /// The last epoch in which a row was registered, for an input whose rows are too old for its epoch.
     outdated: Sides<Option<Epoch>>,
@@ -148,7 +148,11 @@ fn outdated(
             && !inputs[side].is_stream()
         {
             let mut statistics = Statistics::default();
-            inputs[side].read(Hashing::File, progress, |event| statistics.event(&event))?;
+            inputs[side].read(Hashing::File, progress, |item| {
+                item.event()
+                    .iter()
+                    .for_each(|event| statistics.event(event));
+            })?;
             let tables = statistics.finish();
             let registered = tables
                 .iter()
@@ -171,10 +175,14 @@ fn send_rows(
     order: Framing,
     progress: &Progress,
     mut rows: RowSender,
-) -> Result<SnapshotSummary> {
-    let mut first: Option<SnapshotSummary> = None;
+) -> Result<Summary> {
+    let mut first: Option<Summary> = None;
     for pass in passes(input.framing, order) {
-        let on_event = |event: Event<'_>| rows.event(&event, &pass);
+        let on_event = |item: Item<'_>| {
+            item.event()
+                .iter()
+                .for_each(|event| rows.event(event, &pass));
+        };
         match &first {
             Some(first) => {
                 let again = input.read(Hashing::File, progress, on_event)?;

@@ -61,6 +61,11 @@ impl Source {
         Ok(())
     }
 
+    /// Whether the source can be read only once.
+    pub(crate) const fn is_stream(&self) -> bool {
+        matches!(self, Self::Stdin | Self::Special(_))
+    }
+
     pub(crate) fn path(&self) -> &Path {
         match self {
             Self::Stdin => Path::new("/dev/stdin"),
@@ -121,8 +126,7 @@ fn is_same_pipe(path: &Path, other: &Source) -> bool {
 }
 
 pub(crate) fn require_files(sources: &[Source]) -> Result<()> {
-    let is_stream = |source: &&Source| matches!(source, Source::Stdin | Source::Special(_));
-    let stream = sources.iter().find(is_stream);
+    let stream = sources.iter().find(|source| source.is_stream());
     stream.map_or(Ok(()), |stream| Err(CliError::not_a_file(stream.name())))
 }
 

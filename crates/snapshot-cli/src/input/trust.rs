@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::slice;
 
 use clap::{Args, ValueHint};
-use snapshot_file::{SnapshotSummary, statement};
+use snapshot_file::statement_versioned;
 use snapshot_format::{BlobId, Epoch, InvalidBlobs, ParseIdError};
 use snapshot_trust::{
     Alarm, BlobMetadata, Certificate, CertificateError, Committee, Difference,
@@ -19,7 +19,9 @@ use snapshot_trust::{
 
 use crate::decimal;
 use crate::error::{Cause, CliError, Exit, Result};
-use crate::input::{LIST_DIGEST, Proof, list_for_snapshot, mismatch, shards, snapshot_for_list};
+use crate::input::{
+    LIST_DIGEST, Proof, Summary, list_for_snapshot, mismatch, shards, snapshot_for_list,
+};
 use crate::output::{Escaped, Output, joined};
 
 /// Options that prove that a file is the right one. Flatten them last: clap puts the options that follow under this heading.
@@ -222,7 +224,7 @@ impl Claim {
     pub(crate) fn differences(
         &self,
         name: &str,
-        summary: &SnapshotSummary,
+        summary: &Summary,
         metadata: &BlobMetadata,
     ) -> Vec<CliError> {
         let list = self.certified_list.map(|_| snapshot_for_list(name));
@@ -230,7 +232,7 @@ impl Claim {
         let blob_id =
             blob_id.map(|it| it.advise(advice_on_shards(self.shards).unwrap_or_default()));
         let uncertified = self.certified.and_then(|certified| {
-            let got = statement(certified.network, summary, metadata);
+            let got = statement_versioned(certified.network, summary, metadata);
             let fields = joined(certified.differences(&got), "; ");
             (!fields.is_empty()).then(|| {
                 CliError::unexpected(format!("{name} is not the certified file: {fields}"))

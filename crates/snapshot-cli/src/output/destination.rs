@@ -19,10 +19,10 @@ use serde::Serialize;
 use snapshot_file::compression::{Foreign, OutputFile, is_named_compressed};
 use snapshot_file::filesystem::{is_same_file, real_directory};
 use snapshot_file::publish::{Destination as Kind, PublishError, PublishWarning, Replace};
-use snapshot_file::{Progress, SnapshotSummary, Unit, read_back};
+use snapshot_file::{Progress, Unit, read_back};
 
 use crate::error::{CliError, Result};
-use crate::input::Source;
+use crate::input::{Source, Summary};
 use crate::interrupt;
 use crate::output::{Escaped, Output, WrittenReport, one_line};
 
@@ -64,7 +64,7 @@ impl OutputArgs {
     pub(crate) fn write_and_print(
         &self,
         out: &mut Output,
-        write: impl FnOnce(&mut dyn Write, &Progress) -> Result<SnapshotSummary>,
+        write: impl FnOnce(&mut dyn Write, &Progress) -> Result<Summary>,
     ) -> Result<()> {
         let written = (self.output).write(self.write, Unit::Bytes, out, |sink, _, progress| {
             write(sink, progress)
@@ -200,7 +200,7 @@ impl Destination {
         args: WriteArgs,
         unit: Unit,
         out: &mut Output,
-        write: impl FnOnce(&mut dyn Write, Option<&File>, &Progress) -> Result<SnapshotSummary>,
+        write: impl FnOnce(&mut dyn Write, Option<&File>, &Progress) -> Result<Summary>,
     ) -> Result<WrittenReport> {
         let meter = out.meter();
         let Some(path) = self.file() else {

@@ -5,12 +5,13 @@ use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::input::Proof;
+use crate::input::{Proof, Summary};
 use crate::output::Escaped;
 use indicatif::HumanCount;
 use serde::Serialize;
-use snapshot_file::SnapshotSummary;
-use snapshot_format::{BlobId, ContentDigest, Digest, Epoch, Framing, Header, PerTable, limits};
+use snapshot_format::{
+    BlobId, ContentDigest, Digest, Epoch, FormatVersion, Framing, Header, InvalidBlob, PerTable,
+};
 
 /// The properties of a snapshot, as every command prints them.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -19,26 +20,51 @@ pub(crate) struct SnapshotReport {
     pub(crate) content: Option<ContentDigest>,
     pub(crate) digest: Digest,
     pub(crate) framing: Framing,
-    pub(crate) version: u32,
+    pub(crate) version: FormatVersion,
     pub(crate) epoch: Epoch,
     pub(crate) size: u64,
+    /// The rows of all tables, including the marks.
     pub(crate) rows: u64,
-    pub(crate) counts: PerTable<u64>,
+    pub(crate) counts: Counts,
     pub(crate) header: Header,
 }
 
-impl From<&SnapshotSummary> for SnapshotReport {
-    fn from(summary: &SnapshotSummary) -> Self {
+/// The number of rows in each table of a snapshot.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Counts {
+    #[serde(flatten)]
+    pub(crate) tables: PerTable<u64>,
+    /// `None` in version 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) invalid_blobs: Option<u64>,
+}
+
+impl Counts {
+    /// The name and the number of rows of each table.
+    pub(crate) fn named(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let tables = self
+            .tables
+            .iter()
+            .map(|(table, rows)| (table.name(), *rows));
+        tables.chain(self.invalid_blobs.map(|marks| (InvalidBlob::TABLE, marks)))
+    }
+}
+
+impl From<&Summary> for SnapshotReport {
+    fn from(summary: &Summary) -> Self {
         let header = summary.header;
         Self {
             content: summary.content,
             digest: summary.digest,
             framing: header.framing(),
-            version: limits::VERSION,
+            version: summary.version,
             epoch: header.epoch(),
             size: summary.size,
-            rows: summary.counts.total(),
-            counts: summary.counts,
+            rows: summary.counts.total() + summary.marks,
+            counts: Counts {
+                tables: summary.counts,
+                invalid_blobs: summary.version.has_marks().then_some(summary.marks),
+            },
             header,
         }
     }
@@ -49,6 +75,9 @@ impl SnapshotReport {
     fn digests(&self, separator: &str) -> String {
         let (digest, framing) = (self.digest, self.framing);
         let mut covered = format!("epoch {}, {} rows", self.epoch, self.rows);
+        if self.version != FormatVersion::V1 {
+            covered.push_str(&format!(", format version {}", self.version));
+        }
         if !self.header.chunk().is_whole() {
             covered.push_str(&format!(", chunk {}", self.header.chunk()));
         }
@@ -83,7 +112,7 @@ impl SnapshotReport {
 
     pub(crate) fn rows_by_table(&self) -> String {
         let line = |(table, count)| format!("  {table:27} {count:>12} rows\n");
-        self.counts.iter().map(line).collect()
+        self.counts.named().map(line).collect()
     }
 }
 
@@ -118,7 +147,7 @@ pub(crate) struct WrittenReport {
 impl WrittenReport {
     /// The snapshot at `path`, or on standard output if there is none.
     pub(crate) fn new(
-        summary: &SnapshotSummary,
+        summary: &Summary,
         path: Option<&Path>,
         written_bytes: u64,
         read_back: Option<Duration>,

@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 use snapshot_file::publish::{PublishError, PublishWarning};
 use snapshot_file::{ReadError, SnapshotSummary, with_causes};
-use snapshot_format::{BlobId, Epoch, Header, InvalidBlobs};
+use snapshot_format::{BlobId, Epoch, Header, InvalidBlobs, Versioned};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use super::part::Prefix;
@@ -122,7 +122,7 @@ pub struct Fetched {
     /// What was found.
     pub found: Found,
     /// The snapshot, read to its end.
-    pub summary: SnapshotSummary,
+    pub summary: Versioned<SnapshotSummary>,
     /// Bytes that were not fetched again, as the file itself or an earlier run's unfinished file had them.
     pub resumed: u64,
     /// The sources, and how many bytes each sent that proved right.

@@ -16,7 +16,7 @@ use std::io;
 use std::path::Path;
 
 use snapshot_file::publish::Replace;
-use snapshot_file::{Hashing, Progress, decode, with_causes};
+use snapshot_file::{Hashing, Progress, decode_versioned, with_causes};
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_trust::{
     BlobMetadata, InvalidBlobsCertificate, InvalidBlobsStatement, judge_invalid_blobs,
@@ -227,7 +227,7 @@ impl Session<'_> {
     fn finish(&self, arrived: Arrived) -> Result<Fetched, FetchError> {
         self.enter("verifying", arrived.found.size);
         let (reader, hashing) = (arrived.prefix.reader(), Hashing::FileAndContent);
-        let summary = decode(reader, hashing, self.progress, |_| {});
+        let summary = decode_versioned(reader, hashing, self.progress, |_| {});
         let summary = summary.map_err(|error| match error.is_verdict() {
             true => FetchError::unsound(arrived.found.blob_id, error),
             false => io::Error::other(error).into(),

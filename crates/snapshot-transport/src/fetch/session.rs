@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Instant;
 
 use snapshot_file::{Progress, ReadError, encode_blob, filesystem};
-use snapshot_format::{BlobId, Decoder, Event as Element, Header};
+use snapshot_format::{BlobId, Event as Element, Header, Item, VersionedDecoder};
 use snapshot_trust::{BlobMetadata, Committee, ShardCount};
 use tokio::runtime::Runtime;
 use tokio::task::yield_now;
@@ -311,9 +311,9 @@ pub(super) fn header(file: &File, blob_id: BlobId) -> Result<Header, FetchError>
 /// Reads the header at the beginning of a snapshot.
 pub(super) fn header_in(beginning: &[u8]) -> Result<Header, ReadError> {
     let mut header = None;
-    let mut decoder = Decoder::new();
-    let pushed = decoder.push(beginning, |event| {
-        if let Element::Header(found) = event {
+    let mut decoder = VersionedDecoder::new();
+    let pushed = decoder.push(beginning, |item| {
+        if let Item::Event(Element::Header(found)) = item {
             header = Some(*found);
         }
     });

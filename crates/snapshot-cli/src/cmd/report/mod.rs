@@ -148,7 +148,9 @@ fn now() -> DateTime<Utc> {
 fn inspect(args: &ReportArgs, source: &Source, out: &mut Output) -> Result<(Input, InputFindings)> {
     let mut input = args.inputs.read.open(source, out)?;
     let mut collector = Collector::new(input.origin());
-    let summary = input.read_keeping_copy(out, |event| collector.event(&event))?;
+    let summary = input.read_keeping_copy(out, |item| {
+        item.event().iter().for_each(|event| collector.event(event));
+    })?;
     note_unproven(source, input.framing, out);
     let overview =
         (collector.finish()).ok_or_else(|| not_comparable("a snapshot has no header"))?;

@@ -12,7 +12,7 @@ use snapshot_store::restore::{
 };
 
 use crate::error::{CliError, Result};
-use crate::input::{ExpectArgs, Proof, writing_command_of};
+use crate::input::{ExpectArgs, Proof, Summary, writing_command_of};
 use crate::output::{Escaped, Output, SnapshotReport, bytes, one_line, seconds};
 
 #[derive(Debug, Serialize)]
@@ -83,7 +83,8 @@ pub(crate) struct RestoreRun {
 impl RestoreRun {
     /// What shows that `snapshot` is the right one, if anything does but itself.
     fn proof(&self, snapshot: &SnapshotSummary) -> Option<Proof> {
-        self.proof.or_else(|| self.expect.proof(snapshot))
+        self.proof
+            .or_else(|| self.expect.proof(&Summary::v1(*snapshot)))
     }
 
     /// The error of a snapshot with rows that contradict themselves, unless it is proven to be the right one.
@@ -261,7 +262,7 @@ impl RestoreResult {
         let is_kept = run.keep_old && (action == Action::Replace || kept.exists());
         let is_restored = !run.dry_run && action != Action::Nothing;
         Self {
-            snapshot: snapshot.into(),
+            snapshot: (&Summary::v1(*snapshot)).into(),
             db: report.target.display().to_string(),
             action: word,
             dry_run: run.dry_run,
