@@ -46,7 +46,8 @@ Show = Callable[[bytes], object]  # makes the bytes of a field readable
 MAGIC = 0xB10B1F05
 INVALID_BLOBS_MAGIC = 0xB10B1BAD
 INVALID_BLOBS_CONTEXT = "blob-snapshot invalid blobs v1"
-VERSION = 1
+VERSIONS = (1, 2)  # SF-072
+LIST_VERSIONS = (1, 2)  # SF-113
 KEY_LEN = 32
 MAX_LEN = 1024  # bytes; bounds a header, a key and a value (docs/format.md, Limits)
 PIECE = 1 << 18  # bytes read at once; no more than this and one field are held
@@ -54,8 +55,10 @@ PIECE = 1 << 18  # bytes read at once; no more than this and one field are held
 PER_OBJECT = "per_object_blob_info"
 PER_OBJECT_POOLED = "per_object_pooled_blob_info"
 STORAGE_POOL = "storage_pool_info"
+MARKS = "invalid_blobs"
 SEALED_ORDER = (PER_OBJECT, PER_OBJECT_POOLED, STORAGE_POOL)  # SF-020
 COUNTED_ORDER = (PER_OBJECT, STORAGE_POOL, PER_OBJECT_POOLED)  # SF-030
+ADDED_SECTIONS = {1: (), 2: (MARKS,)}  # SF-120: by version, after section 3
 
 
 class Rejected(Exception):
@@ -116,7 +119,7 @@ class Entry:
     """One entry of a table: the fields of its value by their names in docs/format.md."""
 
     table: str
-    key: ObjectId
+    key: ObjectId | BlobId
     fields: dict[str, Any]
 
 
@@ -129,6 +132,7 @@ class Snapshot:
     header: Header
     counts: dict[str, int]
     size: int
+    version: int = 1
 
 
 @dataclasses.dataclass(frozen=True)
@@ -148,6 +152,7 @@ class InvalidBlobs:
     epoch: int
     count: int
     size: int
+    version: int = 1
 
 
 @dataclasses.dataclass(frozen=True)
@@ -202,15 +207,15 @@ def decode_stream(
     if magic != MAGIC:
         raise Rejected("SF-071", "header", at, f"magic is 0x{magic:08x}, not 0x{MAGIC:08x}")
     at, version = source.offset, source.big_endian(4, "header", "version")
-    if version != VERSION:
-        raise Rejected("SF-072", "header", at, f"version is {version}, not {VERSION}")
+    if version not in VERSIONS:
+        raise Rejected("SF-072", "header", at, f"version {version} is unknown")
     source.part = "header"
     if source.peek("header") == 0:  # SF-010
-        return _sealed(source, on_entry)
-    return _counted(source, on_entry)
+        return _sealed(source, version, on_entry)
+    return _counted(source, version, on_entry)
 
 
-def _sealed(source: _Input, on_entry: OnEntry) -> Snapshot:
+def _sealed(source: _Input, version: int, on_entry: OnEntry) -> Snapshot:
     fields = _Fields(source, _sealed_length(source, "header", "header"), "SF-073", "header")
     epoch = fields.u32("epoch")
     event_id = fields.event_id() if fields.option("event_cursor.event_id") else None
@@ -225,7 +230,7 @@ def _sealed(source: _Input, on_entry: OnEntry) -> Snapshot:
     header = Header(epoch, event_id, element_index, prev, chunk_index, chunk_count)
 
     counts = {}
-    for tag, table in enumerate(SEALED_ORDER, 1):
+    for tag, table in enumerate(SEALED_ORDER + ADDED_SECTIONS[version], 1):
         counts[table] = _sealed_section(source, tag, table, on_entry)
 
     expected = source.digest()
@@ -235,7 +240,7 @@ def _sealed(source: _Input, on_entry: OnEntry) -> Snapshot:
         what = f"checksum is {checksum:016x}, but the bytes before it have {expected:016x}"
         raise Rejected("SF-085", "checksum", at, what)
     size = _end(source)
-    return Snapshot("sealed", f"{checksum:016x}", header, counts, size)
+    return Snapshot("sealed", f"{checksum:016x}", header, counts, size, version)
 
 
 def _sealed_section(source: _Input, tag: int, table: str, on_entry: OnEntry) -> int:
@@ -262,7 +267,7 @@ def _sealed_length(source: _Input, section: str, what: str) -> int:
     return _bounded(length, section, at, what)
 
 
-def _counted(source: _Input, on_entry: OnEntry) -> Snapshot:
+def _counted(source: _Input, version: int, on_entry: OnEntry) -> Snapshot:
     fields = _Fields(source, _counted_length(source, "header", "header"), "SF-073", "header")
     epoch = fields.u32("epoch")
     at, variant = fields.offset, fields.variant()
@@ -274,7 +279,7 @@ def _counted(source: _Input, on_entry: OnEntry) -> Snapshot:
     header = Header(epoch, event_id, next_event_index, None, 0, 1)
 
     counts = {}
-    for tag, table in enumerate(COUNTED_ORDER, 1):
+    for tag, table in enumerate(COUNTED_ORDER + ADDED_SECTIONS[version], 1):
         _tag(source, tag, table)
         entries = _Entries(source, table, _counted_length, on_entry)
         counts[table] = source.big_endian(8, table, "count")
@@ -282,7 +287,7 @@ def _counted(source: _Input, on_entry: OnEntry) -> Snapshot:
             source.part = f"{table}[{entries.count}]"
             entries.read_one()
     size = _end(source)
-    return Snapshot("counted", f"{source.digest():016x}", header, counts, size)
+    return Snapshot("counted", f"{source.digest():016x}", header, counts, size, version)
 
 
 def _counted_length(source: _Input, section: str, what: str) -> int:
@@ -328,8 +333,8 @@ def _invalid_blobs(source: _Input, on_entry: OnEntry) -> InvalidBlobs:
         return _big_endian(take(size, name, _big_endian))
 
     at, version = source.offset, number(4, "version")
-    if version != 1:
-        raise Rejected("SF-113", "list", at, f"version is {version}, not 1")
+    if version not in LIST_VERSIONS:
+        raise Rejected("SF-113", "list", at, f"version {version} is unknown")
     epoch, count = number(4, "epoch"), number(8, "count")
     last = b""  # below every blob ID
     for index in range(count):
@@ -354,7 +359,7 @@ def _invalid_blobs(source: _Input, on_entry: OnEntry) -> InvalidBlobs:
         raise Rejected("SF-117", "list", at, what)
     if not source.at_end():
         raise Rejected("SF-118", "list", source.offset, "bytes behind the end of the list")
-    return InvalidBlobs(digest.hex(), epoch, count, source.offset)
+    return InvalidBlobs(digest.hex(), epoch, count, source.offset, version)
 
 
 class _Entries:
@@ -371,6 +376,7 @@ class _Entries:
         self._source = source
         self._table = table
         self._length = length
+        self._key = BlobId if table == MARKS else ObjectId
         self._value = _VALUES[table]
         self._on_entry = on_entry
         self._last = b""  # below every key
@@ -380,10 +386,10 @@ class _Entries:
         at, key_len = source.offset, self._length(source, table, "key")
         if key_len != KEY_LEN:
             raise Rejected("SF-078", table, at, f"key length is {key_len}, not {KEY_LEN}")
-        at, key = source.offset, source.take(KEY_LEN, table, "key", ObjectId)
+        at, key = source.offset, source.take(KEY_LEN, table, "key", self._key)
         if key <= self._last:
             relation = "equal to" if key == self._last else "below"
-            what = f"key 0x{key.hex()} is {relation} the one before it"
+            what = f"key {self._key(key)} is {relation} the one before it"
             raise Rejected("SF-077", table, at, what)
         self._last = key
 
@@ -398,7 +404,7 @@ class _Entries:
         fields.finish("value")
         self.count += 1
         if self._on_entry is not None:
-            self._on_entry(Entry(table, ObjectId(key), values))
+            self._on_entry(Entry(table, self._key(key), values))
 
 
 def _per_object(fields: _Fields) -> dict[str, Any]:
@@ -427,10 +433,15 @@ def _storage_pool(fields: _Fields) -> dict[str, Any]:
     return {"start_epoch": fields.u32("start_epoch"), "end_epoch": fields.u32("end_epoch")}
 
 
+def _mark(fields: _Fields) -> dict[str, Any]:  # SF-121
+    return {"epoch": fields.u32("epoch"), "event": fields.event_id("event.")}
+
+
 _VALUES: dict[str, Callable[[_Fields], dict[str, Any]]] = {
     PER_OBJECT: _per_object,
     PER_OBJECT_POOLED: _per_object_pooled,
     STORAGE_POOL: _storage_pool,
+    MARKS: _mark,
 }
 
 
@@ -1143,20 +1154,22 @@ def _print_accepted(snapshot: Snapshot | InvalidBlobs, path: str, as_json: bool)
         _print_invalid_blobs(snapshot, path, as_json)
         return
     header, counts = snapshot.header, snapshot.counts
+    sections = SEALED_ORDER + ADDED_SECTIONS[snapshot.version]
     if as_json:
         report = {
             "digest": snapshot.digest,
             "framing": snapshot.framing,
+            **_later_version(snapshot.version),
             "header": vars(header),
-            "counts": {table: counts[table] for table in SEALED_ORDER},
+            "counts": {table: counts[table] for table in sections},
             "bytes": snapshot.size,
             "path": path,
         }
         print(json.dumps(report, default=str))
         return
-    tables = " ".join(f"{table}={counts[table]}" for table in SEALED_ORDER)
+    tables = " ".join(f"{table}={counts[table]}" for table in sections)
     print(
-        f"{snapshot.digest}  {snapshot.framing}  epoch={header.epoch}"
+        f"{snapshot.digest}  {snapshot.framing}  {_version_text(snapshot.version)}epoch={header.epoch}"
         f" chunk={header.chunk_index}/{header.chunk_count}"
         f" cursor={header.event_id or 'none'}@{header.element_index}"
         f" {tables} bytes={snapshot.size}  {_printable(path)}"
@@ -1167,6 +1180,7 @@ def _print_invalid_blobs(blobs: InvalidBlobs, path: str, as_json: bool) -> None:
     if as_json:
         report = {
             "digest": blobs.digest,
+            **_later_version(blobs.version),
             "epoch": blobs.epoch,
             "invalid_blobs": blobs.count,
             "bytes": blobs.size,
@@ -1175,9 +1189,18 @@ def _print_invalid_blobs(blobs: InvalidBlobs, path: str, as_json: bool) -> None:
         print(json.dumps(report))
         return
     print(
-        f"{blobs.digest}  invalid blobs  epoch={blobs.epoch} blobs={blobs.count}"
-        f" bytes={blobs.size}  {_printable(path)}"
+        f"{blobs.digest}  invalid blobs  {_version_text(blobs.version)}epoch={blobs.epoch}"
+        f" blobs={blobs.count} bytes={blobs.size}  {_printable(path)}"
     )
+
+
+def _later_version(version: int) -> dict[str, int]:
+    """The JSON field for a version. Output without a version means version 1."""
+    return {} if version == 1 else {"version": version}
+
+
+def _version_text(version: int) -> str:
+    return "" if version == 1 else f"version={version} "
 
 
 def _print_entry(entry: Entry | InvalidBlob) -> None:

@@ -36,6 +36,7 @@ from snapshot_decoder import (
 PER_OBJECT = "per_object_blob_info"
 POOLED = "per_object_pooled_blob_info"
 POOL = "storage_pool_info"
+MARKS = "invalid_blobs"
 
 # The building blocks of docs/format.md.
 
@@ -93,6 +94,10 @@ def pool() -> bytes:
     return b"\0" + le32(5) + le32(0xFFFF_FFFF)
 
 
+def mark(epoch: int) -> bytes:
+    return b"\0" + le32(epoch) + event(0xE1, 3)
+
+
 PREFIX = be32(0xB10B_1F05) + be32(1)
 SEALED_HEADER = le32(25) + b"\1" + event(0xEE, 6) + le64(2**40) + b"\x77" * 32 + le32(0) + le32(1)
 BARE_HEADER = le32(25) + b"\0" + le64(0) + bytes(32) + le32(0) + le32(1)
@@ -106,6 +111,7 @@ Pairs = list[tuple[bytes, bytes]]
 FIRST: Pairs = [(key(1), per_object(None)), (key(2), per_object(8, False, True))]
 SECOND: Pairs = [(key(0), pooled(None)), (key(2**256 - 1), pooled(0))]
 THIRD: Pairs = [(key(5), pool())]
+FOURTH: Pairs = [(key(1), mark(24)), (key(2**255), mark(0xFFFF_FFFF))]
 
 
 def digest(data: bytes) -> int:
@@ -162,8 +168,18 @@ def counted(
     return counted_prefix(header) + sections
 
 
+def with_marks(data: bytes, marks: Pairs | None, version: int = 2) -> bytes:
+    """A file of version 1 with another version, and with section 4 unless `marks` is None."""
+    data = data[:4] + be32(version) + data[8:]
+    if data[8]:
+        return data + (b"" if marks is None else counted_section(4, marks))
+    return seal(data[:-8] + (b"" if marks is None else sealed_section(4, marks)))
+
+
 SEALED = sealed()
 COUNTED = counted()
+SEALED_V2 = with_marks(SEALED, FOURTH)
+COUNTED_V2 = with_marks(COUNTED, FOURTH)
 S0 = len(sealed_prefix())  # byte offset of the first section
 C0 = len(counted_prefix())
 S_VALUE = S0 + 1 + 1 + 4 + 32 + 4  # of the first value
@@ -198,7 +214,7 @@ def bad_headers() -> Iterator[Bad]:
     yield Bad("magic, counted", patch(COUNTED, 3, b"\4"), "SF-071", "header", 0)
     yield Bad("magic, little-endian", SEALED[3::-1] + SEALED[4:], "SF-071", "header", 0)
     yield Bad("version 0", patch(SEALED, 7, b"\0"), "SF-072", "header", 4)
-    yield Bad("version 2", patch(COUNTED, 7, b"\2"), "SF-072", "header", 4)
+    yield Bad("version 3", patch(COUNTED_V2, 7, b"\3"), "SF-072", "header", 4)
 
     long, short = SEALED_HEADER + b"\0", SEALED_HEADER[:-1]
     yield Bad("sealed header long", sealed(long), "SF-073", "header", 12 + 94)
@@ -365,7 +381,36 @@ def bad_values() -> Iterator[Bad]:
     yield Bad("pool variant", counted(third=[(key(1), b"\1")]), "SF-081", POOL, at)
 
 
+def bad_marks() -> Iterator[Bad]:
+    """SF-120, SF-121."""
+    s4, c4 = len(SEALED) - 8, len(COUNTED)  # byte offset of section 4
+    yield Bad("sealed without section 4", with_marks(SEALED, None), "SF-074", MARKS, s4)
+    yield Bad("counted without section 4", with_marks(COUNTED, None), "SF-083", MARKS, c4)
+    yield Bad("sealed version 1 with marks", with_marks(SEALED, [], 1), "SF-085", "checksum", s4)
+    yield Bad("counted version 1 with marks", with_marks(COUNTED, [], 1), "SF-084", "end", c4)
+    count = seal(SEALED_V2[:-16] + be64(3))
+    yield Bad("sealed count of marks", count, "SF-076", MARKS, len(SEALED_V2) - 16)
+
+    good = mark(7)
+    for base, key_at, value_at, size in (
+        (SEALED, s4 + 6, s4 + 42, 87),
+        (COUNTED, c4 + 10, c4 + 43, 80),
+    ):
+        for low in (1, 2):
+            data = with_marks(base, [(key(2), good), (key(low), good)])
+            yield Bad(f"mark {low} after 2", data, "SF-077", MARKS, key_at + size)
+        for name, value, rule, at in (
+            ("short", good[:-1], "SF-080", 38),
+            ("long", good + b"\0", "SF-080", 46),
+            ("digest length", good[:5] + b"\x1f" + good[6:], "SF-080", 5),
+            ("variant", b"\1" + good[1:], "SF-081", 0),
+        ):
+            data = with_marks(base, [(key(1), value)])
+            yield Bad(f"mark: {name}", data, rule, MARKS, value_at + at)
+
+
 def all_bad() -> Iterator[Bad]:
+    yield from bad_marks()
     yield from bad_headers()
     yield from bad_sections()
     yield from bad_entries()
@@ -398,6 +443,8 @@ def encode(snapshot: Snapshot, entries: list[Entry]) -> bytes:
 
     def value_of(entry: Entry) -> bytes:
         fields = entry.fields
+        if entry.table == MARKS:
+            return b"\0" + le32(fields["epoch"]) + event_of(fields["event"])
         if entry.table == POOL:
             return b"\0" + le32(fields["start_epoch"]) + le32(fields["end_epoch"])
         out: bytes = b"\0" + fields["blob_id"] + le32(fields["registered_epoch"])
@@ -408,17 +455,19 @@ def encode(snapshot: Snapshot, entries: list[Entry]) -> bytes:
         out += le32(fields["end_epoch"]) + flag(fields["deletable"])
         return out + event_of(fields["event"]) + flag(fields["deleted"])
 
-    tables: dict[str, Pairs] = {PER_OBJECT: [], POOLED: [], POOL: []}
+    tables: dict[str, Pairs] = {PER_OBJECT: [], POOLED: [], POOL: [], MARKS: []}
     for entry in entries:
         tables[entry.table].append((bytes(entry.key), value_of(entry)))
     parts = (tables[PER_OBJECT], tables[POOLED], tables[POOL])
     header = snapshot.header
     cursor = b"" if header.event_id is None else event_of(header.event_id)
     if snapshot.framing == "counted":
-        return counted(le32(header.epoch) + b"\0" + cursor + le64(header.element_index), *parts)
-    head = le32(header.epoch) + flag(header.event_id is not None) + cursor
-    head += le64(header.element_index) + (header.prev_snapshot_blob_id or b"")
-    return sealed(head + le32(header.chunk_index) + le32(header.chunk_count), *parts)
+        data = counted(le32(header.epoch) + b"\0" + cursor + le64(header.element_index), *parts)
+    else:
+        head = le32(header.epoch) + flag(header.event_id is not None) + cursor
+        head += le64(header.element_index) + (header.prev_snapshot_blob_id or b"")
+        data = sealed(head + le32(header.chunk_index) + le32(header.chunk_count), *parts)
+    return data if snapshot.version == 1 else with_marks(data, tables[MARKS])
 
 
 def unbase58(text: str) -> bytes:
@@ -546,6 +595,17 @@ class Accepted(unittest.TestCase):
             self.assertEqual(found[POOLED, key(2**256 - 1)]["certified_epoch"], 0)
             self.assertEqual(found[POOL, key(5)], {"start_epoch": 5, "end_epoch": 0xFFFF_FFFF})
 
+    def test_sf_120_to_sf_122_marks(self) -> None:
+        for old, data, size in ((SEALED, SEALED_V2, 87), (COUNTED, COUNTED_V2, 80)):
+            snapshot, entries = collect(data)
+            self.assertEqual((decode(old).version, snapshot.version), (1, 2))
+            self.assertEqual(snapshot.counts, {PER_OBJECT: 2, POOLED: 2, POOL: 1, MARKS: 2})
+            self.assertEqual(entries[:5], collect(old)[1])
+            fields = {"epoch": 0xFFFF_FFFF, "event": EventId(b"\xe1" * 32, 3)}
+            self.assertEqual(entries[6:], [Entry(MARKS, BlobId(key(2**255)), fields)])
+            empty = decode(with_marks(old, []))
+            self.assertEqual((empty.counts[MARKS], empty.size + 2 * size), (0, len(data)))
+
     def test_empty_sections(self) -> None:
         for data in (sealed(BARE_HEADER, [], [], []), counted(COUNTED_HEADER, [], [], [])):
             self.assertEqual(set(decode(data).counts.values()), {0})
@@ -556,7 +616,7 @@ class Accepted(unittest.TestCase):
         self.assertEqual((header.chunk_index, header.chunk_count), (1, 3))
 
     def test_sf_070_encoding_what_was_decoded_gives_the_input(self) -> None:
-        for data in (SEALED, COUNTED, sealed(BARE_HEADER)):
+        for data in (SEALED, COUNTED, sealed(BARE_HEADER), SEALED_V2, COUNTED_V2):
             self.assertEqual(encode(*collect(data)), data)
 
     def test_sf_100_digest(self) -> None:
@@ -595,24 +655,25 @@ class Refused(unittest.TestCase):
         self.assertEqual(rules, {f"SF-{number:03}" for number in range(71, 86)})
 
     def test_sf_083_every_truncation(self) -> None:
-        for data in (SEALED, COUNTED, sealed(BARE_HEADER)):
+        for data in (SEALED, COUNTED, sealed(BARE_HEADER), SEALED_V2, COUNTED_V2):
             for size in range(len(data)):
                 with self.assertRaises(Rejected) as caught:
                     decode(data[:size])
                 self.assertEqual((caught.exception.rule, caught.exception.offset), ("SF-083", size))
 
     def test_every_bit_flip_of_a_sealed_file(self) -> None:
-        for at in range(len(SEALED)):
-            for bit in range(8):
-                data = bytearray(SEALED)
-                data[at] ^= 1 << bit
-                with self.assertRaises(Rejected, msg=f"bit {bit} of byte {at}"):
-                    decode(data)
+        for original in (SEALED, SEALED_V2):
+            for at in range(len(original)):
+                for bit in range(8):
+                    data = bytearray(original)
+                    data[at] ^= 1 << bit
+                    with self.assertRaises(Rejected, msg=f"bit {bit} of byte {at}"):
+                        decode(data)
 
     def test_sf_091_any_slicing(self) -> None:
         choices = random.Random(91)
         for sizes in (lambda: 1, lambda: choices.randint(1, 9)):
-            for data in (SEALED, COUNTED):
+            for data in (SEALED, COUNTED, SEALED_V2, COUNTED_V2):
                 entries: list[Entry] = []
                 snapshot = decode_stream(slices(data, sizes), entries.append)
                 self.assertEqual((snapshot, entries), collect(data))
@@ -684,14 +745,12 @@ class Fuzzed(unittest.TestCase):
         choices = random.Random(2)
         outcomes = set()
         for number in range(12_000):
-            original = choices.choice((SEALED[:-8], COUNTED))
+            original = choices.choice((SEALED[:-8], COUNTED, SEALED_V2[:-8], COUNTED_V2))
             data = bytearray(original)
             for _ in range(choices.choice((1, 1, 1, 2, 3))):
                 self.mutate(data, choices)
             # Sealed anew, so that the checksum does not hide what comes before it.
-            outcomes.add(
-                self.attempt(seal(bytes(data)) if original is not COUNTED else bytes(data))
-            )
+            outcomes.add(self.attempt(bytes(data) if original[8] else seal(bytes(data))))
         self.assertLessEqual({None, "SF-074", "SF-075", "SF-080", "SF-081", "SF-082"}, outcomes)
 
     def mutate(self, data: bytearray, choices: random.Random) -> None:
@@ -763,15 +822,18 @@ def blob_entry(number: int, epoch: int) -> bytes:
     return key(number) + be32(epoch) + bytes([0xE1]) * 32 + be64(number)
 
 
-def invalid_blobs(epoch: int, entries: list[bytes], count: int | None = None) -> bytes:
+def invalid_blobs(
+    epoch: int, entries: list[bytes], count: int | None = None, version: int = 1
+) -> bytes:
     count = len(entries) if count is None else count
-    head = be32(0xB10B_1BAD) + be32(1) + be32(epoch) + be64(count)
+    head = be32(0xB10B_1BAD) + be32(version) + be32(epoch) + be64(count)
     body = head + b"".join(entries)
     return body + blake3("blob-snapshot invalid blobs v1", body)
 
 
 class InvalidBlobLists(unittest.TestCase):
     LIST = invalid_blobs(25, [blob_entry(1, 24), blob_entry(2, 0)])
+    COMPLETE = invalid_blobs(25, [blob_entry(1, 24), blob_entry(2, 0)], version=2)
 
     def test_blake3_known_answers(self) -> None:
         # Of the hash's own test vectors: bytes that count up to 250, again and again.
@@ -792,12 +854,18 @@ class InvalidBlobLists(unittest.TestCase):
         self.assertEqual(entries[1:], [second])
         self.assertEqual(decode(invalid_blobs(0, [])).count, 0)
 
+    def test_sf_119_complete_list(self) -> None:
+        expected = InvalidBlobs(self.COMPLETE[-32:].hex(), 25, 2, len(self.LIST), 2)
+        self.assertEqual(decode(self.COMPLETE), expected)
+
     def test_sf_113_to_sf_118_each_rule(self) -> None:
         one, two = blob_entry(1, 24), blob_entry(2, 25)
         size = len(self.LIST)
         wrong = self.LIST[:-1] + bytes([self.LIST[-1] ^ 1])
         for data, rule, offset in (
-            (self.LIST[:7] + b"\2" + self.LIST[8:], "SF-113", 4),
+            (invalid_blobs(25, [one], version=3), "SF-113", 4),
+            (self.LIST[:7] + b"\2" + self.LIST[8:], "SF-117", size - 32),
+            (invalid_blobs(25, [two], version=2), "SF-115", 20 + 32),
             (invalid_blobs(25, [one, one]), "SF-114", 20 + 76),
             (invalid_blobs(25, [one, two]), "SF-115", 20 + 76 + 32),
             (invalid_blobs(25, [one], 2**64 - 1), "SF-116", 20 + 76 + 32),
@@ -882,6 +950,24 @@ class CommandLine(unittest.TestCase):
         self.assertEqual(report["header"]["prev_snapshot_blob_id"], "d3d3" * 10 + "d3c")
         self.assertEqual(report["header"]["event_id"], EVENT_EE + ":6")
 
+    def test_version_2_is_printed_with_its_marks(self) -> None:
+        path, complete = (
+            self.write("file", COUNTED_V2),
+            self.write("list", InvalidBlobLists.COMPLETE),
+        )
+        code, out, _ = self.run_it("--dump", path)
+        lines = out.splitlines()
+        self.assertEqual((code, len(lines)), (0, 8))
+        self.assertIn("  counted  version=2 epoch=25 ", lines[0])
+        self.assertIn(f" {POOL}=1 {MARKS}=2 ", lines[0])
+        entry = {"table": MARKS, "key": "A" * 42 + "E", "epoch": 24, "event": f"{EVENT_E1}:3"}
+        self.assertEqual(json.loads(lines[6]), entry)
+        self.assertIn("  invalid blobs  version=2 epoch=25 ", self.run_it(complete)[1])
+        snapshot, blobs = map(json.loads, self.run_it("--json", path, complete)[1].splitlines())
+        self.assertEqual(
+            (snapshot["version"], snapshot["counts"][MARKS], blobs["version"]), (2, 2, 2)
+        )
+
     def test_dump(self) -> None:
         for data, order in (
             (SEALED, (PER_OBJECT, POOLED, POOL)),
@@ -904,7 +990,15 @@ class CommandLine(unittest.TestCase):
     def test_annotate_names_every_byte_of_what_is_accepted(self) -> None:
         signed = b"\1\0\xb1" + le32(25) + key(7) + key(9)
         metadata = key(1) + b"\0\1" + le64(712) + b"\1" + (b"\1" + key(2)) * 2
-        for data in (SEALED, COUNTED, InvalidBlobLists.LIST, signed, metadata):
+        for data in (
+            SEALED,
+            COUNTED,
+            SEALED_V2,
+            COUNTED_V2,
+            InvalidBlobLists.LIST,
+            signed,
+            metadata,
+        ):
             code, out, _ = self.run_it("--annotate", self.write("file", data))
             self.assertEqual(code, 0)
             lines = [line.split() for line in out.splitlines() if not line.startswith(" " * 10)]
