@@ -90,7 +90,7 @@ enum Check {
     },
     /// Compare the IDs of random blobs with those of Walrus's released encoder, which takes Node.js
     CompareWalrus(tasks::walrus_encoder::Options),
-    /// Write the golden vectors of the current format version
+    /// Write the golden vectors of all format versions
     RegenGolden {
         /// Write nothing; fail if a vector would change
         #[arg(long)]

@@ -5,18 +5,18 @@
 use std::convert::Infallible;
 
 use snapshot_format::{
-    ContentHasher, Decoder, Encoder, Epoch, EventId, PerObjectBlobInfo, PerObjectBlobInfoV1,
-    SealedHeader, Sink, Status, Table, TransactionDigest,
+    BlobId, ContentHasher, Encoder, Epoch, EventId, FormatVersion, InvalidBlob, PerObjectBlobInfo,
+    PerObjectBlobInfoV1, SealedHeader, Sink, Status, Table, TransactionDigest, VersionedDecoder,
 };
 
-/// Entries that are encoded and decoded, each 130 bytes.
+/// Entries that are encoded and decoded, each 130 bytes, and as many marks of 87 bytes.
 const ENTRIES: u64 = 500_000;
 
-/// Growth of the peak in KiB that is allowed, far below the 62 MiB that pass.
+/// Growth of the peak in KiB that is allowed, far below the 103 MiB that pass.
 const ALLOWED_KIB: u64 = 4 * 1024;
 
 /// A sink that decodes what the encoder writes, makes the digest of the rows, and keeps nothing.
-struct Decoding(Decoder, ContentHasher);
+struct Decoding(VersionedDecoder, ContentHasher);
 
 impl Sink for Decoding {
     type Error = Infallible;
@@ -24,7 +24,7 @@ impl Sink for Decoding {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         for slice in bytes.chunks(1000) {
             let Self(decoder, hasher) = self;
-            decoder.push(slice, |event| hasher.event(&event)).unwrap();
+            decoder.push(slice, |item| hasher.item(&item)).unwrap();
         }
         Ok(())
     }
@@ -41,30 +41,44 @@ fn peak_kib() -> u64 {
 }
 
 fn encode_and_decode(entries: u64) -> u64 {
-    let sink = Decoding(Decoder::new(), ContentHasher::new());
-    let mut encoder = Encoder::sealed(sink, &SealedHeader::offline(Epoch(7))).unwrap();
+    let sink = Decoding(VersionedDecoder::new(), ContentHasher::new());
+    let header = SealedHeader::offline(Epoch(7));
+    let mut encoder = Encoder::sealed_versioned(sink, &header, FormatVersion::V2).unwrap();
+    let event = EventId {
+        tx_digest: TransactionDigest::new([3; 32]),
+        event_seq: 4,
+    };
     let row = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
-        blob_id: snapshot_format::BlobId::ZERO,
+        blob_id: BlobId::ZERO,
         registered_epoch: Epoch(1),
         certified_epoch: Some(Epoch(2)),
         end_epoch: Epoch(9),
         deletable: true,
-        event: EventId {
-            tx_digest: TransactionDigest::new([3; 32]),
-            event_seq: 4,
-        },
+        event,
         deleted: false,
     })
     .encode();
-    for number in 0..entries {
+    let keys = (0..entries).map(|number| {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&number.to_be_bytes());
+        key
+    });
+    for key in keys.clone() {
         encoder.entry(Table::PerObjectBlobInfo, &key, &row).unwrap();
+    }
+    for key in keys {
+        let mark = InvalidBlob {
+            blob_id: BlobId::new(key),
+            epoch: Epoch(3),
+            event_id: event,
+        };
+        encoder.mark(&mark).unwrap();
     }
     let encoded = encoder.finish().unwrap();
     let mut decoder = encoded.sink.0;
     assert_eq!(decoder.push(&[], |_event| {}), Ok(Status::Complete));
-    assert_eq!(decoder.end().unwrap().counts.total(), entries);
+    let decoded = decoder.end().unwrap();
+    assert_eq!((decoded.counts.total(), decoded.marks), (entries, entries));
     encoded.size
 }
 
@@ -74,6 +88,6 @@ fn memory_does_not_grow_with_the_snapshot() {
     let before = peak_kib();
     let large = encode_and_decode(ENTRIES);
     let grown = peak_kib() - before;
-    assert!(large > 400 * small && large > 60 << 20);
+    assert!(large > 400 * small && large > 100 << 20);
     assert!(grown < ALLOWED_KIB, "{grown} KiB more for {large} bytes");
 }

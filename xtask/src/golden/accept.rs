@@ -1,13 +1,13 @@
 //! The vectors that a decoder accepts.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use snapshot_format::{Decoder, Encoder, Event, Header, InvalidBlobs};
+use snapshot_format::{Encoder, Event, Header, InvalidBlobs, Item, Versioned, VersionedDecoder};
 use xshell::Shell;
 
 use super::vector::{Format, Outcome, Vector};
 
 /// Each line is a vector: its formats and name, the requirements that it shows, and a description. `LAYOUT` stands for the
-/// requirement on the layout of the vector's framing.
+/// requirement on the layout of the vector's framing. With `NAME of PATH`, the content comes from a vector of an older version.
 ///
 /// The files in `accept/` are made by an encoder, which cannot vouch for itself. So those in `by-hand/` are written from
 /// `docs/format.md`, checksum included, and only their hex is converted here.
@@ -25,10 +25,23 @@ both by-hand | LAYOUT SF-040 SF-060 SF-100 | assembled by hand from docs/format.
 sealed with-cursor | SF-040 | a header with an event ID
 sealed with-prev-blob | SF-040 | a header with an event ID and the blob of the snapshot before
 sealed chunk | SF-041 SF-050 | the second of three chunks: sound, but not a whole snapshot
+v2/both empty of v1/accept/empty | LAYOUT SF-120 | no entries at all; section 4 is present
+v2/both no-marks of v1/accept/typical | LAYOUT SF-120 | two entries in each table, and no marks
+v2/both one-mark | LAYOUT SF-120 SF-121 | storage pools and one mark
+v2/both typical | LAYOUT SF-120 SF-121 | two entries in each table, and two marks
+v2/both marks-only | SF-077 SF-122 | ten marks without objects, whose order depends on the first or the last byte, and on bytes being unsigned
+v2/both extreme | SF-121 SF-122 | marks with the lowest and the highest fields; an epoch after the header's
+v2/both by-hand | LAYOUT SF-120 SF-121 SF-100 | assembled from docs/format.md without an encoder
+v2/sealed chunk | SF-050 SF-051 | the second of three chunks, with all four sections
+v2/counted upstream | LAYOUT SF-120 SF-100 | the rows of Walrus's golden test of version 2, with the digest that it expects
+v2/counted node | LAYOUT SF-122 | the tables and marks in the database of a Walrus node
 list empty | SF-110 SF-111 | no blobs
 list typical | SF-110 SF-111 | two blobs
 list extreme | SF-110 SF-111 | fields as low and as high as they can be
-list by-hand | SF-110 SF-111 | assembled by hand from docs/format.md";
+list by-hand | SF-110 SF-111 | assembled by hand from docs/format.md
+list complete-empty | SF-119 SF-111 | version 2, no blobs
+list complete-typical | SF-119 SF-111 | version 2, the marks of v2/accept/sealed-typical.bin
+list complete-by-hand | SF-119 SF-111 | version 2, assembled from docs/format.md without an encoder";
 
 /// Reads all accepted vectors. The shell must be in `golden-vectors/`.
 pub(super) fn vectors(sh: &Shell) -> Result<Vec<Vector>> {
@@ -38,14 +51,18 @@ pub(super) fn vectors(sh: &Shell) -> Result<Vec<Vector>> {
             bail!("expected 3 columns: {line}");
         };
         let (formats, name) = name.split_once(' ').context("no name")?;
-        for &format in Format::named(formats)? {
+        let (name, older) = name.split_once(" of ").unwrap_or((name, ""));
+        for format in Format::named(formats)? {
             let (name, directory) = (format!("{}{name}", format.prefix()), format.directory());
             let (bytes, origin) = if name.ends_with("by-hand") {
                 let path = format!("{directory}/by-hand/{name}.hex");
                 let bytes = parse_hex(&sh.read_file(&path)?).context(path)?;
                 (bytes, format!("converted from by-hand/{name}.hex"))
             } else {
-                let path = format!("{directory}/accept/{name}.bin");
+                let path = match older.rsplit_once('/') {
+                    Some((directory, name)) => format!("{directory}/{}{name}.bin", format.prefix()),
+                    None => format!("{directory}/accept/{name}.bin"),
+                };
                 let bytes = sh.read_binary_file(&path);
                 let bytes = bytes.context("write this file with any encoder")?;
                 let bytes = encode_again(format, &bytes).context(path)?;
@@ -57,7 +74,7 @@ pub(super) fn vectors(sh: &Shell) -> Result<Vec<Vector>> {
             let rule = |id| if id == "LAYOUT" { format.layout() } else { id };
             vectors.push(Vector {
                 format,
-                name,
+                path: format!("accept/{name}"),
                 about,
                 origin: vec![format!("origin    {origin}")],
                 requirements: requirements.split(' ').map(rule).collect(),
@@ -69,26 +86,28 @@ pub(super) fn vectors(sh: &Shell) -> Result<Vec<Vector>> {
     Ok(vectors)
 }
 
-/// Decodes a file, and encodes its content as `snapshot-format` now does.
+/// Decodes a file, and encodes its content in the version of `format`, as `snapshot-format` now does.
 fn encode_again(format: Format, bytes: &[u8]) -> Result<Vec<u8>> {
-    if format == Format::InvalidBlobs {
+    let (Format::Sealed(version) | Format::Counted(version)) = format else {
         return Ok(InvalidBlobs::decode(bytes)?.encode());
-    }
-    let mut rows = Vec::new();
-    let mut decoder = Decoder::new();
-    decoder.push(bytes, |event| {
-        if let Event::Entry(entry) = event {
-            rows.push((entry.key, entry.record()));
-        }
+    };
+    let (mut rows, mut marks) = (Vec::new(), Vec::new());
+    let mut decoder = VersionedDecoder::new();
+    decoder.push(bytes, |item| match item {
+        Item::Event(Event::Entry(entry)) => rows.push((entry.key, entry.record())),
+        Item::Mark(mark) => marks.push(mark),
+        _ => {}
     })?;
     let decoded = decoder.end()?;
+    let counts = Versioned::new(decoded.counts, version, decoded.marks);
     let mut encoder = match &decoded.header {
-        Header::Sealed(header) => Encoder::sealed(Vec::new(), header)?,
-        Header::Counted(header) => Encoder::counted(Vec::new(), header, decoded.counts)?,
+        Header::Sealed(header) => Encoder::sealed_versioned(Vec::new(), header, version)?,
+        Header::Counted(header) => Encoder::counted_versioned(Vec::new(), header, counts)?,
     };
     for (key, record) in rows {
         encoder.record(&key, &record?)?;
     }
+    marks.iter().try_for_each(|mark| encoder.mark(mark))?;
     Ok(encoder.finish()?.sink)
 }
 

@@ -94,7 +94,7 @@ pub(super) fn fields(annotation: &str) -> Vec<Field> {
 pub(super) fn dumps(vectors: &[Vector]) -> Result<Vec<String>> {
     let annotations = annotate(vectors.iter().map(|vector| vector.bytes.as_slice()))?;
     let dump = |(vector, annotation): (&Vector, &String)| {
-        let path = vector.path();
+        let path = format!("{}/{}", vector.format.directory(), vector.path);
         ensure!(
             agree(vector, annotation),
             "the decoders disagree about {path}:\n{annotation}"
@@ -140,7 +140,7 @@ fn description(vector: &Vector) -> String {
     };
     format!(
         "{}\n\nshows     {}\n{}\nfile      {len} bytes, xxh64 {hash:016x}\n{outcome}\nrules     {}\n\n",
-        vector.path(),
+        vector.path,
         vector.about,
         vector.origin.join("\n"),
         vector.requirements.join(" ")

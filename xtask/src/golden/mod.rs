@@ -31,7 +31,7 @@ invalid-blobs-statement | what is signed about invalid-blobs/accept/typical.bin"
 /// Files by their path below `golden-vectors/`.
 type Files = BTreeMap<String, Vec<u8>>;
 
-/// Writes the vectors of the current format version, or checks them. Unless `allow_break` is given, nothing is written if
+/// Writes the vectors of all format versions, or checks them. Unless `allow_break` is given, nothing is written if
 /// a vector would change or disappear.
 pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
     let sh = repo::shell()?;
@@ -78,15 +78,19 @@ fn run_in(sh: &Shell, check: bool, allow_break: bool) -> Result<()> {
 fn render(vectors: &[Vector]) -> Result<Files> {
     let mut files = Files::new();
     for (vector, dump) in vectors.iter().zip(dump::dumps(vectors)?) {
-        let path = format!("{}/{}", vector.format.directory(), vector.path());
+        let path = format!("{}/{}", vector.format.directory(), vector.path);
         files.insert(format!("{path}.txt"), dump.into_bytes());
         let other = files.insert(format!("{path}.bin"), vector.bytes.clone());
         ensure!(other.is_none(), "two vectors are called {path}");
     }
-    for directory in [Format::Sealed, Format::InvalidBlobs].map(Format::directory) {
+    for directory in Format::directories() {
         let listed = vectors
             .iter()
             .filter(|vector| vector.format.directory() == directory);
+        ensure!(
+            listed.clone().next().is_some(),
+            "{directory} has no vectors; add them as \"Changing the format\" in CONTRIBUTING.md describes"
+        );
         files.insert(
             format!("{directory}/{MANIFEST}"),
             manifest(listed).into_bytes(),
@@ -109,7 +113,7 @@ fn trust_dumps(sh: &Shell) -> Result<Files> {
 
 /// Reads the files that this task writes, as they are on disk.
 fn read(sh: &Shell) -> Result<Files> {
-    let directories = [Format::Sealed, Format::InvalidBlobs].map(Format::directory);
+    let directories = Format::directories();
     let listed = cmd!(
         sh,
         "find {directories...} trust -type f -not -path */by-hand/*"

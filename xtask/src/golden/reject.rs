@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use snapshot_format::Table;
+use snapshot_format::{InvalidBlob, Table};
 
 use super::dump::{Field, annotate, fields};
 use super::vector::{Format, Outcome, Vector, xxh64};
@@ -15,6 +15,9 @@ pub(super) const LIST: &str = include_str!("rejected.txt");
 
 /// The context from which BLAKE3 derives the key for the digest of invalid blobs, as `docs/format.md` defines it.
 const INVALID_BLOBS_CONTEXT: &str = "blob-snapshot invalid blobs v1";
+
+/// Replaces error and place in the line of a released vector that a later version made valid.
+const ACCEPTED: &str = "accepted";
 
 /// How many bytes of an edit are shown.
 const SHOWN: usize = 40;
@@ -47,13 +50,13 @@ fn of_line(line: &'static str, bases: &[Base<'_>]) -> Result<Vec<Vector>> {
     let (formats, name) = name.split_once(' ').context("no name")?;
     let (name, of) = name.split_once(" of ").unwrap_or((name, "typical"));
     let of_format = |&format: &Format| {
-        let of = format!("{}{of}", format.prefix());
-        let is_base = |base: &&Base<'_>| base.vector.format == format && base.vector.name == of;
+        let of = format!("accept/{}{of}", format.prefix());
+        let is_base = |base: &&Base<'_>| base.vector.format == format && base.vector.path == of;
         let base = bases.iter().find(is_base).context("no such base")?;
         let (bytes, origin) = base.damaged(edits, verdict)?;
         Ok(Vector {
             format,
-            name: format!("{}{name}", format.prefix()),
+            path: format!("reject/{}{name}", format.prefix()),
             about,
             origin,
             requirements: requirements.split(' ').collect(),
@@ -89,7 +92,7 @@ impl Base<'_> {
         }
         changes.sort_by_key(|(range, _)| (range.start, range.end));
 
-        let mut origin = vec![format!("base      {}", self.vector.path())];
+        let mut origin = vec![format!("base      {}", self.vector.path)];
         let (mut bytes, mut at) = (Vec::new(), 0);
         for (range, new) in &changes {
             origin.push(format!("edit      {}", self.describe(range, new)?));
@@ -103,9 +106,14 @@ impl Base<'_> {
             origin.push("checksum  made right for these bytes".to_owned());
         }
 
+        let outcome = Outcome::of(&bytes);
+        if verdict == ACCEPTED {
+            let is_accepted = matches!(outcome, Outcome::Accepted { .. });
+            ensure!(is_accepted, "expected no error, got {outcome:?}");
+            return Ok((bytes, origin));
+        }
         let (wanted, place) = verdict.split_once(' ').context("no place")?;
         let place = self.place_after(place, &changes)?;
-        let outcome = Outcome::of(&bytes);
         ensure!(
             matches!(&outcome, Outcome::Rejected { error, section, offset, .. }
                 if error == wanted && (section.as_str(), *offset) == place),
@@ -117,8 +125,8 @@ impl Base<'_> {
     /// Corrects the checksum at the end for the bytes before it. Returns false if the format has none.
     fn seal(&self, bytes: &mut [u8]) -> Result<bool> {
         match self.vector.format {
-            Format::Counted => return Ok(false),
-            Format::Sealed => {
+            Format::Counted(_) => return Ok(false),
+            Format::Sealed(_) => {
                 let (body, checksum) = bytes.split_last_chunk_mut().context("no checksum")?;
                 *checksum = xxh64(body).to_be_bytes();
             }
@@ -179,7 +187,7 @@ impl Base<'_> {
 
     /// Encodes a length as the framing does: in four bytes, or as minimal ULEB128.
     fn length(&self, mut len: u32) -> Vec<u8> {
-        if self.vector.format == Format::Sealed {
+        if matches!(self.vector.format, Format::Sealed(_)) {
             return len.to_be_bytes().to_vec();
         }
         let mut bytes = Vec::new();
@@ -221,6 +229,7 @@ fn section_of(path: &str) -> (&str, &str) {
         "object" => Table::PerObjectBlobInfo.name(),
         "pooled" => Table::PerObjectPooledBlobInfo.name(),
         "pool" => Table::StoragePoolInfo.name(),
+        "mark" => InvalidBlob::TABLE,
         section => section,
     };
     (section, rest)

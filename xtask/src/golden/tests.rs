@@ -12,7 +12,8 @@ fn copy() -> (Shell, TempDir) {
     let sh = repo::shell().unwrap();
     let copy = sh.create_temp_dir().unwrap();
     let path = copy.path();
-    let directories = ["v1", "invalid-blobs", "trust"].map(|name| format!("golden-vectors/{name}"));
+    let directories = Format::directories().into_iter().chain(["trust".into()]);
+    let directories = directories.map(|name| format!("golden-vectors/{name}"));
     cmd!(sh, "cp -r {directories...} {path}")
         .quiet()
         .run()
@@ -80,13 +81,42 @@ fn a_released_vector_neither_changes_nor_disappears() {
 }
 
 #[test]
+fn new_version_is_added_without_allow_break() {
+    let (sh, _copy) = copy();
+    let wanted = read(&sh).unwrap();
+    // Only the files that a contributor writes remain.
+    for name in wanted.keys().filter(|name| name.starts_with("v2/")) {
+        let is_derived = ["by-hand", "empty", "no-marks"].map(|part| name.contains(part));
+        if !name.starts_with("v2/accept/") || name.ends_with(".txt") || is_derived.contains(&true) {
+            sh.remove_path(name).unwrap();
+        }
+    }
+    run_in(&sh, false, false).unwrap();
+    assert_eq!(read(&sh).unwrap(), wanted);
+
+    // Once written, its vectors are protected too.
+    flip_a_bit(&sh, "v2/accept/counted-typical.bin");
+    let error = run_in(&sh, false, false).unwrap_err().to_string();
+    assert!(error.contains("--allow-break"), "{error}");
+}
+
+#[test]
+fn version_without_vectors_is_an_error() {
+    let (sh, _copy) = copy();
+    let mut accepted = accept::vectors(&sh).unwrap();
+    accepted.retain(|vector| vector.format.directory() != "v2");
+    let error = render(&accepted).unwrap_err().to_string();
+    assert!(error.starts_with("v2 has no vectors"), "{error}");
+}
+
+#[test]
 fn both_decoders_must_say_what_a_line_says() {
     let (sh, _copy) = copy();
     let accepted = accept::vectors(&sh).unwrap();
     let make = |line| reject::vectors(line, &accepted);
     let right = "sealed a | object.tag=02 | WrongTag object.tag | SF-074 | x";
     let made = make(right).unwrap();
-    assert_eq!(made[0].path(), "reject/sealed-a");
+    assert_eq!(made[0].path, "reject/sealed-a");
     for wrong in [
         "sealed a | object.tag=02 | WrongMagic object.tag | SF-074 | x",
         "sealed a | object.tag=02 | WrongTag object.tag+1 | SF-074 | x",
@@ -95,6 +125,8 @@ fn both_decoders_must_say_what_a_line_says() {
         "sealed a | object.gone=02 | WrongTag object.tag | SF-074 | x",
         "sealed a of gone | object.tag=02 | WrongTag object.tag | SF-074 | x",
         "sealed a | object.tag=02 | WrongTag object.tag | SF-074",
+        "sealed a | object.tag=02 | accepted | SF-074 | x",
+        "v9/sealed a | object.tag=02 | WrongTag object.tag | SF-074 | x",
         "other a | object.tag=02 | WrongTag object.tag | SF-074 | x",
     ] {
         assert!(make(wrong).is_err(), "{wrong}");

@@ -4,8 +4,10 @@ use std::error::Error;
 use std::fmt::Debug;
 use std::hash::Hasher as _;
 
-use anyhow::{Result, bail};
-use snapshot_format::{Decoder, InvalidBlobs, Section, limits::VERSION};
+use anyhow::{Context as _, Result, bail};
+use snapshot_format::{
+    DecodeError, FormatVersion, InvalidBlob, InvalidBlobs, Section, VersionedDecoder,
+};
 
 /// The name of the file that lists the vectors of a directory.
 pub(super) const MANIFEST: &str = "MANIFEST";
@@ -13,19 +15,24 @@ pub(super) const MANIFEST: &str = "MANIFEST";
 /// The format of a vector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
-    Sealed,
-    Counted,
+    Sealed(FormatVersion),
+    Counted(FormatVersion),
+    /// Lists of all versions, which have one layout and share a directory.
     InvalidBlobs,
 }
 
 impl Format {
-    /// Reads the formats that the first word of a line in the lists of vectors stands for.
-    pub(super) fn named(word: &str) -> Result<&'static [Self]> {
-        Ok(match word {
-            "both" => &[Self::Sealed, Self::Counted],
-            "sealed" => &[Self::Sealed],
-            "counted" => &[Self::Counted],
-            "list" => &[Self::InvalidBlobs],
+    /// Reads the formats that the first word of a line in the lists of vectors stands for, such as `v2/both`. The
+    /// default version is 1.
+    pub(super) fn named(word: &str) -> Result<Vec<Self>> {
+        let (version, framings) = word.split_once('/').unwrap_or(("v1", word));
+        let version = version.trim_start_matches('v').parse().ok();
+        let version = version.context("snapshot-format does not have this version")?;
+        Ok(match framings {
+            "both" => vec![Self::Sealed(version), Self::Counted(version)],
+            "sealed" => vec![Self::Sealed(version)],
+            "counted" => vec![Self::Counted(version)],
+            "list" => vec![Self::InvalidBlobs],
             _ => bail!("`{word}` is no format"),
         })
     }
@@ -33,15 +40,15 @@ impl Format {
     /// The beginning of its files' names.
     pub(super) const fn prefix(self) -> &'static str {
         match self {
-            Self::Sealed => "sealed-",
-            Self::Counted => "counted-",
+            Self::Sealed(_) => "sealed-",
+            Self::Counted(_) => "counted-",
             Self::InvalidBlobs => "",
         }
     }
 
     /// The requirement that defines the layout of this framing.
     pub(super) const fn layout(self) -> &'static str {
-        if matches!(self, Self::Sealed) {
+        if matches!(self, Self::Sealed(_)) {
             "SF-020"
         } else {
             "SF-030"
@@ -51,17 +58,25 @@ impl Format {
     /// The directory of its files, below `golden-vectors/`.
     pub(super) fn directory(self) -> String {
         match self {
-            Self::Sealed | Self::Counted => format!("v{VERSION}"),
+            Self::Sealed(version) | Self::Counted(version) => format!("v{version}"),
             Self::InvalidBlobs => "invalid-blobs".to_owned(),
         }
+    }
+
+    /// The directories of all formats.
+    pub(super) fn directories() -> Vec<String> {
+        let formats = FormatVersion::ALL.iter().copied().map(Self::Sealed);
+        let formats = formats.chain([Self::InvalidBlobs]);
+        formats.map(Self::directory).collect()
     }
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Vector {
     pub(super) format: Format,
-    /// The name of the file without its extension.
-    pub(super) name: String,
+    /// The path in the directory of its format, without extension. It starts with `accept/` or `reject/`, and stays the same
+    /// if a later version changes the outcome.
+    pub(super) path: String,
     /// What the vector shows, in one line.
     pub(super) about: &'static str,
     /// How the bytes were made, in lines of the dump.
@@ -72,24 +87,14 @@ pub(super) struct Vector {
     pub(super) outcome: Outcome,
 }
 
-impl Vector {
-    /// The path in the directory of its format, without extension.
-    pub(super) fn path(&self) -> String {
-        match self.outcome {
-            Outcome::Accepted { .. } => format!("accept/{}", self.name),
-            Outcome::Rejected { .. } => format!("reject/{}", self.name),
-        }
-    }
-}
-
-/// The decoder's verdict on a file.
+/// The result of decoding a file with a decoder of all versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Accepted {
         digest: String,
     },
     Rejected {
-        /// The error's variant, and that of its source behind a slash.
+        /// See [`error_name`].
         error: String,
         section: String,
         offset: u64,
@@ -108,13 +113,19 @@ impl Outcome {
                 Err(error) => Self::rejected(&error, "list".to_owned(), error.offset()),
             };
         }
-        let mut decoder = Decoder::new();
+        let mut decoder = VersionedDecoder::new();
         let decoded = decoder
-            .push(bytes, |_event| {})
+            .push(bytes, |_item| {})
             .and_then(|_status| decoder.end());
         match decoded {
             Ok(decoded) => Self::Accepted {
                 digest: decoded.digest.to_string(),
+            },
+            Err(ref error @ DecodeError::Marks { at, ref cause }) => Self::Rejected {
+                error: error_name(&**cause),
+                section: InvalidBlob::TABLE.to_owned(),
+                offset: at.offset,
+                message: error.to_string(),
             },
             Err(error) => {
                 let section = match error.location().section {
@@ -127,20 +138,27 @@ impl Outcome {
     }
 
     fn rejected(error: &(impl Error + 'static), section: String, offset: u64) -> Self {
-        let (mut name, mut message) = (variant_name(error), error.to_string());
+        let mut message = error.to_string();
         if let Some(cause) = error.source() {
-            name = format!("{name}/{}", variant_name(cause));
             let cause = cause.to_string();
             if !message.ends_with(&cause) {
                 message = format!("{message}: {cause}");
             }
         }
         Self::Rejected {
-            error: name,
+            error: error_name(error),
             section,
             offset,
             message,
         }
+    }
+}
+
+/// The variant of an error and, after a slash, the variant of its source.
+fn error_name(error: &impl Error) -> String {
+    match error.source() {
+        Some(source) => format!("{}/{}", variant_name(error), variant_name(source)),
+        None => variant_name(error),
     }
 }
 
@@ -161,7 +179,7 @@ pub(super) fn xxh64(bytes: &[u8]) -> u64 {
 /// Makes the list of a directory's vectors, one on each line, so that `diff` shows what changed.
 pub(super) fn manifest<'a>(vectors: impl Iterator<Item = &'a Vector>) -> String {
     let line = |vector: &Vector| {
-        let (path, len, hash) = (vector.path(), vector.bytes.len(), xxh64(&vector.bytes));
+        let (path, len, hash) = (&vector.path, vector.bytes.len(), xxh64(&vector.bytes));
         let outcome = match &vector.outcome {
             Outcome::Accepted { digest } => format!("{digest}\t-\t-"),
             Outcome::Rejected {

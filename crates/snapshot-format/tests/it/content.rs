@@ -1,16 +1,17 @@
 //! The digest of the rows: the vector of `docs/fingerprint.md`, and that only rows show in it.
 
-use crate::common::strategies::{content, counted_header, sealed_header};
-use crate::common::{Content, decode_slices};
+use crate::common::strategies::{content, counted_header, marks, sealed_header};
+use crate::common::{Content, Owned, decode_slices, transcript, vectors};
 use proptest::prelude::*;
 use snapshot_format::{
     ContentDigest, ContentHasher, Framing, Header, ObjectId, PerTable, RangeHasher, Table,
+    VersionedDecoder,
 };
 
 /// The digest of the rows in a file, whether they are handed out by a decoder or found in slices of it.
 fn digest(file: &[u8]) -> ContentDigest {
     let [mut rows, mut slices] = [ContentHasher::new(), ContentHasher::new()];
-    decode_slices([file], |event| rows.event(&event)).expect("a snapshot");
+    decode_slices([file], |item| rows.item(&item)).expect("a snapshot");
     file.chunks(100).for_each(|slice| slices.file(slice));
     let digest = rows.finish();
     assert_eq!(slices.finish(), digest);
@@ -37,6 +38,20 @@ fn the_documented_vector() {
     expected[1..]
         .parse::<ContentDigest>()
         .expect_err("63 hex digits");
+}
+
+// SF-122: the expected digests were computed outside this crate, from the definition.
+#[test]
+fn content_digest_of_both_versions_matches_known_values() {
+    let file = vectors::bytes_v2("accept/counted-node.bin");
+    let v2 = "08f4d7292c6d43248969b16d3e3297d1238e2d5e25d9cca0ccf9402ec3d42c9b";
+    assert_eq!(digest(&file).to_string(), v2);
+    let without_marks = Content {
+        marks: None,
+        ..Content::decode(&file).unwrap()
+    };
+    let v1 = "18b786fa03cfc611ef17a3644a25dfbfbb4d369b24ec1aa8463f3d61d8f15f09";
+    assert_eq!(digest(&without_marks.bytes()).to_string(), v1);
 }
 
 // Rows are hashed as they pass, in pieces of their own length.
@@ -68,6 +83,10 @@ fn many_rows_have_the_digest_of_all_their_bytes() {
 fn without_counts(content: &Content) -> Vec<u8> {
     let mut file = content.bytes();
     let mut start = file.len();
+    if let Some(marks) = &content.marks {
+        start -= 1 + 8 + 80 * marks.len();
+        file[start + 1..start + 9].fill(0);
+    }
     for table in Framing::Counted.tables().iter().rev() {
         for (_, value) in &content.tables[*table] {
             start -= 1 + ObjectId::LEN + 1 + value.encode().len();
@@ -79,6 +98,20 @@ fn without_counts(content: &Content) -> Vec<u8> {
     file
 }
 
+/// The number of rows, and their digest.
+fn range(
+    mut hasher: RangeHasher,
+    rows: impl Iterator<Item = (ObjectId, Vec<u8>)>,
+) -> (u64, [u8; 32]) {
+    let mut count = 0;
+    for (key, value) in rows {
+        let len = (value.len() as u32).to_be_bytes();
+        hasher.update(&[key.as_bytes(), &len[..], &value].concat());
+        count += 1;
+    }
+    (count, hasher.finalize())
+}
+
 proptest! {
     #[test]
     fn counts_that_are_missing_do_not_show(content in content(), counted in counted_header()) {
@@ -86,6 +119,48 @@ proptest! {
         let mut hasher = ContentHasher::new();
         without_counts(&counted).chunks(100).for_each(|slice| hasher.file(slice));
         prop_assert_eq!(hasher.finish(), digest(&counted.bytes()));
+    }
+
+    #[test]
+    fn of_validated_finds_all_items_without_counts(content in content(), counted in counted_header(), slice in 1..200_usize) {
+        let counted = Content { header: Header::Counted(counted), ..content };
+        let (mut decoder, mut items) = (VersionedDecoder::of_validated(), Vec::new());
+        for slice in without_counts(&counted).chunks(slice) {
+            decoder.push(slice, |item| items.push(Owned::from(item))).unwrap();
+        }
+        let (mut expected, _) = transcript([counted.bytes().as_slice()]);
+        // Without a count, nothing shows where the last section ends.
+        if counted.marks.is_none() {
+            expected.pop();
+        }
+        prop_assert_eq!(items, expected);
+    }
+
+    #[test]
+    fn content_digest_covers_version_and_every_mark(content in content(), marks in marks()) {
+        let of = |marks| digest(&Content { marks, ..content.clone() }.bytes());
+        let all = of(Some(marks.clone()));
+        prop_assert_ne!(all, of(None));
+        for at in 0..marks.len() {
+            let (mut fewer, mut changed) = (marks.clone(), marks.clone());
+            fewer.remove(at);
+            changed[at].event_id.event_seq ^= 1;
+            prop_assert_ne!(all, of(Some(fewer)));
+            prop_assert_ne!(all, of(Some(changed)));
+        }
+    }
+
+    #[test]
+    fn content_digest_equals_digest_of_its_ranges(content in content()) {
+        let tables = PerTable::from_fn(|table| {
+            let rows = content.tables[table].iter().map(|(key, record)| (*key, record.encode()));
+            range(RangeHasher::new(table, &[]), rows)
+        });
+        let marks = content.marks.as_ref().map(|marks| {
+            let rows = marks.iter().map(|mark| (mark.key(), mark.value().to_vec()));
+            range(RangeHasher::of_marks(&[]), rows)
+        });
+        prop_assert_eq!(ContentDigest::of_tables_and_marks(&tables, marks), digest(&content.bytes()));
     }
 
     #[test]

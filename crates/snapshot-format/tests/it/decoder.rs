@@ -1,9 +1,9 @@
 //! How the decoder is driven: framing, events, status, ends, chunks, and claims it does not believe.
 
-use crate::common::{Owned, decode, transcript, vectors};
+use crate::common::{Owned, cause, decode, transcript, vectors};
 use snapshot_format::{
-    ChunkPosition, DecodeError, Decoder, Epoch, Event, FallibleCallback, Framing, Location,
-    NotWhole, ObjectId, Section, Status, Table,
+    ChunkPosition, DecodeError, Decoder, Epoch, Event, FallibleCallback, FormatVersion, Framing,
+    Location, NotWhole, ObjectId, Section, Status, Table, VersionedDecoder,
 };
 
 fn file(name: &str) -> Vec<u8> {
@@ -72,6 +72,7 @@ fn events_come_in_the_order_of_the_file() {
         let (events, outcome) = transcript([file(name).as_slice()]);
         let decoded = outcome.unwrap();
         let mut events = events.into_iter();
+        assert_eq!(events.next(), Some(Owned::Version(FormatVersion::V1)));
         assert_eq!(events.next(), Some(Owned::Header(decoded.header)));
         for table in tables {
             assert_eq!(events.next(), Some(Owned::SectionStart(table)));
@@ -103,7 +104,7 @@ fn a_section_without_entries_begins_and_ends() {
                 .count();
             (starts, ends)
         };
-        assert_eq!((events.len(), sections(&events)), (7, (3, 3)));
+        assert_eq!((events.len(), sections(&events)), (8, (3, 3)));
         assert_eq!(outcome.unwrap().counts.total(), 0);
     }
 }
@@ -113,7 +114,7 @@ fn a_section_without_entries_begins_and_ends() {
 fn the_status_says_when_the_snapshot_is_complete() {
     for vector in vectors::accepted() {
         let (last, head) = vector.bytes.split_last().unwrap();
-        let mut decoder = Decoder::new();
+        let mut decoder = VersionedDecoder::new();
         assert_eq!(decoder.push(&[], |_event| {}), Ok(Status::NeedMore));
         assert_eq!(
             decoder.push(head, |_event| {}),
@@ -123,7 +124,7 @@ fn the_status_says_when_the_snapshot_is_complete() {
         );
         let early = decoder.clone().end().unwrap_err();
         assert!(
-            matches!(early, DecodeError::UnexpectedEnd { .. }),
+            matches!(cause(&early), DecodeError::UnexpectedEnd { .. }),
             "{early}"
         );
         assert_eq!(early.location().offset, head.len() as u64);
@@ -150,7 +151,7 @@ fn the_status_says_when_the_snapshot_is_complete() {
 fn a_decoder_that_failed_gives_its_error_again() {
     let sound = file("sealed-typical");
     for vector in vectors::rejected() {
-        let mut decoder = Decoder::new();
+        let mut decoder = VersionedDecoder::new();
         if let Err(error) = decoder.push(&vector.bytes, |_event| {}) {
             assert_eq!(decoder.push(&sound, |_event| {}), Err(error.clone()));
             assert_eq!(decoder.push(&[], |_event| {}), Err(error.clone()));
@@ -185,12 +186,12 @@ fn claimed_lengths_are_refused_at_once() {
         }
         let offset: usize = vector.offset.parse().unwrap();
         let len = if vector.bytes[8] == 0 { 4 } else { 5 };
-        let mut decoder = Decoder::new();
+        let mut decoder = VersionedDecoder::new();
         let error = decoder
             .push(&vector.bytes[..offset + len], |_event| {})
             .unwrap_err();
         assert!(
-            matches!(error, DecodeError::LengthLimit { .. }),
+            matches!(cause(&error), DecodeError::LengthLimit { .. }),
             "{}: {error}",
             vector.file
         );

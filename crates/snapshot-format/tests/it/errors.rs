@@ -50,6 +50,10 @@ fn decode_errors() {
             at: at(Section::Preamble, 4),
             got: 2,
         },
+        DecodeError::UnknownVersion {
+            at: at(Section::Preamble, 4),
+            got: 3,
+        },
         DecodeError::WrongFraming {
             at: at(Section::Header, 8),
             expected: Framing::Sealed,

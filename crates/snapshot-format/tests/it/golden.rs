@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::hash::Hasher as _;
 
 use crate::common::vectors::{self, Vector};
-use crate::common::{Content, decode};
+use crate::common::{Content, cause, decode};
 use snapshot_format::{
     BlobId, ChunkPosition, CountedHeader, DecodeError, Epoch, EventCursor, EventId, Header,
-    ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
+    InvalidBlob, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
     PerObjectPooledBlobInfoV1, PerTable, Record, SealedHeader, Section, StoragePoolInfo,
     StoragePoolInfoV1, TransactionDigest,
 };
@@ -65,10 +65,11 @@ fn rejected_vectors_give_the_error_listed_at_the_place_listed() {
         let error = decode(&vector.bytes).expect_err(&vector.file);
         let location = error.location();
         let section = match location.section {
+            _ if matches!(error, DecodeError::Marks { .. }) => InvalidBlob::TABLE.to_owned(),
             Section::Table(table) => table.to_string(),
             section => section.to_string(),
         };
-        assert_eq!(name(&error), vector.outcome, "{}", vector.file);
+        assert_eq!(name(cause(&error)), vector.outcome, "{}", vector.file);
         assert_eq!(section, vector.section, "{}", vector.file);
         assert_eq!(
             location.offset.to_string(),
@@ -197,10 +198,15 @@ fn the_encoder_writes_the_sealed_file_that_was_assembled_by_hand() {
             per_object_pooled_blob_info: vec![(key(0x33), pooled(0xb3, 11, None, event(0xd3, 0)))],
             storage_pool_info: vec![(key(0x44), pool(2, 28))],
         },
+        marks: None,
     };
     let encoded = content.encode();
     assert_eq!(encoded.sink, vectors::bytes("accept/sealed-by-hand.bin"));
     assert_eq!(encoded.digest.to_string(), "73ab02892f9af459");
+
+    let encoded = by_hand_v2(content.header).encode();
+    assert_eq!(encoded.sink, vectors::bytes_v2("accept/sealed-by-hand.bin"));
+    assert_eq!(encoded.digest.to_string(), "b31b860e6429afe4");
 }
 
 // SF-030, SF-040, SF-060, SF-100
@@ -226,8 +232,45 @@ fn the_encoder_writes_the_counted_file_that_was_assembled_by_hand() {
             ],
             storage_pool_info: vec![(key(0x44), pool(2, 28))],
         },
+        marks: None,
     };
     let encoded = content.encode();
     assert_eq!(encoded.sink, vectors::bytes("accept/counted-by-hand.bin"));
     assert_eq!(encoded.digest.to_string(), "a8e4e52a329eb2de");
+
+    let encoded = by_hand_v2(content.header).encode();
+    assert_eq!(
+        encoded.sink,
+        vectors::bytes_v2("accept/counted-by-hand.bin")
+    );
+    assert_eq!(encoded.digest.to_string(), "8cd3e40851e0fa52");
+}
+
+/// The content of the files in `v2/by-hand/` (SF-120, SF-121).
+fn by_hand_v2(header: Header) -> Content {
+    let mark = |blob, epoch, event_id| InvalidBlob {
+        blob_id: BlobId::new([blob; 32]),
+        epoch: Epoch(epoch),
+        event_id,
+    };
+    let tables = PerTable {
+        storage_pool_info: vec![(key(0x44), pool(2, 28))],
+        ..PerTable::default()
+    };
+    let marks = Some(vec![
+        mark(0xb1, 11, event(0xd5, 6)),
+        mark(0xb9, 258, event(0xd6, 256)),
+    ]);
+    Content {
+        header,
+        tables,
+        marks,
+    }
+}
+
+// SF-100
+#[test]
+fn upstream_vector_has_upstream_digest() {
+    let content = Content::decode(&vectors::bytes_v2("accept/counted-upstream.bin")).unwrap();
+    assert_eq!(content.encode().digest.to_string(), "0e8c2c7389687df5");
 }

@@ -30,13 +30,17 @@ fn golden() -> Vec<Vector> {
     vectors::of_version(&vectors::directory().join("invalid-blobs"))
 }
 
+fn golden_file(name: &str) -> Vec<u8> {
+    std::fs::read(vectors::directory().join("invalid-blobs").join(name)).unwrap()
+}
+
 fn typical() -> InvalidBlobs {
     InvalidBlobs::new(Epoch(25), vec![blob(1, 24), blob(2, 0), blob(3, 7)]).unwrap()
 }
 
-/// Any list. An epoch of 0 leaves none in which a blob could have been found invalid.
+/// Any list of either version. An epoch of 0 leaves none in which a blob could have been found invalid.
 fn list() -> impl Strategy<Value = InvalidBlobs> {
-    (1..=u32::MAX).prop_flat_map(|epoch| {
+    (1..=u32::MAX, any::<bool>()).prop_flat_map(|(epoch, is_complete)| {
         btree_map(bytes32(), (0..epoch, event_id()), 0..6).prop_map(move |blobs: BTreeMap<_, _>| {
             let blobs = blobs
                 .into_iter()
@@ -45,7 +49,12 @@ fn list() -> impl Strategy<Value = InvalidBlobs> {
                     epoch: Epoch(epoch),
                     event_id,
                 });
-            InvalidBlobs::new(Epoch(epoch), blobs.collect()).unwrap()
+            let new = if is_complete {
+                InvalidBlobs::complete
+            } else {
+                InvalidBlobs::new
+            };
+            new(Epoch(epoch), blobs.collect()).unwrap()
         })
     })
 }
@@ -126,10 +135,43 @@ fn the_list_that_was_assembled_by_hand_is_what_the_encoder_writes() {
         },
     };
     let list = InvalidBlobs::new(Epoch(12), vec![blob(1, 11, 5), blob(2, 0, 256)]).unwrap();
-    let by_hand = golden()
-        .into_iter()
-        .find(|vector| vector.file == "accept/by-hand.bin");
-    assert_eq!(list.encode(), by_hand.unwrap().bytes);
+    assert_eq!(list.encode(), golden_file("accept/by-hand.bin"));
+    let complete = InvalidBlobs::complete(Epoch(12), vec![blob(1, 11, 5), blob(2, 0, 256)]);
+    assert_eq!(
+        complete.unwrap().encode(),
+        golden_file("accept/complete-by-hand.bin")
+    );
+}
+
+// SF-119
+#[test]
+fn complete_list_differs_only_in_version_and_digest() {
+    let (partial, complete) = (
+        golden_file("accept/typical.bin"),
+        golden_file("reject/version-2.bin"),
+    );
+    let body = 8..partial.len() - 32;
+    assert_eq!(partial[body.clone()], complete[body]);
+    let [partial, complete] = [partial, complete].map(|file| InvalidBlobs::decode(&file).unwrap());
+    assert!(complete.is_complete() && !partial.is_complete());
+    assert_ne!(partial, complete);
+    assert_ne!(partial.digest(), complete.digest());
+}
+
+// SF-114, SF-115, SF-119
+#[test]
+fn complete_list_rejects_unsorted_and_late_marks() {
+    let new = |blobs| InvalidBlobs::complete(Epoch(25), blobs).unwrap_err();
+    let error = new(vec![blob(2, 3), blob(1, 3)]);
+    assert!(
+        matches!(error, InvalidBlobsError::NotIncreasing { .. }),
+        "{error}"
+    );
+    let error = new(vec![blob(1, 24), blob(2, 25)]);
+    assert!(
+        matches!(error, InvalidBlobsError::NotBefore { .. }),
+        "{error}"
+    );
 }
 
 #[test]

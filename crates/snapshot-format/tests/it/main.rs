@@ -8,6 +8,7 @@ mod encoder;
 mod errors;
 mod golden;
 mod invalid_blobs;
+mod marks;
 mod mutations;
 mod properties;
 mod text;

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::io::Write as _;
 use std::ops::Range;
 
-use snapshot_format::{DecodeError, Decoded, Decoder, Event, Header};
+use snapshot_format::{DecodeError, Decoded, Event, Header, Item, Versioned, VersionedDecoder};
 
 use crate::common::changes::{Change, try_changes, try_document};
 use crate::common::vectors::{self, Vector};
@@ -18,10 +18,10 @@ use crate::common::{Content, decode};
 /// Tries changes to one vector.
 struct Trial<'a> {
     vector: &'a Vector,
-    decoded: Decoded,
+    decoded: Versioned<Decoded>,
     content: Content,
     /// Decoders that have the first bytes, each one more.
-    prefixes: Vec<Decoder>,
+    prefixes: Vec<VersionedDecoder>,
     /// Where sections are, and the entries of each.
     lists: Vec<Vec<Range<usize>>>,
 }
@@ -30,11 +30,12 @@ impl<'a> Trial<'a> {
     fn new(vector: &'a Vector) -> Self {
         let (mut sections, mut lists) = (Vec::new(), Vec::new());
         let (mut section, mut entry) = (0, 0);
-        let mut prefixes = vec![Decoder::new()];
+        let mut mark_ends = Vec::new();
+        let mut prefixes = vec![VersionedDecoder::new()];
         for (at, byte) in vector.bytes.iter().enumerate() {
             let mut decoder = prefixes[at].clone();
             let end = at + 1;
-            let on_event = |event: Event<'_>| match event {
+            let mut on_event = |event: Event<'_>| match event {
                 Event::Header(_) => section = end,
                 Event::SectionStart(_) => {
                     lists.push(Vec::new());
@@ -49,13 +50,24 @@ impl<'a> Trial<'a> {
                     section = end;
                 }
             };
-            decoder.push(&[*byte], on_event).unwrap();
+            let on_item = |item: Item<'_>| match item {
+                Item::Event(event) => on_event(event),
+                Item::Mark(_) => mark_ends.push(end),
+                _ => {}
+            };
+            decoder.push(&[*byte], on_item).unwrap();
             prefixes.push(decoder);
+        }
+        let decoded = decode(&vector.bytes).unwrap();
+        if decoded.version.has_marks() {
+            let (mark_len, trailer_len) = if vector.is_sealed() { (87, 8) } else { (80, 0) };
+            lists.push(mark_ends.iter().map(|end| end - mark_len..*end).collect());
+            sections.push(section..vector.bytes.len() - trailer_len);
         }
         lists.push(sections);
         Self {
             vector,
-            decoded: decode(&vector.bytes).unwrap(),
+            decoded,
             content: Content::decode(&vector.bytes).unwrap(),
             prefixes,
             lists,
@@ -79,7 +91,7 @@ impl<'a> Trial<'a> {
         false
     }
 
-    fn decode(&self, change: &Change<'_>) -> Result<Decoded, DecodeError> {
+    fn decode(&self, change: &Change<'_>) -> Result<Versioned<Decoded>, DecodeError> {
         let Range { start, end } = change.removed;
         let mut decoder = self.prefixes[start].clone();
         decoder.push(change.inserted, |_event| {})?;

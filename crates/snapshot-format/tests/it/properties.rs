@@ -9,9 +9,9 @@ use crate::common::{Content, Refused, begin, decode, transcript};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use snapshot_format::{
-    CountedHeader, CountingSink, Decoder, Encoder, EntryBlock, Epoch, EventId, Framing, Header,
-    ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, PerTable, Record, SealedHeader,
-    StoragePoolInfo, Table, ValueError, limits, max_size, size, validate,
+    CountedHeader, CountingSink, Encoder, EntryBlock, Epoch, EventId, Framing, Header, ObjectId,
+    PerObjectBlobInfo, PerObjectPooledBlobInfo, PerTable, Record, SealedHeader, StoragePoolInfo,
+    Table, ValueError, Versioned, VersionedDecoder, limits, marks_size, max_size, size, validate,
 };
 
 /// A value as the `bcs` crate reads it.
@@ -76,7 +76,7 @@ proptest! {
         let decoded = decode(&encoded.sink).unwrap();
         prop_assert_eq!(decoded.header, content.header);
         prop_assert_eq!(decoded.digest, encoded.digest);
-        prop_assert_eq!(decoded.counts, content.counts());
+        prop_assert_eq!(decoded.map(|decoded| decoded.counts), content.counts());
         prop_assert_eq!(decoded.size, encoded.sink.len() as u64);
         prop_assert_eq!(Content::decode(&encoded.sink).unwrap(), content);
     }
@@ -101,22 +101,22 @@ proptest! {
     #[test]
     fn no_bytes_make_the_decoder_panic_and_an_error_stays(
         framing in framing(),
-        begins_well in any::<bool>(),
+        version in proptest::option::of(1..=2_u32),
         bytes in vec(any::<u8>(), 0..200),
     ) {
         let mut file = Vec::new();
-        if begins_well {
+        if let Some(version) = version {
             file.extend(limits::MAGIC.to_be_bytes());
-            file.extend(limits::VERSION.to_be_bytes());
+            file.extend(version.to_be_bytes());
         }
         file.extend(&bytes);
-        let mut decoder = Decoder::new();
+        let mut decoder = VersionedDecoder::new();
         if let Err(error) = decoder.push(&file, |_event| {}) {
             prop_assert_eq!(decoder.push(&[], |_event| {}), Err(error.clone()));
             prop_assert_eq!(decoder.push(&file, |_event| {}), Err(error.clone()));
             prop_assert_eq!(decoder.end(), Err(error));
         }
-        let mut decoder = Decoder::expecting(framing);
+        let mut decoder = VersionedDecoder::expecting(framing);
         let _ = decoder.push(&file, |_event| {});
         let _ = decoder.end();
     }
@@ -176,15 +176,13 @@ proptest! {
     fn sizes_are_known_without_writing(content in content()) {
         let encoded = content.encode();
         let lengths = content.rows().map(|(_, record)| record.encode().len());
-        prop_assert_eq!(size(&content.header, lengths), encoded.sink.len() as u64);
+        let marks = content.marks.as_ref().map(Vec::len);
+        let marks = marks.map_or(0, |count| marks_size(content.framing(), count as u64));
+        prop_assert_eq!(size(&content.header, lengths) + marks, encoded.sink.len() as u64);
         prop_assert_eq!(encoded.size, encoded.sink.len() as u64);
-        prop_assert!(max_size(content.framing(), &content.counts()) >= encoded.size);
-        let mut encoder =
-            begin(&content.header, content.counts(), CountingSink::default()).unwrap();
-        for (key, record) in content.rows() {
-            encoder.record(key, record).unwrap();
-        }
-        let counted = encoder.finish().unwrap();
+        prop_assert!(max_size(content.framing(), &content.counts()) + marks >= encoded.size);
+        let encoder = begin(&content.header, content.counts(), CountingSink::default()).unwrap();
+        let counted = content.write(encoder);
         prop_assert_eq!(counted.sink.bytes, encoded.size);
         prop_assert_eq!(counted.digest, encoded.digest);
     }
@@ -207,7 +205,7 @@ proptest! {
                 rows = rest;
             }
         }
-        let encoded = encoder.finish().unwrap();
+        let encoded = content.finish(encoder);
         let expected = content.encode();
         prop_assert_eq!(encoded.sink, expected.sink);
         prop_assert_eq!(encoded.digest, expected.digest);
@@ -297,7 +295,7 @@ fn encode_rows(
     counts: PerTable<u64>,
     rows: &[LooseRow],
 ) -> Result<Vec<u8>, Refused> {
-    let mut encoder = begin(header, counts, Vec::new())?;
+    let mut encoder = begin(header, Versioned::v1(counts), Vec::new())?;
     for (table, key, value) in rows {
         encoder.entry(*table, key, value)?;
     }

@@ -7,8 +7,8 @@ pub(crate) mod vectors;
 use std::convert::Infallible;
 
 use snapshot_format::{
-    DecodeError, Decoded, Decoder, EncodeError, Encoded, Encoder, Event, Framing, Header, ObjectId,
-    PerTable, Record, Sink, Table,
+    DecodeError, Decoded, EncodeError, Encoded, Encoder, Event, FormatVersion, Framing, Header,
+    InvalidBlob, Item, ObjectId, PerTable, Record, Sink, Table, Versioned, VersionedDecoder,
 };
 
 /// The content of a snapshot, apart from how it is framed in bytes.
@@ -16,6 +16,8 @@ use snapshot_format::{
 pub(crate) struct Content {
     pub(crate) header: Header,
     pub(crate) tables: PerTable<Vec<(ObjectId, Record)>>,
+    /// `None` in version 1.
+    pub(crate) marks: Option<Vec<InvalidBlob>>,
 }
 
 impl Content {
@@ -23,8 +25,12 @@ impl Content {
         self.header.framing()
     }
 
-    pub(crate) fn counts(&self) -> PerTable<u64> {
-        PerTable::from_fn(|table| self.tables[table].len() as u64)
+    pub(crate) fn counts(&self) -> Versioned<PerTable<u64>> {
+        let tables = PerTable::from_fn(|table| self.tables[table].len() as u64);
+        match &self.marks {
+            Some(marks) => Versioned::new(tables, FormatVersion::V2, marks.len() as u64),
+            None => Versioned::v1(tables),
+        }
     }
 
     /// All rows in the order of the framing.
@@ -34,11 +40,29 @@ impl Content {
     }
 
     pub(crate) fn encode(&self) -> Encoded<Vec<u8>> {
-        let mut encoder = begin(&self.header, self.counts(), Vec::new()).unwrap();
+        self.write(begin(&self.header, self.counts(), Vec::new()).unwrap())
+    }
+
+    /// Writes all rows and marks to a new encoder.
+    pub(crate) fn write<S: Sink<Error = Infallible>>(&self, mut encoder: Encoder<S>) -> Encoded<S> {
         for (key, record) in self.rows() {
             encoder.record(key, record).unwrap();
         }
-        encoder.finish().unwrap()
+        self.finish(encoder)
+    }
+
+    /// Writes the marks to an encoder that has all rows.
+    pub(crate) fn finish<S: Sink<Error = Infallible>>(
+        &self,
+        mut encoder: Encoder<S>,
+    ) -> Encoded<S> {
+        for mark in self.marks.iter().flatten() {
+            encoder.mark(mark).unwrap();
+        }
+        let encoded = encoder.finish_versioned().unwrap();
+        let counts = Versioned::new(encoded.counts, encoded.version, encoded.marks);
+        assert_eq!(counts, self.counts());
+        encoded.base
     }
 
     pub(crate) fn bytes(&self) -> Vec<u8> {
@@ -47,15 +71,19 @@ impl Content {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut tables = PerTable::<Vec<_>>::default();
-        let decoded = decode_slices([bytes], |event| {
-            if let Event::Entry(entry) = event {
+        let mut marks = Vec::new();
+        let decoded = decode_slices([bytes], |item| match item {
+            Item::Event(Event::Entry(entry)) => {
                 let record = entry.record().expect("an entry's value was validated");
                 tables[entry.table].push((entry.key, record));
             }
+            Item::Mark(mark) => marks.push(mark),
+            _ => {}
         })?;
         Ok(Self {
             header: decoded.header,
             tables,
+            marks: decoded.version.has_marks().then_some(marks),
         })
     }
 }
@@ -63,35 +91,37 @@ impl Content {
 /// An encoder of the header's framing.
 pub(crate) fn begin<S: Sink>(
     header: &Header,
-    counts: PerTable<u64>,
+    counts: Versioned<PerTable<u64>>,
     sink: S,
 ) -> Result<Encoder<S>, EncodeError<S::Error>> {
     match header {
-        Header::Sealed(header) => Encoder::sealed(sink, header),
-        Header::Counted(header) => Encoder::counted(sink, header, counts),
+        Header::Sealed(header) => Encoder::sealed_versioned(sink, header, counts.version),
+        Header::Counted(header) => Encoder::counted_versioned(sink, header, counts),
     }
 }
 
 /// Decodes a file that comes in slices.
 pub(crate) fn decode_slices<'a>(
     slices: impl IntoIterator<Item = &'a [u8]>,
-    mut on_event: impl FnMut(Event<'_>),
-) -> Result<Decoded, DecodeError> {
-    let mut decoder = Decoder::new();
+    mut on_item: impl FnMut(Item<'_>),
+) -> Result<Versioned<Decoded>, DecodeError> {
+    let mut decoder = VersionedDecoder::new();
     for slice in slices {
-        decoder.push(slice, &mut on_event)?;
+        decoder.push(slice, &mut on_item)?;
     }
     decoder.end()
 }
 
-/// Decodes a file and throws the events away.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
-    decode_slices([bytes], |_event| {})
+/// Decodes a file and throws the items away.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Versioned<Decoded>, DecodeError> {
+    decode_slices([bytes], |_item| {})
 }
 
-/// An event that owns what it holds.
+/// An item that owns what it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Owned {
+    Version(FormatVersion),
+    Mark(InvalidBlob),
     Header(Header),
     SectionStart(Table),
     Entry(Table, ObjectId, Vec<u8>),
@@ -109,13 +139,32 @@ impl From<Event<'_>> for Owned {
     }
 }
 
-/// All that a decoder says about a file that comes in slices: events and outcome.
+impl From<Item<'_>> for Owned {
+    fn from(item: Item<'_>) -> Self {
+        match item {
+            Item::Version(version) => Self::Version(version),
+            Item::Event(event) => event.into(),
+            Item::Mark(mark) => Self::Mark(mark),
+            _ => panic!("unknown item {item:?}"),
+        }
+    }
+}
+
+/// The error, or its cause if it is in the section with the marks.
+pub(crate) fn cause(error: &DecodeError) -> &DecodeError {
+    match error {
+        DecodeError::Marks { cause, .. } => cause,
+        _ => error,
+    }
+}
+
+/// The items and the outcome of decoding a file that comes in slices.
 pub(crate) fn transcript<'a>(
     slices: impl IntoIterator<Item = &'a [u8]>,
-) -> (Vec<Owned>, Result<Decoded, DecodeError>) {
-    let mut events = Vec::new();
-    let outcome = decode_slices(slices, |event| events.push(Owned::from(event)));
-    (events, outcome)
+) -> (Vec<Owned>, Result<Versioned<Decoded>, DecodeError>) {
+    let mut items = Vec::new();
+    let outcome = decode_slices(slices, |item| items.push(Owned::from(item)));
+    (items, outcome)
 }
 
 /// An encoder's error when its sink cannot fail.

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use snapshot_format::{
-    BlobId, ChunkPosition, CountedHeader, Epoch, EventCursor, EventId, Framing, Header, ObjectId,
-    PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1,
-    PerTable, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1, Table, TransactionDigest,
+    BlobId, ChunkPosition, CountedHeader, Epoch, EventCursor, EventId, Framing, Header,
+    InvalidBlob, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
+    PerObjectPooledBlobInfoV1, PerTable, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1,
+    Table, TransactionDigest,
 };
 
 use super::Content;
@@ -147,15 +148,29 @@ fn rows(table: Table) -> impl Strategy<Value = Vec<(ObjectId, Record)>> {
         .prop_map(|rows: BTreeMap<_, _>| rows.into_iter().collect())
 }
 
-/// A snapshot of either framing.
+/// Marks in the order of their blob IDs.
+pub(crate) fn marks() -> impl Strategy<Value = Vec<InvalidBlob>> {
+    btree_map(bytes32(), (epoch(), event_id()), 0..6).prop_map(|marks| {
+        let mark = |(id, (epoch, event_id))| InvalidBlob {
+            blob_id: BlobId::new(id),
+            epoch,
+            event_id,
+        };
+        marks.into_iter().map(mark).collect()
+    })
+}
+
+/// A snapshot of either framing and either version.
 pub(crate) fn content() -> impl Strategy<Value = Content> {
     let tables = (
         rows(Table::PerObjectBlobInfo),
         rows(Table::PerObjectPooledBlobInfo),
         rows(Table::StoragePoolInfo),
     );
-    (header(), tables).prop_map(|(header, (objects, pooled, pools))| Content {
+    let marks = proptest::option::of(marks());
+    (header(), tables, marks).prop_map(|(header, (objects, pooled, pools), marks)| Content {
         header,
+        marks,
         tables: PerTable {
             per_object_blob_info: objects,
             per_object_pooled_blob_info: pooled,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 /// A line of a MANIFEST with the bytes it is about.
 #[derive(Clone, Debug)]
 pub(crate) struct Vector {
-    /// The path below the version's directory, as `accept/sealed-empty.bin`.
+    /// The path below `golden-vectors/`, as `v1/accept/sealed-empty.bin`.
     pub(crate) file: String,
     pub(crate) bytes: Vec<u8>,
     /// The file's xxhash64 with `0x` in front.
@@ -19,8 +19,9 @@ pub(crate) struct Vector {
 }
 
 impl Vector {
+    /// The manifest decides, because a later version can make a file in `reject/` valid.
     pub(crate) fn is_accepted(&self) -> bool {
-        self.file.starts_with("accept/")
+        self.offset == "-"
     }
 
     pub(crate) fn is_sealed(&self) -> bool {
@@ -63,6 +64,11 @@ pub(crate) fn bytes(file: &str) -> Vec<u8> {
     std::fs::read(directory().join("v1").join(file)).unwrap()
 }
 
+/// The bytes of one vector of version 2.
+pub(crate) fn bytes_v2(file: &str) -> Vec<u8> {
+    std::fs::read(directory().join("v2").join(file)).unwrap()
+}
+
 /// The vectors that the manifest in `directory` lists.
 pub(crate) fn of_version(directory: &Path) -> Vec<Vector> {
     let manifest = std::fs::read_to_string(directory.join("MANIFEST")).unwrap();
@@ -77,7 +83,7 @@ pub(crate) fn of_version(directory: &Path) -> Vec<Vector> {
             let bytes = std::fs::read(directory.join(file)).unwrap();
             assert_eq!(bytes.len().to_string(), size, "{file}");
             Vector {
-                file: file.to_owned(),
+                file: format!("{}/{file}", directory.file_name().unwrap().display()),
                 bytes,
                 xxh64: xxh64.to_owned(),
                 outcome: outcome.to_owned(),
