@@ -4,28 +4,32 @@
 use fuzz::Choices;
 use libfuzzer_sys::fuzz_target;
 use snapshot_format::{
-    ChunkPlan, ChunkPosition, ChunkSet, Entry, Epoch, Event, Header, ObjectId, SealedHeader, Table,
+    BlobId, ChunkPlan, ChunkPosition, ChunkSet, Entry, Epoch, Event, FormatVersion, Header,
+    InvalidBlob, Item, ObjectId, SealedHeader, Table,
 };
 
 fuzz_target!(|data: &[u8]| {
     let mut choices = Choices::new(data);
-    if choices.byte() % 4 == 0 {
-        cut(&mut choices);
+    let kind = choices.byte();
+    let version = FormatVersion::ALL[usize::from(kind / 128)];
+    if kind % 4 == 0 {
+        cut(&mut choices, version);
     } else {
-        join(&mut choices);
+        join(&mut choices, version);
     }
 });
 
 /// Requires that no chunk is longer than the limit, and that none could have taken the entry after it.
-fn cut(choices: &mut Choices<'_>) {
+fn cut(choices: &mut Choices<'_>, version: FormatVersion) {
+    let empty = if version.has_marks() { 113 } else { 103 };
     let header = SealedHeader::offline(Epoch(7));
     let length = |values: &[usize]| {
         values
             .iter()
-            .fold(103, |sum, value| sum + 41 + *value as u64)
+            .fold(empty, |sum, value| sum + 41 + *value as u64)
     };
     let limit = 80 + 2 * u64::from(choices.byte());
-    let Ok(mut plan) = ChunkPlan::new(&header, limit) else {
+    let Ok(mut plan) = ChunkPlan::new_versioned(&header, version, limit) else {
         assert!(length(&[]) > limit);
         return;
     };
@@ -50,8 +54,9 @@ fn cut(choices: &mut Choices<'_>) {
 }
 
 /// Requires that a set is accepted exactly if it has all chunks of one snapshot in order, and their entries ascend.
-fn join(choices: &mut Choices<'_>) {
-    let (mut headers, mut entries) = (Vec::new(), Vec::new());
+/// Marks count as the entries of a fourth table.
+fn join(choices: &mut Choices<'_>, version: FormatVersion) {
+    let (mut headers, mut entries, mut versions) = (Vec::new(), Vec::new(), Vec::new());
     let mut set = ChunkSet::new();
     let mut accepted = true;
     while !choices.is_empty() && accepted {
@@ -64,11 +69,25 @@ fn join(choices: &mut Choices<'_>) {
                 count: 1 + u32::from(choice / 4 % 4),
             };
             headers.push(header);
-            set.admit(&Event::Header(&Header::Sealed(header)))
+            let version = if choice / 16 == 6 {
+                FormatVersion::V1
+            } else {
+                version
+            };
+            versions.push(version);
+            set.admit_item(&Item::Version(version))
+                .and_then(|()| set.admit(&Event::Header(&Header::Sealed(header))))
+        } else if version.has_marks() && choice >= 224 {
+            let mut value = [0; InvalidBlob::VALUE_LEN];
+            value[5] = 32;
+            let mark =
+                InvalidBlob::decode(BlobId::new([choice; 32]), &value).expect("a valid mark");
+            entries.push((3, mark.key()));
+            set.admit_item(&Item::Mark(mark))
         } else {
             let table = Table::ALL[usize::from(choice % 3)];
             let key = ObjectId::new([choice / 3; 32]);
-            entries.push((table, key));
+            entries.push((choice % 3, key));
             set.admit(&Event::Entry(Entry {
                 table,
                 key,
@@ -85,7 +104,9 @@ fn join(choices: &mut Choices<'_>) {
     let is_next = |(index, header): (u32, &SealedHeader)| {
         header.chunk == ChunkPosition { index, count } && whole(header) == whole(&headers[0])
     };
-    let fits = (0..).zip(&headers).all(is_next) && entries.is_sorted_by(|a, b| a < b);
+    let fits = (0..).zip(&headers).all(is_next)
+        && entries.is_sorted_by(|a, b| a < b)
+        && versions.is_sorted_by(|a, b| a == b);
     assert_eq!(accepted, fits, "{headers:?} {entries:?}");
     if accepted {
         let expected = headers.first().filter(|_| headers.len() == count as usize);

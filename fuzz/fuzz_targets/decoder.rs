@@ -1,15 +1,27 @@
-//! Decodes any bytes as a file. How they are sliced must not matter, and an accepted file must encode to itself.
+//! Decodes any bytes as a file of any version. How they are sliced must not matter, and an accepted file must encode to itself.
 #![no_main]
 
 use fuzz as _;
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
-use snapshot_format::{ContentHasher, DecodeError, Decoded, Decoder, Encoder, Event, Header};
+use snapshot_format::{
+    ContentHasher, DecodeError, Decoded, Decoder, Encoder, Event, Header, Item, Versioned,
+    VersionedDecoder,
+};
 
 fuzz_target!(|file: &[u8]| {
     let whole = read([file]);
     // Slices have 1 to 256 bytes.
     let slice = 1 + usize::from(file.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte)));
     assert_eq!(read(file.chunks(slice)), whole);
+    // The decoder of version 1 must accept the same files, except for those with marks.
+    let mut old = Decoder::new();
+    let _ = old.push(file, |_event| {});
+    let without_marks = whole
+        .1
+        .as_ref()
+        .ok()
+        .filter(|decoded| !decoded.version.has_marks());
+    assert_eq!(old.end().ok(), without_marks.map(|decoded| decoded.base));
     if let (_, Ok(decoded)) = whole {
         encodes_to_itself(file, &decoded);
     }
@@ -25,19 +37,24 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
     }
 });
 
-/// Returns all events of the decoder in a row, and its result.
-fn read<'a>(slices: impl IntoIterator<Item = &'a [u8]>) -> (Vec<u8>, Result<Decoded, DecodeError>) {
-    let mut decoder = Decoder::new();
+/// Returns all items of the decoder in a row, and its result.
+fn read<'a>(
+    slices: impl IntoIterator<Item = &'a [u8]>,
+) -> (Vec<u8>, Result<Versioned<Decoded>, DecodeError>) {
+    let mut decoder = VersionedDecoder::new();
     let mut events = Vec::new();
     for slice in slices {
-        let pushed = decoder.push(slice, |event| match event {
-            Event::Header(header) => events.push(header.framing() as u8),
-            Event::SectionStart(table) => events.extend([b'<', table as u8]),
-            Event::Entry(entry) => {
+        let pushed = decoder.push(slice, |item| match item {
+            Item::Version(version) => events.push(version as u8),
+            Item::Event(Event::Header(header)) => events.push(header.framing() as u8),
+            Item::Event(Event::SectionStart(table)) => events.extend([b'<', table as u8]),
+            Item::Event(Event::Entry(entry)) => {
                 events.extend(entry.key.as_bytes());
                 events.extend(entry.value);
             }
-            Event::SectionEnd(table) => events.extend([b'>', table as u8]),
+            Item::Event(Event::SectionEnd(table)) => events.extend([b'>', table as u8]),
+            Item::Mark(mark) => events.extend(mark.blob_id.as_bytes().iter().chain(&mark.value())),
+            _ => unreachable!("unknown item {item:?}"),
         });
         if pushed.is_err() {
             break;
@@ -46,18 +63,21 @@ fn read<'a>(slices: impl IntoIterator<Item = &'a [u8]>) -> (Vec<u8>, Result<Deco
     (events, decoder.end())
 }
 
-fn encodes_to_itself(file: &[u8], decoded: &Decoded) {
+fn encodes_to_itself(file: &[u8], decoded: &Versioned<Decoded>) {
+    let counts = decoded.map(|decoded| decoded.counts);
     let encoder = match &decoded.header {
-        Header::Sealed(header) => Encoder::sealed(Vec::new(), header),
-        Header::Counted(header) => Encoder::counted(Vec::new(), header, decoded.counts),
+        Header::Sealed(header) => Encoder::sealed_versioned(Vec::new(), header, decoded.version),
+        Header::Counted(header) => Encoder::counted_versioned(Vec::new(), header, counts),
     };
     let mut encoder = encoder.expect("a header that was accepted");
     let mut content = ContentHasher::new();
-    let rows = Decoder::new().push(file, |event| {
-        content.event(&event);
-        if let Event::Entry(entry) = event {
+    let rows = VersionedDecoder::new().push(file, |item| {
+        content.item(&item);
+        if let Item::Event(Event::Entry(entry)) = item {
             let record = entry.record().expect("a value that was accepted");
             encoder.record(&entry.key, &record).expect("rows in order");
+        } else if let Item::Mark(mark) = item {
+            encoder.mark(&mark).expect("marks in order");
         }
     });
     rows.expect("a file that was accepted");
@@ -76,10 +96,12 @@ fn encodes_to_itself(file: &[u8], decoded: &Decoded) {
 /// Replaces wrong bytes by those that the decoder expects, error after error. Returns the new length of the file.
 fn repair(file: &mut [u8], mut size: usize) -> usize {
     for _ in 0..8 {
-        let mut decoder = Decoder::new();
-        let _ = decoder.push(&file[..size], |_event| {});
-        let Err(error) = decoder.end() else {
-            break;
+        let mut decoder = VersionedDecoder::new();
+        let _ = decoder.push(&file[..size], |_item| {});
+        let error = match decoder.end() {
+            Ok(_) => break,
+            Err(DecodeError::Marks { cause, .. }) => *cause,
+            Err(error) => error,
         };
         let at = error.location().offset as usize;
         let mut put = |bytes: &[u8]| {

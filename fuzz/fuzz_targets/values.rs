@@ -1,4 +1,4 @@
-//! Decodes any bytes as a value, a merge operand or a header. The result must be that of serde, and encode to the same bytes.
+//! Decodes any bytes as a value, a mark, a merge operand or a header. The result must be that of serde, and encode to the same bytes.
 #![no_main]
 
 use fuzz as _;
@@ -8,8 +8,8 @@ use node_tables::merge::{
 };
 use node_tables::{BlobInfo, StoredEventCursor};
 use snapshot_format::{
-    Encoder, Epoch, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record, SealedHeader,
-    StoragePoolInfo, Table, validate,
+    BlobId, Encoder, Epoch, EventId, InvalidBlob, ObjectId, PerObjectBlobInfo,
+    PerObjectPooledBlobInfo, Record, SealedHeader, StoragePoolInfo, Table, validate,
 };
 
 fuzz_target!(|data: &[u8]| {
@@ -31,6 +31,7 @@ fuzz_target!(|data: &[u8]| {
         }};
     }
     match kind % 11 {
+        _ if *kind >= 254 => mark(bytes),
         0 => in_table(Table::PerObjectBlobInfo, bytes, || {
             check!(PerObjectBlobInfo).map(Record::PerObjectBlobInfo)
         }),
@@ -51,6 +52,14 @@ fuzz_target!(|data: &[u8]| {
             < header.chunk.count)),
     }
 });
+
+fn mark(value: &[u8]) {
+    let read = InvalidBlob::decode(BlobId::ZERO, value).ok();
+    let expected = bcs::from_bytes::<(u8, Epoch, EventId)>(value).ok();
+    let fields = read.map(|mark| (0, mark.epoch, mark.event_id));
+    assert_eq!(fields, expected.filter(|(variant, ..)| *variant == 0));
+    assert!(read.is_none_or(|mark| mark.value() == value));
+}
 
 /// Requires that a table accepts exactly the bytes that decode to a record, and that both give the same snapshot.
 fn in_table(table: Table, value: &[u8], typed: impl FnOnce() -> Option<Record>) {

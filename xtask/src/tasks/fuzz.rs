@@ -13,9 +13,11 @@ use super::setup::{self, CARGO_FUZZ, Install};
 use crate::{cargo, print, repo};
 
 /// Targets with more directories of first inputs than their corpus and their own one in `fuzz/seeds`.
-const SEEDS: [(&str, &str); 3] = [
+const SEEDS: [(&str, &str); 5] = [
     ("decoder", "golden-vectors/v1/accept"),
     ("decoder", "golden-vectors/v1/reject"),
+    ("decoder", "golden-vectors/v2/accept"),
+    ("decoder", "golden-vectors/v2/reject"),
     ("documents", "golden-vectors/trust"),
 ];
 
