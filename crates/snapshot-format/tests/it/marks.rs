@@ -172,12 +172,12 @@ fn split(content: &Content, header: &SealedHeader, limit: u64) -> Vec<Content> {
     };
     for row in content.rows() {
         add(row.1.encode().len(), &|chunk| {
-            chunk.tables[row.1.table()].push(row.clone())
+            chunk.tables[row.1.table()].push(*row);
         });
     }
     for mark in content.marks.iter().flatten() {
         add(InvalidBlob::VALUE_LEN, &|chunk| {
-            chunk.marks.as_mut().unwrap().push(*mark)
+            chunk.marks.as_mut().unwrap().push(*mark);
         });
     }
     assert_eq!(plan.chunks() as usize, chunks.len());
