@@ -4,7 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::{TempDir, blob_snapshot, content_digest, fixture, names, run, temp_dir};
+use crate::common::{
+    TempDir, blob_snapshot, command, content_digest, fixture, names, run, temp_dir,
+};
 
 /// The file that marks a database in which an interrupted restore left tables without their rows.
 const UNFINISHED: &str = "RESTORE-UNFINISHED";
@@ -112,12 +114,12 @@ fn no_restore_that_was_interrupted_is_taken_for_whole() {
             continue;
         }
         marked += 1;
-        for command in ["create", "check", "digest", "fingerprint", "dump"] {
-            let outcome = run(blob_snapshot().current_dir(&dir).arg(command).arg(&db)).exits(3);
+        for name in ["create", "check", "digest", "fingerprint", "dump"] {
+            let outcome = run(blob_snapshot().current_dir(&dir).arg(name).arg(&db)).exits(3);
             assert!(
                 outcome.stderr.contains("is not complete")
                     && outcome.stderr.contains("`blob-snapshot restore "),
-                "{commit}, {command}: {}",
+                "{commit}, {name}: {}",
                 outcome.stderr
             );
         }
@@ -142,7 +144,7 @@ fn the_same_restore_finishes_each_that_was_interrupted() {
         let mut restore = blob_snapshot();
         restore.arg("restore").arg(fixture("counted.bin"));
         restore.arg("--db").arg(&db);
-        if db.exists() {
+        if db.join("CURRENT").exists() {
             restore.arg("--replace-tables");
         }
         run(&mut restore).exits(0);
@@ -177,4 +179,66 @@ fn a_fetch_that_was_interrupted_goes_on() {
         );
     }
     assert!(resumed > 0, "nothing was there before");
+}
+
+/// The copy of the directory of `b37466a`, the first release with fingerprints, lists and stores on record.
+fn stored_documents() -> TempDir {
+    let (_, dir) = stored()
+        .into_iter()
+        .find(|(commit, _)| commit == "b37466a")
+        .expect("recorded");
+    dir
+}
+
+#[test]
+fn stored_fingerprint_is_read_and_reproduced() {
+    let dir = stored_documents();
+    command(dir.path(), "compare fingerprint.json counted.bin").exits(0);
+    let again = command(dir.path(), "-q fingerprint counted.bin").exits(0);
+    assert_eq!(
+        again.stdout,
+        fs::read(dir.path().join("fingerprint.json")).expect("recorded")
+    );
+}
+
+#[test]
+fn stored_list_is_read_and_restored() {
+    let dir = stored_documents();
+    let json = command(dir.path(), "--json digest invalid_blobs.bin")
+        .exits(0)
+        .json();
+    let list = &json["inputs"][0]["invalid_blobs"];
+    assert_eq!(
+        list["digest"],
+        "b6749519baa7d2296540805b70b9c24f5040cac2fd77885d613eeb8f8909a099"
+    );
+    assert_eq!(list["complete"], false);
+
+    // The list belongs to the snapshot of the real node.
+    fs::copy(
+        fixture("../real-node/snapshot.bin"),
+        dir.path().join("real.bin"),
+    )
+    .expect("copied");
+    command(
+        dir.path(),
+        "restore real.bin --db new --invalid-blobs invalid_blobs.bin",
+    )
+    .exits(0);
+    let json = command(dir.path(), "--json digest new --format-version 2")
+        .exits(0)
+        .json();
+    assert_eq!(json["inputs"][0]["counts"]["invalid_blobs"], 2);
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn stored_store_serves_its_snapshot_and_list() {
+    let dir = stored_documents();
+    let fetch = "fetch --from store -o new.bin --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
+    command(dir.path(), fetch).exits(0);
+    assert_eq!(digest(&dir.path().join("new.bin")), content_digest());
+    command(dir.path(), "verify new.invalid-blobs --expect-epoch 11").exits(0);
+    let again = command(dir.path(), "publish new.bin --to store").exits(0);
+    assert!(again.text().contains("all of it is there"), "{again:?}");
 }
