@@ -54,9 +54,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     print::heading("build");
     // The whole workspace is selected, as everywhere, so that dependencies have the same features and are not compiled again.
     let selection = ["--workspace", "--bin=blob-snapshot"];
+    // `cargo auditable` passes the option on to commands that it runs in other directories.
+    let optimized = OPTIMIZED.replacen('=', &format!("={}/", sh.current_dir().display()), 1);
     cmd!(
         sh,
-        "cargo auditable build --locked --release {OPTIMIZED} {selection...}"
+        "cargo auditable build --locked --release {optimized} {selection...}"
     )
     .run()?;
     let target = cargo::metadata(&sh)?.target_directory;
@@ -85,6 +87,18 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         test(&sh, &package, &target.join("dist-test"))?;
     }
     Ok(())
+}
+
+/// Builds and unpacks the package and the archive, and runs the main job with each. This does not need root.
+pub(crate) fn run_unpacked(sh: &Shell, yes: bool) -> Result<()> {
+    run(&Options { test: false, yes })?;
+    let root = sh.current_dir();
+    let script = root.join("xtask/src/tasks/dist_unpacked.sh");
+    let fixtures = root.join("crates/snapshot-store/tests/fixtures/node-b");
+    let dist = cargo::metadata(sh)?.target_directory.join("dist");
+    let scratch = sh.create_temp_dir()?;
+    let _here = sh.push_dir(scratch.path());
+    Ok(cmd!(sh, "sh {script} {dist} {fixtures}").run()?)
 }
 
 /// Generates the files that the repository does not have in the form in which they are installed, where

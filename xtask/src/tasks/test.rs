@@ -14,7 +14,7 @@ use clap::builder::PossibleValuesParser;
 use xshell::{Shell, cmd};
 
 use super::setup::{self, Install};
-use super::{api, fuzz, linking, second_opinion, structure};
+use super::{api, dist, fuzz, linking, second_opinion, structure};
 use crate::{cargo, golden, print, repo};
 
 #[derive(Debug, Default, clap::Args)]
@@ -67,10 +67,11 @@ faults | some of the fault campaign
 linking | a node can link the libraries
 rustdoc | the documentation builds | \
     RUSTDOCFLAGS='-D warnings' cargo doc --locked --release --workspace --no-deps
-api | what libraries offer is as listed in api/";
+api | what libraries offer is as listed in api/
+package | it builds, and runs the main job when unpacked";
 
 /// The steps that run only with `--all` or `--only`: each needs a build of its own, or is a campaign of minutes.
-const ONLY_WITH_ALL: [&str; 9] = [
+const ONLY_WITH_ALL: [&str; 10] = [
     "deny",
     "without-rocksdb",
     "fuzz",
@@ -80,6 +81,7 @@ const ONLY_WITH_ALL: [&str; 9] = [
     "linking",
     "rustdoc",
     "api",
+    "package",
 ];
 
 /// A part of the names of the tests that simulate clusters.
@@ -105,6 +107,7 @@ fn run_task(sh: &Shell, options: &Options, name: &str) -> Result<()> {
         "faults" => faults(sh),
         "linking" => linking::run(sh),
         "api" => api::run(true, "release"),
+        "package" => dist::run_unpacked(sh, options.yes),
         _ => bail!("there is no such step"),
     }
 }

@@ -1,0 +1,21 @@
+#!/bin/sh
+# Run by the step `package` of `cargo xtask test --all`, in an empty directory: unpacks the package and the archive in DIST,
+# and runs the main job with each. FIXTURES has the snapshots of one node.
+set -eu
+dist=$1 fixtures=$2
+
+dpkg-deb --extract "$dist"/blob-snapshot_*.deb package
+mkdir archive
+tar --extract --file "$dist"/blob-snapshot_*.tar.gz --directory archive --strip-components=1
+(cd "$dist" && sha256sum --check SHA256SUMS)
+
+for root in package archive; do
+    program=$root/usr/bin/blob-snapshot
+    "$program" --version
+    "$program" restore "$fixtures/counted-v2.bin" --db "$root.db" \
+        --expect-content "$(sed -n 's/^content_v2 //p' "$fixtures/v2.txt")"
+    "$program" check "$root.db"
+    "$program" create "$root.db" --epoch 11 --format-version 2 --output "$root.bin"
+    "$program" verify "$root.bin"
+    cmp "$root.bin" "$fixtures/sealed-v2.bin"
+done
