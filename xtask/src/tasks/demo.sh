@@ -122,12 +122,24 @@ find cluster -name "checkpoint_epoch_$last" -o -name "snapshot_epoch_$last.bin" 
 show blob-snapshot digest $(cat .kept)
 [ "$(cut -d ' ' -f 1 .shown | uniq | wc -l)" -eq 1 ] || fail "these nodes must have the same rows"
 
+heading "8. Format version 2: create, verify and restore"
+echo "
+    Version 2 adds the marks of invalid blobs, so this one file is all that a node needs after it lost its database.
+"
+second=snapshot_epoch_$epoch.v2.bin
+show blob-snapshot create --db "$checkpoint" --output "$second" --format-version 2 --framing counted \
+    --event-tx-digest "${event%:*}" --event-seq "${event#*:}" --next-event-index "$next"
+content=$(sed -n 's/^content digest \([0-9a-f]*\).*/\1/p' .shown)
+show blob-snapshot verify "$second" --expect-content "$content"
+show blob-snapshot restore "$second" --db restored --expect-content "$content"
+show blob-snapshot digest --epoch "$epoch" "$second" restored
+
 heading "What you saw"
 echo "
     A node keeps what it knows about blobs in RocksDB. At an epoch boundary three of its tables are the same on every
     honest node, so all of them print the same content digest, and write the same bytes in the same framing. You made
-    such tables, wrote their snapshot in both framings, had two independent decoders verify it, saw a damaged copy
-    refused, and saw a cluster agree at every boundary, crashes or not.
+    such tables, wrote their snapshot in both framings, had two independent decoders verify it, saw a corrupt copy
+    rejected, saw a cluster agree at every boundary despite crashes, and restored a database from a version 2 snapshot.
 
     All of it is in $(pwd)
     \`blob-snapshot --help\` shows the rest; docs/format.md describes the bytes."
