@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 use snapshot_file::publish::{PublishError, PublishWarning};
 use snapshot_file::{ReadError, SnapshotSummary, with_causes};
-use snapshot_format::{BlobId, Epoch, Header, InvalidBlobs, Versioned};
+use snapshot_format::{BlobId, Epoch, FormatVersion, Header, InvalidBlobs, Versioned};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use super::part::Prefix;
@@ -108,6 +108,7 @@ pub struct Found {
     pub blob_id: BlobId,
     pub size: u64,
     pub header: Header,
+    pub version: FormatVersion,
     /// Whether rows can be verified one by one. If no source has the metadata for that, all of it is proven at the end:
     /// what [`find`](crate::find) returns then is not.
     pub rows: bool,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 use snapshot_file::with_causes;
-use snapshot_format::{BlobId, Epoch, Framing, Header};
+use snapshot_format::{BlobId, Epoch, FormatVersion, Framing, Header};
 use snapshot_trust::{Certificate, Committee, ShardCount, Threshold, judge};
 
 use super::interface::{FetchError, FetchOptions, Found, Refusal};
@@ -210,18 +210,28 @@ impl Candidate {
     }
 
     /// Describes the blob to the caller, with what its header says.
-    pub(super) const fn found(&self, size: u64, header: Header, rows: bool) -> Found {
+    pub(super) const fn found(
+        &self,
+        size: u64,
+        (header, version): (Header, FormatVersion),
+        rows: bool,
+    ) -> Found {
         Found {
             blob_id: self.blob_id,
             size,
             header,
+            version,
             rows,
             signed: self.signed,
         }
     }
 
     /// Fails if a snapshot with this header will not do.
-    pub(super) fn check(&self, header: &Header, options: &FetchOptions) -> Result<(), FetchError> {
+    pub(super) fn check(
+        &self,
+        (header, _): &(Header, FormatVersion),
+        options: &FetchOptions,
+    ) -> Result<(), FetchError> {
         let refuse = |refusal| Err(FetchError::Unfit(refusal));
         let got = header.epoch();
         let certified = self.certified.map(|(epoch, _)| epoch);

@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Instant;
 
 use snapshot_file::{Progress, ReadError, encode_blob, filesystem};
-use snapshot_format::{BlobId, Event as Element, Header, Item, VersionedDecoder};
+use snapshot_format::{BlobId, Event as Element, FormatVersion, Header, Item, VersionedDecoder};
 use snapshot_trust::{BlobMetadata, Committee, ShardCount};
 use tokio::runtime::Runtime;
 use tokio::task::yield_now;
@@ -302,25 +302,26 @@ pub(super) fn refuse_if_damaged(candidate: &Candidate, error: FetchError) -> Fet
 }
 
 /// Reads the header of a proven blob. A blob without one is no snapshot.
-pub(super) fn header(file: &File, blob_id: BlobId) -> Result<Header, FetchError> {
+pub(super) fn header(file: &File, blob_id: BlobId) -> Result<(Header, FormatVersion), FetchError> {
     let mut beginning = vec![0; file.metadata()?.len().min(HEADER_LENGTH) as usize];
     file.read_exact_at(&mut beginning, 0)?;
     header_in(&beginning).map_err(|error| FetchError::unsound(blob_id, error))
 }
 
-/// Reads the header at the beginning of a snapshot.
-pub(super) fn header_in(beginning: &[u8]) -> Result<Header, ReadError> {
+/// Reads the header and the format version at the beginning of a snapshot.
+pub(super) fn header_in(beginning: &[u8]) -> Result<(Header, FormatVersion), ReadError> {
     let mut header = None;
     let mut decoder = VersionedDecoder::new();
-    let pushed = decoder.push(beginning, |item| {
-        if let Item::Event(Element::Header(found)) = item {
-            header = Some(*found);
-        }
+    let mut version = FormatVersion::V1;
+    let pushed = decoder.push(beginning, |item| match item {
+        Item::Version(found) => version = found,
+        Item::Event(Element::Header(found)) => header = Some(*found),
+        _ => {}
     });
     if let Some(header) = header {
-        return Ok(header);
+        return Ok((header, version));
     }
     pushed?;
     // Without a header, `end` fails and says what is wrong.
-    Ok(decoder.end()?.header)
+    Ok((decoder.end()?.header, version))
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use snapshot_file::with_causes;
-use snapshot_format::Header;
+use snapshot_format::{FormatVersion, Header};
 use tokio::time::{sleep, timeout};
 
 use super::interface::FetchError;
@@ -29,7 +29,7 @@ struct Offer<'a> {
     source: usize,
     place: Place<'a>,
     size: u64,
-    header: Header,
+    header: (Header, FormatVersion),
 }
 
 impl Session<'_> {
