@@ -14,4 +14,5 @@ mod merge;
 mod node;
 mod opening;
 mod restore;
+mod running;
 mod view;

@@ -31,4 +31,5 @@ mod report;
 mod restore;
 mod stored;
 mod support;
+mod version_2;
 mod zst;
