@@ -1,13 +1,13 @@
-//! Rows of all three tables in one set of columns, for queries, spreadsheets and other programs. The command line
+//! Rows of all tables in one set of columns, for queries, spreadsheets and other programs. The command line
 //! writes them in several formats.
 
 use std::fmt;
 
 use serde::Serialize;
-use serde::ser::Serializer;
+use serde::ser::{SerializeMap as _, Serializer};
 use snapshot_format::{BlobId, Epoch, ObjectId, Record, Table, TransactionDigest};
 
-use crate::fields::RowFields;
+use crate::row::Row;
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,15 +101,34 @@ impl Columns {
     /// Puts a row into columns.
     #[must_use]
     pub fn new(key: ObjectId, record: &Record) -> Self {
-        let row = RowFields::new(record);
+        let mut cells = [Cell::Table(record.table()); COLUMNS];
+        let [_, rest @ ..] = &mut cells;
+        *rest = Row::Object(key, *record).cells();
+        Self(cells)
+    }
+
+    /// The cells, in the order of [`NAMES`].
+    #[must_use]
+    pub const fn cells(&self) -> &[Cell; COLUMNS] {
+        &self.0
+    }
+}
+
+impl Row {
+    /// The cells after the first column, which is [`Self::table`], in the order of [`NAMES`].
+    #[must_use]
+    pub fn cells(&self) -> [Cell; COLUMNS - 1] {
+        let row = self.values();
         let epoch = |epoch: Option<Epoch>| epoch.map_or(Cell::Null, Cell::Epoch);
         let flag = |flag: Option<bool>| flag.map_or(Cell::Null, Cell::Flag);
         let digest = row.event.map(|event| event.tx_digest);
         let number = row.event.map(|event| event.event_seq);
-        Self([
-            Cell::Table(record.table()),
-            Cell::Object(key),
-            row.blob_id.map_or(Cell::Null, Cell::Blob),
+        [
+            match self {
+                Self::Object(key, _) => Cell::Object(*key),
+                Self::Mark(mark) => Cell::Blob(mark.blob_id),
+            },
+            self.blob_id().map_or(Cell::Null, Cell::Blob),
             epoch(row.registered_epoch),
             epoch(row.certified_epoch),
             epoch(row.start_epoch),
@@ -119,13 +138,20 @@ impl Columns {
             row.storage_pool_id.map_or(Cell::Null, Cell::Object),
             digest.map_or(Cell::Null, Cell::Transaction),
             number.map_or(Cell::Null, Cell::Number),
-        ])
+        ]
     }
+}
 
-    /// The cells, in the order of [`NAMES`].
-    #[must_use]
-    pub const fn cells(&self) -> &[Cell; COLUMNS] {
-        &self.0
+/// Serializes the same object as [`Columns`].
+impl Serialize for Row {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let [(first, _), rest @ ..] = &NAMES;
+        let mut map = serializer.serialize_map(Some(COLUMNS))?;
+        map.serialize_entry(first, &self.table())?;
+        for ((name, _), cell) in rest.iter().zip(self.cells()) {
+            map.serialize_entry(name, &cell)?;
+        }
+        map.end()
     }
 }
 

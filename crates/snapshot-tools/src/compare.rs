@@ -1,23 +1,74 @@
 //! Compares the fingerprints of several snapshots: which of them agree, and where the others differ.
 //!
 //! Only complete digests decide whether snapshots agree. Shortened ones serve to find the difference, as closely as the
-//! fingerprints show it. Fingerprints of different epochs are not compared with each other.
+//! fingerprints show it. Fingerprints of different epochs are not compared with each other. If the format versions differ,
+//! the three tables decide which inputs agree.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde::Serialize;
-use snapshot_format::{ContentDigest, Epoch, ObjectId, Record, Table};
+use serde::ser::SerializeStruct as _;
+use serde::{Serialize, Serializer};
+use snapshot_format::{ContentDigest, Epoch, ObjectId, Table};
 
-use crate::fields::{FieldChange, changes};
+use crate::fields::{FieldChange, FieldValue};
+use crate::fingerprint::tree::{content_of, row_digest};
 use crate::fingerprint::{
     Fingerprint, Focus, InputKind, Part, PartDigest, Prefix, RangePrint, RowDigest, RowPrint,
+    VersionedFingerprint,
 };
 use crate::groups::{by_epoch, by_key, largest_first};
 use crate::header::{HeaderDifference, HeaderFacts, Origin};
+use crate::row::Row;
 use crate::side::Sides;
+use crate::table::AnyTable;
+
+/// As [`OfEpoch`], for inputs of any version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct VersionedEpoch {
+    pub epoch: Option<Epoch>,
+    /// The inputs grouped by their rows; by the three tables alone if `versions_differ`.
+    #[serde(flatten)]
+    pub vote: Vote,
+    pub headers: Vec<HeaderOutlier>,
+    pub unsaid: Vec<Unsaid>,
+    /// Whether the inputs have different format versions.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub versions_differ: bool,
+    /// If the versions differ: the version 2 inputs of the first group, grouped by their marks, unless these agree.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub marks: Option<Vote>,
+}
+
+/// Inputs grouped by their rows. The fields mean the same as in [`OfEpoch`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Vote {
+    pub groups: Vec<VersionedGroup>,
+    pub has_majority: bool,
+}
+
+/// As [`Group`], for inputs of any version. If only the three tables are compared, `content` is their version 1 digest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct VersionedGroup {
+    pub content: ContentDigest,
+    pub members: Vec<usize>,
+    pub tables: Vec<VersionedDifference>,
+}
+
+/// As [`TableDifference`], for any table. The keys in `located` are serialized as [`AnyTable::id`] converts them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VersionedDifference {
+    pub table: AnyTable,
+    pub rows: Sides<u64>,
+    pub inputs: Sides<usize>,
+    pub located: Located,
+}
 
 /// The result of [`compare`]. Inputs are given by their index in the list of fingerprints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -128,32 +179,117 @@ impl TableDifference {
     /// The range to take fingerprints of next; `None` if the difference is known completely.
     #[must_use]
     pub fn next(&self) -> Option<Focus> {
-        let prefix = match &self.located {
-            Located::Unknown | Located::Elsewhere { .. } => Prefix::EMPTY,
-            Located::Ranges { differing, .. } => differing.first()?.prefix,
-            Located::Keys { only, differ } => {
-                let mut keys = differ.iter().chain(&only.a).chain(&only.b);
-                Prefix::from(*keys.next()?)
-            }
-            Located::Row { .. } => return None,
-        };
-        Some(Focus::Range(self.table, prefix))
+        Some(Focus::Range(self.table, self.located.next()?))
     }
 }
 
-/// Compares fingerprints.
+impl Located {
+    /// The prefix of the keys to examine next; `None` if the difference is known completely.
+    #[must_use]
+    pub fn next(&self) -> Option<Prefix> {
+        match self {
+            Self::Unknown | Self::Elsewhere { .. } => Some(Prefix::EMPTY),
+            Self::Ranges { differing, .. } => Some(differing.first()?.prefix),
+            Self::Keys { only, differ } => {
+                let mut keys = differ.iter().chain(&only.a).chain(&only.b);
+                Some(Prefix::from(*keys.next()?))
+            }
+            Self::Row { .. } => None,
+        }
+    }
+}
+
+impl VersionedEpoch {
+    /// Whether all inputs have the same version, rows and header fields.
+    #[must_use]
+    pub fn agree(&self) -> bool {
+        self.vote.groups.len() <= 1 && self.headers.is_empty() && !self.versions_differ
+    }
+}
+
+impl Serialize for VersionedDifference {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        #[serde(tag = "found", rename_all = "snake_case")]
+        enum WithIds<'a> {
+            Keys {
+                only: Sides<Vec<FieldValue>>,
+                differ: Vec<FieldValue>,
+            },
+            Row {
+                key: FieldValue,
+                fields: &'a [FieldChange],
+            },
+            #[serde(untagged)]
+            Other(&'a Located),
+        }
+        let ids = |keys: &[ObjectId]| keys.iter().map(|key| self.table.id(*key)).collect();
+        let located = match &self.located {
+            Located::Keys { only, differ } => WithIds::Keys {
+                only: Sides::new(ids(&only.a), ids(&only.b)),
+                differ: ids(differ),
+            },
+            Located::Row { key, fields } => WithIds::Row {
+                key: self.table.id(*key),
+                fields,
+            },
+            other => WithIds::Other(other),
+        };
+        let mut fields = serializer.serialize_struct("TableDifference", 4)?;
+        fields.serialize_field("table", &self.table)?;
+        fields.serialize_field("rows", &self.rows)?;
+        fields.serialize_field("inputs", &self.inputs)?;
+        fields.serialize_field("located", &located)?;
+        fields.end()
+    }
+}
+
+/// Compares fingerprints of any version. Returns one comparison for each epoch, as in [`Comparison::epochs`].
 #[must_use]
-pub fn compare(prints: &[Fingerprint]) -> Comparison {
+pub fn compare_versioned(prints: &[VersionedFingerprint]) -> Vec<VersionedEpoch> {
     let mut groups = by_epoch(prints.iter().enumerate(), |(_, print)| facts(print).epoch());
     largest_first(&mut groups);
-    let epochs = groups.iter().map(|it| of_epoch(it.key, &it.members));
+    groups
+        .iter()
+        .map(|it| of_epoch(it.key, &it.members))
+        .collect()
+}
+
+/// Compares fingerprints of version 1.
+#[must_use]
+pub fn compare(prints: &[Fingerprint]) -> Comparison {
+    let table = |it: VersionedDifference| match it.table {
+        AnyTable::Objects(table) => Some(TableDifference {
+            table,
+            rows: it.rows,
+            inputs: it.inputs,
+            located: it.located,
+        }),
+        AnyTable::Marks => None,
+    };
+    let group = |it: VersionedGroup| Group {
+        content: it.content,
+        members: it.members,
+        tables: it.tables.into_iter().filter_map(table).collect(),
+    };
+    let prints: Vec<_> = prints.iter().cloned().map(Into::into).collect();
+    let epochs = compare_versioned(&prints).into_iter().map(|it| OfEpoch {
+        epoch: it.epoch,
+        groups: it.vote.groups.into_iter().map(group).collect(),
+        has_majority: it.vote.has_majority,
+        headers: it.headers,
+        unsaid: it.unsaid,
+    });
     Comparison {
         epochs: epochs.collect(),
     }
 }
 
+/// The index of an input, and its fingerprint.
+type Member<'a> = (usize, &'a VersionedFingerprint);
+
 /// The known fields of the header in a fingerprint.
-fn facts(print: &Fingerprint) -> HeaderFacts {
+fn facts(print: &VersionedFingerprint) -> HeaderFacts {
     let origin = match print.kind {
         InputKind::Database => Origin::Assumed,
         InputKind::File | InputKind::Stdin => Origin::Found,
@@ -161,16 +297,13 @@ fn facts(print: &Fingerprint) -> HeaderFacts {
     HeaderFacts::new(&print.header, origin)
 }
 
-fn of_epoch(epoch: Option<Epoch>, members: &[(usize, &Fingerprint)]) -> OfEpoch {
-    let mut by_content = by_key(members.iter().copied(), |(_, print)| print.content);
-    largest_first(&mut by_content);
-    let first = by_content.first().map_or(&[][..], |group| &group.members);
-    let groups = by_content.iter().map(|group| Group {
-        content: group.key,
-        members: group.members.iter().map(|(input, _)| *input).collect(),
-        tables: tables(first, &group.members),
-    });
+fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
+    let versions_differ = by_key(members, |(_, print)| print.version()).len() > 1;
+    let (rows, mut first) = vote(members, !versions_differ);
     let reference = first.first().map(|(_, print)| facts(print));
+    // Inputs of version 1 have no vote on the marks.
+    first.retain(|(_, print)| versions_differ && print.version().has_marks());
+    let (marks, _) = vote(&first, true);
     let all: Vec<HeaderFacts> = members.iter().map(|(_, print)| facts(print)).collect();
     let (mut headers, mut unsaid) = (Vec::new(), Vec::new());
     for (&(input, _), facts) in members.iter().zip(&all) {
@@ -181,31 +314,56 @@ fn of_epoch(epoch: Option<Epoch>, members: &[(usize, &Fingerprint)]) -> OfEpoch 
     }
     headers.retain(|header| !header.fields.is_empty());
     unsaid.retain(|unsaid| !unsaid.fields.is_empty());
-    OfEpoch {
+    VersionedEpoch {
         epoch,
-        groups: groups.collect(),
-        has_majority: first.len() * 2 > members.len(),
+        vote: rows,
         headers,
         unsaid,
+        versions_differ,
+        marks: (marks.groups.len() > 1).then_some(marks),
     }
+}
+
+/// Groups inputs by their rows. Also returns the members of the first group.
+fn vote<'a>(members: &[Member<'a>], with_marks: bool) -> (Vote, Vec<Member<'a>>) {
+    let mut by_content = by_key(members.iter().copied(), |(_, print)| {
+        if with_marks {
+            print.content
+        } else {
+            content_of(&print.tables.objects, None)
+        }
+    });
+    largest_first(&mut by_content);
+    let first = by_content.first().map_or(&[][..], |group| &group.members);
+    let groups = by_content.iter().map(|group| VersionedGroup {
+        content: group.key,
+        members: group.members.iter().map(|(input, _)| *input).collect(),
+        tables: tables(first, &group.members, with_marks),
+    });
+    let vote = Vote {
+        groups: groups.collect(),
+        has_majority: first.len() * 2 > members.len(),
+    };
+    (vote, first.to_vec())
 }
 
 /// Finds the tables in which two groups differ, each with the closest place that any pair of their fingerprints shows.
 fn tables(
-    first: &[(usize, &Fingerprint)],
-    others: &[(usize, &Fingerprint)],
-) -> Vec<TableDifference> {
+    first: &[Member<'_>],
+    others: &[Member<'_>],
+    with_marks: bool,
+) -> Vec<VersionedDifference> {
     let mut differences = Vec::new();
-    for table in Table::ALL {
+    for table in AnyTable::all().filter(|table| with_marks || *table != AnyTable::Marks) {
         let pairs = first
             .iter()
             .flat_map(|a| others.iter().map(move |b| (a, b)));
         let located = pairs.filter_map(|((a, one), (b, other))| {
-            let (one, other) = (&one.tables[table], &other.tables[table]);
+            let (one, other) = (one.tables.get(table)?, other.tables.get(table)?);
             if (one.rows, one.digest) == (other.rows, other.digest) {
                 return None;
             }
-            Some(TableDifference {
+            Some(VersionedDifference {
                 table,
                 rows: Sides::new(one.rows, other.rows),
                 inputs: Sides::new(*a, *b),
@@ -235,15 +393,15 @@ fn closeness(located: &Located) -> (u8, u8) {
 }
 
 /// Locates the difference within a range that both fingerprints examine.
-fn within(table: Table, one: &RangePrint, other: &RangePrint) -> Located {
+fn within(table: AnyTable, one: &RangePrint, other: &RangePrint) -> Located {
     let prefix = one.prefix;
     if (one.rows, one.digest) == (other.rows, other.digest) {
         return Located::Elsewhere { prefix };
     }
     if let (Part::Row(a), Part::Row(b), Some(key)) = (&one.part, &other.part, prefix.as_key())
-        && let (Ok(a), Ok(b)) = (Record::decode(table, a), Record::decode(table, b))
+        && let (Ok(a), Ok(b)) = (Row::decode(table, key, a), Row::decode(table, key, b))
     {
-        let fields = changes(&a, &b);
+        let fields = a.values().changes(&b.values());
         return Located::Row { key, fields };
     }
     match (rows(table, one), rows(table, other)) {
@@ -253,13 +411,13 @@ fn within(table: Table, one: &RangePrint, other: &RangePrint) -> Located {
 }
 
 /// The digests of all rows by their keys; `None` if there are too many to be listed.
-fn rows(table: Table, range: &RangePrint) -> Option<BTreeMap<ObjectId, RowDigest>> {
+fn rows(table: AnyTable, range: &RangePrint) -> Option<BTreeMap<ObjectId, RowDigest>> {
     match &range.part {
         Part::Ranges(_) => None,
         Part::Keys(rows) => Some(rows.iter().map(|row| (row.key, row.digest)).collect()),
         Part::Row(value) => {
             let key = range.prefix.as_key()?;
-            Some([(key, crate::fingerprint::row(table, &key, value))].into())
+            Some([(key, row_digest(table, &key, value))].into())
         }
     }
 }

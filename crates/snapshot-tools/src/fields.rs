@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 use snapshot_format::{
-    BlobId, Epoch, EventId, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record,
-    StoragePoolInfo,
+    BlobId, Epoch, EventId, InvalidBlob, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo,
+    Record, StoragePoolInfo,
 };
 
 use crate::side::Sides;
@@ -79,37 +79,13 @@ impl fmt::Display for FieldChange {
 /// The fields of a row, in the order of `docs/format.md`.
 #[must_use]
 pub fn fields(record: &Record) -> Vec<Field> {
-    let row = RowFields::new(record);
-    let epoch = |epoch| FieldValue::Epoch(Some(epoch));
-    let certified = row.blob_id.map(|_| FieldValue::Epoch(row.certified_epoch));
-    let pool = row.storage_pool_id.map(FieldValue::Object);
-    let all = [
-        (FieldName::BlobId, row.blob_id.map(FieldValue::Blob)),
-        (FieldName::RegisteredEpoch, row.registered_epoch.map(epoch)),
-        (FieldName::CertifiedEpoch, certified),
-        (FieldName::StartEpoch, row.start_epoch.map(epoch)),
-        (FieldName::EndEpoch, row.end_epoch.map(epoch)),
-        (FieldName::Deletable, row.deletable.map(FieldValue::Flag)),
-        (FieldName::StoragePoolId, pool),
-        (FieldName::Event, row.event.map(FieldValue::Event)),
-        (FieldName::Deleted, row.deleted.map(FieldValue::Flag)),
-    ];
-    all.into_iter()
-        .filter_map(|(name, value)| value.map(|value| Field { name, value }))
-        .collect()
+    RowFields::new(record).list()
 }
 
 /// The fields in which two rows of one table differ.
 #[must_use]
 pub fn changes(a: &Record, b: &Record) -> Vec<FieldChange> {
-    let pairs = fields(a).into_iter().zip(fields(b));
-    pairs
-        .filter(|(a, b)| a.value != b.value)
-        .map(|(a, b)| FieldChange {
-            field: a.name,
-            values: Sides::new(a.value, b.value),
-        })
-        .collect()
+    RowFields::new(a).changes(&RowFields::new(b))
 }
 
 /// The fields of a row of any table. Those that the table does not have are `None`.
@@ -170,7 +146,48 @@ impl RowFields {
         }
     }
 
-    /// The epoch of registration, or the first epoch of a pool.
+    pub(crate) const fn of_mark(mark: &InvalidBlob) -> Self {
+        Self {
+            start_epoch: Some(mark.epoch),
+            event: Some(mark.event_id),
+            ..Self::NONE
+        }
+    }
+
+    pub(crate) fn list(&self) -> Vec<Field> {
+        let epoch = |epoch| FieldValue::Epoch(Some(epoch));
+        let certified = self
+            .blob_id
+            .map(|_| FieldValue::Epoch(self.certified_epoch));
+        let pool = self.storage_pool_id.map(FieldValue::Object);
+        let all = [
+            (FieldName::BlobId, self.blob_id.map(FieldValue::Blob)),
+            (FieldName::RegisteredEpoch, self.registered_epoch.map(epoch)),
+            (FieldName::CertifiedEpoch, certified),
+            (FieldName::StartEpoch, self.start_epoch.map(epoch)),
+            (FieldName::EndEpoch, self.end_epoch.map(epoch)),
+            (FieldName::Deletable, self.deletable.map(FieldValue::Flag)),
+            (FieldName::StoragePoolId, pool),
+            (FieldName::Event, self.event.map(FieldValue::Event)),
+            (FieldName::Deleted, self.deleted.map(FieldValue::Flag)),
+        ];
+        all.into_iter()
+            .filter_map(|(name, value)| value.map(|value| Field { name, value }))
+            .collect()
+    }
+
+    pub(crate) fn changes(&self, other: &Self) -> Vec<FieldChange> {
+        let pairs = self.list().into_iter().zip(other.list());
+        pairs
+            .filter(|(a, b)| a.value != b.value)
+            .map(|(a, b)| FieldChange {
+                field: a.name,
+                values: Sides::new(a.value, b.value),
+            })
+            .collect()
+    }
+
+    /// The epoch of registration, or the first epoch of a pool or mark.
     pub(crate) fn begun(&self) -> Epoch {
         let begun = self.registered_epoch.or(self.start_epoch);
         begun.unwrap_or_default()
@@ -188,7 +205,13 @@ pub struct OneLine<'a>(pub &'a Record);
 
 impl fmt::Display for OneLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, Field { name, value }) in fields(self.0).iter().enumerate() {
+        RowFields::new(self.0).fmt(f)
+    }
+}
+
+impl fmt::Display for RowFields {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, Field { name, value }) in self.list().iter().enumerate() {
             let separator = if index > 0 { ", " } else { "" };
             write!(f, "{separator}{name} {value}")?;
         }

@@ -3,6 +3,7 @@
 use snapshot_format::{BlobId, Epoch, ObjectId, Record, Table};
 
 use crate::fields::RowFields;
+use crate::row::Row;
 
 /// Conditions that a row must meet. By default there are none, and every row is selected.
 ///
@@ -23,6 +24,15 @@ pub struct Filter {
 }
 
 impl Filter {
+    /// As [`Self::admits`], for a row of any table. A mark has none of the fields, so every condition excludes it.
+    #[must_use]
+    pub fn admits_row(&self, row: &Row) -> bool {
+        match row {
+            Row::Object(key, record) => self.admits(key, record),
+            Row::Mark(_) => *self == Self::default(),
+        }
+    }
+
     /// Whether the row meets all conditions.
     #[must_use]
     pub fn admits(&self, key: &ObjectId, record: &Record) -> bool {

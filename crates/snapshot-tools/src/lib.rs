@@ -6,9 +6,13 @@
 //! - [`diff`] compares two snapshots row by row, and names the likely cause of the differences.
 //! - [`overview`] summarizes and checks snapshots for a report, with the counts of [`statistics`].
 //!
-//! Everything works in bounded memory on rows as they pass. Rows come as events of [`snapshot_format::Decoder`], or
-//! from anything that implements [`rows::Rows`]. Nothing here opens a file or a database, prints, or depends on a
+//! Everything works in bounded memory on rows as they pass. Rows come as items of [`snapshot_format::VersionedDecoder`],
+//! or from anything that implements [`rows::Rows`]. Nothing here opens a file or a database, prints, or depends on a
 //! framing.
+//!
+//! The marks of format version 2 are a fourth table ([`table::AnyTable`]). Types and functions with `versioned` in their
+//! names handle all four tables. Their counterparts without it are adapters for version 1, which take events of
+//! [`snapshot_format::Decoder`].
 //!
 //! ```
 //! use snapshot_format::{Decoder, Encoder, Epoch, SealedHeader};
@@ -35,7 +39,9 @@ pub mod fingerprint;
 pub mod groups;
 pub mod header;
 pub mod overview;
+pub mod row;
 pub mod rows;
 pub mod side;
 pub mod statistics;
+pub mod table;
 mod text;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::{io, mem, panic, thread};
 
-use snapshot_format::{Entry, Event, Framing, Header, ObjectId, Table};
+use snapshot_format::{Entry, Event, Framing, Header, InvalidBlob, Item, ObjectId, Table};
 
 use crate::side::Sides;
 
@@ -37,6 +37,16 @@ pub trait Rows {
 
     /// Moves the cursor to the next row.
     fn advance(&mut self);
+
+    /// The mark at the cursor; `None` before the first mark and after the last. Marks follow all other rows, and
+    /// [`Self::current`] returns `None` at a mark. By default there are no marks, as in version 1.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::current`].
+    fn current_mark(&mut self) -> Result<Option<InvalidBlob>, Self::Error> {
+        Ok(None)
+    }
 }
 
 /// The [`RowSender`] was dropped before it had read its snapshot to the end. The thread that had it knows the reason.
@@ -49,6 +59,14 @@ struct Batch {
     /// The values of all rows, one after the other.
     values: Vec<u8>,
     rows: Vec<BatchRow>,
+    /// The marks, which follow the rows.
+    marks: Vec<InvalidBlob>,
+}
+
+impl Batch {
+    const fn len(&self) -> usize {
+        self.rows.len() + self.marks.len()
+    }
 }
 
 #[derive(Debug)]
@@ -80,7 +98,7 @@ pub struct RowReceiver {
     channel: Receiver<Message>,
     header: Option<Header>,
     batch: Batch,
-    /// The index of the current row in the batch.
+    /// The index of the current row in the batch. The marks continue the count.
     current: usize,
     ended: bool,
 }
@@ -113,6 +131,20 @@ impl RowSender {
         }
     }
 
+    /// As [`Self::event`], for an item of any version. Marks are sent if this `is_last_pass` over the snapshot.
+    pub fn item(&mut self, item: &Item<'_>, wanted: &[Table], is_last_pass: bool) {
+        match item {
+            Item::Event(event) => self.event(event, wanted),
+            Item::Mark(mark) if is_last_pass => {
+                self.batch.marks.push(*mark);
+                if self.batch.marks.len() * InvalidBlob::VALUE_LEN >= BATCH_BYTES {
+                    self.flush();
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Tells the receiver that the snapshot was read to its end and is sound. If the sender is dropped without this
     /// call, the receiver fails with [`Interrupted`].
     pub fn finish(mut self) {
@@ -121,7 +153,7 @@ impl RowSender {
     }
 
     fn row(&mut self, entry: &Entry<'_>) {
-        let Batch { values, rows } = &mut self.batch;
+        let Batch { values, rows, .. } = &mut self.batch;
         let start = values.len();
         values.extend_from_slice(entry.value);
         rows.push(BatchRow {
@@ -135,10 +167,11 @@ impl RowSender {
     }
 
     fn flush(&mut self) {
-        if !self.batch.rows.is_empty() {
+        if self.batch.len() > 0 {
             let empty = Batch {
                 values: Vec::with_capacity(BATCH_BYTES + 1024),
                 rows: Vec::with_capacity(self.batch.rows.len()),
+                marks: Vec::new(),
             };
             let full = mem::replace(&mut self.batch, empty);
             self.send(Message::Rows(full));
@@ -159,10 +192,19 @@ impl RowReceiver {
     ///
     /// If the sender was dropped before it sent a header.
     pub fn header(&mut self) -> Result<Header, Interrupted> {
-        while self.header.is_none() && self.batch.rows.is_empty() && !self.ended {
+        while self.header.is_none() && self.batch.len() == 0 && !self.ended {
             self.receive()?;
         }
         self.header.ok_or(Interrupted)
+    }
+
+    /// Waits for the row at the cursor, or for the end.
+    #[inline]
+    fn fill(&mut self) -> Result<(), Interrupted> {
+        while self.current >= self.batch.len() && !self.ended {
+            self.receive()?;
+        }
+        Ok(())
     }
 
     fn receive(&mut self) -> Result<(), Interrupted> {
@@ -183,12 +225,7 @@ impl Rows for RowReceiver {
     type Error = Interrupted;
 
     fn current(&mut self) -> Result<Option<Entry<'_>>, Interrupted> {
-        while self.current >= self.batch.rows.len() {
-            if self.ended {
-                return Ok(None);
-            }
-            self.receive()?;
-        }
+        self.fill()?;
         let row = self.batch.rows.get(self.current);
         Ok(row.map(|row| Entry {
             table: row.table,
@@ -199,6 +236,12 @@ impl Rows for RowReceiver {
 
     fn advance(&mut self) {
         self.current += 1;
+    }
+
+    fn current_mark(&mut self) -> Result<Option<InvalidBlob>, Interrupted> {
+        self.fill()?;
+        let index = self.current.checked_sub(self.batch.rows.len());
+        Ok(index.and_then(|index| self.batch.marks.get(index).copied()))
     }
 }
 

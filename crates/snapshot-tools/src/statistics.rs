@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use snapshot_format::{Entry, Epoch, Event, Header, PerTable, Record, Table, size};
+use snapshot_format::{
+    Entry, Epoch, Event, Header, Item, PerTable, Record, Table, marks_size, size,
+};
 
 use crate::fields::RowFields;
+use crate::table::{AnyTable, Tables};
 
 /// Collects statistics from a snapshot's events.
 #[derive(Clone, Debug, Default)]
 pub struct Statistics {
     pub(crate) header: Option<Header>,
-    tables: PerTable<TableStatistics>,
+    tables: Tables<TableStatistics>,
     /// The number of rows with each length of value, from which the size in the file follows. Values have few different
     /// lengths.
     value_lens: PerTable<BTreeMap<usize, u64>>,
@@ -62,22 +65,48 @@ impl Statistics {
     pub fn event(&mut self, event: &Event<'_>) {
         match event {
             Event::Header(header) => self.header = Some(**header),
-            Event::SectionStart(table) => self.tables[*table].begin(*table),
+            Event::SectionStart(table) => self.tables.objects[*table].begin(*table),
             Event::Entry(entry) => self.entry(entry),
             Event::SectionEnd(_) => {}
         }
     }
 
+    /// Adds the next item of a decoder for any version. [`Self::finish_versioned`] must follow.
+    pub fn item(&mut self, item: &Item<'_>) {
+        match item {
+            Item::Event(event) => self.event(event),
+            Item::Version(version) => {
+                self.tables.marks = version.has_marks().then(Default::default);
+            }
+            Item::Mark(mark) => {
+                let marks = self.tables.entry(AnyTable::Marks);
+                marks.rows += 1;
+                widen(&mut marks.start_epoch, Some(mark.epoch));
+            }
+            _ => {}
+        }
+    }
+
     /// Returns the statistics of each table. Call this after the last event.
     #[must_use]
-    pub fn finish(mut self) -> PerTable<TableStatistics> {
+    pub fn finish(self) -> PerTable<TableStatistics> {
+        self.finish_versioned().objects
+    }
+
+    /// Returns the statistics of each table, including the marks. Call this after the last item.
+    #[must_use]
+    pub fn finish_versioned(mut self) -> Tables<TableStatistics> {
         if let Some(header) = &self.header {
             let empty = size(header, []);
             for table in Table::ALL {
                 let lens = self.value_lens[table].iter();
-                self.tables[table].bytes = lens
+                self.tables.objects[table].bytes = lens
                     .map(|(len, rows)| (size(header, [*len]) - empty) * rows)
                     .sum();
+            }
+            if let Some(marks) = &mut self.tables.marks {
+                let framing = header.framing();
+                marks.bytes = marks_size(framing, marks.rows) - marks_size(framing, 0);
             }
         }
         self.tables
@@ -93,7 +122,7 @@ impl Statistics {
         *self.value_lens[entry.table]
             .entry(entry.value.len())
             .or_default() += 1;
-        let statistics = &mut self.tables[entry.table];
+        let statistics = &mut self.tables.objects[entry.table];
         statistics.rows += 1;
         // Decoding cannot fail, since the decoder has validated the value.
         if let Ok(record) = entry.record() {
@@ -141,7 +170,7 @@ fn count(counter: &mut Option<u64>, yes: Option<bool>) {
     }
 }
 
-fn widen(range: &mut Option<EpochRange>, epoch: Option<Epoch>) {
+pub(crate) fn widen(range: &mut Option<EpochRange>, epoch: Option<Epoch>) {
     if let Some(epoch) = epoch {
         let (min, max) = range.map_or((epoch, epoch), |range| (range.min, range.max));
         *range = Some(EpochRange {

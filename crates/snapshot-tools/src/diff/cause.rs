@@ -7,18 +7,22 @@ use std::collections::BTreeMap;
 use std::{fmt, mem};
 
 use serde::Serialize;
-use snapshot_format::{Epoch, ObjectId, Table};
+use snapshot_format::{Epoch, ObjectId, PerTable, Table};
 
 use super::class::Succession;
-use super::collector::{DiffSummary, KeyRun};
+use super::collector::{DiffSummary, KeyRun, VersionedSummary};
 use crate::fields::FieldName;
 use crate::header::HeaderField;
 use crate::side::{Side, Sides};
+use crate::statistics::EpochRange;
 use crate::text::Count;
 
 /// The minimum number of rows from which a conclusion is drawn. Fewer rows may follow each other, or have no
 /// counterpart, by chance.
 const FEW_ROWS: u64 = 4;
+
+/// The fix for a node with wrong marks. A version 1 snapshot would leave the old marks in place.
+const REPLACE: &str = "replace its tables with a version 2 snapshot that most nodes agree on (`restore --replace-tables`)";
 
 /// The likely causes of all differences.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -133,14 +137,76 @@ pub enum Cause {
         table: Table,
         key: ObjectId,
     },
+    /// A side has format version 1 and the other has version 2, so the marks are not compared.
+    DifferentVersions { side: Side },
+    /// A side's table ends before the other side's does.
+    TableEndsEarly {
+        side: Side,
+        table: Table,
+        #[serde(flatten)]
+        run: KeyRun,
+    },
+    /// A side is missing the oldest storage pools and pooled objects. Both count as `rows`.
+    IncompleteHistory {
+        side: Side,
+        pools: u64,
+        rows: u64,
+        /// The epoch of the oldest pool or pooled object that the side has.
+        epoch: Epoch,
+    },
+    /// A side is missing the oldest marks, or marks that the majority has.
+    MarksMissing {
+        side: Side,
+        rows: u64,
+        /// The epoch of the newest missing mark, if it is known.
+        epoch: Option<Epoch>,
+    },
+    /// Only this side has some marks, and it takes a third node to decide which side is correct.
+    MarksOnOneSide {
+        side: Side,
+        rows: u64,
+        /// The epoch of the newest of these marks.
+        epoch: Epoch,
+    },
+    /// A side has marks that the majority does not have.
+    WrongMarks { side: Side, rows: u64 },
+    /// A side has marked the same blobs by later events.
+    FirstMarkMissed {
+        /// `None` if the order of the events is unknown.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        side: Option<Side>,
+        rows: u64,
+    },
 }
 
 impl Cause {
+    /// Decides which side has the wrong marks, given that most nodes agree with the side `majority`.
+    #[must_use]
+    pub fn with_majority(self, majority: Side) -> Self {
+        let side = majority.other();
+        match self {
+            Self::MarksOnOneSide {
+                side: has,
+                rows,
+                epoch,
+            } if has == majority => Self::MarksMissing {
+                side,
+                rows,
+                epoch: Some(epoch),
+            },
+            Self::MarksOnOneSide { rows, .. } => Self::WrongMarks { side, rows },
+            Self::MarksMissing {
+                side: lacks, rows, ..
+            } if lacks == majority => Self::WrongMarks { side, rows },
+            cause => cause,
+        }
+    }
+
     /// The number of differing rows that the cause explains.
     #[must_use]
     pub const fn rows(&self) -> u64 {
         match self {
-            Self::HeaderOnly { .. } | Self::DifferentCursors => 0,
+            Self::HeaderOnly { .. } | Self::DifferentCursors | Self::DifferentVersions { .. } => 0,
             Self::DifferentEpochs { rows }
             | Self::Unrelated { rows, .. }
             | Self::LostRows { rows, .. }
@@ -155,17 +221,36 @@ impl Cause {
             | Self::TableEmpty { rows, .. }
             | Self::PoolsMissing { rows, .. }
             | Self::EventsMissing { rows, .. }
-            | Self::Damaged { rows, .. } => *rows,
-            Self::RangeMissing { run, .. } => run.rows,
+            | Self::Damaged { rows, .. }
+            | Self::IncompleteHistory { rows, .. }
+            | Self::MarksMissing { rows, .. }
+            | Self::MarksOnOneSide { rows, .. }
+            | Self::WrongMarks { rows, .. }
+            | Self::FirstMarkMissed { rows, .. } => *rows,
+            Self::RangeMissing { run, .. } | Self::TableEndsEarly { run, .. } => run.rows,
         }
     }
 }
 
 impl DiffSummary {
+    /// Names the likely causes of the differences. [`VersionedSummary::reading`] has more evidence, and knows more causes.
+    #[must_use]
+    pub fn reading(&self) -> Reading {
+        let base = self.clone();
+        VersionedSummary {
+            base,
+            ..VersionedSummary::default()
+        }
+        .reading()
+    }
+}
+
+impl VersionedSummary {
     /// Names the likely causes of the differences.
     #[must_use]
     pub fn reading(&self) -> Reading {
-        let causes = self.causes();
+        let mut causes = Vec::from_iter(self.different_versions());
+        causes.extend(self.causes());
         let explained: u64 = causes.iter().map(Cause::rows).sum();
         Reading {
             unexplained: self.differences().saturating_sub(explained),
@@ -173,12 +258,20 @@ impl DiffSummary {
         }
     }
 
+    fn different_versions(&self) -> Option<Cause> {
+        let Sides { a, b } = self.versions;
+        let side = if a < b { Side::A } else { Side::B };
+        // A network switches from version 1 to version 2 between two epochs.
+        let is_switch = self.base.succession.is_some_and(|it| it.earlier == side);
+        (a != b && !is_switch).then_some(Cause::DifferentVersions { side })
+    }
+
     fn causes(&self) -> Vec<Cause> {
-        if let Some(succession) = &self.succession {
+        if let Some(succession) = &self.base.succession {
             return self.between_epochs(succession);
         }
         let rows = self.differences();
-        let fields: Vec<HeaderField> = self.header.iter().map(|field| field.field).collect();
+        let fields: Vec<HeaderField> = self.base.header.iter().map(|field| field.field).collect();
         if rows == 0 {
             let header = (!fields.is_empty()).then_some(Cause::HeaderOnly { fields });
             return Vec::from_iter(header);
@@ -194,12 +287,12 @@ impl DiffSummary {
         for side in Side::ALL {
             causes.extend(self.uncollected_garbage(side));
         }
-        for (side, &rows) in self.patterns.unregistered.iter() {
+        for (side, &rows) in self.base.patterns.unregistered.iter() {
             if rows > 0 {
                 causes.push(Cause::RegistrationsMissing { side, rows });
             }
         }
-        if let rows @ 1.. = self.patterns.event_only {
+        if let rows @ 1.. = self.base.patterns.event_only {
             causes.push(Cause::OtherEventOrder { rows });
         }
         // The number of rows that each side lacks for no known reason. Each cause from here on subtracts those that it
@@ -212,20 +305,60 @@ impl DiffSummary {
             let cause = self.after_boundary(side, &mut missing);
             causes.extend(cause.or_else(|| self.behind(side.other(), &mut missing)));
         }
-        if let Some((table, key)) = self.patterns.first_odd {
+        if let Some((table, key)) = self.base.patterns.first_odd {
             causes.push(Cause::Damaged {
-                rows: self.patterns.odd,
-                one_bit: self.patterns.one_bit,
+                rows: self.base.patterns.odd,
+                one_bit: self.base.patterns.one_bit,
                 table,
                 key,
             });
         }
+        causes.extend(self.of_marks());
+        causes
+    }
+
+    /// The causes of marks that differ, except for marks from after the boundary.
+    fn of_marks(&self) -> Vec<Cause> {
+        let history = &self.history;
+        let mut causes = Vec::new();
+        for (side, missing) in history.marks.missing.iter() {
+            let Some(missing) = missing else { continue };
+            let (rows, epoch) = (history.missing_marks[side], missing.max);
+            // A node that was restored with a partial list has a few of the old marks.
+            let are_oldest = history.marks.present[side].is_none_or(|present| {
+                missing.min < present.min && (epoch <= present.min || rows >= FEW_ROWS)
+            });
+            causes.push(if are_oldest && history.missing_marks[side.other()] == 0 {
+                Cause::MarksMissing {
+                    side,
+                    rows,
+                    epoch: Some(epoch),
+                }
+            } else {
+                Cause::MarksOnOneSide {
+                    side: side.other(),
+                    rows,
+                    epoch,
+                }
+            });
+        }
+        let later = history
+            .marked_later
+            .iter()
+            .map(|(side, rows)| (Some(side), *rows));
+        let changed = later.chain([(None, history.marked_differently)]);
+        causes.extend(changed.map(|(side, rows)| Cause::FirstMarkMissed { side, rows }));
+        causes.retain(|cause| cause.rows() > 0);
         causes
     }
 
     /// The causes if the snapshots have different epochs.
     fn between_epochs(&self, succession: &Succession) -> Vec<Cause> {
-        let (rows, irregular, kept) = (self.differences(), self.irregular.rows(), self.kept());
+        let (rows, irregular, kept) = (
+            self.differences(),
+            self.base.irregular.rows(),
+            self.base.kept(),
+        );
         if irregular >= FEW_ROWS && irregular > kept {
             return vec![Cause::Unrelated {
                 rows,
@@ -233,9 +366,9 @@ impl DiffSummary {
                 kept,
             }];
         }
-        let rows = rows - irregular;
+        let rows = rows - irregular - self.history.irregular_marks();
         let mut causes = vec![Cause::DifferentEpochs { rows }];
-        let found = &self.irregular;
+        let found = &self.base.irregular;
         let (lost, backdated, rewritten) = (&found.lost, &found.backdated, &found.rewritten);
         causes.extend(lost.first.map(|(table, key)| Cause::LostRows {
             side: succession.earlier.other(),
@@ -256,22 +389,23 @@ impl DiffSummary {
             table,
             key,
         }));
+        causes.extend(self.of_marks());
         causes
     }
 
     fn has_nothing_in_common(&self) -> bool {
         let rows = |side| -> u64 {
-            let tables = self.tables.iter();
+            let tables = self.base.tables.iter();
             tables.map(|(_, table)| table.rows[side]).sum()
         };
-        self.kept() == 0 && Side::ALL.into_iter().all(|side| rows(side) >= FEW_ROWS)
+        self.base.kept() == 0 && Side::ALL.into_iter().all(|side| rows(side) >= FEW_ROWS)
     }
 
     fn uncollected_garbage(&self, side: Side) -> Option<Cause> {
-        let (rows, epoch) = (self.patterns.ended[side], self.epoch);
-        let ended_earlier = self.patterns.ended_earlier[side];
+        let (rows, epoch) = (self.base.patterns.ended[side], self.base.epoch);
+        let ended_earlier = self.base.patterns.ended_earlier[side];
         // Only garbage collection deletes pools. So a node that has deleted the pool of a row does collect.
-        let collects = ended_earlier == 0 || self.patterns.without_pool[side] > 0;
+        let collects = ended_earlier == 0 || self.base.patterns.without_pool[side] > 0;
         (rows > 0).then_some(if collects {
             Cause::GarbageNotCollected { side, epoch, rows }
         } else {
@@ -287,10 +421,11 @@ impl DiffSummary {
     /// Finds tables, ranges and pools that `side` has lost. Adds the number of its other missing rows to
     /// `unexplained`.
     fn lost(&self, side: Side, unexplained: &mut u64) -> Vec<Cause> {
-        let mut causes = Vec::new();
-        for (table, summary) in self.tables.iter() {
-            let mut missing = self.patterns.missing[table][side];
-            let in_pools = self.patterns.rows_of_missing_pools[side];
+        let mut missing = PerTable::from_fn(|table| self.base.patterns.missing[table][side]);
+        let mut in_pools = self.base.patterns.rows_of_missing_pools[side];
+        let mut causes = Vec::from_iter(self.incomplete_history(side, &mut missing, &mut in_pools));
+        for (table, summary) in self.base.tables.iter() {
+            let mut missing = missing[table];
             // The objects in a lost pool are explained by its loss, so they count in the table of pools.
             let rows = match table {
                 Table::StoragePoolInfo => missing + in_pools,
@@ -300,14 +435,20 @@ impl DiffSummary {
             if rows > 0 && lacks_some && summary.rows[side] == 0 {
                 causes.push(Cause::TableEmpty { side, table, rows });
                 missing = 0;
+            } else if let Some(run) = self.tails[table][side]
+                && is_most_of(&run, missing)
+                // A scan of the pools that ends early does not lose the objects in them.
+                && (table != Table::StoragePoolInfo || run.rows == rows)
+            {
+                causes.push(Cause::TableEndsEarly { side, table, run });
+                missing -= run.rows;
             } else if table == Table::StoragePoolInfo {
                 if let pools @ 1.. = missing {
                     causes.push(Cause::PoolsMissing { side, pools, rows });
                     missing = 0;
                 }
             } else if let Some(run) = summary.longest_run[side.other()]
-                && (FEW_ROWS..=missing).contains(&run.rows)
-                && run.rows * 2 >= missing
+                && is_most_of(&run, missing)
             {
                 causes.push(Cause::RangeMissing { side, table, run });
                 missing -= run.rows;
@@ -317,14 +458,49 @@ impl DiffSummary {
         causes
     }
 
+    /// Checks whether the pools or pooled objects that are missing on `side` are older than all that it has, and takes
+    /// them from the counts if so. `in_pools` counts the objects in missing pools.
+    fn incomplete_history(
+        &self,
+        side: Side,
+        missing: &mut PerTable<u64>,
+        in_pools: &mut u64,
+    ) -> Option<Cause> {
+        let epoch = self.history.first_pool_epoch(side)?;
+        let are_old =
+            |epochs: Option<EpochRange>| epochs.is_some_and(|it| it.min < epoch && it.max <= epoch);
+        let if_old = |epochs, rows| if are_old(epochs) { rows } else { 0 };
+        let (of_pools, of_pooled) = (
+            self.history.pools.missing[side],
+            self.history.pooled.missing[side],
+        );
+        let (pools, inside) = (
+            if_old(of_pools, missing.storage_pool_info),
+            if_old(of_pools, *in_pools),
+        );
+        let pooled = if_old(of_pooled, missing.per_object_pooled_blob_info);
+        let rows = pools + inside + pooled;
+        (rows >= FEW_ROWS).then(|| {
+            missing.storage_pool_info -= pools;
+            missing.per_object_pooled_blob_info -= pooled;
+            *in_pools -= inside;
+            Cause::IncompleteHistory {
+                side,
+                pools,
+                rows,
+                epoch,
+            }
+        })
+    }
+
     /// Finds out whether `side` has processed events of the epoch that begins at the boundary. These may also have
     /// deleted the rows that the side lacks, and changed others.
     fn after_boundary(&self, side: Side, missing: &mut Sides<u64>) -> Option<Cause> {
-        let patterns = &self.patterns;
+        let patterns = &self.base.patterns;
         let evidence = patterns.later[side] + patterns.further_later[side];
         (evidence > 0).then(|| Cause::TakenAfterBoundary {
             side,
-            epoch: self.epoch,
+            epoch: self.base.epoch,
             evidence,
             rows: patterns.later[side] + patterns.further[side] + mem::take(&mut missing[side]),
         })
@@ -332,10 +508,10 @@ impl DiffSummary {
 
     /// Finds out whether `side` lacks events that the other side has processed.
     fn behind(&self, side: Side, missing: &mut Sides<u64>) -> Option<Cause> {
-        let evidence = self.patterns.further[side.other()];
+        let evidence = self.base.patterns.further[side.other()];
         (evidence > 0).then(|| {
             // If each side lacks events of the other one, it is not known whose events explain the missing rows.
-            let only_this_side = self.patterns.further[side] == 0;
+            let only_this_side = self.base.patterns.further[side] == 0;
             let explained = only_this_side.then(|| mem::take(missing).total());
             Cause::EventsMissing {
                 side,
@@ -344,6 +520,11 @@ impl DiffSummary {
             }
         })
     }
+}
+
+/// Whether a run is long enough to be a cause of the `missing` rows.
+fn is_most_of(run: &KeyRun, missing: u64) -> bool {
+    (FEW_ROWS..=missing).contains(&run.rows) && run.rows * 2 >= missing
 }
 
 impl fmt::Display for Cause {
@@ -370,6 +551,7 @@ impl fmt::Display for Named<'_> {
         let names = self.names;
         let Sides { a, b } = names;
         let rows = Count(self.cause.rows(), "row");
+        let marks = Count(self.cause.rows(), "mark");
         match self.cause {
             Cause::DifferentEpochs { rows: 0 } => {
                 f.write_str("all rows are equal; only the epochs in the headers differ")
@@ -503,6 +685,62 @@ impl fmt::Display for Named<'_> {
                      find out which side is correct"
                 )
             }
+            Cause::DifferentVersions { side } => write!(
+                f,
+                "the format versions differ (version 1: {}; version 2: {}), so only the three tables are compared: a node \
+                 runs an old binary or has another activation epoch; check its release and \
+                 `blob_info_snapshot.include_invalid_blobs_from_epoch`",
+                names[*side],
+                names[side.other()]
+            ),
+            Cause::TableEndsEarly { side, table, run } => write!(
+                f,
+                "{table} ends early in {}, without the last {rows}: before v1.55, a node silently ended its scan at a row \
+                 that it could not decode, probably {}; run `check` on its database, and replace its tables if that row \
+                 is corrupt or missing",
+                names[*side], run.first
+            ),
+            Cause::IncompleteHistory { side, pools, rows, epoch } => write!(
+                f,
+                "{} is missing {} and {}, and has none from before epoch {epoch}: its node started with incomplete \
+                 history; replace its tables with a snapshot of a node that has all events",
+                names[*side],
+                Count(*pools, "storage pool"),
+                Count(rows.saturating_sub(*pools), "pooled blob")
+            ),
+            Cause::MarksMissing { side, epoch, .. } => write!(
+                f,
+                "{} is missing {marks}{}: its node started with incomplete history, or was restored without all marks; \
+                 {REPLACE}",
+                names[*side],
+                epoch.map_or_else(String::new, |epoch| format!(" of epoch {epoch} or earlier"))
+            ),
+            Cause::MarksOnOneSide { side, epoch, .. } => write!(
+                f,
+                "only {has} has {marks} of epoch {epoch} or earlier: compare with a third node. If that node agrees with \
+                 {other}, {has} was restored with a wrong list of invalid blobs; otherwise {other} started with incomplete \
+                 history, or was restored without all marks. Replace the tables of the node that differs",
+                has = names[*side],
+                other = names[side.other()]
+            ),
+            Cause::WrongMarks { side, .. } => write!(
+                f,
+                "{} has {marks} that the majority does not have: its node was restored with a wrong list of invalid \
+                 blobs; {REPLACE}",
+                names[*side]
+            ),
+            Cause::FirstMarkMissed { side: Some(side), .. } => write!(
+                f,
+                "{} has {marks} by a later event than {}: its node missed the first event that declared the blob invalid; \
+                 {REPLACE}",
+                names[*side],
+                names[side.other()]
+            ),
+            Cause::FirstMarkMissed { side: None, .. } => write!(
+                f,
+                "{a} and {b} differ in {marks}, by events of unknown order: one node missed the first event that declared \
+                 the blob invalid, or is corrupt; compare with a third node, and replace the tables of the node that differs"
+            ),
         }
     }
 }

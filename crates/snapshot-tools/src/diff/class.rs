@@ -5,12 +5,70 @@
 //! "Garbage collection").
 
 use serde::Serialize;
-use snapshot_format::{Epoch, ObjectId, Record, Table};
+use snapshot_format::{Epoch, EventId, InvalidBlob, ObjectId, Record, Table};
 
 use crate::fields::{FieldChange, FieldName, FieldValue, RowFields};
-use crate::side::Side;
+use crate::row::Row;
+use crate::side::{Side, Sides};
+use crate::table::AnyTable;
 
-/// A row that differs. `a` and `b` are the row on each side; `None` if the side lacks it.
+/// A row of any table that differs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Difference {
+    /// The table of the row.
+    pub table: AnyTable,
+    /// The bytes of the key; [`AnyTable::id`] converts them for printing.
+    pub key: ObjectId,
+    /// The fields that differ; empty if only one side has the row.
+    pub fields: Vec<FieldChange>,
+    /// The row on each side; `None` if it is missing there.
+    pub rows: Sides<Option<Row>>,
+}
+
+impl Difference {
+    pub(super) fn new(table: AnyTable, key: ObjectId, rows: Sides<Option<Row>>) -> Self {
+        let both = rows.a.zip(rows.b);
+        let fields = both.map_or_else(Vec::new, |(a, b)| a.values().changes(&b.values()));
+        Self {
+            table,
+            key,
+            fields,
+            rows,
+        }
+    }
+
+    /// The side that has the row and the row, if it is missing on the other side.
+    #[must_use]
+    pub const fn only(&self) -> Option<(Side, &Row)> {
+        match (&self.rows.a, &self.rows.b) {
+            (Some(row), None) => Some((Side::A, row)),
+            (None, Some(row)) => Some((Side::B, row)),
+            _ => None,
+        }
+    }
+
+    /// The same difference, unless it is in the marks.
+    pub(super) fn of_objects(&self) -> Option<RowDifference> {
+        let AnyTable::Objects(table) = self.table else {
+            return None;
+        };
+        let [a, b] = [self.rows.a, self.rows.b].map(|row| match row {
+            Some(Row::Object(_, record)) => Some(record),
+            _ => None,
+        });
+        let (key, fields) = (self.key, self.fields.clone());
+        Some(RowDifference {
+            table,
+            key,
+            fields,
+            a,
+            b,
+        })
+    }
+}
+
+/// A row of the three tables that differs. `a` and `b` are the row on each side; `None` if the side lacks it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct RowDifference {
@@ -171,8 +229,25 @@ fn is_damaged_event(change: &FieldChange) -> bool {
     let (FieldValue::Event(a), FieldValue::Event(b)) = (change.values.a, change.values.b) else {
         return false;
     };
+    are_nearly_equal(&a, &b)
+}
+
+fn are_nearly_equal(a: &EventId, b: &EventId) -> bool {
     let bits = differing_bits(a.tx_digest.as_bytes(), b.tx_digest.as_bytes());
     (1..64).contains(&bits)
+}
+
+/// The side that marked a blob by the later event; `None` if one mark is corrupt, or if the order is unknown, as it is for
+/// two transactions of one epoch.
+pub(super) fn marked_later(a: &InvalidBlob, b: &InvalidBlob) -> Option<Side> {
+    let (one, other) = (a.event_id, b.event_id);
+    let is_ordered = if one.tx_digest == other.tx_digest {
+        a.epoch == b.epoch
+    } else {
+        a.epoch != b.epoch && !are_nearly_equal(&one, &other)
+    };
+    let is_a = (a.epoch, one.event_seq) > (b.epoch, other.event_seq);
+    is_ordered.then_some(if is_a { Side::A } else { Side::B })
 }
 
 fn differing_bits(a: &[u8], b: &[u8]) -> u32 {
@@ -212,6 +287,17 @@ impl Succession {
             (None, Some(after)) if RowFields::new(after).begun() < self.from => Step::Backdated,
             (Some(_), Some(_)) if self.rewritten(row).next().is_some() => Step::Rewritten,
             _ => Step::Regular,
+        }
+    }
+
+    /// Whether events and garbage collection explain a difference in any table. Marks are only ever added.
+    #[must_use]
+    pub fn explains(&self, difference: &Difference) -> bool {
+        match difference.only() {
+            Some((side, Row::Mark(mark))) => side != self.earlier && mark.epoch >= self.from,
+            _ => difference
+                .of_objects()
+                .is_some_and(|row| self.step(&row) == Step::Regular),
         }
     }
 

@@ -4,19 +4,37 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use snapshot_format::{Epoch, Framing, Header, ObjectId, PerTable, Record, Table};
+use snapshot_format::{Epoch, FormatVersion, Framing, Header, ObjectId, PerTable, Record, Table};
 
-use super::class::{self, Change, OneSided, RowDifference, Step, Succession};
-use crate::fields::FieldName;
+use super::class::{self, Change, Difference, OneSided, RowDifference, Step, Succession};
+use super::history::History;
+use crate::fields::{FieldName, RowFields};
 use crate::header::{HeaderDifference, HeaderFacts, Origin};
 use crate::overview::Suspect;
+use crate::row::Row;
 use crate::side::{Side, Sides};
+use crate::statistics::widen;
+use crate::table::{AnyTable, Tables};
 
 /// The maximum number of pools in memory, about 100 bytes each. Rows in further pools count as missing without a
 /// reason.
 const MOST_POOLS: usize = 4096;
 
-/// The counts of a comparison of two snapshots.
+/// The counts of a comparison of two snapshots of any version.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionedSummary {
+    /// The counts of the headers and the three tables.
+    pub base: DiffSummary,
+    /// The format version of each side.
+    pub versions: Sides<FormatVersion>,
+    /// The differences in the marks; `None` unless both sides have a version with marks.
+    pub marks: Option<TableSummary>,
+    pub(super) history: History,
+    /// The rows that are missing on each side after its last row of a table, for no known reason.
+    pub(super) tails: PerTable<Sides<Option<KeyRun>>>,
+}
+
+/// The counts of a comparison of the headers and the three tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DiffSummary {
     /// The epoch of both snapshots, which decides whether rows have ended; `None` if it is unknown or not the same.
@@ -111,6 +129,45 @@ impl TableSummary {
     }
 }
 
+impl VersionedSummary {
+    /// The differences in each table that was compared.
+    #[must_use]
+    pub fn tables(&self) -> Tables<TableSummary> {
+        Tables::new(self.base.tables.clone(), self.marks.clone())
+    }
+
+    /// The number of rows that differ or that only one side has, including marks.
+    #[must_use]
+    pub fn differences(&self) -> u64 {
+        self.base.differences() + self.marks.as_ref().map_or(0, TableSummary::differences)
+    }
+
+    /// Whether versions, headers and rows are all equal.
+    #[must_use]
+    pub fn is_same(&self) -> bool {
+        self.differences() == 0 && self.base.is_same() && self.versions.a == self.versions.b
+    }
+
+    fn table(&mut self, table: AnyTable) -> &mut TableSummary {
+        match table {
+            AnyTable::Objects(table) => &mut self.base.tables[table],
+            AnyTable::Marks => self.marks.get_or_insert_default(),
+        }
+    }
+}
+
+impl KeyRun {
+    /// Appends a row to a run, or starts one.
+    fn extend(run: &mut Option<Self>, key: ObjectId) -> Self {
+        let (rows, first) = run.map_or((1, key), |run| (run.rows + 1, run.first));
+        *run.insert(Self {
+            rows,
+            first,
+            last: key,
+        })
+    }
+}
+
 impl DiffSummary {
     /// The number of rows that differ or that only one side has, in all tables.
     #[must_use]
@@ -162,7 +219,7 @@ impl Irregularities {
 #[derive(Clone, Debug)]
 pub struct Collector {
     headers: Sides<HeaderFacts>,
-    summary: DiffSummary,
+    summary: VersionedSummary,
     /// The current run of rows that only one side has, without a row of both sides in between.
     runs: PerTable<Sides<Option<KeyRun>>>,
     /// The pools that differ, and those of objects that only one side has.
@@ -203,11 +260,14 @@ impl Collector {
         });
         Self {
             headers,
-            summary: DiffSummary {
-                epoch: a.or(b).filter(|_| succession.is_none()),
-                header: headers.a.differences(&headers.b),
-                succession,
-                ..DiffSummary::default()
+            summary: VersionedSummary {
+                base: DiffSummary {
+                    epoch: a.or(b).filter(|_| succession.is_none()),
+                    header: headers.a.differences(&headers.b),
+                    succession,
+                    ..DiffSummary::default()
+                },
+                ..VersionedSummary::default()
             },
             runs: PerTable::default(),
             pools: BTreeMap::new(),
@@ -217,10 +277,23 @@ impl Collector {
         }
     }
 
+    /// Sets the format version of each side, which is 1 by default. Call this before the first row.
+    pub fn set_versions(&mut self, versions: Sides<FormatVersion>) {
+        self.summary.versions = versions;
+        let has_marks = versions.a.has_marks() && versions.b.has_marks();
+        self.summary.marks = has_marks.then(TableSummary::default);
+    }
+
+    /// The format version of each side.
+    #[must_use]
+    pub const fn versions(&self) -> Sides<FormatVersion> {
+        self.summary.versions
+    }
+
     /// The fields in which the headers contradict each other.
     #[must_use]
     pub fn header_differences(&self) -> Vec<HeaderDifference> {
-        self.summary.header.clone()
+        self.summary.base.header.clone()
     }
 
     /// The fields that the header of each side lacks and the other one has. They are not compared.
@@ -232,9 +305,15 @@ impl Collector {
 
     /// Returns the counts. Call this after [`diff`](super::diff).
     #[must_use]
-    pub fn finish(mut self) -> DiffSummary {
+    pub fn finish(self) -> DiffSummary {
+        self.finish_versioned().base
+    }
+
+    /// Returns the counts, including the marks. Call this after [`diff_versioned`](super::diff_versioned).
+    #[must_use]
+    pub fn finish_versioned(mut self) -> VersionedSummary {
         self.count_rows_of_pools();
-        let patterns = &mut self.summary.patterns;
+        let patterns = &mut self.summary.base.patterns;
         // A flipped bit can make one row look as if it lacked its registration, but not several.
         if let (Some(row), 1) = (self.flipped, patterns.unregistered.total()) {
             patterns.unregistered = Sides::default();
@@ -248,15 +327,30 @@ impl Collector {
     /// The order of the snapshots, if their epochs are known and differ.
     #[must_use]
     pub fn succession(&self) -> Option<Succession> {
-        self.summary.succession
+        self.summary.base.succession
     }
 
-    /// Counts a row that both sides have. If it differs, [`Self::differs`] must follow.
-    pub(super) fn in_both(&mut self, table: Table, key: &ObjectId) {
-        let rows = &mut self.summary.tables[table].rows;
+    /// Counts a row that both sides have, and calls `decode` if its age matters. If it differs, [`Self::differs`] must
+    /// follow.
+    pub(super) fn in_both(
+        &mut self,
+        table: AnyTable,
+        key: &ObjectId,
+        decode: impl FnOnce() -> Option<Row>,
+    ) {
+        let rows = &mut self.summary.table(table).rows;
         rows.a += 1;
         rows.b += 1;
+        if let Some(ages) = self.summary.history.ages(table) {
+            let epoch = decode().map(|row| row.values().begun());
+            widen(&mut ages.present.a, epoch);
+            widen(&mut ages.present.b, epoch);
+        }
+        let AnyTable::Objects(table) = table else {
+            return;
+        };
         self.runs[table] = Sides::default();
+        self.summary.tails[table] = Sides::default();
         if table == Table::StoragePoolInfo
             && let Some(pool) = self.pools.get_mut(key)
         {
@@ -264,10 +358,10 @@ impl Collector {
         }
     }
 
-    pub(super) fn differs(&mut self, difference: &RowDifference) {
-        let of_table = &mut self.summary.tables[difference.table];
+    pub(super) fn differs(&mut self, difference: &Difference) {
+        let of_table = self.summary.table(difference.table);
         match difference.only() {
-            Some(side) => {
+            Some((side, _)) => {
                 of_table.rows[side] += 1;
                 of_table.only[side] += 1;
             }
@@ -276,8 +370,35 @@ impl Collector {
         for change in &difference.fields {
             *of_table.fields.entry(change.field).or_default() += 1;
         }
-        if let Some(succession) = &self.summary.succession {
-            self.summary.irregular.row(succession, difference);
+        if let Some((side, row)) = difference.only()
+            && let Some(ages) = self.summary.history.ages(difference.table)
+        {
+            widen(&mut ages.present[side], Some(row.values().begun()));
+        }
+        match difference.of_objects() {
+            Some(difference) => self.object_differs(&difference),
+            None => self.mark_differs(difference),
+        }
+    }
+
+    fn mark_differs(&mut self, difference: &Difference) {
+        let VersionedSummary { base, history, .. } = &mut self.summary;
+        if base.succession.is_some_and(|it| it.explains(difference)) {
+            return;
+        }
+        match (difference.only(), difference.rows.a, difference.rows.b) {
+            (Some((side, Row::Mark(mark))), ..) => match base.epoch {
+                Some(epoch) if mark.epoch >= epoch => base.patterns.later[side] += 1,
+                _ => history.mark_missing(side.other(), mark),
+            },
+            (_, Some(Row::Mark(a)), Some(Row::Mark(b))) => history.mark_changed(&a, &b),
+            _ => {}
+        }
+    }
+
+    fn object_differs(&mut self, difference: &RowDifference) {
+        if let Some(succession) = &self.summary.base.succession {
+            self.summary.base.irregular.row(succession, difference);
             return;
         }
         match (&difference.a, &difference.b) {
@@ -290,7 +411,7 @@ impl Collector {
 
     fn one_sided(&mut self, side: Side, key: ObjectId, record: &Record) {
         let table = record.table();
-        let reason = class::why_one_sided(record, self.summary.epoch);
+        let reason = class::why_one_sided(record, self.summary.base.epoch);
         if table == Table::StoragePoolInfo
             && let Some(pool) = self.pool(key)
         {
@@ -301,7 +422,7 @@ impl Collector {
         {
             pool.rows[side] += 1;
         } else {
-            let patterns = &mut self.summary.patterns;
+            let patterns = &mut self.summary.base.patterns;
             match reason {
                 OneSided::Ended { earlier } => {
                     patterns.ended[side] += 1;
@@ -315,28 +436,28 @@ impl Collector {
                 }
             }
         }
-        if table != Table::StoragePoolInfo
-            && matches!(reason, OneSided::Unknown | OneSided::InPool(_))
-        {
-            let new = KeyRun {
-                rows: 0,
-                first: key,
-                last: key,
-            };
-            let run = self.runs[table][side].get_or_insert(new);
-            run.rows += 1;
-            run.last = key;
-            let longest = &mut self.summary.tables[table].longest_run[side];
+        self.summary.tails[table][side] = None;
+        if !matches!(reason, OneSided::Unknown | OneSided::InPool(_)) {
+            return;
+        }
+        KeyRun::extend(&mut self.summary.tails[table][side.other()], key);
+        if let Some(ages) = self.summary.history.ages(AnyTable::Objects(table)) {
+            let epoch = RowFields::new(record).begun();
+            widen(&mut ages.missing[side.other()], Some(epoch));
+        }
+        if table != Table::StoragePoolInfo {
+            let run = KeyRun::extend(&mut self.runs[table][side], key);
+            let longest = &mut self.summary.base.tables[table].longest_run[side];
             if longest.is_none_or(|longest| longest.rows < run.rows) {
-                *longest = Some(*run);
+                *longest = Some(run);
             }
         }
     }
 
     fn changed(&mut self, difference: &RowDifference, a: &Record, b: &Record) {
-        let change = class::change(a, b, &difference.fields, self.summary.epoch);
+        let change = class::change(a, b, &difference.fields, self.summary.base.epoch);
         let row = (difference.table, difference.key);
-        let patterns = &mut self.summary.patterns;
+        let patterns = &mut self.summary.base.patterns;
         match change {
             Change::EventOnly => patterns.event_only += 1,
             Change::Further { side, later } => {
@@ -365,7 +486,7 @@ impl Collector {
 
     /// Adds the objects that only one side has to the patterns, by what was found out about their pools.
     fn count_rows_of_pools(&mut self) {
-        let patterns = &mut self.summary.patterns;
+        let patterns = &mut self.summary.base.patterns;
         for pool in self.pools.values() {
             for (side, rows) in pool.rows.iter() {
                 let counter = match pool.found {

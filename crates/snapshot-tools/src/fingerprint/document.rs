@@ -3,20 +3,35 @@
 //! Reading a document checks that its parts do not contradict each other. This does not prove that it is true: nothing
 //! in it is signed.
 
-use serde::de::Error as _;
+use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use snapshot_format::{ContentDigest, Digest, Header, PerTable, Table};
+use snapshot_format::{ContentDigest, Digest, FormatVersion, Header, PerTable};
 
-use super::parts::{Part, Prefix, RangePrint, TablePrint};
-use super::tree::{self, Focus, RowPrints};
+use super::parts::{MarksMembers, Part, Prefix, RangePrint, TablePrint};
+use super::tree::{self, AnyFocus, Focus, RowPrints};
+use crate::row::Row;
+use crate::table::{AnyTable, Tables};
 
-/// The version of the document that this crate writes and reads.
+/// The version of a [`Fingerprint`]'s document. A document has the same version as its snapshot.
 pub const VERSION: u32 = 1;
 
-/// The maximum size of a document, in bytes. The fingerprint of three tables with a billion rows has 20 KiB.
+/// The maximum size of a document, in bytes. The fingerprint of tables with a billion rows has about 20 KiB.
 pub const MAX_DOCUMENT: usize = 64 * 1024;
 
-/// The fingerprint of a snapshot.
+/// The fingerprint of a snapshot of any version. The fields mean the same as in [`Fingerprint`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "`Fingerprint` describes the fields")]
+pub struct VersionedFingerprint {
+    pub input: String,
+    pub kind: InputKind,
+    pub header: Header,
+    pub digests: Digests,
+    pub content: ContentDigest,
+    pub tables: Tables<TablePrint>,
+}
+
+/// The fingerprint of a version 1 snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Fingerprint {
@@ -63,7 +78,7 @@ pub enum DocumentError {
     #[error("it is not a fingerprint")]
     Json(#[from] serde_json::Error),
     #[error(
-        "it is a fingerprint of version {got}, and only version {VERSION} is known: use newer software"
+        "it is a fingerprint of version {got}, which this reader does not know: use newer software"
     )]
     Version { got: u64 },
 }
@@ -94,18 +109,7 @@ impl Fingerprint {
     ///
     /// If the document is too long, is not a fingerprint, has an unknown version or contradicts itself.
     pub fn parse(document: &[u8]) -> Result<Self, DocumentError> {
-        #[derive(Deserialize)]
-        struct Probe {
-            fingerprint: u64,
-        }
-        if document.len() > MAX_DOCUMENT {
-            return Err(DocumentError::TooLong);
-        }
-        let Probe { fingerprint } = serde_json::from_slice(document)?;
-        if fingerprint != u64::from(VERSION) {
-            return Err(DocumentError::Version { got: fingerprint });
-        }
-        Ok(serde_json::from_slice(document)?)
+        parse(document, &[FormatVersion::V1])
     }
 
     /// The number of rows in all tables.
@@ -126,6 +130,67 @@ impl Fingerprint {
             _ => Focus::All,
         }
     }
+}
+
+impl From<Fingerprint> for VersionedFingerprint {
+    fn from(print: Fingerprint) -> Self {
+        Self {
+            input: print.input,
+            kind: print.kind,
+            header: print.header,
+            digests: print.digests,
+            content: print.content,
+            tables: Tables::new(print.tables, None),
+        }
+    }
+}
+
+impl VersionedFingerprint {
+    /// Creates a fingerprint, without file digests, from the result of a [`super::VersionedFingerprinter`].
+    #[must_use]
+    pub fn new(input: String, kind: InputKind, header: Header, tables: Tables<TablePrint>) -> Self {
+        Self {
+            input,
+            kind,
+            header,
+            digests: Digests::default(),
+            content: tree::content_of(&tables.objects, tables.marks.as_ref()),
+            tables,
+        }
+    }
+
+    /// Reads a document of any version.
+    ///
+    /// # Errors
+    ///
+    /// As [`Fingerprint::parse`].
+    pub fn parse(document: &[u8]) -> Result<Self, DocumentError> {
+        parse(document, FormatVersion::ALL)
+    }
+
+    /// The version of the snapshot and of the document.
+    #[must_use]
+    pub const fn version(&self) -> FormatVersion {
+        match self.tables.marks {
+            Some(_) => FormatVersion::V2,
+            None => FormatVersion::V1,
+        }
+    }
+
+    /// The number of rows in all tables, including the marks.
+    #[must_use]
+    pub fn rows(&self) -> u64 {
+        self.tables.iter().map(|(_, table)| table.rows).sum()
+    }
+
+    /// The keys that the fingerprint examines closely.
+    #[must_use]
+    pub fn focus(&self) -> AnyFocus {
+        let tables = self.tables.iter();
+        let mut ranges =
+            tables.filter_map(|(table, print)| Some((table, print.range.as_ref()?.prefix)));
+        ranges.next().filter(|_| ranges.next().is_none())
+    }
 
     /// Checks that the parts of a document do not contradict each other. `rows` is the sum that it states.
     fn check(&self, rows: u64) -> Result<(), String> {
@@ -142,77 +207,135 @@ impl Fingerprint {
             ));
         }
         ensure(
-            tree::content_of(&self.tables) == self.content,
+            tree::content_of(&self.tables.objects, self.tables.marks.as_ref()) == self.content,
             "content: it is not the digest of the tables",
         )?;
         let focus = self.focus();
-        let as_examined =
-            |table: Table| focus.of(table) == self.tables[table].range.as_ref().map(|it| it.prefix);
+        let as_examined = |(table, print): (_, &TablePrint)| {
+            tree::examined(focus, table) == print.range.as_ref().map(|it| it.prefix)
+        };
         ensure(
-            Table::ALL.into_iter().all(as_examined),
+            self.tables.iter().all(as_examined),
             "only one range of one table, or all keys of all tables, are looked at closely",
         )
     }
 }
 
-/// The JSON members of a [`Fingerprint`].
+/// Reads a document, if it has one of the `known` versions.
+fn parse<T: DeserializeOwned>(
+    document: &[u8],
+    known: &[FormatVersion],
+) -> Result<T, DocumentError> {
+    #[derive(Deserialize)]
+    struct Probe {
+        fingerprint: u64,
+    }
+    if document.len() > MAX_DOCUMENT {
+        return Err(DocumentError::TooLong);
+    }
+    let Probe { fingerprint } = serde_json::from_slice(document)?;
+    if !known.iter().any(|it| u64::from(it.number()) == fingerprint) {
+        return Err(DocumentError::Version { got: fingerprint });
+    }
+    Ok(serde_json::from_slice(document)?)
+}
+
+/// The JSON members of a fingerprint.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
-    fingerprint: u32,
+    fingerprint: FormatVersion,
     input: String,
     kind: InputKind,
     header: Header,
     digests: Digests,
     rows: u64,
     content: ContentDigest,
-    #[serde(with = "Tables")]
-    tables: PerTable<TablePrint>,
+    tables: TableMembers,
 }
 
-/// The JSON members of a [`PerTable`]. Unlike there, an unknown table is an error.
+/// The JSON members of [`Tables`]. An unknown table is an error.
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "PerTable<TablePrint>", deny_unknown_fields)]
-struct Tables {
+#[serde(deny_unknown_fields)]
+struct TableMembers {
     per_object_blob_info: TablePrint,
     per_object_pooled_blob_info: TablePrint,
     storage_pool_info: TablePrint,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    invalid_blobs: Option<MarksMembers>,
 }
 
-impl Serialize for Fingerprint {
+impl Serialize for VersionedFingerprint {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let print = self.clone();
+        let Tables { objects, marks } = self.tables.clone();
         let document = Document {
-            fingerprint: VERSION,
-            input: print.input,
-            kind: print.kind,
-            header: print.header,
-            digests: print.digests,
+            fingerprint: self.version(),
+            input: self.input.clone(),
+            kind: self.kind,
+            header: self.header,
+            digests: self.digests,
             rows: self.rows(),
-            content: print.content,
-            tables: print.tables,
+            content: self.content,
+            tables: TableMembers {
+                per_object_blob_info: objects.per_object_blob_info,
+                per_object_pooled_blob_info: objects.per_object_pooled_blob_info,
+                storage_pool_info: objects.storage_pool_info,
+                invalid_blobs: marks.map(MarksMembers::new),
+            },
         };
         document.serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for Fingerprint {
+impl<'de> Deserialize<'de> for VersionedFingerprint {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let document = Document::deserialize(deserializer)?;
-        if document.fingerprint != VERSION {
-            let error = format!("version {} is not known", document.fingerprint);
-            return Err(D::Error::custom(error));
-        }
+        let objects = PerTable {
+            per_object_blob_info: document.tables.per_object_blob_info,
+            per_object_pooled_blob_info: document.tables.per_object_pooled_blob_info,
+            storage_pool_info: document.tables.storage_pool_info,
+        };
+        let marks = document.tables.invalid_blobs.map(MarksMembers::parse);
         let print = Self {
             input: document.input,
             kind: document.kind,
             header: document.header,
             digests: document.digests,
             content: document.content,
-            tables: document.tables,
+            tables: Tables::new(objects, marks.transpose().map_err(D::Error::custom)?),
         };
+        if print.version() != document.fingerprint {
+            return Err(D::Error::custom(
+                "version 2 must have the table invalid_blobs, and version 1 must not",
+            ));
+        }
         print.check(document.rows).map_err(D::Error::custom)?;
         Ok(print)
+    }
+}
+
+impl Serialize for Fingerprint {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        VersionedFingerprint::from(self.clone()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Fingerprint {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let print = VersionedFingerprint::deserialize(deserializer)?;
+        if print.version().has_marks() {
+            return Err(D::Error::custom(
+                "version 2 requires `VersionedFingerprint`",
+            ));
+        }
+        Ok(Self {
+            input: print.input,
+            kind: print.kind,
+            header: print.header,
+            digests: print.digests,
+            content: print.content,
+            tables: print.tables.objects,
+        })
     }
 }
 
@@ -226,7 +349,7 @@ fn sum(mut rows: impl Iterator<Item = u64>) -> Option<u64> {
 }
 
 /// Checks that `range` is a part of the table, and that its parts add up to it.
-fn check_range(table: Table, whole: &TablePrint, range: &RangePrint) -> Result<(), String> {
+fn check_range(table: AnyTable, whole: &TablePrint, range: &RangePrint) -> Result<(), String> {
     const SUM: &str = "the counts do not add up to the rows of the range";
     let is_part = if range.prefix == Prefix::EMPTY {
         (range.rows, range.digest) == (whole.rows, whole.digest)
@@ -251,13 +374,13 @@ fn check_range(table: Table, whole: &TablePrint, range: &RangePrint) -> Result<(
             ensure(keys.len() as u64 == range.rows, SUM)
         }
         Part::Row(value) => {
-            let key = range.prefix.as_key();
-            let digest = key.map(|key| tree::range(table, &range.prefix, [(&key, &**value)]));
-            ensure(
-                range.rows == 1 && digest == Some(range.digest),
-                "a value belongs to one row whose whole key is the prefix, and has its digest",
-            )?;
-            snapshot_format::validate(table, value)
+            const RULE: &str =
+                "a value belongs to one row whose whole key is the prefix, and has its digest";
+            let key = range.prefix.as_key().ok_or(RULE)?;
+            let mut hasher = tree::range_hasher(table, key.as_bytes());
+            hasher.row(&key, value);
+            ensure(range.rows == 1 && hasher.finalize() == range.digest.0, RULE)?;
+            (Row::decode(table, key, value).map(drop))
                 .map_err(|error| format!("the value of a row: {error}"))
         }
     }

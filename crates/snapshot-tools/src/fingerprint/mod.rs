@@ -1,15 +1,19 @@
 //! Fingerprints: small documents by which operators find the rows that differ between their snapshots, without
 //! exchanging the snapshots (`docs/fingerprint.md`).
 //!
-//! [`Fingerprinter`] takes the fingerprint of a snapshot, and `document` writes and reads it as JSON.
+//! [`VersionedFingerprinter`] takes the fingerprint of a snapshot, and `document` writes and reads it as JSON.
 
 mod document;
 mod parts;
 pub(crate) mod tree;
 
-pub use document::{Digests, DocumentError, Fingerprint, InputKind, MAX_DOCUMENT, VERSION};
+pub use document::{
+    Digests, DocumentError, Fingerprint, InputKind, MAX_DOCUMENT, VERSION, VersionedFingerprint,
+};
 pub use parts::{
     ParsePrefixError, Part, PartDigest, Prefix, RangeDigest, RangePrint, RowDigest, RowPrint,
     ShortDigest, SubRange, TablePrint,
 };
-pub use tree::{Fingerprinter, Focus, MOST_KEYS, RowPrints, range, row};
+pub use tree::{
+    AnyFocus, Fingerprinter, Focus, MOST_KEYS, RowPrints, VersionedFingerprinter, range, row,
+};

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use snapshot_format::ObjectId;
+use snapshot_format::{BlobId, ObjectId};
 
 /// The first bytes of a key. A prefix names the range of all keys that begin with it. It is printed in hex.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -231,6 +231,43 @@ pub struct RowPrint {
     pub digest: RowDigest,
 }
 
+/// The JSON form of the marks' [`TablePrint`], which lists its keys as blob IDs.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MarksMembers {
+    rows: u64,
+    digest: RangeDigest,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    range: Option<RangeMembers>,
+}
+
+impl MarksMembers {
+    pub(super) fn new(
+        TablePrint {
+            rows,
+            digest,
+            range,
+        }: TablePrint,
+    ) -> Self {
+        let key_text = |key: ObjectId| BlobId::new(*key.as_bytes()).to_string();
+        let range = range.map(|range| RangeMembers::new(range, key_text));
+        Self {
+            rows,
+            digest,
+            range,
+        }
+    }
+
+    pub(super) fn parse(self) -> Result<TablePrint, String> {
+        let key = |text: &str| Some(ObjectId::new(*text.parse::<BlobId>().ok()?.as_bytes()));
+        Ok(TablePrint {
+            rows: self.rows,
+            digest: self.digest,
+            range: self.range.map(|range| range.parse(key)).transpose()?,
+        })
+    }
+}
+
 /// The JSON members of a [`RangePrint`]. Its parts are `counts` and `digests`, or `keys`, or `value`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -254,6 +291,20 @@ struct RangeMembers {
 
 impl From<RangePrint> for RangeMembers {
     fn from(range: RangePrint) -> Self {
+        Self::new(range, |key| key.to_string())
+    }
+}
+
+impl TryFrom<RangeMembers> for RangePrint {
+    type Error = String;
+
+    fn try_from(members: RangeMembers) -> Result<Self, String> {
+        members.parse(|key| key.parse().ok())
+    }
+}
+
+impl RangeMembers {
+    fn new(range: RangePrint, key_text: fn(ObjectId) -> String) -> Self {
         let (mut counts, mut digests, mut keys, mut value) = (None, None, None, None);
         match range.part {
             Part::Ranges(parts) => {
@@ -266,7 +317,8 @@ impl From<RangePrint> for RangeMembers {
                 digests = Some(URL_SAFE_NO_PAD.encode(bytes));
             }
             Part::Keys(rows) => {
-                let text = |row: &RowPrint| format!("{} {}", row.key, hex::encode(row.digest.0));
+                let text =
+                    |row: &RowPrint| format!("{} {}", key_text(row.key), hex::encode(row.digest.0));
                 keys = Some(rows.iter().map(text).collect());
             }
             Part::Row(bytes) => value = Some(hex::encode(bytes)),
@@ -281,13 +333,9 @@ impl From<RangePrint> for RangeMembers {
             value,
         }
     }
-}
 
-impl TryFrom<RangeMembers> for RangePrint {
-    type Error = String;
-
-    fn try_from(members: RangeMembers) -> Result<Self, String> {
-        let part = match (members.counts, members.digests, members.keys, members.value) {
+    fn parse(self, parse_key: fn(&str) -> Option<ObjectId>) -> Result<RangePrint, String> {
+        let part = match (self.counts, self.digests, self.keys, self.value) {
             (Some(counts), Some(digests), None, None) => {
                 let parts = sub_ranges(&counts, &digests);
                 Part::Ranges(
@@ -298,7 +346,8 @@ impl TryFrom<RangeMembers> for RangePrint {
             }
             (None, None, Some(keys), None) => {
                 let row = |text: String| {
-                    row_print(&text).ok_or_else(|| format!("`{text}` is not a key and a digest"))
+                    row_print(&text, parse_key)
+                        .ok_or_else(|| format!("`{text}` is not a key and a digest"))
                 };
                 Part::Keys(keys.into_iter().map(row).collect::<Result<_, _>>()?)
             }
@@ -311,10 +360,10 @@ impl TryFrom<RangeMembers> for RangePrint {
                 );
             }
         };
-        Ok(Self {
-            prefix: members.prefix,
-            rows: members.rows,
-            digest: members.digest,
+        Ok(RangePrint {
+            prefix: self.prefix,
+            rows: self.rows,
+            digest: self.digest,
             part,
         })
     }
@@ -335,12 +384,12 @@ fn sub_ranges(counts: &[u64], digests: &str) -> Option<Vec<SubRange>> {
     fits.then_some(parts)
 }
 
-fn row_print(text: &str) -> Option<RowPrint> {
+fn row_print(text: &str, parse_key: fn(&str) -> Option<ObjectId>) -> Option<RowPrint> {
     let (key, digits) = text.split_once(' ')?;
     let mut digest = [0; 8];
     hex::decode_to_slice(digits, &mut digest).ok()?;
     Some(RowPrint {
-        key: key.parse().ok()?,
+        key: parse_key(key)?,
         digest: ShortDigest(digest),
     })
 }

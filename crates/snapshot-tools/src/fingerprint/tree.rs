@@ -7,12 +7,13 @@ use std::mem;
 
 use blake3::Hasher;
 use snapshot_format::{
-    ContentDigest, Event, Framing, Header, ObjectId, PerTable, RangeHasher, Table,
+    ContentDigest, Event, Framing, Header, Item, ObjectId, PerTable, RangeHasher, Table,
 };
 
 use super::parts::{
     Part, Prefix, RangeDigest, RangePrint, RowDigest, RowPrint, ShortDigest, SubRange, TablePrint,
 };
+use crate::table::{AnyTable, Tables};
 
 /// The context string from which BLAKE3 derives the key for digests of single rows.
 const ROW: &str = "blob-snapshot fingerprint v1: row";
@@ -42,11 +43,29 @@ impl Focus {
     }
 }
 
-/// Takes the fingerprint of a snapshot of any size, in either framing, in bounded memory.
+/// As [`Focus`], for any table: the keys of one table that begin with a prefix, or `None` for all keys of all tables.
+pub type AnyFocus = Option<(AnyTable, Prefix)>;
+
+/// The prefix of the keys of `table` that are examined; `None` if none are.
+pub(super) fn examined(focus: AnyFocus, table: AnyTable) -> Option<Prefix> {
+    focus.map_or(Some(Prefix::EMPTY), |(of, prefix)| {
+        (of == table).then_some(prefix)
+    })
+}
+
+/// Takes the fingerprint of a snapshot of any size and version, in either framing, in bounded memory.
+#[derive(Clone, Debug)]
+pub struct VersionedFingerprinter {
+    tables: PerTable<TableTree>,
+    marks: TableTree,
+    has_marks: bool,
+}
+
+/// A [`VersionedFingerprinter`] for version 1.
 #[derive(Clone, Debug)]
 pub struct Fingerprinter {
     header: Option<Header>,
-    tables: PerTable<TableTree>,
+    rows: VersionedFingerprinter,
 }
 
 /// The digests of a snapshot's rows. [`Fingerprint::new`](super::Fingerprint::new) adds the other fields of a document.
@@ -60,43 +79,87 @@ pub struct RowPrints {
     pub tables: PerTable<TablePrint>,
 }
 
+impl VersionedFingerprinter {
+    /// Creates a fingerprinter that examines `focus` closely.
+    #[must_use]
+    pub fn new(focus: AnyFocus) -> Self {
+        let tree = |table| TableTree::new(table, examined(focus, table));
+        Self {
+            tables: PerTable::from_fn(|table| tree(AnyTable::Objects(table))),
+            marks: tree(AnyTable::Marks),
+            has_marks: false,
+        }
+    }
+
+    /// Adds the next item of a decoder.
+    pub fn item(&mut self, item: &Item<'_>) {
+        match item {
+            Item::Event(Event::Entry(entry)) => {
+                self.tables[entry.table].row(&entry.key, entry.value);
+            }
+            Item::Version(version) => self.has_marks = version.has_marks(),
+            Item::Mark(mark) => self.marks.row(&mark.key(), &mark.value()),
+            _ => {}
+        }
+    }
+
+    /// Returns the digests of each table. Call this after the last item.
+    #[must_use]
+    pub fn finish(mut self) -> Tables<TablePrint> {
+        let marks = (self.has_marks || self.marks.rows > 0).then(|| self.marks.finish());
+        Tables::new(
+            PerTable::from_fn(|table| self.tables[table].finish()),
+            marks,
+        )
+    }
+}
+
 impl Fingerprinter {
     /// Makes a fingerprinter that examines `focus` closely.
     #[must_use]
     pub fn new(focus: Focus) -> Self {
-        Self {
-            header: None,
-            tables: PerTable::from_fn(|table| TableTree::new(table, focus.of(table))),
-        }
+        let rows = VersionedFingerprinter::new(match focus {
+            Focus::All => None,
+            Focus::Range(table, prefix) => Some((AnyTable::Objects(table), prefix)),
+        });
+        Self { header: None, rows }
     }
 
     /// Adds the next event of a decoder.
     pub fn event(&mut self, event: &Event<'_>) {
-        match event {
-            Event::Header(header) => self.header = Some(**header),
-            Event::Entry(entry) => self.tables[entry.table].row(&entry.key, entry.value),
-            Event::SectionStart(_) | Event::SectionEnd(_) => {}
+        if let Event::Header(header) = event {
+            self.header = Some(**header);
         }
+        self.rows.item(&Item::Event(*event));
     }
 
     /// Returns the digests. Call this after the last event.
     #[must_use]
-    pub fn finish(mut self) -> RowPrints {
-        let tables = PerTable::from_fn(|table| self.tables[table].finish());
+    pub fn finish(self) -> RowPrints {
+        let tables = self.rows.finish().objects;
         RowPrints {
             header: self.header,
-            content: content_of(&tables),
+            content: content_of(&tables, None),
             tables,
         }
     }
 }
 
-/// Computes the content digest from the digests of all tables.
-pub(super) fn content_of(tables: &PerTable<TablePrint>) -> ContentDigest {
-    ContentDigest::of_tables(&PerTable::from_fn(|table| {
-        let of = &tables[table];
-        (of.rows, of.digest.0)
-    }))
+/// Computes the content digest from the digests of the three tables and, in version 2, of the marks.
+pub(crate) fn content_of(
+    tables: &PerTable<TablePrint>,
+    marks: Option<&TablePrint>,
+) -> ContentDigest {
+    let hashed = |table: &TablePrint| (table.rows, table.digest.0);
+    let tables = PerTable::from_fn(|table| hashed(&tables[table]));
+    ContentDigest::of_tables_and_marks(&tables, marks.map(hashed))
+}
+
+pub(super) fn range_hasher(table: AnyTable, prefix: &[u8]) -> RangeHasher {
+    match table {
+        AnyTable::Objects(table) => RangeHasher::new(table, prefix),
+        AnyTable::Marks => RangeHasher::of_marks(prefix),
+    }
 }
 
 /// Computes the digest of a range: of all `rows` of `table` whose keys begin with `prefix`, in key order.
@@ -116,8 +179,12 @@ pub fn range<'a>(
 /// Computes the digest of a row of `table`.
 #[must_use]
 pub fn row(table: Table, key: &ObjectId, value: &[u8]) -> RowDigest {
+    row_digest(AnyTable::Objects(table), key, value)
+}
+
+pub(crate) fn row_digest(table: AnyTable, key: &ObjectId, value: &[u8]) -> RowDigest {
     let mut hasher = Hasher::new_derive_key(ROW);
-    hasher.update(&[Framing::Sealed.tag(table)]);
+    hasher.update(&[table.tag(Framing::Sealed)]);
     hasher.update(key.as_bytes());
     hasher.update(value);
     short(hasher.finalize().as_bytes())
@@ -150,14 +217,14 @@ struct FocusHasher {
 
 impl TableTree {
     /// Starts a table. Its keys that begin with `prefix` are examined closely.
-    fn new(table: Table, prefix: Option<Prefix>) -> Self {
+    fn new(table: AnyTable, prefix: Option<Prefix>) -> Self {
         Self {
             rows: 0,
-            hasher: RangeHasher::new(table, &[]),
+            hasher: range_hasher(table, &[]),
             focus: prefix.map(|prefix| FocusHasher {
                 prefix,
                 rows: 0,
-                hasher: RangeHasher::new(table, prefix.as_bytes()),
+                hasher: range_hasher(table, prefix.as_bytes()),
                 parts: PartsHasher::new(table, prefix),
                 keys: Vec::new(),
                 value: None,
@@ -194,7 +261,7 @@ impl FocusHasher {
         }
         self.parts.row(key, value);
         if self.keys.len() <= MOST_KEYS {
-            let digest = row(self.parts.table, key, value);
+            let digest = row_digest(self.parts.table, key, value);
             self.keys.push(RowPrint { key: *key, digest });
         }
         if self.prefix.as_key().is_some() {
@@ -263,7 +330,7 @@ impl KeyRanges {
 /// Counts and hashes the rows of a range by parts.
 #[derive(Clone, Debug)]
 pub(crate) struct PartsHasher {
-    table: Table,
+    table: AnyTable,
     prefix: Prefix,
     parts: Vec<KeyRange>,
     /// The part that the last row is in.
@@ -278,7 +345,7 @@ struct OpenPart {
 }
 
 impl PartsHasher {
-    pub(crate) fn new(table: Table, prefix: Prefix) -> Self {
+    pub(crate) fn new(table: AnyTable, prefix: Prefix) -> Self {
         Self {
             table,
             prefix,
@@ -296,7 +363,7 @@ impl PartsHasher {
             self.open = child.map(|(byte, prefix)| OpenPart {
                 byte,
                 rows: 0,
-                hasher: RangeHasher::new(self.table, prefix.as_bytes()),
+                hasher: range_hasher(self.table, prefix.as_bytes()),
             });
         }
         if let Some(open) = &mut self.open {

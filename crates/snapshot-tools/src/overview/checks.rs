@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 use snapshot_format::{Framing, Table};
 
-use super::{MOST_POOLS, Overview, Pools, Suspect, Suspects};
+use super::{MOST_POOLS, Overview, Pools, Suspect, Suspects, VersionedOverview};
 use crate::header::Origin;
 use crate::statistics::TableStatistics;
 use crate::text::Count;
@@ -76,6 +76,22 @@ pub fn checks(overview: &Overview) -> Vec<Check> {
         certified(overview),
         impossible(&overview.suspects),
     ]
+}
+
+/// As [`checks`], and checks the marks of a version 2 snapshot.
+#[must_use]
+pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
+    let mut all = checks(&overview.base);
+    all.extend(overview.marks.as_ref().map(|marks| {
+        match marks.start_epoch.zip(overview.base.epoch()) {
+            Some((epochs, epoch)) if epochs.max >= epoch => bad(format_args!(
+                "a blob was marked invalid in epoch {}, after the epoch boundary: the snapshot was taken too late",
+                epochs.max
+            )),
+            _ => good(format_args!("{} of invalid blobs", Count(marks.rows, "mark"))),
+        }
+    }));
+    all
 }
 
 fn whole(overview: &Overview) -> Check {

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use snapshot_format::{PerTable, Table};
+use snapshot_format::PerTable;
 
 use super::checks::{Check, bad, doubt, good};
-use super::{KeyRanges, Overview};
+use super::{KeyRanges, Overview, VersionedOverview};
 use crate::groups::{by_key, largest_first};
 use crate::header::HeaderFacts;
+use crate::table::AnyTable;
 
 /// The maximum number of snapshots that a sentence names.
 const MAX_NAMES: usize = 5;
@@ -98,22 +99,45 @@ fn listed(names: &[&str]) -> String {
 /// Compares snapshots of one epoch.
 #[must_use]
 pub fn divergence(overviews: &[&Overview]) -> Divergence {
+    divergence_with(overviews, &[])
+}
+
+/// Compares snapshots of one epoch and of any version. The marks count only if all snapshots have them; the second result
+/// is then the first bytes of the blob IDs whose marks differ.
+#[must_use]
+pub fn divergence_versioned(overviews: &[&VersionedOverview]) -> (Divergence, Option<Vec<u8>>) {
+    let bases: Vec<&Overview> = overviews.iter().map(|it| &it.base).collect();
+    let marks = overviews
+        .iter()
+        .map(|it| it.marks.as_ref().map(|_| it.ranges(AnyTable::Marks)));
+    let marks: Option<Vec<&KeyRanges>> = marks.collect();
+    let divergence = divergence_with(&bases, marks.as_deref().unwrap_or_default());
+    (divergence, marks.map(differing))
+}
+
+/// `marks` has the ranges of each snapshot's marks, or is empty.
+fn divergence_with(overviews: &[&Overview], marks: &[&KeyRanges]) -> Divergence {
     let mut groups = by_key(0..overviews.len(), |index| {
-        overviews.get(*index).map(|overview| &overview.ranges)
+        (
+            overviews.get(*index).map(|it| &it.ranges),
+            marks.get(*index),
+        )
     });
     largest_first(&mut groups);
-    let ranges: Vec<&PerTable<KeyRanges>> = groups.iter().filter_map(|group| group.key).collect();
     Divergence {
-        differing: PerTable::from_fn(|table| differing(&ranges, table)),
+        differing: PerTable::from_fn(|table| {
+            differing(overviews.iter().map(|it| &it.ranges[table]))
+        }),
         header: header(overviews),
         groups: groups.into_iter().map(|group| group.members).collect(),
     }
 }
 
-/// The first bytes of the keys of `table` in whose ranges not all snapshots agree.
-fn differing(ranges: &[&PerTable<KeyRanges>], table: Table) -> Vec<u8> {
+/// The first bytes of the keys in whose ranges not all snapshots agree.
+fn differing<'a>(ranges: impl IntoIterator<Item = &'a KeyRanges>) -> Vec<u8> {
+    let ranges = Vec::from_iter(ranges);
     let differs = |byte: &u8| {
-        let mut all = ranges.iter().map(|ranges| ranges[table].range(*byte));
+        let mut all = ranges.iter().map(|ranges| ranges.range(*byte));
         let first = all.next();
         all.any(|other| Some(other) != first)
     };

@@ -14,20 +14,53 @@ pub use crate::fingerprint::tree::{KeyRange, KeyRanges, RANGES};
 pub use pools::{MOST_POOLS, PoolUse, Pools};
 
 use serde::Serialize;
-use snapshot_format::{Entry, Epoch, Event, Header, ObjectId, PerTable, Table, TransactionDigest};
+use snapshot_format::{
+    Entry, Epoch, Event, Header, Item, ObjectId, PerTable, Table, TransactionDigest,
+};
 
 use crate::fields::RowFields;
 use crate::fingerprint::Prefix;
 use crate::fingerprint::tree::PartsHasher;
 use crate::header::{HeaderFacts, Origin};
 use crate::statistics::{Statistics, TableStatistics};
+use crate::table::{AnyTable, Tables};
 use pools::PoolTally;
 
 /// Number of epochs after that of the snapshot for which [`Ends`] counts rows one by one. Storage can be bought for
 /// about a year, which is fewer epochs.
 pub const EPOCHS_AHEAD: usize = 64;
 
-/// A summary of one snapshot.
+/// A summary of one snapshot of any version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct VersionedOverview {
+    /// The summary of the header and the three tables.
+    #[serde(flatten)]
+    pub base: Overview,
+    /// The statistics of the marks; `None` in version 1.
+    #[serde(rename = "invalid_blobs", skip_serializing_if = "Option::is_none")]
+    pub marks: Option<TableStatistics>,
+    #[serde(skip)]
+    mark_ranges: KeyRanges,
+}
+
+impl VersionedOverview {
+    /// The statistics of each table.
+    #[must_use]
+    pub fn tables(&self) -> Tables<TableStatistics> {
+        Tables::new(self.base.tables.clone(), self.marks.clone())
+    }
+
+    /// The rows of a table by the first byte of their keys.
+    #[must_use]
+    pub fn ranges(&self, table: AnyTable) -> &KeyRanges {
+        match table {
+            AnyTable::Objects(table) => &self.base.ranges[table],
+            AnyTable::Marks => &self.mark_ranges,
+        }
+    }
+}
+
+/// A summary of the header and the three tables of one snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Overview {
@@ -155,6 +188,7 @@ pub struct Collector {
     pools: PoolTally,
     suspects: Suspects,
     ranges: PerTable<PartsHasher>,
+    mark_ranges: PartsHasher,
 }
 
 impl Collector {
@@ -167,35 +201,58 @@ impl Collector {
             ends: PerTable::default(),
             pools: PoolTally::default(),
             suspects: Suspects::default(),
-            ranges: PerTable::from_fn(|table| PartsHasher::new(table, Prefix::EMPTY)),
+            ranges: PerTable::from_fn(|table| {
+                PartsHasher::new(AnyTable::Objects(table), Prefix::EMPTY)
+            }),
+            mark_ranges: PartsHasher::new(AnyTable::Marks, Prefix::EMPTY),
         }
     }
 
     /// Adds the next event of a decoder.
     pub fn event(&mut self, event: &Event<'_>) {
-        self.statistics.event(event);
-        if let Event::Entry(entry) = event {
-            self.entry(entry);
+        self.item(&Item::Event(*event));
+    }
+
+    /// Adds the next item of a decoder for any version. [`Self::finish_versioned`] must follow.
+    pub fn item(&mut self, item: &Item<'_>) {
+        self.statistics.item(item);
+        match item {
+            Item::Event(Event::Entry(entry)) => self.entry(entry),
+            Item::Mark(mark) => self.mark_ranges.row(&mark.key(), &mark.value()),
+            _ => {}
         }
     }
 
-    /// Returns the overview; `None` if there was no header. Call this after the last event.
+    /// Returns the overview; `None` if there was no header, or if the snapshot has marks. Call this after the last event.
     #[must_use]
-    pub fn finish(mut self) -> Option<Overview> {
+    pub fn finish(self) -> Option<Overview> {
+        let overview = self.finish_versioned()?;
+        overview.marks.is_none().then_some(overview.base)
+    }
+
+    /// Returns the overview, including the marks; `None` if there was no header. Call this after the last item.
+    #[must_use]
+    pub fn finish_versioned(mut self) -> Option<VersionedOverview> {
         let header = self.statistics.header?;
         let mut ends = self.ends;
         let pooled = &mut ends[Table::PerObjectPooledBlobInfo];
         for (end, rows) in self.pools.ends() {
             pooled.count(header.epoch(), end, rows);
         }
-        Some(Overview {
+        let Tables { objects, marks } = self.statistics.finish_versioned();
+        let base = Overview {
             header,
             origin: self.origin,
-            tables: self.statistics.finish(),
+            tables: objects,
             ends,
             pools: self.pools.finish(),
             suspects: self.suspects,
             ranges: PerTable::from_fn(|table| self.ranges[table].finish()),
+        };
+        Some(VersionedOverview {
+            base,
+            marks,
+            mark_ranges: self.mark_ranges.finish(),
         })
     }
 

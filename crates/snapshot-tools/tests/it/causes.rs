@@ -7,11 +7,11 @@ use snapshot_tools::diff::{Cause, Reading};
 use snapshot_tools::header::HeaderField;
 use snapshot_tools::side::Side;
 
-use crate::support::{EPOCH, Numbers, Tables, differences, sealed_header};
+use crate::support::{EPOCH, Numbers, Tables, differences, sealed_header, versioned_differences};
 
 /// The causes that `diff` names for two nodes, whose rows must add up to all differences.
-fn reading(a: &Tables, b: &Tables) -> Reading {
-    let (_, summary) = differences(&a.sealed(), &b.sealed());
+pub(crate) fn reading(a: &Tables, b: &Tables) -> Reading {
+    let (_, summary) = versioned_differences(&a.sealed(), &b.sealed());
     let reading = summary.reading();
     let explained: u64 = reading.causes.iter().map(Cause::rows).sum();
     assert_eq!(
@@ -26,13 +26,13 @@ fn reading(a: &Tables, b: &Tables) -> Reading {
 }
 
 /// Expects a single cause for all differences: that of `expected` for the side of `b`. The order must not matter.
-fn assert_cause(a: &Tables, b: &Tables, expected: impl Fn(Side) -> Cause) {
+pub(crate) fn assert_cause(a: &Tables, b: &Tables, expected: impl Fn(Side) -> Cause) {
     assert_eq!(the_cause(a, b), expected(Side::B));
     assert_eq!(the_cause(b, a), expected(Side::A));
 }
 
 /// The only cause of all differences.
-fn the_cause(a: &Tables, b: &Tables) -> Cause {
+pub(crate) fn the_cause(a: &Tables, b: &Tables) -> Cause {
     let reading = reading(a, b);
     assert_eq!(reading.unexplained, 0, "{reading:?}");
     match reading.causes.as_slice() {
@@ -196,14 +196,15 @@ fn a_range_of_rows_is_lost() {
             (lost.first(), lost.last())
         );
     }
-    // The lost range may also be at the end of a table, where no row follows it.
+    // The lost range may also be at the end of a table, where no row follows it. The version 1 interface has no
+    // separate cause for that.
     let mut b = a.clone();
     let lost = b
         .pooled
         .split_off(&a.pooled.keys().nth(480).copied().expect("a row"));
-    let cause = the_cause(&b, &a);
+    let cause = differences(&b.sealed(), &a.sealed()).1.reading().causes;
     assert!(
-        matches!(cause, Cause::RangeMissing { side: Side::A, table: Table::PerObjectPooledBlobInfo, run }
+        matches!(cause[..], [Cause::RangeMissing { side: Side::A, table: Table::PerObjectPooledBlobInfo, run }]
             if run.rows == lost.len() as u64),
         "{cause:?}"
     );

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use snapshot_format::{
-    BlobId, CountedHeader, Decoder, Encoder, Epoch, EventId, Framing, Header, ObjectId,
-    PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1,
-    PerTable, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1, Table, TransactionDigest,
+    BlobId, CountedHeader, Decoder, Encoder, Epoch, EventId, FormatVersion, Framing, Header,
+    InvalidBlob, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
+    PerObjectPooledBlobInfoV1, PerTable, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1,
+    Table, TransactionDigest, Versioned, VersionedDecoder,
 };
-use snapshot_tools::diff::{Collector, DiffSummary, RowDifference, diff};
+use snapshot_tools::diff::{
+    Collector, DiffSummary, Difference, RowDifference, VersionedSummary, diff, diff_versioned,
+};
 use snapshot_tools::fingerprint::{Digests, Fingerprint, Fingerprinter, Focus, InputKind};
 use snapshot_tools::header::Origin;
 use snapshot_tools::rows::{RowSender, passes, side_by_side};
@@ -59,6 +62,8 @@ pub(crate) struct Tables {
     pub(crate) objects: BTreeMap<ObjectId, PerObjectBlobInfoV1>,
     pub(crate) pooled: BTreeMap<ObjectId, PerObjectPooledBlobInfoV1>,
     pub(crate) pools: BTreeMap<ObjectId, StoragePoolInfoV1>,
+    /// `None` for version 1.
+    pub(crate) marks: Option<Vec<InvalidBlob>>,
 }
 
 impl Tables {
@@ -108,22 +113,50 @@ impl Tables {
 
     /// A snapshot with `header`.
     pub(crate) fn snapshot(&self, header: &Header) -> Vec<u8> {
+        let version = self
+            .marks
+            .as_ref()
+            .map_or(FormatVersion::V1, |_| FormatVersion::V2);
+        let mut marks = self.marks.clone().unwrap_or_default();
+        marks.sort_by_key(|mark| mark.blob_id);
         let mut encoder = match header {
-            Header::Sealed(header) => Encoder::sealed(Vec::new(), header),
+            Header::Sealed(header) => Encoder::sealed_versioned(Vec::new(), header, version),
             Header::Counted(header) => {
                 let counts = PerTable {
                     per_object_blob_info: self.objects.len() as u64,
                     per_object_pooled_blob_info: self.pooled.len() as u64,
                     storage_pool_info: self.pools.len() as u64,
                 };
-                Encoder::counted(Vec::new(), header, counts)
+                let counts = Versioned::new(counts, version, marks.len() as u64);
+                Encoder::counted_versioned(Vec::new(), header, counts)
             }
         }
         .expect("a vector takes anything");
         for (key, record) in self.rows(header.framing()) {
             encoder.record(&key, &record).expect("rows in order");
         }
-        encoder.finish().expect("the counts hold").sink
+        for mark in &marks {
+            encoder.mark(mark).expect("marks in order");
+        }
+        encoder
+            .finish_versioned()
+            .expect("the counts hold")
+            .base
+            .sink
+    }
+
+    /// The same tables in version 2, with `count` marks whose epochs are 1 to 20 in turn.
+    pub(crate) fn with_marks(&self, count: u32) -> Self {
+        let mut numbers = Numbers(4);
+        let marks = (0..count).map(|number| mark(&mut numbers, 1 + number % 20));
+        Self {
+            marks: Some(marks.collect()),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn marks(&mut self) -> &mut Vec<InvalidBlob> {
+        self.marks.as_mut().expect("version 2")
     }
 
     pub(crate) fn sealed(&self) -> Vec<u8> {
@@ -201,6 +234,14 @@ pub(crate) fn pool(numbers: &mut Numbers) -> StoragePoolInfoV1 {
     StoragePoolInfoV1 {
         start_epoch: numbers.epoch(EPOCH.0 - 15, EPOCH.0 - 1),
         end_epoch: numbers.epoch(EPOCH.0 + 1, EPOCH.0 + 40),
+    }
+}
+
+pub(crate) fn mark(numbers: &mut Numbers, epoch: u32) -> InvalidBlob {
+    InvalidBlob {
+        blob_id: BlobId::new(numbers.bytes()),
+        epoch: Epoch(epoch),
+        event_id: numbers.event(),
     }
 }
 
@@ -286,6 +327,51 @@ pub(crate) fn differences(a: &[u8], b: &[u8]) -> (Vec<RowDifference>, DiffSummar
     })
     .expect("two threads");
     result
+}
+
+/// Sends a snapshot of any version, with its tables in the order of the framing `order`.
+pub(crate) fn send(snapshot: &[u8], order: Framing, mut sender: RowSender) {
+    let passes = passes(framing(snapshot), order);
+    for (index, pass) in passes.iter().enumerate() {
+        let mut decoder = VersionedDecoder::new();
+        let is_last = index + 1 == passes.len();
+        decoder
+            .push(snapshot, |item| sender.item(&item, pass, is_last))
+            .expect("a valid snapshot");
+    }
+    sender.finish();
+}
+
+/// As [`differences`], for any version.
+pub(crate) fn versioned_differences(a: &[u8], b: &[u8]) -> (Vec<Difference>, VersionedSummary) {
+    let order = framing(a);
+    let [first, second] = [a, b].map(|snapshot| {
+        let mut decoder = VersionedDecoder::new();
+        decoder.push(snapshot, |_| {}).expect("a valid snapshot");
+        decoder.end().expect("a complete snapshot")
+    });
+    let headers = Sides {
+        a: (first.header, Origin::Found),
+        b: (second.header, Origin::Found),
+    };
+    let mut collector = Collector::new(headers, order);
+    collector.set_versions(Sides {
+        a: first.version,
+        b: second.version,
+    });
+    let mut found = Vec::new();
+    let on_difference = |row: &Difference| {
+        found.push(row.clone());
+        Ok::<(), std::convert::Infallible>(())
+    };
+    let (_, result) = side_by_side(
+        |rows| send(a, order, rows),
+        |rows| send(b, order, rows),
+        |a, b| diff_versioned(a, b, order, &mut collector, on_difference),
+    )
+    .expect("two threads");
+    result.expect("both can be read");
+    (found, collector.finish_versioned())
 }
 
 fn framing(snapshot: &[u8]) -> Framing {
