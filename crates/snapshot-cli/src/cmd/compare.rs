@@ -6,15 +6,21 @@ use std::fmt::{self, Display, Formatter};
 
 use clap::{Args, ValueHint};
 use serde::Serialize;
-use snapshot_format::ContentDigest;
-use snapshot_tools::compare::{Comparison, Located, OfEpoch, TableDifference, Unsaid, compare};
-use snapshot_tools::fingerprint::{Fingerprint, Focus, InputKind, MAX_DOCUMENT, Prefix};
+use snapshot_format::{ContentDigest, FormatVersion};
+use snapshot_tools::compare::{
+    Located, Unsaid, VersionedDifference, VersionedEpoch, Vote, compare_versioned,
+};
+use snapshot_tools::diff::Cause;
+use snapshot_tools::fingerprint::{
+    AnyFocus, InputKind, MAX_DOCUMENT, Prefix, VersionedFingerprint,
+};
 use snapshot_tools::header::HeaderDifference;
-use snapshot_tools::side::Sides;
+use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::table::AnyTable;
 
 use crate::cmd::fingerprint::fingerprint_of;
 use crate::error::{CliError, Exit, Result, with_exit_codes};
-use crate::input::{Input, ReadArgs, Source, note_not_compared, require_whole};
+use crate::input::{Input, ReadArgs, Source, note_not_compared, open_each, require_whole};
 use crate::output::{Escaped, Output, UnreadableInput, joined, quoted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -22,6 +28,9 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "header fields that both sides know. If fingerprints cover only a range of keys, other inputs are ",
     "compared in that range. Run the suggested commands and repeat until one key remains; if you have both ",
     "snapshots, `diff` shows all differing rows at once.\n",
+    "\n",
+    "The marks of format version 2 are the table invalid_blobs. Databases are read in the newest version among the ",
+    "inputs. If the versions differ, the three tables decide which inputs agree, and the exit code is 1.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot compare node-a.json node-b.json node-c.json\n",
@@ -46,7 +55,7 @@ struct CompareReport {
     agree: bool,
     inputs: Vec<InputReport>,
     unusable: Vec<UnreadableInput>,
-    epochs: Vec<OfEpoch>,
+    epochs: Vec<VersionedEpoch>,
     #[serde(flatten)]
     commands: NextCommands,
 }
@@ -59,9 +68,15 @@ struct InputReport {
     kind: InputKind,
     rows: u64,
     content: ContentDigest,
+    #[serde(skip_serializing_if = "is_version_1")]
+    version: FormatVersion,
     /// Whether the input was given as a fingerprint, so that its snapshot may be on another machine.
     #[serde(skip)]
     is_document: bool,
+}
+
+fn is_version_1(version: &FormatVersion) -> bool {
+    *version == FormatVersion::V1
 }
 
 /// The commands to run next, ready to be pasted into a shell. They locate the differences.
@@ -80,14 +95,21 @@ struct NextCommands {
 }
 
 enum OpenedInput {
-    Fingerprint(Box<Fingerprint>),
+    Fingerprint(Box<VersionedFingerprint>),
     Snapshot(Input),
 }
 
 pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     args.read.check(&args.sources, out)?;
-    let sources = args.sources.iter();
-    let opened: Vec<_> = sources.map(|source| open(args, source, out)).collect();
+    let version = |opened: &OpenedInput| match opened {
+        OpenedInput::Fingerprint(fingerprint) => fingerprint.version(),
+        OpenedInput::Snapshot(input) => input.version,
+    };
+    let opened = open_each(
+        &args.sources,
+        |source, like| open(args.read.open_like(source, like, out)?),
+        version,
+    );
     let focus = common_focus(&opened);
     let (mut inputs, mut fingerprints, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
     for (source, opened) in args.sources.iter().zip(opened) {
@@ -110,6 +132,7 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
                     kind: fingerprint.kind,
                     rows: fingerprint.rows(),
                     content: fingerprint.content,
+                    version: fingerprint.version(),
                     is_document,
                 });
                 fingerprints.push(fingerprint);
@@ -120,44 +143,41 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
             }),
         }
     }
-    let comparison = compare(&fingerprints);
-    for Unsaid { input, fields } in comparison.epochs.iter().flat_map(|of| &of.unsaid) {
+    let epochs = compare_versioned(&fingerprints);
+    for Unsaid { input, fields } in epochs.iter().flat_map(|of| &of.unsaid) {
         note_not_compared(&inputs[*input].path, fields, out);
     }
-    out.check(comparison.agree());
+    out.check(epochs.len() <= 1 && epochs.iter().all(VersionedEpoch::agree));
     out.result(&CompareReport {
         agree: out.exit == Exit::Ok,
-        commands: NextCommands::new(&comparison, &inputs),
+        commands: NextCommands::new(&epochs, &inputs),
         inputs,
         unusable,
-        epochs: comparison.epochs,
+        epochs,
     })
 }
 
-fn open(args: &CompareArgs, source: &Source, out: &mut Output) -> Result<OpenedInput> {
-    let input = args.read.open(source, out)?;
+fn open(input: Input) -> Result<OpenedInput> {
     if !input.is_json {
         return Ok(OpenedInput::Snapshot(input));
     }
+    let name = input.source.name();
     // One byte more than the limit, so that a document that is too long is detected.
     let text = input.text(MAX_DOCUMENT as u64 + 1)?;
-    let fingerprint = Fingerprint::parse(&text)
-        .map_err(|error| CliError::new("fingerprint", error).context(source.name()))?;
+    let fingerprint = VersionedFingerprint::parse(&text)
+        .map_err(|error| CliError::new("fingerprint", error).context(name))?;
     Ok(OpenedInput::Fingerprint(Box::new(fingerprint)))
 }
 
 /// The range of keys to take fingerprints of: that of the given ones, if these are all of one range.
-fn common_focus(opened: &[Result<OpenedInput>]) -> Focus {
+fn common_focus(opened: &[Result<OpenedInput>]) -> AnyFocus {
     let mut ranges = opened.iter().filter_map(|opened| match opened {
-        Ok(OpenedInput::Fingerprint(print)) => Some(print.focus()).filter(|it| *it != Focus::All),
+        Ok(OpenedInput::Fingerprint(print)) => print.focus(),
         _ => None,
     });
-    let first = ranges.next().unwrap_or(Focus::All);
-    if ranges.all(|range| range == first) {
-        first
-    } else {
-        Focus::All
-    }
+    ranges
+        .next()
+        .filter(|first| ranges.all(|range| range == *first))
 }
 
 /// The name of the file for the closer fingerprint of an input that the `n`th suggested `compare` reads: `a.json` is
@@ -183,25 +203,46 @@ fn next_document(inputs: &[InputReport], index: usize, n: usize) -> String {
 }
 
 impl NextCommands {
-    fn new(comparison: &Comparison, inputs: &[InputReport]) -> Self {
+    fn new(epochs: &[VersionedEpoch], inputs: &[InputReport]) -> Self {
         let mut commands = Self::default();
-        let groups = comparison.epochs.iter().flat_map(|of| &of.groups);
+        let votes = epochs
+            .iter()
+            .flat_map(|of| [&of.vote].into_iter().chain(&of.marks));
+        let groups = votes.flat_map(|vote| &vote.groups);
+        // A database does not record its version.
+        let option = |index: usize| match inputs[index] {
+            InputReport {
+                kind: InputKind::Database,
+                version: FormatVersion::V2,
+                ..
+            } => " --format-version 2",
+            _ => "",
+        };
         for table in groups.flat_map(|group| &group.tables) {
             let pair = [table.inputs.a, table.inputs.b];
             let snapshots = pair.map(|input| quoted(&inputs[input].of));
             if pair.iter().all(|input| !inputs[*input].is_document) {
-                let command = format!("blob-snapshot diff {}", snapshots.join(" "));
+                let command = format!(
+                    "blob-snapshot diff {}{}",
+                    snapshots.join(" "),
+                    option(pair[0]).max(option(pair[1]))
+                );
                 push_new(&mut commands.next, &command);
                 push_new(&mut commands.diffs, &command);
-            } else if let Some(Focus::Range(name, prefix)) = table.next() {
-                let mut range = format!("--table {name}");
-                if prefix != Prefix::EMPTY {
-                    range.push_str(&format!(" --prefix {prefix}"));
+            } else if let Some(prefix) = table.located.next() {
+                let mut range = format!("--table {}", table.table);
+                match prefix.as_key() {
+                    Some(key) if table.table == AnyTable::Marks => {
+                        range.push_str(&format!(" --prefix={}", table.table.id(key)));
+                    }
+                    _ if prefix == Prefix::EMPTY => {}
+                    _ => range.push_str(&format!(" --prefix {prefix}")),
                 }
                 let n = commands.compares.len() + 1;
                 let files = pair.map(|input| quoted(&next_document(inputs, input, n)));
-                for (snapshot, file) in snapshots.iter().zip(&files) {
-                    let command = format!("blob-snapshot fingerprint {snapshot} {range}");
+                for ((snapshot, file), option) in snapshots.iter().zip(&files).zip(pair.map(option))
+                {
+                    let command = format!("blob-snapshot fingerprint {snapshot}{option} {range}");
                     push_new(&mut commands.next, &command);
                     push_new(&mut commands.fingerprints, &format!("{command} > {file}"));
                 }
@@ -254,26 +295,63 @@ impl CompareReport {
         Escaped(&self.inputs[index].path)
     }
 
-    fn write_epoch(&self, of_epoch: &OfEpoch, f: &mut Formatter<'_>) -> fmt::Result {
-        let groups = &of_epoch.groups;
+    fn write_epoch(&self, of_epoch: &VersionedEpoch, f: &mut Formatter<'_>) -> fmt::Result {
+        let epoch = of_epoch.epoch.map(|epoch| epoch.to_string());
+        write!(f, "epoch {}: ", epoch.as_deref().unwrap_or("unknown"))?;
+        let members = of_epoch.vote.groups.iter().flat_map(|group| &group.members);
+        if of_epoch.versions_differ {
+            let of = |version| {
+                let inputs = members
+                    .clone()
+                    .filter(|input| self.inputs[**input].version == version);
+                joined(inputs.map(|input| self.name(*input)), ", ")
+            };
+            let (a, b) = (&*of(FormatVersion::V1), &*of(FormatVersion::V2));
+            let cause = Cause::DifferentVersions { side: Side::A };
+            write!(
+                f,
+                "{}\nthree tables, by their version 1 content digest: ",
+                cause.named(&Sides { a, b })
+            )?;
+        }
+        let what = if of_epoch.versions_differ {
+            "tables"
+        } else {
+            "rows"
+        };
+        self.write_vote(&of_epoch.vote, what, f)?;
+        if let Some(marks) = &of_epoch.marks {
+            f.write_str("version 2 inputs of the first group: ")?;
+            self.write_vote(marks, "marks", f)?;
+        }
+        let reference = self.name(of_epoch.vote.groups[0].members[0]);
+        for outlier in &of_epoch.headers {
+            let name = self.name(outlier.input);
+            for HeaderDifference { field, a, b } in &outlier.fields {
+                writeln!(f, "  header: {field} is {a} in {reference}, {b} in {name}")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_vote(&self, vote: &Vote, what: &str, f: &mut Formatter<'_>) -> fmt::Result {
+        let groups = &vote.groups;
         let members: usize = groups.iter().map(|group| group.members.len()).sum();
         let Some((first, others)) = groups.split_first() else {
             return Ok(());
         };
-        let epoch = of_epoch.epoch.map(|epoch| epoch.to_string());
-        write!(f, "epoch {}: ", epoch.as_deref().unwrap_or("unknown"))?;
         let agree = first.members.len();
-        match (others, of_epoch.has_majority) {
+        match (others, vote.has_majority) {
             ([], _) if members == 1 => writeln!(f, "one input, nothing to compare it with")?,
-            ([], _) => writeln!(f, "all {members} inputs have the same rows")?,
+            ([], _) => writeln!(f, "all {members} inputs have the same {what}")?,
             (_, true) => writeln!(
                 f,
-                "{agree} of {members} inputs have the same rows, the others differ"
+                "{agree} of {members} inputs have the same {what}, the others differ"
             )?,
             (_, false) => writeln!(f, "{members} inputs differ, with no majority")?,
         }
         for (index, group) in groups.iter().enumerate() {
-            let role = match (index, of_epoch.has_majority, others.is_empty()) {
+            let role = match (index, vote.has_majority, others.is_empty()) {
                 (0, _, true) | (0, true, _) => "agree",
                 (0, ..) => "first",
                 _ => "differ",
@@ -287,20 +365,38 @@ impl CompareReport {
             writeln!(f, "{name} compared with {reference}:")?;
             for table in &group.tables {
                 write_table(table, f)?;
-            }
-        }
-        for outlier in &of_epoch.headers {
-            let name = self.name(outlier.input);
-            for HeaderDifference { field, a, b } in &outlier.fields {
-                writeln!(f, "  header: {field} is {a} in {reference}, {b} in {name}")?;
+                let (a, b) = (&*reference.to_string(), &*name.to_string());
+                for cause in causes_of_marks(table).filter(|_| vote.has_majority) {
+                    writeln!(f, "  likely cause: {}", cause.named(&Sides { a, b }))?;
+                }
             }
         }
         Ok(())
     }
 }
 
+/// Why a group's marks differ from the majority's. Where keys are not listed, only the difference in numbers is known.
+fn causes_of_marks(table: &VersionedDifference) -> impl Iterator<Item = Cause> {
+    let (missing, extra) = match (&table.located, table.rows) {
+        (Located::Keys { only, .. }, _) => (only.a.len() as u64, only.b.len() as u64),
+        (_, Sides { a, b }) => (a.saturating_sub(b), b.saturating_sub(a)),
+    };
+    let (side, epoch) = (Side::B, None);
+    let causes = [
+        Cause::WrongMarks { side, rows: extra },
+        Cause::MarksMissing {
+            side,
+            rows: missing,
+            epoch,
+        },
+    ];
+    causes
+        .into_iter()
+        .filter(|cause| table.table == AnyTable::Marks && cause.rows() > 0)
+}
+
 /// Writes where a table differs between two groups, and the keys or fields if they are known.
-fn write_table(table: &TableDifference, f: &mut Formatter<'_>) -> fmt::Result {
+fn write_table(table: &VersionedDifference, f: &mut Formatter<'_>) -> fmt::Result {
     let rows = match table.rows {
         Sides { a, b } if a == b => format!("{a} rows each"),
         Sides { a, b } => format!("{b} rows, not {a}"),
@@ -315,12 +411,12 @@ fn write_table(table: &TableDifference, f: &mut Formatter<'_>) -> fmt::Result {
             ];
             for (what, keys) in kinds {
                 for key in keys {
-                    writeln!(f, "    {key}  {what}")?;
+                    writeln!(f, "    {}  {what}", table.table.id(*key))?;
                 }
             }
         }
         Located::Row { key, fields } => {
-            writeln!(f, "    {key}  {}", joined(fields, ", "))?;
+            writeln!(f, "    {}  {}", table.table.id(*key), joined(fields, ", "))?;
         }
         _ => {}
     }
@@ -329,7 +425,11 @@ fn write_table(table: &TableDifference, f: &mut Formatter<'_>) -> fmt::Result {
 
 const MAX_RANGES: usize = 8;
 
-fn place(table: &TableDifference) -> String {
+fn place(table: &VersionedDifference) -> String {
+    let keys = match table.table {
+        AnyTable::Marks => "blob IDs whose bytes in hex",
+        _ => "keys that",
+    };
     match &table.located {
         Located::Ranges { differing, .. } if differing.is_empty() => {
             ", but all short digests agree, by chance or by manipulation: use `diff`".to_owned()
@@ -345,11 +445,11 @@ fn place(table: &TableDifference) -> String {
                 0 => String::new(),
                 more => format!(" and {more} more ranges"),
             };
-            format!(", in keys that begin with {ranges}{more}")
+            format!(", in {keys} begin with {ranges}{more}")
         }
         Located::Keys { .. } => ", in these rows:".to_owned(),
         Located::Row { .. } => ", in this row:".to_owned(),
-        Located::Elsewhere { prefix } => format!(", but not in keys that begin with {prefix}"),
+        Located::Elsewhere { prefix } => format!(", but not in {keys} begin with {prefix}"),
         Located::Unknown => ", but these fingerprints cover different keys".to_owned(),
     }
 }

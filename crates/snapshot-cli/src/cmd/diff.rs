@@ -4,14 +4,16 @@ use std::fmt::{self, Display, Formatter};
 
 use clap::{Args, ValueHint};
 use serde::{Serialize, Serializer};
-use snapshot_format::{ObjectId, ParseIdError, PerTable, Record, Table};
-use snapshot_tools::diff::{RowDifference, TableSummary};
-use snapshot_tools::fields::{FieldChange, OneLine, fields};
+use snapshot_format::ParseIdError;
+use snapshot_tools::diff::{Difference, TableSummary};
+use snapshot_tools::fields::{FieldChange, FieldValue};
 use snapshot_tools::header::HeaderDifference;
+use snapshot_tools::row::Row;
 use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::table::{AnyTable, Tables};
 
-use crate::args::table;
 use crate::error::{Result, with_exit_codes};
+use crate::input::select::{require_tables, table};
 use crate::input::{
     CauseReport, Causes, ComparedRows, DiffEvent, ReadArgs, Source, diff_rows, note_not_compared,
     note_unproven, require_whole,
@@ -23,6 +25,9 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "that differ. A summary by table and field follows, with likely causes. Both inputs are verified. ",
     "Header fields are compared if both sides know them; a checkpoint has no event cursor. With --json, ",
     "each difference is one JSON line, and the last line is the summary.\n",
+    "\n",
+    "The marks of format version 2 are the table invalid_blobs. A database is read in the version of the other input. ",
+    "If the versions differ, only the three tables are compared, and the exit code is 1.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot diff node-a.bin node-b.bin\n",
@@ -43,7 +48,7 @@ pub(crate) struct DiffArgs {
     limit: Option<u64>,
     /// Print only rows of this table; the summary covers all tables
     #[arg(long, value_name = "TABLE", value_parser = table())]
-    table: Option<Table>,
+    table: Option<AnyTable>,
     /// Accept a single chunk of a split snapshot
     #[arg(long)]
     chunk: bool,
@@ -68,8 +73,8 @@ fn row_limit(text: &str) -> Result<u64, ParseIdError> {
 #[serde(tag = "type", rename = "difference")]
 pub(crate) struct RowReport<'a> {
     change: &'static str,
-    table: Table,
-    key: ObjectId,
+    table: AnyTable,
+    key: FieldValue,
     fields: &'a [FieldChange],
     a: Option<FieldsByName<'a>>,
     b: Option<FieldsByName<'a>>,
@@ -87,7 +92,7 @@ struct SummaryReport {
     #[serde(skip)]
     left_out: u64,
     header: Vec<HeaderDifference>,
-    tables: PerTable<TableSummary>,
+    tables: Tables<TableSummary>,
     #[serde(flatten)]
     causes: Causes,
 }
@@ -101,8 +106,11 @@ struct SideReport {
 }
 
 pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
-    args.read.check(&[args.a.clone(), args.b.clone()], out)?;
-    let (mut a, mut b) = (args.read.open(&args.a, out)?, args.read.open(&args.b, out)?);
+    let both = [args.a.clone(), args.b.clone()];
+    args.read.check(&both, out)?;
+    let [a, b] = &mut args.read.open_all(&both, out)?[..] else {
+        unreachable!("each source is opened as one input");
+    };
     let sources = Sides {
         a: &args.a,
         b: &args.b,
@@ -116,10 +124,7 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
     });
     let (mut printed, mut left_out) = (0, 0);
     let stage = a.stage();
-    let inputs = Sides {
-        a: &mut a,
-        b: &mut b,
-    };
+    let inputs = Sides { a, b };
     let compared = out.meter().stage(stage, |progress| {
         diff_rows(inputs, progress, |event| match event {
             DiffEvent::Headers(headers, collector) => {
@@ -130,7 +135,18 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
                     if !args.chunk {
                         require_whole(&headers[side], &name)?;
                     }
+                    require_tables(
+                        args.table.as_slice(),
+                        collector.versions()[side],
+                        sources[side],
+                    )?;
                     note_not_compared(&name, fields, out);
+                }
+                let Sides { a, b } = collector.versions();
+                if a != b {
+                    out.line(format_args!(
+                        "header: format version {a} -> {b}; the marks are not compared"
+                    ))?;
                 }
                 for HeaderDifference { field, a, b } in &collector.header_differences() {
                     out.line(format_args!("header: {field} {a} -> {b}"))?;
@@ -166,7 +182,7 @@ impl SummaryReport {
             snapshot: (&compared.snapshots[side]).into(),
         };
         let (a, b) = (side(Side::A), side(Side::B));
-        let causes = compared.causes(&Sides { a: "A", b: "B" });
+        let causes = compared.causes(&Sides { a: "A", b: "B" }, None);
         let differences = compared.differences;
         Self {
             same: differences.is_same(),
@@ -175,8 +191,8 @@ impl SummaryReport {
             differences: differences.differences(),
             printed,
             left_out,
-            header: differences.header,
-            tables: differences.tables,
+            tables: differences.tables(),
+            header: differences.base.header,
             causes,
         }
     }
@@ -236,19 +252,19 @@ pub(crate) fn differences(rows: u64) -> String {
 }
 
 impl<'a> RowReport<'a> {
-    pub(crate) fn new(row: &'a RowDifference) -> Self {
+    pub(crate) fn new(row: &'a Difference) -> Self {
         let change = match row.only() {
-            Some(Side::A) => "only_in_a",
-            Some(Side::B) => "only_in_b",
+            Some((Side::A, _)) => "only_in_a",
+            Some((Side::B, _)) => "only_in_b",
             None => "differs",
         };
         Self {
             change,
             table: row.table,
-            key: row.key,
+            key: row.table.id(row.key),
             fields: &row.fields,
-            a: row.a.as_ref().map(FieldsByName),
-            b: row.b.as_ref().map(FieldsByName),
+            a: row.rows.a.as_ref().map(FieldsByName),
+            b: row.rows.b.as_ref().map(FieldsByName),
         }
     }
 }
@@ -257,8 +273,8 @@ impl Display for RowReport<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { table, key, .. } = self;
         match (&self.a, &self.b) {
-            (Some(FieldsByName(a)), None) => write!(f, "- {table} {key}  {}", OneLine(a)),
-            (None, Some(FieldsByName(b))) => write!(f, "+ {table} {key}  {}", OneLine(b)),
+            (Some(FieldsByName(a)), None) => write!(f, "- {table} {key}  {a}"),
+            (None, Some(FieldsByName(b))) => write!(f, "+ {table} {key}  {b}"),
             _ => {
                 let fields = joined(self.fields, ", ");
                 write!(f, "M {table} {key}  {fields}")
@@ -268,11 +284,11 @@ impl Display for RowReport<'_> {
 }
 
 /// A row as a JSON object, with its fields in the order of the format.
-struct FieldsByName<'a>(&'a Record);
+struct FieldsByName<'a>(&'a Row);
 
 impl Serialize for FieldsByName<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let fields = fields(self.0).into_iter();
+        let fields = self.0.fields().into_iter();
         serializer.collect_map(fields.map(|field| (field.name, field.value)))
     }
 }

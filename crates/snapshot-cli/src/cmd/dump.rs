@@ -9,11 +9,13 @@ use serde_json::json;
 use snapshot_file::Hashing;
 use snapshot_file::compression::{OutputFile, is_named_compressed};
 use snapshot_file::publish::PublishError;
-use snapshot_format::{Event, FallibleCallback, ObjectId};
-use snapshot_tools::columns::{Columns, NAMES};
+use snapshot_format::{FallibleCallback, ObjectId};
+use snapshot_tools::columns::NAMES;
+use snapshot_tools::row::Row;
 
-use crate::args::{FilterArgs, OpenArgs};
+use crate::args::OpenArgs;
 use crate::error::{CliError, Result, with_exit_codes};
+use crate::input::select::{FilterArgs, require_tables};
 use crate::input::{Input, Source, note_unproven, warn_of_chunk};
 #[cfg(feature = "parquet")]
 use crate::output::ParquetWriter;
@@ -22,7 +24,10 @@ use crate::output::{Content, Destination, Escaped, ForceArg, Output, extension, 
 pub(crate) const HELP: &str = with_exit_codes!(
     "All tables share one set of columns: table, key, blob_id, registered_epoch, certified_epoch, ",
     "start_epoch, end_epoch, deletable, deleted, storage_pool_id, event_tx_digest, event_seq. Columns that a ",
-    "table does not have are empty or null. The format is taken from --format or the file extension: .jsonl, ",
+    "table does not have are empty or null. A mark in invalid_blobs (format version 2) has its blob ID as key and ",
+    "blob_id, and the epoch in which the blob was declared invalid as start_epoch.\n",
+    "\n",
+    "The format is taken from --format or the file extension: .jsonl, ",
     ".csv or .parquet, and .jsonl.zst or .csv.zst for compressed output. In CSV, a blob ID that begins with - has an ",
     "apostrophe before it, so that spreadsheets keep it as text. Rows are printed while the input is ",
     "still being verified: discard them if the exit code is 3. An output file only appears on success.\n",
@@ -67,7 +72,8 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
         Format::Jsonl | Format::Csv => Content::Text,
     };
     args.output.prepare(content, slice::from_ref(source), out)?;
-    let mut input = Input::open(source, &args.open, None, out)?;
+    let version = args.filter.version(source);
+    let mut input = Input::open_versioned(source, version, &args.open, None, out)?;
     note_unproven(source, input.framing, out);
     if args.output.file().is_none() {
         return match write(args, &mut input, format, open_stdout()?, out) {
@@ -102,7 +108,7 @@ fn write<W: Write + Send>(
     sink: W,
     out: &mut Output,
 ) -> Result<(W, u64)> {
-    let filter = args.filter.filter(&args.pools);
+    let admits = args.filter.filter(&args.pools);
     let failed = |error: io::Error| match error.get_ref() {
         // The error of an output file names the file already.
         Some(cause) if cause.is::<PublishError>() => error.into(),
@@ -113,23 +119,18 @@ fn write<W: Write + Send>(
     };
     let mut writer = Writer::new(format, sink).map_err(failed)?;
     let mut count = 0;
-    let mut rows = FallibleCallback::new(|event| match event {
-        Event::Entry(entry) => match entry.record() {
-            Ok(record) if filter.admits(&entry.key, &record) => {
-                count += 1;
-                writer.row(&Columns::new(entry.key, &record))
-            }
-            // The decoder has validated the value.
-            _ => Ok(()),
-        },
+    let mut rows = FallibleCallback::of_items(|item| match Row::of(&item) {
+        Some(row) if admits(&row) => {
+            count += 1;
+            writer.row(&row)
+        }
         _ => Ok(()),
     });
     // The input is read to its end even if the output fails: an invalid input is the more important error.
     let summary = out.meter().stage(input.stage(), |progress| {
-        input.read(Hashing::File, progress, |item| {
-            item.event().into_iter().for_each(|event| rows.call(event));
-        })
+        input.read(Hashing::File, progress, |item| rows.item(item))
     })?;
+    require_tables(&args.filter.tables, summary.version, &args.source)?;
     rows.finish().map_err(failed)?;
     if !args.chunk {
         warn_of_chunk(&summary.header, &args.source.name(), out);
@@ -221,16 +222,16 @@ impl<W: Write + Send> Writer<W> {
         }
     }
 
-    fn row(&mut self, row: &Columns) -> io::Result<()> {
+    fn row(&mut self, row: &Row) -> io::Result<()> {
         match self {
             Self::Text(Format::Csv, sink) => {
                 // No value needs quotes: names, hex, base64, base58, numbers. A blob ID that begins with a hyphen would be a
                 // formula in a spreadsheet; an apostrophe has it stay text.
-                for (index, cell) in row.cells().iter().enumerate() {
-                    let separator = if index > 0 { "," } else { "" };
+                sink.write_all(row.table().name().as_bytes())?;
+                for cell in row.cells() {
                     let cell = cell.to_string();
                     let mark = if cell.starts_with('-') { "'" } else { "" };
-                    write!(sink, "{separator}{mark}{cell}")?;
+                    write!(sink, ",{mark}{cell}")?;
                 }
                 sink.write_all(b"\n")
             }

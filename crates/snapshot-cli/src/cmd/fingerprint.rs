@@ -4,20 +4,25 @@ use std::slice;
 
 use clap::Args;
 use snapshot_file::{Hashing, Unit};
-use snapshot_format::{Framing, Table};
-use snapshot_tools::fingerprint::{Digests, Fingerprint, Fingerprinter, Focus, InputKind, Prefix};
+use snapshot_format::{BlobId, Framing};
+use snapshot_tools::fingerprint::{
+    AnyFocus, Digests, InputKind, ParsePrefixError, Prefix, VersionedFingerprint,
+    VersionedFingerprinter,
+};
 use snapshot_tools::header::reframed;
+use snapshot_tools::table::AnyTable;
 
-use crate::args::table;
 use crate::error::{Result, with_exit_codes};
+use crate::input::select::{require_tables, table, version_for};
 use crate::input::{Input, InputArgs, Source, Summary, note_unproven, require_whole};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Prints one line of JSON, at most 16 KiB: the header, digests, row counts, and a digest for each range ",
+    "Prints one line of JSON, at most 18 KiB: the header, digests, row counts, and a digest for each range ",
     "of keys. Ranges are the same on every node, so `compare` can find the range that differs and suggest ",
     "where to look next. With --prefix, one range is broken down further: into smaller ranges, then keys, ",
-    "then the fields of one row.\n",
+    "then the fields of one row. The marks of format version 2 are the table invalid_blobs; older releases cannot read ",
+    "such a fingerprint.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot fingerprint snapshot_epoch_11.bin > node-a.json\n",
@@ -30,9 +35,10 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct FingerprintArgs {
     /// Break down only this table [default: all tables]
     #[arg(long, value_name = "TABLE", value_parser = table())]
-    table: Option<Table>,
-    /// Break down only keys that start with these hex digits; 64 digits select one row
-    #[arg(long, value_name = "HEX", requires = "table")]
+    table: Option<AnyTable>,
+    /// Break down only keys that start with these hex digits; 64 digits or a mark's blob ID select one row
+    // URL-safe base64 may begin with a hyphen.
+    #[arg(long, value_name = "HEX", requires = "table", allow_hyphen_values = true, value_parser = prefix)]
     prefix: Option<Prefix>,
     /// Accept a single chunk of a split snapshot
     #[arg(long)]
@@ -41,16 +47,23 @@ pub(crate) struct FingerprintArgs {
     input: InputArgs,
 }
 
+fn prefix(text: &str) -> Result<Prefix, ParsePrefixError> {
+    let blob_id = text.parse::<BlobId>().ok();
+    blob_id
+        .and_then(|id| Prefix::new(id.as_bytes()))
+        .map_or_else(|| text.parse(), Ok)
+}
+
 pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
     let InputArgs { source, read } = &args.input;
     read.check(slice::from_ref(source), out)?;
-    let focus = match args.table {
-        Some(table) => Focus::Range(table, args.prefix.unwrap_or(Prefix::EMPTY)),
-        None => Focus::All,
-    };
-    let mut input = read.open(source, out)?;
+    let focus = args
+        .table
+        .map(|table| (table, args.prefix.unwrap_or(Prefix::EMPTY)));
+    let mut input = read.open_like(source, version_for(args.table.as_slice()), out)?;
     note_unproven(source, input.framing, out);
     let (mut fingerprint, summary) = fingerprint_of(&mut input, focus, out)?;
+    require_tables(args.table.as_slice(), summary.version, source)?;
     if !args.chunk {
         require_whole(&summary.header, &source.name())?;
     }
@@ -72,16 +85,12 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
 /// Takes the fingerprint of `input`. It lacks the file digests, which `compare` does not use.
 pub(crate) fn fingerprint_of(
     input: &mut Input,
-    focus: Focus,
+    focus: AnyFocus,
     out: &Output,
-) -> Result<(Fingerprint, Summary)> {
-    let mut fingerprinter = Fingerprinter::new(focus);
+) -> Result<(VersionedFingerprint, Summary)> {
+    let mut fingerprinter = VersionedFingerprinter::new(focus);
     let summary = out.meter().stage(input.stage(), |progress| {
-        input.read(Hashing::File, progress, |item| {
-            item.event()
-                .iter()
-                .for_each(|event| fingerprinter.event(event));
-        })
+        input.read(Hashing::File, progress, |item| fingerprinter.item(&item))
     })?;
     let kind = match input.source {
         Source::Stdin => InputKind::Stdin,
@@ -89,6 +98,6 @@ pub(crate) fn fingerprint_of(
         Source::Database(_) => InputKind::Database,
     };
     let (header, rows) = (summary.header, fingerprinter.finish());
-    let fingerprint = Fingerprint::new(input.source.name(), kind, header, Digests::default(), rows);
+    let fingerprint = VersionedFingerprint::new(input.source.name(), kind, header, rows);
     Ok((fingerprint, summary))
 }

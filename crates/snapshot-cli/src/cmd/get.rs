@@ -4,20 +4,21 @@ use std::collections::BTreeSet;
 
 use clap::{Args, ValueHint};
 use snapshot_file::{Hashing, Progress};
-use snapshot_format::{BlobId, Event, FallibleCallback, ObjectId, Record, Table};
-use snapshot_tools::columns::Columns;
-use snapshot_tools::fields::OneLine;
-use snapshot_tools::filter::{Filter, blob_id, pool_id};
+use snapshot_format::{BlobId, FallibleCallback, ObjectId, Table};
+use snapshot_tools::filter::pool_id;
+use snapshot_tools::row::Row;
+use snapshot_tools::table::AnyTable;
 
-use crate::args::{FilterArgs, OpenArgs};
+use crate::args::OpenArgs;
 use crate::error::{CliError, Result, with_exit_codes};
+use crate::input::select::{FilterArgs, require_tables};
 use crate::input::{Input, Source, note_unproven, parse_blob_id, warn_of_chunk};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one row per line: table, key and fields; with --json, one JSON object per line. Object IDs are ",
-    "looked up directly in a database; all other searches read and verify the whole input. The exit code is ",
-    "1 if no row is found.\n",
+    "looked up directly in a database, and so are blob IDs with --table invalid_blobs; all other searches read and ",
+    "verify the whole input. The exit code is 1 if no row is found.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot get snapshot_epoch_11.bin --object-id 0x<64 hex digits>\n",
@@ -48,7 +49,7 @@ struct Ids {
     /// Object ID of a blob object or storage pool; can be repeated
     #[arg(long = "object-id", value_name = "0xHEX")]
     objects: Vec<ObjectId>,
-    /// Blob ID: all objects that reference this blob; can be repeated
+    /// Blob ID: all objects that reference this blob, and its mark if it is invalid; can be repeated
     // URL-safe base64 may begin with a hyphen.
     #[arg(
         long = "blob-id",
@@ -62,35 +63,43 @@ struct Ids {
     pools: Vec<ObjectId>,
 }
 
-struct Search<'a> {
+struct Search<'a, F> {
     args: &'a GetArgs,
-    filter: Filter,
+    admits: F,
     /// The names of the IDs that matched a printed row.
     found: BTreeSet<String>,
 }
 
 pub(crate) fn run(args: &GetArgs, out: &mut Output) -> Result<()> {
     let source = &args.source;
-    let mut input = Input::open(source, &args.open, None, out)?;
+    let version = args.filter.version(source);
+    let mut input = Input::open_versioned(source, version, &args.open, None, out)?;
     note_unproven(source, input.framing, out);
     let mut search = Search {
         args,
-        filter: args.filter.filter(&[]),
+        admits: args.filter.filter(&[]),
         found: BTreeSet::new(),
     };
-    let has_only_objects = args.ids.blobs.is_empty() && args.ids.pools.is_empty();
-    if has_only_objects && matches!(source, Source::Database(_)) {
+    let ids = &args.ids;
+    let has_only_keys =
+        ids.pools.is_empty() && (ids.blobs.is_empty() || args.filter.tables == [AnyTable::Marks]);
+    if has_only_keys && matches!(source, Source::Database(_)) {
         for table in Table::ALL {
-            for key in &args.ids.objects {
+            for key in &ids.objects {
                 if let Some(record) = input.row(table, key)? {
-                    search.row(*key, &record, out)?;
+                    search.row(&Row::Object(*key, record), out)?;
                 }
+            }
+        }
+        for blob_id in BTreeSet::from_iter(&ids.blobs) {
+            if let Some(mark) = input.mark(blob_id)? {
+                search.row(&Row::Mark(mark), out)?;
             }
         }
     } else {
         search.scan(&mut input, out)?;
     }
-    let ids = &args.ids;
+    require_tables(&args.filter.tables, input.version, source)?;
     let mut missing: Vec<String> = names(&ids.objects, &ids.blobs, &ids.pools).collect();
     missing.retain(|name| !search.found.contains(name));
     if search.found.is_empty() {
@@ -104,19 +113,13 @@ pub(crate) fn run(args: &GetArgs, out: &mut Output) -> Result<()> {
     Ok(())
 }
 
-impl Search<'_> {
+impl<F: Fn(&Row) -> bool> Search<'_, F> {
     /// Reads all rows. Each is printed as soon as it matches: collecting the blobs of a large pool would take much memory.
     fn scan(&mut self, input: &mut Input, out: &mut Output) -> Result<()> {
-        let mut rows = FallibleCallback::new(|event| match event {
-            // The decoder has validated the value.
-            Event::Entry(entry) => {
-                (entry.record()).map_or(Ok(()), |record| self.row(entry.key, &record, out))
-            }
-            _ => Ok(()),
+        let mut rows = FallibleCallback::of_items(|item| {
+            Row::of(&item).map_or(Ok(()), |row| self.row(&row, out))
         });
-        let summary = input.read(Hashing::File, &Progress::new(), |item| {
-            item.event().into_iter().for_each(|event| rows.call(event));
-        });
+        let summary = input.read(Hashing::File, &Progress::new(), |item| rows.item(item));
         rows.finish()?;
         let header = summary?.header;
         if !self.args.chunk {
@@ -125,21 +128,21 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn row(&mut self, key: ObjectId, record: &Record, out: &mut Output) -> Result<()> {
+    fn row(&mut self, row: &Row, out: &mut Output) -> Result<()> {
         let ids = &self.args.ids;
-        let object = Some(&key).filter(|key| ids.objects.contains(key));
-        let blob = blob_id(record).filter(|blob| ids.blobs.contains(blob));
-        let pool = pool_id(&key, record).filter(|pool| ids.pools.contains(pool));
+        let (object, pool) = match row {
+            Row::Object(key, record) => (Some(key), pool_id(key, record)),
+            _ => (None, None),
+        };
+        let object = object.filter(|key| ids.objects.contains(key));
+        let blob = row.blob_id().filter(|blob| ids.blobs.contains(blob));
+        let pool = pool.filter(|pool| ids.pools.contains(pool));
         let mut matches = names(object, &blob, &pool).peekable();
-        if matches.peek().is_none() || !self.filter.admits(&key, record) {
+        if matches.peek().is_none() || !(self.admits)(row) {
             return Ok(());
         }
         self.found.extend(matches);
-        let (table, fields) = (record.table(), OneLine(record));
-        out.record(
-            &Columns::new(key, record),
-            format_args!("{table} {key} {fields}"),
-        )
+        out.record(row, format_args!("{} {} {row}", row.table(), row.id()))
     }
 }
 

@@ -7,8 +7,9 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::Hashing;
-use snapshot_format::{BlobId, InvalidBlobs, Item, PerTable};
+use snapshot_format::{BlobId, InvalidBlobs, Item};
 use snapshot_tools::statistics::{EpochRange, Statistics, TableStatistics};
+use snapshot_tools::table::Tables;
 use snapshot_trust::ShardCount;
 
 use crate::error::{CliError, Result, with_exit_codes};
@@ -19,7 +20,8 @@ use crate::output::{Escaped, Output, SnapshotReport, bytes, cells};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The whole input is read and verified. A single chunk of a split snapshot is accepted, and so is a list of invalid ",
-    "blobs.\n",
+    "blobs. The marks of format version 2 are the table invalid_blobs; a mark's start epoch is the epoch in which the ",
+    "blob was declared invalid.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot inspect snapshot_epoch_11.bin\n",
@@ -51,7 +53,7 @@ struct InspectReport {
     snapshot: SnapshotReport,
     /// Bytes of header, section frames and trailer.
     overhead: u64,
-    tables: PerTable<TableStatistics>,
+    tables: Tables<TableStatistics>,
 }
 
 pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
@@ -70,21 +72,17 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     read.check(slice::from_ref(source), out)?;
     let mut statistics = Statistics::default();
     let mut input = read.open(source, out)?;
-    let on_event = |item: Item<'_>| {
-        item.event()
-            .iter()
-            .for_each(|event| statistics.event(event));
-    };
+    let on_item = |item: Item<'_>| statistics.item(&item);
     let (summary, blob_id) = if args.blob_id {
-        let summary = input.read_keeping_copy(out, on_event)?;
+        let summary = input.read_keeping_copy(out, on_item)?;
         (summary, blob_id(&input, &summary, args.n_shards, out)?)
     } else {
         let summary = out.meter().stage(input.stage(), |progress| {
-            input.read(Hashing::FileAndContent, progress, on_event)
+            input.read(Hashing::FileAndContent, progress, on_item)
         })?;
         (summary, None)
     };
-    let tables = statistics.finish();
+    let tables = statistics.finish_versioned();
     let framing = summary.header.framing();
     note_unproven(source, framing, out);
     for (table, statistics) in tables.iter() {

@@ -9,6 +9,7 @@ mod expect;
 mod header;
 mod invalid_blobs;
 mod row_diff;
+pub(crate) mod select;
 mod source;
 #[cfg(feature = "transport")]
 mod transport;
@@ -44,7 +45,7 @@ pub(crate) use self::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
 };
 pub(crate) use self::row_diff::{
-    CauseReport, Causes, ComparedRows, DiffEvent, diff_rows, not_comparable,
+    CauseReport, Causes, ComparedRows, DiffEvent, diff_rows, not_comparable, open_each,
 };
 pub(crate) use self::source::{
     Proof, Source, note_not_compared, note_unproven, require_files, require_whole, warn_of_chunk,

@@ -1,32 +1,35 @@
 //! Compares two inputs row by row, while both are read, and names likely causes. The command decides what to do with the
 //! differences.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use serde::Serialize;
 use snapshot_file::{Hashing, Progress};
-use snapshot_format::{Epoch, Framing, Header, Item};
-use snapshot_tools::diff::{Cause, Collector, DiffError, DiffSummary, RowDifference, diff};
+use snapshot_format::{Epoch, FormatVersion, Framing, Header, Item};
+use snapshot_tools::diff::{
+    Cause, Collector, DiffError, Difference, VersionedSummary, diff_versioned,
+};
 use snapshot_tools::rows::{Interrupted, RowSender, passes, side_by_side};
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::statistics::Statistics;
 
 use crate::error::{CliError, Result};
-use crate::input::{Input, Summary};
+use crate::input::{Input, Source, Summary, known_version};
 use crate::output::one_line;
 
 /// An event of the comparison: the headers come first, then each row that differs.
 pub(crate) enum DiffEvent<'a> {
     /// Both headers, and the collector, which knows the fields in which they differ.
     Headers(&'a Sides<Header>, &'a Collector),
-    Row(&'a RowDifference),
+    Row(&'a Difference),
     /// Neither input can be read. This is the error of the first; [`diff_rows`] returns that of the second.
     Unreadable(&'a CliError),
 }
 
 pub(crate) struct ComparedRows {
     pub(crate) snapshots: Sides<Summary>,
-    pub(crate) differences: DiffSummary,
+    pub(crate) differences: VersionedSummary,
     /// The last epoch in which a row was registered, for an input whose rows are too old for its epoch.
     outdated: Sides<Option<Epoch>>,
 }
@@ -45,9 +48,11 @@ pub(crate) struct CauseReport {
 }
 
 impl ComparedRows {
-    pub(crate) fn causes(&self, names: &Sides<&str>) -> Causes {
+    /// Describes the causes. `majority` is the side that most nodes agree with, if that is known.
+    pub(crate) fn causes(&self, names: &Sides<&str>, majority: Option<Side>) -> Causes {
         let reading = self.differences.reading();
         let describe = |cause: Cause| {
+            let cause = majority.into_iter().fold(cause, Cause::with_majority);
             let outdated = match cause {
                 Cause::CollectionDisabled { side, .. } => {
                     Some(names[side]).zip(self.outdated[side])
@@ -69,6 +74,26 @@ impl ComparedRows {
             unexplained: reading.unexplained,
         }
     }
+}
+
+/// Calls `open` for inputs that are compared with each other, and returns the results in the order of `sources`.
+///
+/// Databases come last, and `open` is given the newest version among the other inputs. `version` finds it in a result.
+pub(crate) fn open_each<T>(
+    sources: &[Source],
+    mut open: impl FnMut(&Source, Option<FormatVersion>) -> Result<T>,
+    version: impl Fn(&T) -> FormatVersion,
+) -> Vec<Result<T>> {
+    let mut sorted: Vec<_> = sources.iter().enumerate().collect();
+    sorted.sort_by_key(|(_, source)| matches!(source, Source::Database(_)));
+    let mut newest = sources.iter().filter_map(known_version).max();
+    let mut results = BTreeMap::new();
+    for (index, source) in sorted {
+        let result = open(source, newest);
+        newest = newest.max(result.as_ref().ok().map(&version));
+        results.insert(index, result);
+    }
+    results.into_values().collect()
 }
 
 /// The order of tables in which both inputs are read: that of an input that can be read only once.
@@ -93,6 +118,10 @@ pub(crate) fn diff_rows(
     let order = table_order(&inputs)?;
     let Sides { a, b } = &mut inputs;
     let (a_origin, b_origin) = (a.origin(), b.origin());
+    let versions = Sides {
+        a: a.version,
+        b: b.version,
+    };
     // Both sides advance together, so the progress of one is that of the comparison.
     let uncounted = Progress::new();
     let (sides, compared) = side_by_side(
@@ -109,11 +138,12 @@ pub(crate) fn diff_rows(
                 b: (headers.b, b_origin),
             };
             let mut collector = Collector::new(with_origins, order);
+ collector.set_versions(versions);
             on_event(DiffEvent::Headers(&headers, &collector)).map_err(DiffError::Consumer)?;
-            diff(a, b, order, &mut collector, |row| {
+            diff_versioned(a, b, order, &mut collector, |row| {
                 on_event(DiffEvent::Row(row))
             })?;
-            Ok(collector.finish())
+            Ok(collector.finish_versioned())
         },
     )
     .map_err(|error| {
@@ -139,7 +169,7 @@ pub(crate) fn diff_rows(
 /// registers blobs in every epoch, so the last epoch with a registration, which is returned, is about the real one.
 fn outdated(
     inputs: &mut Sides<&mut Input>,
-    differences: &DiffSummary,
+    differences: &VersionedSummary,
     progress: &Progress,
 ) -> Result<Sides<Option<Epoch>>> {
     let mut outdated = Sides::default();
@@ -148,12 +178,8 @@ fn outdated(
             && !inputs[side].is_stream()
         {
             let mut statistics = Statistics::default();
-            inputs[side].read(Hashing::File, progress, |item| {
-                item.event()
-                    .iter()
-                    .for_each(|event| statistics.event(event));
-            })?;
-            let tables = statistics.finish();
+            inputs[side].read(Hashing::File, progress, |item| statistics.item(&item))?;
+            let tables = statistics.finish_versioned();
             let registered = tables
                 .iter()
                 .filter_map(|(_, table)| table.registered_epoch);
@@ -177,18 +203,15 @@ fn send_rows(
     mut rows: RowSender,
 ) -> Result<Summary> {
     let mut first: Option<Summary> = None;
-    for pass in passes(input.framing, order) {
-        let on_event = |item: Item<'_>| {
-            item.event()
-                .iter()
-                .for_each(|event| rows.event(event, &pass));
-        };
+    let passes = passes(input.framing, order);
+    for (index, pass) in passes.iter().enumerate() {
+        let on_item = |item: Item<'_>| rows.item(&item, pass, index + 1 == passes.len());
         match &first {
             Some(first) => {
-                let again = input.read(Hashing::File, progress, on_event)?;
+                let again = input.read(Hashing::File, progress, on_item)?;
                 input.require_same(first, &again)?;
             }
-            None => first = Some(input.read(Hashing::FileAndContent, progress, on_event)?),
+            None => first = Some(input.read(Hashing::FileAndContent, progress, on_item)?),
         }
     }
     let summary = first.ok_or_else(|| not_comparable("a snapshot has no tables"))?;

@@ -12,14 +12,18 @@ use parquet::file::writer::{
 };
 use parquet::schema::parser::parse_message_type;
 use parquet::schema::types::Type;
-use snapshot_tools::columns::{Cell, ColumnKind, Columns, NAMES};
+use snapshot_tools::columns::{COLUMNS, Cell, ColumnKind, NAMES};
+use snapshot_tools::row::Row;
 
 /// Rows of a row group. Their text takes about 250 bytes each, so that a group and its pages stay below 24 MiB.
 const GROUP_ROWS: usize = 32 * 1024;
 
 pub(crate) struct ParquetWriter<W: Write + Send> {
     file: SerializedFileWriter<W>,
-    group: Vec<Columns>,
+    /// The first column of the current row group.
+    tables: Vec<ByteArray>,
+    /// Its other columns.
+    group: Vec<[Cell; COLUMNS - 1]>,
 }
 
 impl<W: Write + Send> ParquetWriter<W> {
@@ -32,12 +36,14 @@ impl<W: Write + Send> ParquetWriter<W> {
         let file = SerializedFileWriter::new(sink, schema, Arc::new(properties));
         Ok(Self {
             file: file.map_err(failed)?,
+            tables: Vec::with_capacity(GROUP_ROWS),
             group: Vec::with_capacity(GROUP_ROWS),
         })
     }
 
-    pub(crate) fn row(&mut self, row: &Columns) -> io::Result<()> {
-        self.group.push(*row);
+    pub(crate) fn row(&mut self, row: &Row) -> io::Result<()> {
+        self.tables.push(row.table().name().into());
+        self.group.push(row.cells());
         if self.group.len() >= GROUP_ROWS {
             self.flush()?;
         }
@@ -54,23 +60,30 @@ impl<W: Write + Send> ParquetWriter<W> {
             return Ok(());
         }
         let mut group = self.file.next_row_group().map_err(failed)?;
-        for (index, (_, kind)) in NAMES.iter().enumerate() {
+        if let Some(mut column) = group.next_column().map_err(failed)? {
+            let written = column
+                .typed::<ByteArrayType>()
+                .write_batch(&self.tables, None, None);
+            written.and_then(|_| column.close()).map_err(failed)?;
+        }
+        for (index, (_, kind)) in NAMES.iter().enumerate().skip(1) {
             write_column(&mut group, *kind, &self.group, index).map_err(failed)?;
         }
         group.close().map_err(failed)?;
+        self.tables.clear();
         self.group.clear();
         Ok(())
     }
 }
 
-/// Writes one column of the rows. Every column but the first two may be empty.
+/// Writes one column of the rows, other than the first. Every column but the first two may be empty.
 fn write_column<W: Write + Send>(
     group: &mut SerializedRowGroupWriter<'_, W>,
     kind: ColumnKind,
-    rows: &[Columns],
+    rows: &[[Cell; COLUMNS - 1]],
     index: usize,
 ) -> Result<(), ParquetError> {
-    let cells = || rows.iter().filter_map(|row| row.cells().get(index));
+    let cells = || rows.iter().filter_map(|row| row.get(index - 1));
     let has_value: Vec<i16> = cells().map(|cell| i16::from(!cell.is_empty())).collect();
     let levels = (index >= REQUIRED).then_some(&has_value[..]);
     let Some(mut column) = group.next_column()? else {

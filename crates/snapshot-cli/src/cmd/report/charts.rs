@@ -18,7 +18,7 @@ const LABELS: usize = 16;
 const MAP_COLUMNS: usize = 16;
 
 /// The classes of the parts of a column, from the bottom.
-pub(super) const COLORS: [&str; 3] = ["c0", "c1", "c2"];
+pub(super) const COLORS: [&str; 4] = ["c0", "c1", "c2", "c3"];
 
 const CELL: usize = 14;
 

@@ -2,19 +2,20 @@
 //! verdict. They are its JSON result; `page` renders them as HTML.
 
 use serde::{Serialize, Serializer};
-use snapshot_format::{BlobId, Epoch, PerTable};
-use snapshot_tools::diff::{Cause, RowDifference, TableSummary};
-use snapshot_tools::groups::{KeyGroup, by_epoch};
-use snapshot_tools::overview::Overview;
+use snapshot_format::{BlobId, Epoch};
+use snapshot_tools::diff::{Cause, Difference, TableSummary};
+use snapshot_tools::groups::by_epoch;
+use snapshot_tools::overview::VersionedOverview;
 use snapshot_tools::overview::checks::{Check, Level, worst};
-use snapshot_tools::overview::compare::{Divergence, divergence};
+use snapshot_tools::overview::compare::{Divergence, divergence_versioned};
 use snapshot_tools::overview::series::growth;
-use snapshot_tools::side::Sides;
+use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::table::Tables;
 
 use crate::cmd::diff::RowReport;
 use crate::error::Result;
-use crate::input::Causes;
-use crate::output::{SnapshotReport, UnreadableInput};
+use crate::input::{CauseReport, Causes};
+use crate::output::{SnapshotReport, UnreadableInput, joined};
 
 const MAX_LISTED: u64 = 20;
 
@@ -37,7 +38,7 @@ pub(super) struct InputFindings {
     #[serde(flatten)]
     pub(super) snapshot: SnapshotReport,
     pub(super) checks: Vec<Check>,
-    pub(super) overview: Overview,
+    pub(super) overview: VersionedOverview,
 }
 
 #[derive(Debug, Serialize)]
@@ -47,6 +48,12 @@ pub(super) struct EpochComparison {
     pub(super) members: Vec<usize>,
     /// The groups of inputs that agree, as indices into `members`.
     pub(super) divergence: Divergence,
+    /// As `divergence.differing`, for the marks; `None` unless all members have marks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) differing_marks: Option<Vec<u8>>,
+    /// The warning if the members have different format versions. Only the three tables are compared then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) versions: Option<Check>,
     /// Whether more than half of the inputs are in the first group.
     pub(super) majority: bool,
     pub(super) check: Check,
@@ -69,7 +76,7 @@ pub(super) struct PairComparison {
     #[serde(flatten)]
     pub(super) of: Sides<usize>,
     pub(super) differences: u64,
-    pub(super) tables: PerTable<TableSummary>,
+    pub(super) tables: Tables<TableSummary>,
     #[serde(flatten)]
     pub(super) causes: Causes,
     pub(super) suspicious: SuspiciousRows,
@@ -78,18 +85,18 @@ pub(super) struct PairComparison {
 /// Rows that differ; for different epochs, only those that no event in between explains.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct SuspiciousRows {
-    pub(super) rows: PerTable<u64>,
+    pub(super) rows: Tables<u64>,
     #[serde(serialize_with = "as_reports")]
-    pub(super) first: Vec<RowDifference>,
+    pub(super) first: Vec<Difference>,
 }
 
-fn as_reports<S: Serializer>(rows: &[RowDifference], serializer: S) -> Result<S::Ok, S::Error> {
+fn as_reports<S: Serializer>(rows: &[Difference], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(rows.iter().map(RowReport::new))
 }
 
 impl SuspiciousRows {
-    pub(super) fn add(&mut self, row: &RowDifference) {
-        let rows = &mut self.rows[row.table];
+    pub(super) fn add(&mut self, row: &Difference) {
+        let rows = self.rows.entry(row.table);
         *rows += 1;
         if *rows <= MAX_LISTED {
             self.first.push(row.clone());
@@ -98,61 +105,64 @@ impl SuspiciousRows {
 }
 
 impl Findings {
-    /// Compares related inputs, and determines the verdict. `compare` compares two inputs row by row.
+    /// Compares related inputs, and determines the verdict. `compare` compares two inputs row by row, given
+    /// the side that the majority agrees with.
     pub(super) fn new(
         inputs: Vec<InputFindings>,
         unusable: Vec<UnreadableInput>,
-        mut compare: impl FnMut(Sides<usize>, &[InputFindings]) -> Result<PairComparison>,
+        mut compare: impl FnMut(Sides<usize>, Option<Side>, &[InputFindings]) -> Result<PairComparison>,
     ) -> Result<Self> {
-        let overview = |index: &usize| &inputs[*index].overview;
+        let overview = |index: &usize| &inputs[*index].overview.base;
         // A chunk has only a part of the rows, so it is not compared row by row.
         let is_whole = |index| overview(&index).header.chunk().is_whole();
-        let mut compare_all = |pairs: Vec<Sides<usize>>| -> Result<Vec<_>, _> {
+        let mut compare_all = |pairs: Vec<Sides<usize>>, majority| -> Result<Vec<_>, _> {
             let whole = pairs
                 .into_iter()
                 .filter(|of| is_whole(of.a) && is_whole(of.b));
-            whole.map(|pair| compare(pair, &inputs)).collect()
+            whole.map(|pair| compare(pair, majority, &inputs)).collect()
         };
         let (mut comparisons, mut one_per_epoch) = (Vec::new(), Vec::new());
         let mut epochs = by_epoch(0..inputs.len(), |index| overview(index).epoch());
         epochs.sort_by_key(|group| group.key);
         let has_several = epochs.len() > 1;
-        for KeyGroup {
-            key: epoch,
-            members,
-        } in epochs
-        {
-            let overviews: Vec<&Overview> = members.iter().map(overview).collect();
-            let divergence = divergence(&overviews);
-            // The first input of each group of inputs that agree, beginning with the largest group.
-            let mut first_of_each = divergence.groups.iter().map(|group| members[group[0]]);
-            let first = first_of_each.next().unwrap_or_default();
-            let with_first = first_of_each.map(|b| Sides { a: first, b }).collect();
-            if epoch.is_some() {
-                one_per_epoch.push(first);
-            }
-            if members.len() < 2 {
-                continue;
-            }
-            let paths: Vec<&str> = members.iter().map(|index| &*inputs[*index].path).collect();
-            let mut check = divergence.check(&paths);
-            if let (true, Some(epoch)) = (has_several, epoch) {
-                check.text = format!("epoch {epoch}: {}", check.text);
-            }
-            comparisons.push(EpochComparison {
-                epoch,
-                majority: divergence.has_majority(),
-                check,
-                divergence,
-                differences: compare_all(with_first)?,
-                members,
+        for group in epochs {
+            let mut compared = EpochComparison::new(group.key, group.members, &inputs);
+            let first = compared.group(0);
+            one_per_epoch.extend(group.key.map(|_| first[0]));
+            // Inputs of version 1 have no vote on the marks, so the others are compared again.
+            let with_marks = first.into_iter().filter(|index| {
+                compared.versions.is_some() && inputs[*index].overview.marks.is_some()
             });
+            let mut marks = EpochComparison::new(group.key, with_marks.collect(), &inputs);
+            if compared.versions.is_some() {
+                compared.check.text.insert_str(0, "three tables: ");
+                marks.check.text.insert_str(0, "marks: ");
+            }
+            let compared = (compared.members.len() > 1).then_some(compared);
+            let marks = (marks.divergence.groups.len() > 1).then_some(marks);
+            for mut compared in compared.into_iter().chain(marks) {
+                if let (true, Some(epoch)) = (has_several, group.key) {
+                    compared
+                        .check
+                        .text
+                        .insert_str(0, &format!("epoch {epoch}: "));
+                }
+                let first = |group| compared.group(group)[0];
+                let pairs = (1..compared.divergence.groups.len()).map(|b| Sides {
+                    a: first(0),
+                    b: first(b),
+                });
+                let majority =
+                    (compared.majority && compared.versions.is_none()).then_some(Side::A);
+                compared.differences = compare_all(pairs.collect(), majority)?;
+                comparisons.push(compared);
+            }
         }
         let successive = one_per_epoch.windows(2).map(|pair| Sides {
             a: pair[0],
             b: pair[1],
         });
-        let steps = compare_all(successive.collect())?;
+        let steps = compare_all(successive.collect(), None)?;
         let mut findings = Self {
             verdict: Level::Bad,
             comparisons,
@@ -177,9 +187,49 @@ impl Findings {
     }
 
     pub(super) fn checks_of_several(&self) -> impl Iterator<Item = &Check> {
-        let comparisons = self.comparisons.iter().map(|compared| &compared.check);
+        let comparisons = self
+            .comparisons
+            .iter()
+            .flat_map(|it| it.versions.iter().chain([&it.check]));
         let series = self.series.iter().flat_map(|series| &series.checks);
         comparisons.chain(series)
+    }
+}
+
+impl EpochComparison {
+    /// Groups the members, without comparing them row by row.
+    fn new(epoch: Option<Epoch>, members: Vec<usize>, inputs: &[InputFindings]) -> Self {
+        let inputs = members.iter().map(|index| &inputs[*index]);
+        let overviews: Vec<_> = inputs.clone().map(|input| &input.overview).collect();
+        let paths: Vec<_> = inputs.clone().map(|input| &*input.path).collect();
+        let (divergence, differing_marks) = divergence_versioned(&overviews);
+        let [a, b] = &[false, true].map(|has_marks| {
+            let inputs = inputs
+                .clone()
+                .filter(|it| it.overview.marks.is_some() == has_marks);
+            joined(inputs.map(|input| &input.path), ", ")
+        });
+        let (cause, names) = (
+            Cause::DifferentVersions { side: Side::A },
+            Sides { a: &**a, b },
+        );
+        Self {
+            epoch,
+            differing_marks,
+            versions: (!a.is_empty() && !b.is_empty())
+                .then(|| Check::new(Level::Doubt, cause.named(&names))),
+            majority: divergence.has_majority(),
+            check: divergence.check(&paths),
+            divergence,
+            differences: Vec::new(),
+            members,
+        }
+    }
+
+    /// The indices of the inputs in a group.
+    fn group(&self, group: usize) -> Vec<usize> {
+        let members = self.divergence.groups[group].iter();
+        members.map(|member| self.members[*member]).collect()
     }
 }
 
@@ -187,16 +237,17 @@ impl EpochSeries {
     /// Checks for changes that are impossible from one epoch to the next, and for unusual growth.
     fn new(members: Vec<usize>, steps: Vec<PairComparison>, inputs: &[InputFindings]) -> Self {
         let causes = steps.iter().flat_map(|step| &step.causes.causes);
-        let impossible =
-            causes.filter(|cause| !matches!(cause.cause, Cause::DifferentEpochs { .. }));
-        let mut checks: Vec<Check> = impossible
-            .map(|cause| Check::new(Level::Bad, &cause.text))
-            .collect();
+        let check = |cause: &CauseReport| match cause.cause {
+            Cause::DifferentEpochs { .. } => None,
+            Cause::DifferentVersions { .. } => Some(Check::new(Level::Doubt, &cause.text)),
+            _ => Some(Check::new(Level::Bad, &cause.text)),
+        };
+        let mut checks: Vec<Check> = causes.filter_map(check).collect();
         if checks.is_empty() && !steps.is_empty() {
             let text = "no impossible changes between epochs";
             checks.push(Check::new(Level::Good, text));
         }
-        let overviews = members.iter().map(|index| &inputs[*index].overview);
+        let overviews = members.iter().map(|index| &inputs[*index].overview.base);
         checks.extend(growth(&overviews.collect::<Vec<_>>()));
         Self {
             members,

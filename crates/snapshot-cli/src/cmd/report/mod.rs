@@ -13,17 +13,18 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Args;
 use serde::Serialize;
 use snapshot_file::publish::{Destination as Kind, PublishError, Replace};
-use snapshot_tools::diff::Step;
+use snapshot_format::FormatVersion;
 use snapshot_tools::overview::Collector;
-use snapshot_tools::overview::checks::{Level, checks};
-use snapshot_tools::side::Sides;
+use snapshot_tools::overview::checks::{Level, checks_versioned};
+use snapshot_tools::side::{Side, Sides};
 use snapshot_trust::ShardCount;
 
 use self::findings::{Findings, InputFindings, PairComparison, SuspiciousRows};
 use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
-    DiffEvent, Input, InputsArgs, Source, blob_id, diff_rows, not_comparable, note_unproven, shards,
+    DiffEvent, Input, InputsArgs, Source, blob_id, diff_rows, not_comparable, note_unproven,
+    open_each, shards,
 };
 use crate::output::{
     Content, Destination, Escaped, ForceArg, Output, SnapshotReport, UnreadableInput,
@@ -33,7 +34,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch are compared: ",
     "who differs, which rows, and the likely cause. Inputs of several epochs are checked for changes that ",
     "cannot have happened in between. The exit code is 1 if a problem is found. Inputs that cannot be read ",
-    "are listed on the page, and the others are compared.\n",
+    "are listed on the page, and the others are compared. If the format versions differ, the page has a warning, and ",
+    "the three tables decide which inputs agree.\n",
     "\n",
     "The page has the Walrus blob ID of each file. Computing it takes temporary files of half the size of a snapshot, ",
     "and of one and a half times the size if it is compressed or a stream, in TMPDIR or /tmp. ",
@@ -109,9 +111,16 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         return Err(PublishError::Exists { path }.into());
     }
     let (mut inputs, mut found, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
-    for source in sources {
-        match inspect(args, source, out) {
+    let inspected = open_each(
+        sources,
+        |source, like| inspect(args, source, like, out),
+        |(input, _)| input.version,
+    );
+    for (source, inspected) in sources.iter().zip(inspected) {
+        match inspected {
             Ok((input, findings)) => {
+                let (snapshot, path) = (findings.snapshot.one_line(), Escaped(&findings.path));
+                out.line(format_args!("{snapshot}  {path}"))?;
                 inputs.push(input);
                 found.push(findings);
             }
@@ -124,8 +133,8 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
     if found.is_empty() {
         return Ok(());
     }
-    let findings = Findings::new(found, unusable, |pair, found| {
-        compare(&mut inputs, pair, found, out)
+    let findings = Findings::new(found, unusable, |pair, majority, found| {
+        compare(&mut inputs, pair, majority, found, out)
     })?;
     let made = now();
     let page = page::render(&findings, made);
@@ -145,29 +154,29 @@ fn now() -> DateTime<Utc> {
     given.unwrap_or_else(|| SystemTime::now().into())
 }
 
-fn inspect(args: &ReportArgs, source: &Source, out: &mut Output) -> Result<(Input, InputFindings)> {
-    let mut input = args.inputs.read.open(source, out)?;
+fn inspect(
+    args: &ReportArgs,
+    source: &Source,
+    like: Option<FormatVersion>,
+    out: &mut Output,
+) -> Result<(Input, InputFindings)> {
+    let mut input = args.inputs.read.open_like(source, like, out)?;
     let mut collector = Collector::new(input.origin());
-    let summary = input.read_keeping_copy(out, |item| {
-        item.event().iter().for_each(|event| collector.event(event));
-    })?;
+    let summary = input.read_keeping_copy(out, |item| collector.item(&item))?;
     note_unproven(source, input.framing, out);
     let overview =
-        (collector.finish()).ok_or_else(|| not_comparable("a snapshot has no header"))?;
-    let snapshot = SnapshotReport::from(&summary);
-    let path = source.name();
-    out.line(format_args!("{}  {}", snapshot.one_line(), Escaped(&path)))?;
+        (collector.finish_versioned()).ok_or_else(|| not_comparable("a snapshot has no header"))?;
     let blob_id = blob_id(&input, &summary, args.n_shards, out);
     let findings = InputFindings {
-        path,
+        path: source.name(),
         kind: source.kind(),
         // Without temporary space the page lacks the blob ID, but has everything else.
         blob_id: blob_id.unwrap_or_else(|error| {
             out.failed(&error);
             None
         }),
-        snapshot,
-        checks: checks(&overview),
+        snapshot: SnapshotReport::from(&summary),
+        checks: checks_versioned(&overview),
         overview,
     };
     Ok((input, findings))
@@ -176,6 +185,7 @@ fn inspect(args: &ReportArgs, source: &Source, out: &mut Output) -> Result<(Inpu
 fn compare(
     inputs: &mut [Input],
     pair: Sides<usize>,
+    majority: Option<Side>,
     found: &[InputFindings],
     out: &Output,
 ) -> Result<PairComparison> {
@@ -189,7 +199,7 @@ fn compare(
                 DiffEvent::Headers(_, collector) => succession = collector.succession(),
                 DiffEvent::Row(row) => {
                     // Between two epochs, most rows change regularly.
-                    if succession.is_none_or(|it| it.step(row) != Step::Regular) {
+                    if succession.is_none_or(|it| !it.explains(row)) {
                         suspicious.add(row);
                     }
                 }
@@ -199,15 +209,15 @@ fn compare(
         })
     })?;
     let path = |index: usize| found[index].path.as_str();
-    let causes = compared.causes(&Sides {
+    let names = Sides {
         a: path(pair.a),
         b: path(pair.b),
-    });
+    };
     Ok(PairComparison {
         of: pair,
         differences: compared.differences.differences(),
-        tables: compared.differences.tables,
-        causes,
+        tables: compared.differences.tables(),
+        causes: compared.causes(&names, majority),
         suspicious,
     })
 }

@@ -82,7 +82,7 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
 fn title(findings: &Findings) -> String {
     let count = findings.inputs.len();
     let inputs = findings.inputs.iter();
-    let epochs = inputs.filter_map(|input| input.overview.epoch());
+    let epochs = inputs.filter_map(|input| input.overview.base.epoch());
     match (epochs.clone().min(), epochs.max()) {
         (Some(first), Some(last)) if first != last => {
             format!("{count} snapshots, epochs {first} to {last}")

@@ -5,10 +5,11 @@ use std::iter;
 use maud::{Markup, html};
 use snapshot_file::Unit;
 use snapshot_format::{Framing, Table};
-use snapshot_tools::diff::{Cause, RowDifference};
-use snapshot_tools::fields::{Field, fields};
-use snapshot_tools::overview::{EPOCHS_AHEAD, Overview};
+use snapshot_tools::diff::{Cause, Difference};
+use snapshot_tools::fields::Field;
+use snapshot_tools::overview::{EPOCHS_AHEAD, Overview, VersionedOverview};
 use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::table::AnyTable;
 
 use super::charts::{COLORS, Cell, Column, column_chart, key_map, legend, shown};
 use super::findings::{EpochComparison, EpochSeries, Findings, InputFindings, PairComparison};
@@ -22,16 +23,16 @@ pub(super) fn snapshot(input: &InputFindings) -> Markup {
     html! {
         (tiles(input))
         (tables(input))
-        (certified(&input.overview))
-        (end_epochs(&input.overview))
-        (pools(&input.overview))
+        (certified(&input.overview.base))
+        (end_epochs(&input.overview.base))
+        (pools(&input.overview.base))
         (key_distribution(&input.overview))
         (header(input))
     }
 }
 
 fn tiles(input: &InputFindings) -> Markup {
-    let overview = &input.overview;
+    let overview = &input.overview.base;
     let (blobs, certified) = overview.certified();
     let share = match blobs {
         0 => "-".to_owned(),
@@ -39,7 +40,7 @@ fn tiles(input: &InputFindings) -> Markup {
     };
     let tiles = [
         ("epoch", epoch(overview)),
-        ("rows", grouped(overview.rows())),
+        ("rows", grouped(input.snapshot.rows)),
         ("certified", share),
         ("pools", grouped(overview.pools.pools)),
         ("size", bytes(input.snapshot.size)),
@@ -70,12 +71,12 @@ fn epoch(overview: &Overview) -> String {
 }
 
 fn tables(input: &InputFindings) -> Markup {
-    let (rows, size) = (input.overview.rows(), input.snapshot.size);
+    let (rows, size) = (input.snapshot.rows, input.snapshot.size);
     html! {
         h3 { "Rows and bytes" }
         div.scroll { table {
             tr { th { "table" } th.n { "rows" } th.bar {} th.n { "bytes" } th.bar {} }
-            @for ((table, of), color) in input.overview.tables.iter().zip(COLORS) {
+            @for ((table, of), color) in input.overview.tables().iter().zip(COLORS) {
                 tr {
                     td { (table.name()) }
                     td.n { (grouped(of.rows)) } td { (bar(color, of.rows, rows)) }
@@ -173,7 +174,7 @@ fn pools(overview: &Overview) -> Markup {
     }
 }
 
-fn key_distribution(overview: &Overview) -> Markup {
+fn key_distribution(overview: &VersionedOverview) -> Markup {
     html! {
         h3 { "Key distribution" }
         p.quiet {
@@ -181,15 +182,15 @@ fn key_distribution(overview: &Overview) -> Markup {
              suspicious."
         }
         div.maps {
-            @for ((table, of), color) in overview.tables.iter().zip(COLORS) {
+            @for ((table, of), color) in overview.tables().iter().zip(COLORS) {
                 (key_map(table.name(), of.rows, &key_cells(overview, table, color)))
             }
         }
     }
 }
 
-fn key_cells(overview: &Overview, table: Table, color: &'static str) -> Vec<Cell> {
-    let ranges = &overview.ranges[table];
+fn key_cells(overview: &VersionedOverview, table: AnyTable, color: &'static str) -> Vec<Cell> {
+    let ranges = overview.ranges(table);
     let counts = ranges.iter().map(|(_, range)| range.rows);
     let most = counts.max().unwrap_or(0).max(1);
     let cell = |(byte, rows): (u8, u64)| Cell {
@@ -211,7 +212,7 @@ fn header(input: &InputFindings) -> Markup {
     let fields = [
         ("input", format!("{} {}", input.kind, input.path)),
         ("framing", framing),
-        ("epoch", epoch(&input.overview)),
+        ("epoch", epoch(&input.overview.base)),
     ];
     html! {
         h3 { "Header" }
@@ -234,6 +235,7 @@ pub(super) fn comparison(compared: &EpochComparison, findings: &Findings) -> Mar
         h2 {
             "Comparison of "
             @if let Some(epoch) = compared.epoch { "epoch " (epoch.to_string()) } @else { "an unknown epoch" }
+            @if compared.versions.is_some() { ", without the marks" }
         }
         (groups(compared, &inputs))
         @for pair in &compared.differences {
@@ -246,7 +248,12 @@ pub(super) fn comparison(compared: &EpochComparison, findings: &Findings) -> Mar
             h3 { "Differences by key range" }
             p.quiet { "One square for each first byte of the key. Red: the rows differ." }
             div.maps {
-                @for table in Table::ALL { (divergence_map(compared, &inputs, table)) }
+                @for (table, differing) in compared.divergence.differing.iter() {
+                    (divergence_map(differing, &inputs, AnyTable::Objects(table)))
+                }
+                @if let Some(differing) = &compared.differing_marks {
+                    (divergence_map(differing, &inputs, AnyTable::Marks))
+                }
             }
         }
     }
@@ -272,24 +279,27 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
         (false, _) => "badge",
     };
     let letter = |group: usize| char::from(b'A' + u8::try_from(group).unwrap_or(25).min(25));
+    let has_marks = inputs.iter().any(|input| input.overview.marks.is_some());
     html! {
         div.scroll { table {
             tr {
                 th { "snapshot" } th.n { "rows" } th.n { "objects" } th.n { "pooled" } th.n { "pools" }
-                th { "file digest" }
+                @if has_marks { th.n { "marks" } } th { "file digest" }
             }
             @for (group, members) in compared.divergence.groups.iter().enumerate() {
                 @if let Some(content) = inputs[members[0]].snapshot.content {
-                    tr.group { td colspan="6" {
+                    tr.group { td colspan=(6 + u8::from(has_marks)) {
                         span class=(badge(group)) { (letter(group)) }
-                        " content digest " code { (content.to_string()) }
+                        @if compared.versions.is_some() { " the same three tables" }
+                        @else { " content digest " code { (content.to_string()) } }
                     } }
                 }
                 @for input in members.iter().map(|index| inputs[*index]) {
                     tr {
                         td { (Plain(&input.path)) }
-                        td.n { (grouped(input.overview.rows())) }
-                        @for (_, table) in input.overview.tables.iter() { td.n { (grouped(table.rows)) } }
+                        td.n { (grouped(input.snapshot.rows)) }
+                        @for (_, table) in input.overview.tables().iter() { td.n { (grouped(table.rows)) } }
+                        @if has_marks && input.overview.marks.is_none() { td.n { "version 1" } }
                         td.key { (input.snapshot.digest.to_string()) }
                     }
                 }
@@ -310,7 +320,7 @@ fn causes(pair: &PairComparison) -> Markup {
 }
 
 fn rows(pair: &PairComparison, names: Sides<&str>) -> Markup {
-    let of_table = |table: Table| {
+    let of_table = |table: AnyTable| {
         let rows = pair.suspicious.first.iter();
         rows.filter(move |row| row.table == table)
     };
@@ -322,9 +332,9 @@ fn rows(pair: &PairComparison, names: Sides<&str>) -> Markup {
                 tr { th { "key" } th { (Plain(names.a)) } th { (Plain(names.b)) } }
                 @for row in of_table(table) {
                     tr {
-                        td.key { (row.key.to_string()) }
+                        td.key { (table.id(row.key).to_string()) }
                         @match row.only() {
-                            Some(side) => td colspan="2" { "only in " b { (Plain(names[side])) } ": " (cell(row, side)) },
+                            Some((side, _)) => td colspan="2" { "only in " b { (Plain(names[side])) } ": " (cell(row, side)) },
                             None => {
                                 @for (side, name) in names.iter() {
                                     td data-of=(Plain(name)) { (cell(row, side)) }
@@ -346,11 +356,11 @@ fn rows(pair: &PairComparison, names: Sides<&str>) -> Markup {
 }
 
 /// A row on one side: the fields that differ, or all fields if the other side lacks the row.
-fn cell(row: &RowDifference, side: Side) -> Markup {
+fn cell(row: &Difference, side: Side) -> Markup {
     let differs = |field: &Field| {
         row.fields.is_empty() || row.fields.iter().any(|change| change.field == field.name)
     };
-    let fields = row.row(side).map(fields).unwrap_or_default();
+    let fields = row.rows[side].map(|row| row.fields()).unwrap_or_default();
     html! {
         @for field in fields.into_iter().filter(differs) {
             span.quiet { (field.name) } " " span.key { (field.value.to_string()) } " "
@@ -358,12 +368,11 @@ fn cell(row: &RowDifference, side: Side) -> Markup {
     }
 }
 
-fn divergence_map(compared: &EpochComparison, inputs: &[&InputFindings], table: Table) -> Markup {
-    let differing = &compared.divergence.differing[table];
+fn divergence_map(differing: &[u8], inputs: &[&InputFindings], table: AnyTable) -> Markup {
     let cell = |byte: u8| {
         let ranges = inputs
             .iter()
-            .map(|input| input.overview.ranges[table].range(byte));
+            .map(|input| input.overview.ranges(table).range(byte));
         let rows: Vec<u64> = ranges.map(|range| range.rows).collect();
         let (class, how) = if differing.contains(&byte) {
             ("differs", "differs")
@@ -380,7 +389,9 @@ fn divergence_map(compared: &EpochComparison, inputs: &[&InputFindings], table: 
         }
     };
     let cells: Vec<Cell> = (0..=u8::MAX).map(cell).collect();
-    let rows = inputs.iter().map(|it| it.overview.tables[table].rows);
+    let rows = inputs
+        .iter()
+        .filter_map(|it| Some(it.overview.tables().get(table)?.rows));
     key_map(table.name(), rows.max().unwrap_or(0), &cells)
 }
 
@@ -388,21 +399,29 @@ pub(super) fn series(series: &EpochSeries, findings: &Findings) -> Markup {
     let inputs = members(&series.members, findings);
     let chart = |name: &str, unit: Unit| {
         let column = |input: &&InputFindings| {
-            let epoch = input.overview.header.epoch();
-            let parts = Table::ALL.map(|table| match unit {
-                Unit::Rows => input.overview.tables[table].rows,
-                Unit::Bytes => input.overview.tables[table].bytes,
+            let epoch = input.overview.base.header.epoch();
+            let tables = input.overview.tables();
+            let parts = tables.iter().map(|(_, table)| match unit {
+                Unit::Rows => table.rows,
+                Unit::Bytes => table.bytes,
             });
-            let shown = parts.map(|part| shown(part, unit)).join(" + ");
+            let parts: Vec<u64> = parts.collect();
+            let shown = joined(parts.iter().map(|part| shown(*part, unit)), " + ");
             Column {
                 label: epoch.to_string(),
                 title: format!("epoch {epoch}: {shown}"),
-                parts: parts.to_vec(),
+                parts,
                 is_bad: false,
             }
         };
         column_chart(name, &inputs.iter().map(column).collect::<Vec<_>>(), unit)
     };
+    let has = |table: &AnyTable| {
+        inputs
+            .iter()
+            .any(|it| it.overview.tables().get(*table).is_some())
+    };
+    let tables: Vec<_> = AnyTable::all().filter(has).map(AnyTable::name).collect();
     // Comparing the rows of unrelated snapshots is pointless.
     let is_related = |pair: &&PairComparison| {
         let mut causes = pair.causes.causes.iter();
@@ -419,7 +438,7 @@ pub(super) fn series(series: &EpochSeries, findings: &Findings) -> Markup {
         }
         (growth(&inputs))
         h3 { "Rows" }
-        (legend(&Table::ALL.map(Table::name)))
+        (legend(&tables))
         (chart("Rows by epoch", Unit::Rows))
         h3 { "Bytes" }
         (chart("Bytes by epoch", Unit::Bytes))
@@ -427,7 +446,7 @@ pub(super) fn series(series: &EpochSeries, findings: &Findings) -> Markup {
 }
 
 fn growth(inputs: &[&InputFindings]) -> Markup {
-    let rows = inputs.iter().map(|input| input.overview.rows());
+    let rows = inputs.iter().map(|input| input.snapshot.rows);
     let before = iter::once(None).chain(rows.map(Some));
     html! {
         div.scroll { table {
@@ -436,14 +455,14 @@ fn growth(inputs: &[&InputFindings]) -> Markup {
                 th.n { "pools" } th { "snapshot" }
             }
             @for (input, before) in inputs.iter().zip(before) {
-                @let (blobs, certified) = input.overview.certified();
+                @let (blobs, certified) = input.overview.base.certified();
                 tr {
-                    td { (input.overview.header.epoch().to_string()) }
-                    td.n { (grouped(input.overview.rows())) }
-                    td.n { (before.map_or_else(String::new, |before| change(before, input.overview.rows()))) }
+                    td { (input.overview.base.header.epoch().to_string()) }
+                    td.n { (grouped(input.snapshot.rows)) }
+                    td.n { (before.map_or_else(String::new, |before| change(before, input.snapshot.rows))) }
                     td.n { (bytes(input.snapshot.size)) }
                     td.n { ((certified * 100).checked_div(blobs).unwrap_or(0)) "%" }
-                    td.n { (grouped(input.overview.pools.pools)) }
+                    td.n { (grouped(input.overview.base.pools.pools)) }
                     td { (Plain(&input.path)) }
                 }
             }

@@ -20,6 +20,7 @@ mod json;
 mod limits;
 mod locked;
 mod look;
+mod marks_table;
 mod opening;
 mod operations;
 mod outlets;

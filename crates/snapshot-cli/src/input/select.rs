@@ -1,0 +1,93 @@
+//! Options that select tables and rows.
+
+use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use snapshot_format::{Epoch, FormatVersion, ObjectId, Table};
+use snapshot_tools::filter::Filter;
+use snapshot_tools::row::Row;
+use snapshot_tools::table::AnyTable;
+
+use crate::args::format_version;
+use crate::error::{CliError, Result};
+use crate::input::{Source, recorded_version};
+
+pub(crate) fn table() -> impl TypedValueParser<Value = AnyTable> {
+    let value = |table: AnyTable| {
+        PossibleValue::new(table.name()).help(match table {
+            AnyTable::Objects(Table::PerObjectBlobInfo) => "Blob objects with their own storage",
+            AnyTable::Objects(Table::PerObjectPooledBlobInfo) => "Blob objects in a storage pool",
+            AnyTable::Objects(Table::StoragePoolInfo) => "Storage pools",
+            _ => "Marks of invalid blobs, by blob ID (format version 2)",
+        })
+    };
+    let named = |name: String| AnyTable::all().find(|table| table.name() == name);
+    PossibleValuesParser::new(AnyTable::all().map(value))
+        .map(move |name| named(name).expect("clap accepts only these names"))
+}
+
+/// The version in which a database has all of these tables, if it is not the default.
+pub(crate) fn version_for(tables: &[AnyTable]) -> Option<FormatVersion> {
+    tables
+        .contains(&AnyTable::Marks)
+        .then_some(FormatVersion::V2)
+}
+
+/// Rejects a request for the marks of a version 1 input: an empty result would suggest that no blob is invalid.
+pub(crate) fn require_tables(
+    tables: &[AnyTable],
+    version: FormatVersion,
+    source: &Source,
+) -> Result<()> {
+    if version_for(tables) <= Some(version) {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{} has no table invalid_blobs in format version {version}: use a version 2 snapshot, or a database with \
+         --format-version 2",
+        source.name()
+    )))
+}
+
+#[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "Row filters (combined with AND)")]
+pub(crate) struct FilterArgs {
+    /// Only rows of this table; can be repeated
+    #[arg(long = "table", value_name = "TABLE", value_parser = table())]
+    pub(crate) tables: Vec<AnyTable>,
+    /// Only rows with an (exclusive) end epoch below this; leaves out pooled blobs and marks, which have none
+    #[arg(long, value_name = "EPOCH")]
+    expiring_before: Option<Epoch>,
+    /// Only rows with an (exclusive) end epoch above this; leaves out pooled blobs and marks, which have none
+    #[arg(long, value_name = "EPOCH")]
+    expiring_after: Option<Epoch>,
+    /// Only blob objects that are certified, or that are not; leaves out storage pools and marks
+    #[arg(long, value_name = "YES|NO", value_parser = PossibleValuesParser::new(["yes", "no"]).map(|it| it == "yes"))]
+    certified: Option<bool>,
+    /// Tables to read from a database [default: 2 with --table invalid_blobs, else from BOUNDARY, else 1]
+    #[arg(long, value_name = "VERSION", value_parser = format_version(), help_heading = "Database options")]
+    format_version: Option<FormatVersion>,
+}
+
+impl FilterArgs {
+    /// The version in which `source` is read, if it is a database.
+    pub(crate) fn version(&self, source: &Source) -> FormatVersion {
+        let asked = self.format_version.or(version_for(&self.tables));
+        asked
+            .or_else(|| recorded_version(source.path()))
+            .unwrap_or_default()
+    }
+
+    /// Returns a test for rows, which must also belong to one of `pools` if there are any.
+    pub(crate) fn filter(&self, pools: &[ObjectId]) -> impl Fn(&Row) -> bool + use<'_> {
+        let filter = Filter {
+            tables: Vec::new(),
+            pools: pools.to_vec(),
+            expiring_before: self.expiring_before,
+            expiring_after: self.expiring_after,
+            certified: self.certified,
+        };
+        move |row| {
+            (self.tables.is_empty() || self.tables.contains(&row.table())) && filter.admits_row(row)
+        }
+    }
+}
