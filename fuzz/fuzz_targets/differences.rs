@@ -9,21 +9,25 @@ use std::iter::Peekable;
 use fuzz::Choices;
 use libfuzzer_sys::fuzz_target;
 use snapshot_format::{
-    BlobId, ContentHasher, Entry, Epoch, Event, EventId, Framing, Header, ObjectId,
-    PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1,
-    Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1, Table, TransactionDigest,
+    BlobId, ContentHasher, Entry, Epoch, Event, EventId, FormatVersion, Framing, Header,
+    InvalidBlob, Item, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
+    PerObjectPooledBlobInfoV1, RangeHasher, Record, SealedHeader, StoragePoolInfo,
+    StoragePoolInfoV1, Table, TransactionDigest,
 };
-use snapshot_tools::compare::{Located, compare};
-use snapshot_tools::diff::{Cause, Collector, diff};
+use snapshot_tools::compare::{Located, compare_versioned};
+use snapshot_tools::diff::{Cause, Collector, diff_versioned};
 use snapshot_tools::fingerprint::{
-    Digests, Fingerprint, Fingerprinter, Focus, InputKind, MOST_KEYS, Part, Prefix, range, row,
+    AnyFocus, InputKind, MOST_KEYS, Part, Prefix, RangeDigest, VersionedFingerprint,
+    VersionedFingerprinter, row,
 };
 use snapshot_tools::header::Origin;
+use snapshot_tools::row::Row;
 use snapshot_tools::rows::Rows;
 use snapshot_tools::side::Sides;
+use snapshot_tools::table::AnyTable;
 
-/// The rows of a snapshot, by the position of their table in a framing, and by key.
-type Snapshot = BTreeMap<(u8, ObjectId), (Table, Vec<u8>)>;
+/// The rows of a version 2 snapshot, by the position of their table in a framing, and by key.
+type Snapshot = BTreeMap<(u8, ObjectId), (AnyTable, Vec<u8>)>;
 
 fuzz_target!(|data: &[u8]| {
     let mut choices = Choices::new(data);
@@ -33,16 +37,13 @@ fuzz_target!(|data: &[u8]| {
     if kind % 4 > 0 {
         differences(&snapshots, order, Epoch(8 + u32::from(kind / 128)));
     } else {
-        let (table, key) = (
-            Table::ALL[usize::from(look % 3)],
-            key(look / 64, look / 8, 0),
-        );
+        let (table, key) = (table(look / 8 + look / 64), key(look / 64, look / 8, 0));
         let focus = match usize::from(look % 8) {
-            0..3 => Focus::All,
-            3 => Focus::Range(table, key.into()),
+            0..3 => None,
+            3 => Some((table, key.into())),
             more => {
                 let prefix = Prefix::new(&key.as_bytes()[..more - 4]);
-                Focus::Range(table, prefix.expect("a part of a key"))
+                Some((table, prefix.expect("a part of a key")))
             }
         };
         located(&snapshots, focus);
@@ -58,29 +59,36 @@ fn differences(snapshots: &Sides<Snapshot>, order: Framing, epoch: Epoch) {
     };
     let Sides { a, b } = snapshots;
     let mut collector = Collector::new(headers, order);
+    collector.set_versions(Sides {
+        a: FormatVersion::V2,
+        b: FormatVersion::V2,
+    });
     let mut found = Vec::new();
     let mut cursors = [a, b].map(|rows| Cursor(rows.iter().peekable()));
     let [from_a, from_b] = &mut cursors;
-    let walked = diff(from_a, from_b, order, &mut collector, |row| {
+    let walked = diff_versioned(from_a, from_b, order, &mut collector, |row| {
         assert_eq!(row.fields.is_empty(), row.only().is_some());
-        found.push((row.table, row.key, row.a, row.b));
+        found.push((row.table, row.key, row.rows.a, row.rows.b));
         Ok::<(), Infallible>(())
     });
     walked.expect("all rows can be read");
 
-    let record = |(table, value): &(Table, Vec<u8>)| Record::decode(*table, value).expect("sound");
     let expected: Vec<_> = differing(snapshots)
         .map(|(place, table)| {
-            let [a, b] = [a, b].map(|rows| rows.get(&place).map(record));
+            let [a, b] = [a, b].map(|rows| {
+                rows.get(&place)
+                    .and_then(|row| Row::of(&item(place.1, row)))
+            });
             (table, place.1, a, b)
         })
         .collect();
     assert_eq!(found, expected);
 
-    let summary = collector.finish();
+    let summary = collector.finish_versioned();
     let total = expected.len() as u64;
     assert_eq!(summary.differences(), total);
-    let rows = summary.tables.iter().map(|(_, table)| table.rows);
+    let tables = summary.tables();
+    let rows = tables.iter().map(|(_, table)| table.rows);
     let rows = rows.fold((0, 0), |(a, b), rows| (a + rows.a, b + rows.b));
     assert_eq!(rows, (a.len() as u64, b.len() as u64));
     // No row is explained twice.
@@ -90,13 +98,13 @@ fn differences(snapshots: &Sides<Snapshot>, order: Framing, epoch: Epoch) {
 }
 
 /// Checks fingerprints against digests of selected rows, and what they say about differences against the rows.
-fn located(snapshots: &Sides<Snapshot>, focus: Focus) {
+fn located(snapshots: &Sides<Snapshot>, focus: AnyFocus) {
     let Sides { a, b } = snapshots;
-    let comparison = compare(&[a, b].map(|rows| fingerprint(rows, focus)));
-    assert_eq!(comparison.agree(), a == b);
-    let groups = comparison.epochs[0].groups.iter();
+    let comparison = compare_versioned(&[a, b].map(|rows| fingerprint(rows, focus)));
+    assert_eq!(comparison[0].agree(), a == b);
+    let groups = comparison[0].vote.groups.iter();
     let tables: Vec<_> = groups.flat_map(|group| &group.tables).collect();
-    for table in Table::ALL {
+    for table in AnyTable::all() {
         let keys = || {
             let all = differing(snapshots).filter(move |(_, of)| *of == table);
             all.map(|((_, key), _)| key)
@@ -106,7 +114,7 @@ fn located(snapshots: &Sides<Snapshot>, focus: Focus) {
             continue;
         };
         match &difference.located {
-            Located::Unknown => assert_eq!(focus.of(table), None),
+            Located::Unknown => assert_eq!(examined(focus, table), None),
             Located::Elsewhere { prefix } => assert!(!keys().any(|key| prefix.contains(&key))),
             Located::Ranges { differing, .. } => {
                 let is_in = |range: &Prefix| keys().any(|key| range.contains(&key));
@@ -114,7 +122,7 @@ fn located(snapshots: &Sides<Snapshot>, focus: Focus) {
                 assert!(differing.iter().all(|range| is_in(&range.prefix)));
             }
             Located::Keys { only, differ } => {
-                let prefix = focus.of(table).expect("a close look");
+                let prefix = examined(focus, table).expect("a close look");
                 let named: BTreeSet<_> = differ.iter().chain(&only.a).chain(&only.b).collect();
                 let keys: Vec<_> = keys().filter(|key| prefix.contains(key)).collect();
                 assert!(named.into_iter().eq(&keys));
@@ -124,17 +132,21 @@ fn located(snapshots: &Sides<Snapshot>, focus: Focus) {
     }
 }
 
-fn fingerprint(rows: &Snapshot, focus: Focus) -> Fingerprint {
-    let mut fingerprinter = Fingerprinter::new(focus);
+fn fingerprint(rows: &Snapshot, focus: AnyFocus) -> VersionedFingerprint {
+    let mut fingerprinter = VersionedFingerprinter::new(focus);
     let mut content = ContentHasher::new();
     let header = Header::Sealed(SealedHeader::offline(Epoch(8)));
-    fingerprinter.event(&Event::Header(&header));
-    for ((_, key), (table, value)) in rows {
-        let (table, key) = (*table, *key);
-        fingerprinter.event(&Event::Entry(Entry { table, key, value }));
-        content.row(table, &key, value);
+    let items = rows.iter().map(|((_, key), row)| item(*key, row));
+    for item in [Item::Version(FormatVersion::V2)].into_iter().chain(items) {
+        fingerprinter.item(&item);
+        content.item(&item);
     }
-    let prints = fingerprinter.finish();
+    let prints = VersionedFingerprint::new(
+        String::new(),
+        InputKind::File,
+        header,
+        fingerprinter.finish(),
+    );
     assert_eq!(prints.content, content.finish());
     for (table, print) in prints.tables.iter() {
         let within = |prefix: Prefix| {
@@ -143,15 +155,20 @@ fn fingerprint(rows: &Snapshot, focus: Focus) -> Fingerprint {
                 .filter(move |((_, key), (of, _))| *of == table && prefix.contains(key));
             rows.map(|((_, key), (_, value))| (key, value.as_slice()))
         };
-        let of = |prefix| {
+        let of = |prefix: Prefix| {
+            let mut hasher = match table {
+                AnyTable::Objects(table) => RangeHasher::new(table, prefix.as_bytes()),
+                _ => RangeHasher::of_marks(prefix.as_bytes()),
+            };
+            within(prefix).for_each(|(key, value)| hasher.row(key, value));
             (
                 within(prefix).count() as u64,
-                range(table, &prefix, within(prefix)),
+                RangeDigest(hasher.finalize()),
             )
         };
         assert_eq!((print.rows, print.digest), of(Prefix::EMPTY));
         let Some(close) = &print.range else {
-            assert_eq!(focus.of(table), None);
+            assert_eq!(examined(focus, table), None);
             continue;
         };
         assert_eq!((close.rows, close.digest), of(close.prefix));
@@ -161,9 +178,13 @@ fn fingerprint(rows: &Snapshot, focus: Focus) -> Fingerprint {
                 assert!(within(close.prefix).eq([(&key, value.as_slice())]));
             }
             Part::Keys(keys) => {
-                let expected =
-                    within(close.prefix).map(|(key, value)| (*key, row(table, key, value)));
-                assert!(keys.iter().map(|row| (row.key, row.digest)).eq(expected));
+                assert_eq!(keys.len(), within(close.prefix).count());
+                for (listed, (key, value)) in keys.iter().zip(within(close.prefix)) {
+                    assert_eq!(listed.key, *key);
+                    if let AnyTable::Objects(table) = table {
+                        assert_eq!(listed.digest, row(table, key, value));
+                    }
+                }
             }
             Part::Ranges(parts) => {
                 assert!(close.rows > MOST_KEYS as u64);
@@ -175,12 +196,24 @@ fn fingerprint(rows: &Snapshot, focus: Focus) -> Fingerprint {
             }
         }
     }
-    let (name, digests) = (String::new(), Digests::default());
-    Fingerprint::new(name, InputKind::File, header, digests, prints)
+    prints
+}
+
+fn examined(focus: AnyFocus, table: AnyTable) -> Option<Prefix> {
+    focus.map_or(Some(Prefix::EMPTY), |(of, prefix)| {
+        (of == table).then_some(prefix)
+    })
+}
+
+fn item(key: ObjectId, (table, value): &(AnyTable, Vec<u8>)) -> Item<'_> {
+    match *table {
+        AnyTable::Objects(table) => Item::Event(Event::Entry(Entry { table, key, value })),
+        _ => Item::Mark(InvalidBlob::decode(BlobId::new(*key.as_bytes()), value).expect("a mark")),
+    }
 }
 
 /// The positions at which the two snapshots have different rows, in order.
-fn differing(snapshots: &Sides<Snapshot>) -> impl Iterator<Item = ((u8, ObjectId), Table)> {
+fn differing(snapshots: &Sides<Snapshot>) -> impl Iterator<Item = ((u8, ObjectId), AnyTable)> {
     let Sides { a, b } = snapshots;
     let all: BTreeMap<_, _> = a.iter().chain(b).collect();
     let differing = all
@@ -189,17 +222,23 @@ fn differing(snapshots: &Sides<Snapshot>) -> impl Iterator<Item = ((u8, ObjectId
     differing.map(|(place, (table, _))| (*place, *table))
 }
 
-struct Cursor<'a>(Peekable<Iter<'a, (u8, ObjectId), (Table, Vec<u8>)>>);
+struct Cursor<'a>(Peekable<Iter<'a, (u8, ObjectId), (AnyTable, Vec<u8>)>>);
 
 impl Rows for Cursor<'_> {
     type Error = Infallible;
 
     fn current(&mut self) -> Result<Option<Entry<'_>>, Infallible> {
-        Ok(self.0.peek().map(|((_, key), (table, value))| Entry {
-            table: *table,
-            key: *key,
-            value,
-        }))
+        Ok(match self.0.peek().map(|((_, key), row)| item(*key, row)) {
+            Some(Item::Event(Event::Entry(entry))) => Some(entry),
+            _ => None,
+        })
+    }
+
+    fn current_mark(&mut self) -> Result<Option<InvalidBlob>, Infallible> {
+        Ok(match self.0.peek().map(|((_, key), row)| item(*key, row)) {
+            Some(Item::Mark(mark)) => Some(mark),
+            _ => None,
+        })
     }
 
     fn advance(&mut self) {
@@ -214,8 +253,8 @@ fn snapshots(choices: &mut Choices<'_>, order: Framing) -> Sides<Snapshot> {
     let mut snapshots = Sides::<Snapshot>::default();
     while !choices.is_empty() && snapshots.a.len() + snapshots.b.len() < MOST {
         let (kind, place, first) = (choices.byte(), choices.byte(), choices.byte());
-        let table = Table::ALL[usize::from(kind % 3)];
-        let (a, b) = match kind / 3 % 8 {
+        let table = table(kind);
+        let (a, b) = match kind / 4 % 8 {
             0 => (Some(first), None),
             1 => (None, Some(first)),
             2 | 3 => (Some(first), Some(choices.byte())),
@@ -224,7 +263,11 @@ fn snapshots(choices: &mut Choices<'_>, order: Framing) -> Sides<Snapshot> {
         // Sometimes more rows than are shown one by one.
         let count = if kind > 240 { 50 } else { 1 };
         for number in 0..count {
-            let place = (order.tag(table), key(place / 64, place / 8, number));
+            let tag = match table {
+                AnyTable::Objects(table) => order.tag(table),
+                _ => 4,
+            };
+            let place = (tag, key(place / 64, place / 8, number));
             for (choice, rows) in [(a, &mut snapshots.a), (b, &mut snapshots.b)] {
                 if let Some(choice) = choice {
                     rows.insert(place, (table, value(table, choice)));
@@ -235,6 +278,12 @@ fn snapshots(choices: &mut Choices<'_>, order: Framing) -> Sides<Snapshot> {
     snapshots
 }
 
+fn table(choice: u8) -> AnyTable {
+    AnyTable::all()
+        .nth(usize::from(choice % 4))
+        .expect("four tables")
+}
+
 fn key(first: u8, second: u8, third: u8) -> ObjectId {
     let mut key = [0; ObjectId::LEN];
     key[..3].copy_from_slice(&[first % 2, second % 8, third]);
@@ -242,13 +291,22 @@ fn key(first: u8, second: u8, third: u8) -> ObjectId {
 }
 
 /// A row around epoch 8.
-fn value(table: Table, choice: u8) -> Vec<u8> {
+fn value(table: AnyTable, choice: u8) -> Vec<u8> {
     let epoch = |shift: u8| Epoch(5 + u32::from(choice >> shift) % 8);
     let blob_id = BlobId::new([choice % 2; 32]);
     let certified_epoch = (choice % 4 > 1).then(|| epoch(1));
     let event = EventId {
         tx_digest: TransactionDigest::new([choice; 32]),
         event_seq: 0,
+    };
+    let AnyTable::Objects(table) = table else {
+        return InvalidBlob {
+            blob_id,
+            epoch: epoch(2),
+            event_id: event,
+        }
+        .value()
+        .to_vec();
     };
     let record = match table {
         Table::PerObjectBlobInfo => {

@@ -9,7 +9,7 @@ use fuzz as _;
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use serde_json::{Map, Value};
 use snapshot_format::{ContentDigest, Epoch, PerTable};
-use snapshot_tools::fingerprint::{Fingerprint, RangeDigest};
+use snapshot_tools::fingerprint::{Fingerprint, RangeDigest, VersionedFingerprint};
 use snapshot_trust::{Certificate, Committee, EncodingType, Network, RootHash, blob_id_of};
 
 use crate::catalog::Catalog;
@@ -19,12 +19,13 @@ fn check_seeds() {
     let are_fingerprints = [
         &include_bytes!("../seeds/documents/fingerprint.json")[..],
         include_bytes!("../seeds/documents/fingerprint-ranges.json"),
+        include_bytes!("../seeds/documents/fingerprint-marks.json"),
     ]
-    .map(|seed| Fingerprint::parse(seed).is_ok());
+    .map(|seed| VersionedFingerprint::parse(seed).is_ok());
     let catalog = Catalog::from_json(include_bytes!("../seeds/documents/catalog.json"));
     let info = include_bytes!("../seeds/documents/walrus-committee.json");
     let committee = Committee::from_walrus_info(info, Network::MAINNET, Epoch(7));
-    if are_fingerprints != [true; 2] || catalog.is_err() || committee.is_err() {
+    if are_fingerprints != [true; 3] || catalog.is_err() || committee.is_err() {
         // A panic would hang, as libFuzzer is not ready for one yet.
         eprintln!("a seed is none: {are_fingerprints:?} {catalog:?} {committee:?}");
         std::process::exit(1);
@@ -37,11 +38,14 @@ fuzz_target!(init: check_seeds(), |data: &[u8]| {
         let written = serde_json::from_slice(written).expect("written as JSON");
         assert!(says(&document, &written), "{document} {written}");
     };
-    if let Ok(print) = Fingerprint::parse(data) {
+    if let Ok(print) = VersionedFingerprint::parse(data) {
+        // The reader for version 1 rejects a document with marks.
+        let old = Fingerprint::parse(data).ok().map(Into::into);
+        assert_eq!(old.as_ref(), (!print.version().has_marks()).then_some(&print));
         let written = serde_json::to_vec(&print).expect("a document");
         is_kept(&written);
         assert_eq!(
-            Fingerprint::parse(&written).expect("its own document"),
+            VersionedFingerprint::parse(&written).expect("its own document"),
             print
         );
     }
@@ -166,6 +170,7 @@ fn repair(document: &mut Value) {
             "storage_pool_info",
         ]
         .map(|name| tables.get_mut(name).and_then(table).unwrap_or_default());
+        let marks = tables.get_mut("invalid_blobs").and_then(table);
         let tables = PerTable {
             per_object_blob_info: of_objects,
             per_object_pooled_blob_info: of_pooled,
@@ -173,9 +178,13 @@ fn repair(document: &mut Value) {
         };
         let rows = tables
             .iter()
-            .fold(0_u64, |sum, (_, (rows, _))| sum.saturating_add(*rows));
+            .fold(marks.unwrap_or_default().0, |sum, (_, (rows, _))| {
+                sum.saturating_add(*rows)
+            });
         document["rows"] = rows.into();
-        document["content"] = ContentDigest::of_tables(&tables).to_string().into();
+        document["content"] = ContentDigest::of_tables_and_marks(&tables, marks)
+            .to_string()
+            .into();
     }
     if let Some(statement) = document.get_mut("statement").and_then(Value::as_object_mut) {
         let root = statement.get("root_hash").and_then(Value::as_str);
