@@ -50,6 +50,7 @@ mod blob;
 mod bls;
 mod bytes;
 mod certificate;
+pub mod chain;
 mod committee;
 mod document;
 #[cfg(feature = "bls")]

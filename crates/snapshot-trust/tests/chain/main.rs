@@ -1,0 +1,85 @@
+//! The objects of Walrus on Sui. `ORIGIN.md` says where the recorded ones come from.
+
+use snapshot_format::{BlobId, Epoch, ObjectId};
+use snapshot_trust::Network;
+use snapshot_trust::chain::{InnerState, SnapshotState, System};
+
+const SYSTEM: &[u8] = include_bytes!("testnet-system.contents.bcs");
+const INNER: &[u8] = include_bytes!("testnet-inner.contents.bcs");
+
+fn system() -> System {
+    System::decode(*Network::TESTNET.system_object(), SYSTEM).expect("the recorded object")
+}
+
+#[test]
+fn chain_decodes_the_recorded_testnet_objects() {
+    let system = system();
+    assert_eq!(system.version, 2);
+    assert_eq!(
+        system.package_id.to_string(),
+        "0xa998b8719ca1c0a6dc4e24a859bbb39f5477417f71885fbf2967a6510f699144"
+    );
+    assert_eq!(
+        system.inner_state_id().to_string(),
+        "0xe567f65413d10d585bbec909f46f11c5fc666061e1ede471b840f3d1cf25eaaa"
+    );
+    let inner = InnerState::decode(&system, INNER).expect("the recorded object");
+    assert_eq!((inner.epoch, inner.shards.get()), (Epoch(257), 1000));
+}
+
+#[test]
+fn chain_rejects_another_object_and_wrong_weights() {
+    assert!(System::decode(*Network::MAINNET.system_object(), SYSTEM).is_err());
+    assert!(System::decode(system().id, &[SYSTEM, &[0]].concat()).is_err());
+    let mut inner = INNER.to_vec();
+    // The weight of the first member follows the ID, the key, the length of the vector and the public key.
+    inner[32 + 8 + 1 + 97] ^= 1;
+    let error = InnerState::decode(&system(), &inner).expect_err("wrong weights");
+    assert!(error.to_string().contains("do not add up"), "{error}");
+}
+
+/// A snapshot state with two certified epochs, and one vote of 334 shards in epoch 9.
+fn snapshot_state(id: ObjectId, epochs: [u8; 2]) -> Vec<u8> {
+    let certified =
+        epochs.map(|epoch| [&[epoch, 0, 0, 0][..], &[epoch; 32], &[60, 0, 0, 0]].concat());
+    let tally = [
+        &[9, 0, 0, 0, 1][..],
+        &[0xb1; 32],
+        &[0x4e, 1, 1],
+        &[0xee; 32],
+    ];
+    [
+        &id.as_bytes()[..],
+        &[0, 2],
+        &certified.concat(),
+        &tally.concat(),
+    ]
+    .concat()
+}
+
+#[test]
+fn chain_decodes_the_snapshot_state_to_its_last_byte() {
+    let id = ObjectId::new([3; 32]);
+    let bytes = snapshot_state(id, [5, 7]);
+    let state = SnapshotState::decode(id, &bytes).expect("a state");
+    let newest = state.certified_in(Epoch(7)).expect("certified");
+    assert_eq!(
+        (newest.blob_id, newest.end_epoch),
+        (BlobId::new([7; 32]), Epoch(60))
+    );
+    assert_eq!(state.certified_in(Epoch(6)), None);
+    assert_eq!(
+        (state.tally_epoch, state.weights),
+        (Epoch(9), vec![(BlobId::new([0xb1; 32]), 334)])
+    );
+    assert_eq!(state.voters, [ObjectId::new([0xee; 32])]);
+
+    for length in 0..bytes.len() {
+        assert!(
+            SnapshotState::decode(id, &bytes[..length]).is_err(),
+            "{length}"
+        );
+    }
+    assert!(SnapshotState::decode(id, &[&bytes[..], &[0]].concat()).is_err());
+    assert!(SnapshotState::decode(id, &snapshot_state(id, [7, 5])).is_err());
+}
