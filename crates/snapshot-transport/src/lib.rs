@@ -1,11 +1,12 @@
 //! Snapshots between machines: published to stores, and fetched from mirrors that nobody has to trust.
 //!
 //! This is the only crate that opens a socket, and nothing that a node links depends on it. Whatever a store or
-//! mirror says is a hint: bytes are checked against a blob ID that the caller has from elsewhere, a certificate or an
-//! operator. `docs/bootstrap.md` in the repository is the operator's side.
+//! mirror says is a hint: bytes are checked against a blob ID that the caller has from elsewhere: the chain, a
+//! certificate or an operator. `docs/bootstrap.md` in the repository is the operator's side.
 
 mod bucket;
 mod catalog;
+mod chain;
 mod fetch;
 mod location;
 mod net;
@@ -17,9 +18,10 @@ mod remote;
 mod store;
 
 pub use catalog::{CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATALOG};
+pub use chain::{Chain, ChainError, ChainState};
 pub use fetch::{
     Event, FetchError, FetchOptions, Fetched, FetchedInvalidBlobs, Found, Prefix, PrefixReader,
-    Proof, Refusal, SourceFailure, fetch, fetch_invalid_blobs, find,
+    Proof, Refusal, SourceFailure, fetch, fetch_invalid_blobs, find, read_catalog,
 };
 pub use location::{Location, ParseLocationError};
 pub use prune::{PIN, Pruned, prune};

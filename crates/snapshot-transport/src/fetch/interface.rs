@@ -25,7 +25,7 @@ pub struct FetchOptions {
     pub epoch: Option<Epoch>,
     /// The oldest epoch that will do.
     pub min_epoch: Option<Epoch>,
-    /// The newest epoch that will do, where a certificate is the proof.
+    /// The newest epoch that is accepted, if a certificate or the chain is the proof.
     pub max_epoch: Option<Epoch>,
     /// Take an older epoch if the newest one will not do.
     pub fallback: bool,
@@ -47,6 +47,11 @@ pub struct FetchOptions {
 pub enum Proof {
     /// Its blob ID for a number of shards, which the caller has from a source of trust.
     BlobId { blob_id: BlobId, shards: ShardCount },
+    /// The blob IDs that the chain has certified for a number of shards, each with its epoch, oldest first.
+    Chain {
+        snapshots: Vec<(Epoch, BlobId)>,
+        shards: ShardCount,
+    },
     /// A certificate that lies beside it. Only snapshots of these committees' epochs will do.
     Certificate {
         committees: Vec<Committee>,
@@ -55,6 +60,12 @@ pub enum Proof {
 }
 
 impl FetchOptions {
+    pub(super) fn accepts(&self, epoch: Epoch) -> bool {
+        self.epoch.is_none_or(|only| only == epoch)
+            && self.min_epoch.is_none_or(|least| least <= epoch)
+            && self.max_epoch.is_none_or(|most| most >= epoch)
+    }
+
     /// Anything that `proof` shows, from `sources`.
     #[must_use]
     pub fn new(sources: Vec<Location>, proof: Proof) -> Self {
@@ -152,6 +163,8 @@ pub enum FetchError {
     NoSource,
     #[error("no source says that it holds a snapshot that would do{}", Listed(.sources))]
     Nothing { sources: Vec<SourceFailure> },
+    #[error("the chain has no unexpired certified snapshot of an accepted epoch")]
+    NotCertified,
     /// No committee is of an epoch that would do.
     #[error("the newest committee is of epoch {given}, so give that of epoch {wanted}")]
     OtherCommittee { given: Epoch, wanted: Epoch },

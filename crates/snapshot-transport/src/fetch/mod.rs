@@ -19,7 +19,7 @@ use snapshot_file::publish::Replace;
 use snapshot_file::{Hashing, Progress, decode_versioned, with_causes};
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_trust::{
-    BlobMetadata, InvalidBlobsCertificate, InvalidBlobsStatement, judge_invalid_blobs,
+    BlobMetadata, InvalidBlobsCertificate, InvalidBlobsStatement, ShardCount, judge_invalid_blobs,
 };
 
 pub use self::interface::{
@@ -30,7 +30,8 @@ use self::part::Part;
 pub use self::part::{Prefix, PrefixReader};
 use self::select::Candidate;
 use self::session::{Arrived, Session, header};
-use crate::catalog::{Files, MAX_CERTIFICATE, MAX_LIST};
+use crate::catalog::{Catalog, Files, MAX_CERTIFICATE, MAX_LIST};
+use crate::location::Location;
 use crate::remote::{Remote, SourceError};
 
 /// Fetches the snapshot that `options` ask for to the file at `path`, and returns when it is there, whole and durable.
@@ -73,6 +74,28 @@ pub fn find(
         let arrived = session.arrive(candidate, metadata.as_ref(), &part)?;
         Ok(arrived.found)
     })
+}
+
+/// Reads the catalog of a store. Nothing verifies its entries.
+///
+/// # Errors
+///
+/// If the store cannot be reached, or has no valid catalog.
+pub fn read_catalog(store: &Location, progress: &Progress) -> Result<Catalog, FetchError> {
+    let proof = Proof::Chain {
+        snapshots: Vec::new(),
+        shards: ShardCount::MAINNET,
+    };
+    let mut options = FetchOptions::new(vec![store.clone()], proof);
+    options.retries = 1;
+    let session = Session::new(&options, progress, &|_| {})?;
+    let mut sources = session.mirrors.failures();
+    match session.wait(session.mirrors.catalogs(|_| true))?.remove(&0) {
+        Some(Ok(catalog)) => return Ok(catalog),
+        Some(Err(error)) => sources.push(session.mirrors.named(0, error)),
+        None => {}
+    }
+    Err(FetchError::Nothing { sources })
 }
 
 /// Fetches the list of invalid blobs of an epoch, none if no source has it. If a digest is `expected`, only the list with

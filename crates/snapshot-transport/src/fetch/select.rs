@@ -7,7 +7,7 @@ use snapshot_file::with_causes;
 use snapshot_format::{BlobId, Epoch, FormatVersion, Framing, Header};
 use snapshot_trust::{Certificate, Committee, ShardCount, Threshold, judge};
 
-use super::interface::{FetchError, FetchOptions, Found, Refusal};
+use super::interface::{FetchError, FetchOptions, Found, Refusal, are_permanent};
 use super::mirrors::Mirrors;
 use crate::catalog::{CATALOG, Catalog, Files, MAX_CATALOG, MAX_CERTIFICATE};
 use crate::remote::{Asked, Remote, SourceError};
@@ -20,8 +20,8 @@ const MAX_UNKNOWN: u32 = 10;
 pub(super) struct Candidate {
     pub(super) blob_id: BlobId,
     pub(super) shards: ShardCount,
-    /// The epoch and framing that its certificate states; `None` if the caller named the blob, and no other will do.
-    pub(super) certified: Option<(Epoch, Framing)>,
+    /// The certified epoch, and the framing if a certificate states it; `None` if the caller named this one blob.
+    pub(super) certified: Option<(Epoch, Option<Framing>)>,
     /// The weight of those who signed the certificate.
     signed: Option<u16>,
     /// The names of its files at each source, none for a source that does not have it.
@@ -37,7 +37,7 @@ pub(super) struct Choice<'a> {
 
 impl Mirrors<'_> {
     /// The catalogs of all sources that answer in time. After one that is `enough`, the others have little left.
-    async fn catalogs(
+    pub(super) async fn catalogs(
         &self,
         enough: impl Fn(&Catalog) -> bool,
     ) -> BTreeMap<usize, Result<Catalog, SourceError>> {
@@ -99,6 +99,25 @@ impl Mirrors<'_> {
         })
     }
 
+    /// Finds where sources have the blob that the chain has certified for `epoch`.
+    pub(super) async fn locate_certified(
+        &self,
+        epoch: Epoch,
+        blob_id: BlobId,
+        shards: ShardCount,
+    ) -> Result<Candidate, FetchError> {
+        match self.locate(blob_id, shards).await {
+            Ok(mut candidate) => {
+                candidate.certified = Some((epoch, None));
+                Ok(candidate)
+            }
+            Err(FetchError::Nothing { sources }) if are_permanent(&sources) => {
+                Err(FetchError::Unfit(Refusal::Sources(sources)))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Asks web servers for a blob as if they were aggregators of Walrus: their addresses need not show that they are.
     async fn aggregators(&self, blob_id: BlobId) -> Vec<Option<Files>> {
         let files = Files {
@@ -125,12 +144,7 @@ impl Mirrors<'_> {
                 epochs.entry(epoch).or_default();
             }
         }
-        let options = self.options;
-        epochs.retain(|epoch, _| {
-            options.epoch.is_none_or(|only| only == *epoch)
-                && options.min_epoch.is_none_or(|least| least <= *epoch)
-                && options.max_epoch.is_none_or(|most| most >= *epoch)
-        });
+        epochs.retain(|epoch, _| self.options.accepts(*epoch));
         let choices = epochs.into_iter().rev();
         let choices = choices.map(|(epoch, committee)| Choice { epoch, committee });
         // A catalog may list any number of epochs.
@@ -186,7 +200,7 @@ impl Mirrors<'_> {
         Ok(Candidate {
             blob_id: statement.blob_id(),
             shards: shards.map_err(|error| contradiction(&error))?,
-            certified: Some((epoch, statement.framing)),
+            certified: Some((epoch, Some(statement.framing))),
             signed,
             places: vec![Some(files); self.len()],
         })
@@ -242,7 +256,10 @@ impl Candidate {
             return refuse(Refusal::Contradiction(reason));
         }
         let got = header.framing();
-        if self.certified.is_some_and(|(_, framing)| framing != got) {
+        if self
+            .certified
+            .is_some_and(|(_, framing)| framing.is_some_and(|framing| framing != got))
+        {
             let reason = format!("its framing is {got}");
             return refuse(Refusal::Contradiction(reason));
         }

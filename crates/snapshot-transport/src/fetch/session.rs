@@ -13,7 +13,9 @@ use std::thread;
 use std::time::Instant;
 
 use snapshot_file::{Progress, ReadError, encode_blob, filesystem};
-use snapshot_format::{BlobId, Event as Element, FormatVersion, Header, Item, VersionedDecoder};
+use snapshot_format::{
+    BlobId, Epoch, Event as Element, FormatVersion, Header, Item, VersionedDecoder,
+};
 use snapshot_trust::{BlobMetadata, Committee, ShardCount};
 use tokio::runtime::Runtime;
 use tokio::task::yield_now;
@@ -28,6 +30,9 @@ use crate::remote::{Body, Remote, SourceError};
 
 /// Bytes at the beginning of a snapshot that contain its header.
 pub(super) const HEADER_LENGTH: u64 = 4096;
+
+/// The number of certified snapshots that are tried. The chain keeps a year of them.
+const MAX_CERTIFIED: usize = 10;
 
 /// The state that all steps of a fetch share. They wait through it, and so can be cancelled and have a time limit.
 pub(super) struct Session<'a> {
@@ -157,6 +162,21 @@ impl<'a> Session<'a> {
                 let located = self.wait(self.mirrors.locate(*blob_id, *shards))?;
                 return deliver(&located?);
             }
+            Proof::Chain { snapshots, shards } => {
+                let accepted = snapshots
+                    .iter()
+                    .rev()
+                    .filter(|(epoch, _)| self.options.accepts(*epoch));
+                return self.first_delivered(
+                    accepted.take(MAX_CERTIFIED).copied(),
+                    |epoch, blob_id| {
+                        deliver(
+                            &self
+                                .wait(self.mirrors.locate_certified(epoch, blob_id, *shards))??,
+                        )
+                    },
+                );
+            }
             Proof::Certificate {
                 committees,
                 threshold,
@@ -167,16 +187,27 @@ impl<'a> Session<'a> {
         if choices.is_empty() {
             return Err(self.nothing_to_choose(committees));
         }
+        self.first_delivered(
+            choices.into_iter().map(|choice| (choice.epoch, choice)),
+            |_, choice| {
+                let proven = self.wait(self.mirrors.prove(choice, threshold))?;
+                deliver(&proven.map_err(FetchError::Unfit)?)
+            },
+        )
+    }
+
+    /// Tries `choices` in order, and reports each epoch whose snapshot is unusable.
+    fn first_delivered<C, T>(
+        &self,
+        choices: impl Iterator<Item = (Epoch, C)>,
+        deliver: impl Fn(Epoch, C) -> Result<T, FetchError>,
+    ) -> Result<T, FetchError> {
         let mut refused = Vec::new();
-        for choice in choices {
-            let proven = self.wait(self.mirrors.prove(choice, threshold))?;
-            let delivered = proven
-                .map_err(FetchError::Unfit)
-                .and_then(|candidate| deliver(&candidate));
+        for (epoch, choice) in choices {
+            let delivered = deliver(epoch, choice);
             let Err(FetchError::Unfit(reason)) = delivered else {
                 return delivered;
             };
-            let epoch = choice.epoch;
             (self.on_event)(Event::Refused {
                 epoch,
                 reason: &reason,
@@ -187,7 +218,11 @@ impl<'a> Session<'a> {
             }
             self.mirrors.readmit_all();
         }
-        Err(FetchError::Refused(refused))
+        Err(if refused.is_empty() {
+            FetchError::NotCertified
+        } else {
+            FetchError::Refused(refused)
+        })
     }
 
     /// Says why there is no snapshot to choose: no committee is of the wanted epoch, or no source has a wanted one.

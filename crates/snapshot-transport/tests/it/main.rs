@@ -3,6 +3,7 @@
 
 mod answers;
 mod catalog;
+mod chain;
 mod damaged;
 mod faults;
 mod invalid_blobs;

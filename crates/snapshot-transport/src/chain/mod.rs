@@ -1,0 +1,293 @@
+//! Reads the certified snapshots of a Walrus network from Sui full nodes (`docs/chain.md`).
+
+mod grpc;
+
+use std::fmt::Write as _;
+use std::time::{Duration, SystemTime};
+use std::{io, str};
+
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use snapshot_file::Progress;
+use snapshot_format::{Epoch, ObjectId};
+use snapshot_trust::chain::{InnerState, KEY_MODULE, KEY_TYPE, SnapshotState, System};
+use snapshot_trust::{Network, ShardCount};
+use url::{Position, Url};
+
+use self::grpc::{FullNode, field, fields, object_request};
+use crate::location::Location;
+use crate::net;
+
+/// How far the latest checkpoint of a full node may be from the local clock. Sui makes several checkpoints per second.
+const MAX_LAG: Duration = Duration::from_secs(10 * 60);
+
+/// The chain and the public services of a network.
+struct PublicNetwork {
+    network: Network,
+    chain_id: &'static str,
+    full_node: &'static str,
+    aggregator: &'static str,
+}
+
+const PUBLIC_NETWORKS: [PublicNetwork; 2] = [
+    PublicNetwork {
+        network: Network::MAINNET,
+        chain_id: "4btiuiMPvEENsttpZC7CZ53DruC3MAgfznDbASZ7DR6S",
+        full_node: "https://fullnode.mainnet.sui.io:443",
+        aggregator: "https://aggregator.walrus-mainnet.walrus.space",
+    },
+    PublicNetwork {
+        network: Network::TESTNET,
+        chain_id: "69WiPg3DAQiwdxfncX6wYQ2siKwAe6L9BZthQea3JNMD",
+        full_node: "https://fullnode.testnet.sui.io:443",
+        aggregator: "https://aggregator.walrus-testnet.walrus.space",
+    },
+];
+
+/// A Walrus network, and the full nodes that are trusted to report its state.
+#[derive(Clone)]
+pub struct Chain {
+    /// The network.
+    pub network: Network,
+    /// The time limit of each call.
+    pub timeout: Duration,
+    endpoints: Vec<Url>,
+    headers: HeaderMap,
+}
+
+/// The state of a network, as one full node reported it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChainState {
+    /// The current Walrus epoch.
+    pub epoch: Epoch,
+    /// The number of shards, on which blob IDs depend.
+    pub shards: ShardCount,
+    /// `None` if the contract does not certify snapshots.
+    pub snapshots: Option<SnapshotState>,
+}
+
+/// Why the chain could not be read. No message has a path, password or header of an endpoint, which may be a token.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages say what the variants are")]
+pub enum ChainError {
+    #[error("full node {0} is not an http:// or https:// URL")]
+    Endpoint(usize),
+    #[error("no full node is known for the network {0}")]
+    NoEndpoint(Network),
+    #[error("a header does not have the form `NAME: VALUE`")]
+    Header,
+    #[error("no Sui full node reported the state of {network}:{causes}")]
+    Unanswered { network: Network, causes: String },
+    #[error("cannot read the chain")]
+    Io(#[from] io::Error),
+}
+
+impl Chain {
+    /// The chain of `network`, read from `endpoints` in this order, or else from the network's public full node.
+    ///
+    /// # Errors
+    ///
+    /// If an endpoint is not a URL, or a private network has no endpoint.
+    pub fn new(network: Network, endpoints: &[String]) -> Result<Self, ChainError> {
+        let mut texts: Vec<&str> = endpoints.iter().map(String::as_str).collect();
+        if texts.is_empty() {
+            texts.push(
+                public(network)
+                    .ok_or(ChainError::NoEndpoint(network))?
+                    .full_node,
+            );
+        }
+        let parse = |(index, text): (usize, &&str)| {
+            let url = Url::parse(text)
+                .ok()
+                .filter(|url| matches!(url.scheme(), "http" | "https"));
+            url.ok_or(ChainError::Endpoint(index + 1))
+        };
+        Ok(Self {
+            network,
+            timeout: Duration::from_secs(20),
+            endpoints: texts
+                .iter()
+                .enumerate()
+                .map(parse)
+                .collect::<Result<_, _>>()?,
+            headers: HeaderMap::new(),
+        })
+    }
+
+    /// Adds a header, written as `NAME: VALUE`. Only the first endpoint gets it, because a token belongs to one provider.
+    ///
+    /// # Errors
+    ///
+    /// If `line` is not a header.
+    pub fn add_header(&mut self, line: &str) -> Result<(), ChainError> {
+        let (name, value) = line.split_once(':').ok_or(ChainError::Header)?;
+        let name = HeaderName::try_from(name.trim()).map_err(|_| ChainError::Header)?;
+        let value = HeaderValue::try_from(value.trim()).map_err(|_| ChainError::Header)?;
+        self.headers.append(name, value);
+        Ok(())
+    }
+
+    /// The scheme, host and port of each endpoint, in the order in which they are asked.
+    pub fn hosts(&self) -> impl Iterator<Item = String> {
+        self.endpoints.iter().map(|url| {
+            format!(
+                "{}://{}",
+                url.scheme(),
+                &url[Position::BeforeHost..Position::AfterPort]
+            )
+        })
+    }
+
+    /// The public aggregator of the network; `None` for a private network.
+    #[must_use]
+    pub fn aggregator(&self) -> Option<Location> {
+        Url::parse(public(self.network)?.aggregator)
+            .ok()
+            .map(Location::Walrus)
+    }
+
+    /// Asks the endpoints in order, and returns the first complete answer. `progress` can cancel this.
+    ///
+    /// # Errors
+    ///
+    /// If every endpoint fails, lags, belongs to another chain or returns an unknown layout.
+    pub fn read(&self, progress: &Progress) -> Result<ChainState, ChainError> {
+        let runtime = net::runtime()?;
+        let (mut causes, mut headers) = (String::new(), self.headers.clone());
+        for (url, host) in self.endpoints.iter().zip(self.hosts()) {
+            let headers = std::mem::take(&mut headers);
+            let reading = async {
+                self.read_from(&FullNode::new(url, headers, self.timeout)?)
+                    .await
+            };
+            match runtime.block_on(net::wait(reading, || progress.check()))? {
+                Ok(state) => return Ok(state),
+                Err(cause) => _ = write!(causes, "\n  {host}: {cause}"),
+            }
+        }
+        Err(ChainError::Unanswered {
+            network: self.network,
+            causes,
+        })
+    }
+
+    async fn read_from(&self, node: &FullNode<'_>) -> Result<ChainState, String> {
+        self.check_service(node).await?;
+        // A migration of the contract moves the inner state, so the system object is read once more.
+        for _ in 0..2 {
+            let system = read_system(node, *self.network.system_object()).await?;
+            let snapshots = read_snapshots(node, &system).await?;
+            if let Some(object) = object(node, system.inner_state_id(), &["contents"]).await? {
+                let inner = InnerState::decode(&system, field(&object, CONTENTS)?)
+                    .map_err(|error| error.to_string())?;
+                return Ok(ChainState {
+                    epoch: inner.epoch,
+                    shards: inner.shards,
+                    snapshots,
+                });
+            }
+        }
+        Err(missing("system state"))
+    }
+
+    /// Rejects a full node of another chain, and one that lags: it would return old state without an error.
+    async fn check_service(&self, node: &FullNode<'_>) -> Result<(), String> {
+        let info = node
+            .call("GetServiceInfo", &[])
+            .await?
+            .ok_or_else(|| missing("service"))?;
+        if let Some(public) = public(self.network)
+            && field(&info, &[1])? != public.chain_id.as_bytes()
+        {
+            return Err(format!(
+                "the node belongs to another chain than {}",
+                self.network
+            ));
+        }
+        let seconds = prost::encoding::decode_varint(&mut field(&info, &[5, 1])?)
+            .map_err(|error| error.to_string())?;
+        let now = SystemTime::UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .as_secs();
+        let minutes = now.abs_diff(seconds) / 60;
+        if seconds > now + MAX_LAG.as_secs() {
+            Err(format!(
+                "the node's latest checkpoint is {minutes} minutes in the future; check the clock of this machine"
+            ))
+        } else if now > seconds + MAX_LAG.as_secs() {
+            Err(format!(
+                "the node lags: its latest checkpoint is {minutes} minutes old"
+            ))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn public(network: Network) -> Option<&'static PublicNetwork> {
+    PUBLIC_NETWORKS
+        .iter()
+        .find(|public| public.network == network)
+}
+
+// The paths of fields in a `GetObjectResponse`.
+const OBJECT_TYPE: &[u32] = &[1, 6];
+const CONTENTS: &[u32] = &[1, 8, 2];
+const PACKAGE: &[u32] = &[1, 9];
+
+async fn object(
+    node: &FullNode<'_>,
+    id: ObjectId,
+    paths: &[&str],
+) -> Result<Option<Vec<u8>>, String> {
+    node.call("GetObject", &object_request(&id.to_string(), paths))
+        .await
+}
+
+fn missing(what: &str) -> String {
+    format!("the node does not have the {what}")
+}
+
+async fn read_system(node: &FullNode<'_>, id: ObjectId) -> Result<System, String> {
+    let object = object(node, id, &["object_type", "contents"]).await?;
+    let object = object.ok_or_else(|| missing(&format!("system object {id}")))?;
+    if !field(&object, OBJECT_TYPE)?.ends_with(b"::system::System") {
+        return Err(format!("{id} is not the system object of a Walrus network"));
+    }
+    System::decode(id, field(&object, CONTENTS)?).map_err(|error| error.to_string())
+}
+
+/// Reads the snapshot state; `None` if the contract does not define it.
+async fn read_snapshots(
+    node: &FullNode<'_>,
+    system: &System,
+) -> Result<Option<SnapshotState>, String> {
+    let package = object(node, system.package_id, &["package.type_origins"]).await?;
+    let package = package.ok_or_else(|| missing("package of the contract"))?;
+    let origins = fields(field(&package, PACKAGE)?, 5)?;
+    if origins.is_empty() {
+        // Every version of the contract defines types.
+        return Err(missing("type origins of the contract"));
+    }
+    for origin in origins {
+        if field(origin, &[1])? == KEY_MODULE.as_bytes()
+            && field(origin, &[2])? == KEY_TYPE.as_bytes()
+        {
+            let origin = str::from_utf8(field(origin, &[3])?)
+                .ok()
+                .and_then(|id| id.parse().ok());
+            let id =
+                system.snapshot_state_id(&origin.ok_or("the answer has an invalid package ID")?);
+            let object = object(node, id, &["contents"])
+                .await?
+                .ok_or_else(|| missing("snapshot state"))?;
+            return SnapshotState::decode(id, field(&object, CONTENTS)?)
+                .map(Some)
+                .map_err(|error| error.to_string());
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,159 @@
+//! The gRPC client against servers that misbehave. The tests of the command line cover complete answers.
+
+use std::io::Write as _;
+use std::net::TcpListener;
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::Duration;
+
+use bytes::Bytes;
+use snapshot_file::Progress;
+use snapshot_format::ObjectId;
+use snapshot_transport::Chain;
+use snapshot_trust::Network;
+
+/// Starts an HTTP/2 server that answers each call with `status`, `headers` and `length` bytes, and passes on the requests.
+fn server(
+    status: u16,
+    headers: &[(&str, &str)],
+    length: usize,
+) -> (String, Receiver<http::Request<()>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    let response = headers.iter().fold(
+        http::Response::builder().status(status),
+        |response, (name, value)| response.header(*name, *value),
+    );
+    let response = response.body(()).expect("a response");
+    let (sender, requests) = mpsc::channel();
+    thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("a runtime");
+        let (socket, _) = listener.accept().expect("a client");
+        socket.set_nonblocking(true).expect("set");
+        runtime.block_on(async {
+            let socket = tokio::net::TcpStream::from_std(socket).expect("a socket");
+            let mut connection = h2::server::handshake(socket).await.expect("HTTP/2");
+            let mut bodies = Vec::new();
+            while let Some(Ok((request, mut respond))) = connection.accept().await {
+                // Dropping the body would reset the stream.
+                drop(sender.send(request.map(|body| bodies.push(body))));
+                let mut body = respond
+                    .send_response(response.clone(), false)
+                    .expect("sent");
+                body.send_data(Bytes::from(vec![0; length]), true)
+                    .expect("sent");
+            }
+        });
+    });
+    (url, requests)
+}
+
+fn error_of(chain: &Chain) -> String {
+    chain
+        .read(&Progress::new())
+        .expect_err("no state")
+        .to_string()
+}
+
+fn testnet(endpoints: &[String]) -> Chain {
+    Chain::new(Network::TESTNET, endpoints).expect("valid endpoints")
+}
+
+#[test]
+fn chain_defaults_are_the_public_services() {
+    for (network, name) in [(Network::MAINNET, "mainnet"), (Network::TESTNET, "testnet")] {
+        let chain = Chain::new(network, &[]).expect("a public network");
+        assert_eq!(
+            Vec::from_iter(chain.hosts()),
+            [format!("https://fullnode.{name}.sui.io")]
+        );
+        let aggregator = format!("walrus+https://aggregator.walrus-{name}.walrus.space");
+        assert_eq!(chain.aggregator(), aggregator.parse().ok());
+    }
+    let private = Network::new(ObjectId::new([1; 32]));
+    assert!(Chain::new(private, &[]).is_err());
+    assert_eq!(
+        Chain::new(private, &["http://127.0.0.1:9".into()])
+            .expect("valid")
+            .aggregator(),
+        None
+    );
+}
+
+#[test]
+fn chain_sends_tokens_only_to_their_endpoint_and_never_prints_them() {
+    let (first, to_first) = server(
+        200,
+        &[("grpc-status", "16"), ("grpc-message", "bad%20SECRET")],
+        0,
+    );
+    let (second, to_second) = server(429, &[], 0);
+    let with_password = first.replace("//", "//user:SECRET@");
+    let mut chain = testnet(&[format!("{with_password}/SECRET?key=SECRET"), second.clone()]);
+    chain.add_header("X-Api-Key: SECRET").expect("a header");
+    let error = error_of(&chain);
+    assert!(
+        error.contains(&format!("{first}: access denied")),
+        "{error}"
+    );
+    assert!(
+        error.contains(&format!("{second}: HTTP status 429")),
+        "{error}"
+    );
+    assert!(!error.contains("SECRET"), "{error}");
+
+    let request = to_first.recv().expect("asked");
+    assert_eq!(
+        request.uri().path(),
+        "/SECRET/sui.rpc.v2.LedgerService/GetServiceInfo"
+    );
+    assert_eq!(request.headers()["x-api-key"], "SECRET");
+    assert!(!format!("{:?}", to_second.recv().expect("asked")).contains("SECRET"));
+}
+
+#[test]
+fn chain_follows_no_redirect() {
+    let (target, to_target) = server(200, &[], 0);
+    let (url, _) = server(307, &[("location", &target)], 0);
+    assert!(error_of(&testnet(&[url])).contains("HTTP status 307"));
+    assert!(to_target.try_recv().is_err());
+}
+
+#[test]
+fn chain_rejects_answers_that_are_not_grpc_or_too_long() {
+    let ok = [("grpc-status", "0")];
+    for (headers, length, cause) in [
+        (&[][..], 5, "no gRPC status"),
+        (&ok, 6, "not one uncompressed gRPC message"),
+        (&ok, 5, "does not have the field"),
+        (&ok, (4 << 20) + 1, "limit of 4 MiB"),
+    ] {
+        let error = error_of(&testnet(&[server(200, headers, length).0]));
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn chain_explains_a_server_without_http_2() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    thread::spawn(move || {
+        listener
+            .accept()?
+            .0
+            .write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+    });
+    let error = error_of(&testnet(&[url]));
+    assert!(error.contains("needs HTTP/2"), "{error}");
+}
+
+#[test]
+fn chain_gives_up_on_a_silent_server() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let mut chain = testnet(&[format!("http://{}", listener.local_addr().expect("bound"))]);
+    chain.timeout = Duration::from_millis(50);
+    assert!(error_of(&chain).contains("no answer within the timeout"));
+}
