@@ -49,7 +49,7 @@ fmt | the code is formatted | cargo fmt --all --check && cargo fmt --manifest-pa
 structure | boundaries, requirements
 links | documents link to what is there | lychee --offline --include-fragments --no-progress $(git ls-files '*.md')
 python | no lints in tools/ | ruff check --no-cache tools && ruff format --no-cache --check tools && \
-    mypy --strict --cache-dir=/dev/null tools/snapshot_decoder.py
+    mypy --strict --cache-dir=/dev/null tools/snapshot_decoder.py tools/stand_in.py
 scripts | no lints in scripts for a shell | shellcheck $(git grep -lE '^#!/.*sh')
 deny | licences, sources, versions | cargo deny --locked check --deny unmatched-skip --deny unnecessary-skip \
     bans licenses sources

@@ -16,8 +16,8 @@ use crate::input::{FetchingArgs, ListReport, Proof, read_list};
 use crate::output::{Content, Destination, Escaped, ForceArg, Output, SnapshotReport, warn_of};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "No mirror is trusted: every byte is checked against the blob ID, or against the certificate that lies beside the ",
-    "snapshot. A mirror that sends wrong bytes is dropped and named, and the others go on.\n",
+    "No mirror is trusted: every byte is checked against a blob ID from the chain, from the command line or from the ",
+    "certificate next to the snapshot. A mirror that sends wrong bytes is dropped and named, and the others continue.\n",
     "\n",
     "Until it is complete, the snapshot is OUTPUT.part. After an interruption, the same command checks what is there and ",
     "continues. Exit code 1 means that what arrived is wrong, 3 that it did not arrive: try again later, or another ",
@@ -30,6 +30,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "aggregators, as walrus+https://aggregator.example.com. Buckets take credentials from the environment.\n",
     "\n",
     "Examples:\n",
+    "  blob-snapshot fetch --certified --network testnet -o snapshot.bin\n",
     "  blob-snapshot fetch --from https://a.example.com --from s3://b/snapshots \\\n",
     "      --committee committee.json -o snapshot.bin\n",
     "  blob-snapshot fetch --from https://a.example.com -o snapshot.bin \\\n",
@@ -89,7 +90,12 @@ struct Share {
 impl Display for FetchReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.snapshot)?;
-        writeln!(f, "blob ID {} ({})", self.blob_id, origin(self.signed))?;
+        writeln!(
+            f,
+            "blob ID {} ({})",
+            self.blob_id,
+            origin(self.proof, self.signed)
+        )?;
         for Share { source, bytes } in &self.sources {
             writeln!(f, "  {bytes:>12} bytes from {}", Escaped(source))?;
         }
@@ -103,17 +109,18 @@ impl Display for FetchReport {
         };
         write!(f, "\n{}", fetched.list)?;
         if fetched.signed.is_some() {
-            write!(f, ", {}", origin(fetched.signed))?;
+            write!(f, ", {}", origin(Proof::Certificate, fetched.signed))?;
         }
         write!(f, "\nwrote {}", Escaped(&fetched.output))
     }
 }
 
-fn origin(signed: Option<u16>) -> String {
-    signed.map_or_else(
-        || "as expected".to_owned(),
-        |weight| format!("certified by the nodes of {weight} shards"),
-    )
+fn origin(proof: Proof, signed: Option<u16>) -> String {
+    match signed {
+        Some(weight) => format!("certified by the nodes of {weight} shards"),
+        None if proof == Proof::Chain => "certified on chain".to_owned(),
+        None => "as expected".to_owned(),
+    }
 }
 
 pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
@@ -133,7 +140,7 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
         let (epoch, size, blob_id) = (found.header.epoch(), found.size, found.blob_id);
         out.line(format_args!(
             "would fetch the snapshot of epoch {epoch}, {size} bytes, blob ID {blob_id} ({})",
-            origin(found.signed)
+            origin(fetching.proof_of(&found), found.signed)
         ))?;
         return out.json_result(&json!({
             "dry_run": true,
@@ -167,10 +174,7 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
         dry_run: false,
         snapshot: (&fetched.summary).into(),
         blob_id: found.blob_id,
-        proof: match found.signed {
-            Some(_) => Proof::Certificate,
-            None => Proof::ExpectedBlobId,
-        },
+        proof: fetching.proof_of(&found),
         signed: found.signed,
         output: name,
         resumed_bytes: fetched.resumed,

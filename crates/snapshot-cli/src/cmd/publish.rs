@@ -91,7 +91,7 @@ struct LocationReport {
 
 pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     let (certificate, claim) = args.certificates.read(out)?.unzip();
-    let shards = claim.map_or(args.n_shards, |claim| claim.shards);
+    let shards = claim.as_ref().map_or(args.n_shards, |claim| claim.shards);
     let name = args.file.name();
     let mut blob = Blob::open(&args.file, shards, out)?;
     let summary = blob.verify(out)?;

@@ -3,11 +3,15 @@
 //! An [`Input`] is open: it can be read, often more than once, and on any thread.
 
 mod blob;
+#[cfg(feature = "transport")]
+mod chain;
 #[cfg(feature = "database")]
 mod database;
 mod expect;
 mod header;
 mod invalid_blobs;
+#[cfg(feature = "transport")]
+mod node_config;
 mod row_diff;
 pub(crate) mod select;
 mod source;
@@ -35,6 +39,8 @@ use snapshot_tools::rows::passes;
 use snapshot_trust::plain_text;
 
 pub(crate) use self::blob::{Blob, blob_id, shards};
+#[cfg(feature = "transport")]
+pub(crate) use self::chain::{ChainArgs, read_chain};
 #[cfg(feature = "database")]
 pub(crate) use self::database::{Database, open_database, open_families};
 pub(crate) use self::expect::{
@@ -48,7 +54,8 @@ pub(crate) use self::row_diff::{
     CauseReport, Causes, ComparedRows, DiffEvent, diff_rows, not_comparable, open_each,
 };
 pub(crate) use self::source::{
-    Proof, Source, note_not_compared, note_unproven, require_files, require_whole, warn_of_chunk,
+    Proof, Source, Summary, note_not_compared, note_unproven, require_files, require_whole,
+    warn_of_chunk,
 };
 #[cfg(feature = "transport")]
 pub(crate) use self::transport::{FetchingArgs, location, note_delay, refusal, with_store};
@@ -60,9 +67,6 @@ pub(crate) use self::trust::{
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result};
 use crate::output::{OUTPUT_DISK, Output};
-
-/// The properties of a snapshot that was read or written to its end.
-pub(crate) type Summary = Versioned<SnapshotSummary>;
 
 /// One input. Flatten this last: clap puts the options that follow under the headings of these.
 #[derive(Debug, Args)]

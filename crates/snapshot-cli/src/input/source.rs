@@ -11,12 +11,15 @@ use clap::builder::{
 };
 use serde::Serialize;
 use snapshot_file::filesystem::is_same_file;
-use snapshot_file::{ReadError, VerifyError};
-use snapshot_format::{Framing, Header};
+use snapshot_file::{ReadError, SnapshotSummary, VerifyError};
+use snapshot_format::{Framing, Header, Versioned};
 
 use crate::error::{CliError, Result};
 use crate::hint::advice_on_reading;
 use crate::output::{Escaped, Output, one_line};
+
+/// The properties of a snapshot that was read or written to its end.
+pub(crate) type Summary = Versioned<SnapshotSummary>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
@@ -140,6 +143,8 @@ pub(crate) enum Proof {
     ExpectedContent,
     ExpectedBlobId,
     Certificate,
+    /// The chain has certified the file's blob ID for its epoch.
+    Chain,
     /// The file was just written, and has the digest of what was written.
     WrittenDigest,
     /// Nothing: the file has no checksum, and no digest was expected.

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -20,11 +20,11 @@ use snapshot_trust::{Committee, ShardCount, Threshold};
 use crate::args::{ByteSize, threads};
 use crate::error::{CliError, Result};
 use crate::input::{
-    Signers, parse_expected_blob_id, read_committee, shards, warn_of_low_threshold,
+    ChainArgs, Signers, parse_expected_blob_id, read_committee, shards, warn_of_low_threshold,
     writing_command_of,
 };
 use crate::output::{Escaped, Meter, Output};
-use crate::{decimal, interrupt};
+use crate::{decimal, input, interrupt};
 
 /// Parses a location. What is not UTF-8 can only be a directory.
 pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
@@ -75,21 +75,25 @@ pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {
 /// Options for fetching a snapshot. Flatten them last: clap puts the options that follow under the last heading.
 #[derive(Debug, Args)]
 #[command(group(
-    ArgGroup::new("proof").required(true).args(["expect_blob_id", "expect_blob_id_decimal", "committee"])
+    ArgGroup::new("proof").args(["certified", "expect_blob_id", "expect_blob_id_decimal", "committee"])
 ))]
 pub(crate) struct FetchingArgs {
-    /// Directory, web server, bucket or Walrus aggregator to fetch from; repeat for more mirrors
-    #[arg(long, value_name = "URL", required = true, value_parser = location(), value_hint = ValueHint::Url)]
+    /// Directory, web server, bucket or Walrus aggregator to fetch from; repeat for more mirrors [default with a
+    /// chain: the network's public aggregator]
+    #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = SOURCE)]
     from: Vec<Location>,
     /// Fetch the snapshot of this epoch only
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", help_heading = SOURCE)]
     epoch: Option<Epoch>,
     /// Oldest epoch to accept
-    #[arg(long, value_name = "N", conflicts_with = "epoch")]
+    #[arg(long, value_name = "N", conflicts_with = "epoch", help_heading = SOURCE)]
     min_epoch: Option<Epoch>,
     /// Fail if the newest epoch's snapshot cannot be used; do not try an older one
-    #[arg(long)]
+    #[arg(long, help_heading = SOURCE)]
     no_fallback: bool,
+    /// Take the newest snapshot that the chain has certified; implied by --config without another proof
+    #[arg(long, conflicts_with = "n_shards", help_heading = PROOF)]
+    certified: bool,
     /// Walrus blob ID of the snapshot, 43 characters, from a source you trust
     #[arg(long, value_name = "BLOB_ID", allow_hyphen_values = true, value_parser = parse_expected_blob_id, help_heading = PROOF)]
     expect_blob_id: Option<BlobId>,
@@ -105,6 +109,8 @@ pub(crate) struct FetchingArgs {
     /// Number of shards that must have signed [default: more than two thirds]
     #[arg(long, value_name = "K", requires = "committee", help_heading = PROOF)]
     threshold: Option<u16>,
+    #[command(flatten)]
+    pub(crate) chain: ChainArgs,
     /// Requests at a time to each mirror
     #[arg(long, value_name = "N", default_value = "4", value_parser = threads(), help_heading = TRANSFER)]
     parallel: NonZeroUsize,
@@ -120,8 +126,12 @@ pub(crate) struct FetchingArgs {
     /// The kinds of warnings that were printed, each with its mirror. `bootstrap` fetches several times.
     #[arg(skip)]
     printed_warnings: Mutex<BTreeSet<String>>,
+    /// The mirrors, once the default for `from` is known.
+    #[arg(skip)]
+    sources: OnceLock<Vec<Location>>,
 }
 
+const SOURCE: &str = "Source options";
 const PROOF: &str = "Proof of origin (one is required)";
 const TRANSFER: &str = "Transfer options";
 
@@ -137,6 +147,24 @@ impl FetchingArgs {
                 blob_id,
                 shards: self.n_shards,
             },
+            None if self.is_certified() => {
+                let (_, state, snapshots) = self.chain.certified(out)?;
+                let stored = snapshots
+                    .certified
+                    .iter()
+                    .filter(|snapshot| snapshot.end_epoch > state.epoch);
+                Proof::Chain {
+                    snapshots: stored
+                        .map(|snapshot| (snapshot.epoch, snapshot.blob_id))
+                        .collect(),
+                    shards: state.shards,
+                }
+            }
+            None if self.committee.is_empty() => {
+                return Err(CliError::usage(
+                    "a proof is required: pass --certified, --config, --expect-blob-id or --committee",
+                ));
+            }
             None => {
                 let documents = self.committee.iter().map(|path| read_committee(path));
                 let committees: Vec<Committee> = documents.collect::<Result<_, _>>()?;
@@ -149,7 +177,7 @@ impl FetchingArgs {
                 }
             }
         };
-        let mut options = FetchOptions::new(self.from.clone(), proof);
+        let mut options = FetchOptions::new(self.sources()?, proof);
         options.epoch = self.epoch;
         options.min_epoch = self.min_epoch;
         options.fallback = !self.no_fallback;
@@ -158,6 +186,44 @@ impl FetchingArgs {
         options.min_speed = self.min_speed.0;
         options.timeout = self.timeout.map(Duration::from_secs);
         Ok(options)
+    }
+
+    /// Whether the chain is the proof.
+    fn is_certified(&self) -> bool {
+        let has_other = self
+            .expect_blob_id
+            .or(self.expect_blob_id_decimal)
+            .is_some()
+            || !self.committee.is_empty();
+        self.certified || (self.chain.config_path().is_some() && !has_other)
+    }
+
+    /// The mirrors that were given, or else the network's public aggregator.
+    fn sources(&self) -> Result<Vec<Location>> {
+        let mut sources = self.from.clone();
+        if sources.is_empty() && (self.certified || self.chain.is_given()) {
+            sources.extend(
+                self.chain
+                    .or_default_config()
+                    .chain()?
+                    .and_then(|chain| chain.aggregator()),
+            );
+        }
+        if sources.is_empty() {
+            return Err(CliError::usage(
+                "no mirror is known: name one with --from; only Mainnet and Testnet have a public aggregator",
+            ));
+        }
+        Ok(self.sources.get_or_init(|| sources).clone())
+    }
+
+    /// The kind of proof of the snapshot `found`, for results.
+    pub(crate) fn proof_of(&self, found: &Found) -> input::Proof {
+        match found.signed {
+            Some(_) => input::Proof::Certificate,
+            None if self.is_certified() => input::Proof::Chain,
+            None => input::Proof::ExpectedBlobId,
+        }
     }
 
     pub(crate) fn signers(&self) -> Signers<'_> {
@@ -244,9 +310,10 @@ impl FetchingArgs {
         done.map_err(|error| {
             let proof = match self.expect_blob_id.or(self.expect_blob_id_decimal) {
                 Some(blob_id) => format!("--expect-blob-id={blob_id} --n-shards {}", self.n_shards),
+                None if self.is_certified() => "--certified".to_owned(),
                 None => "--certificate CERTIFICATE --committee COMMITTEE".to_owned(),
             };
-            CliError::fetch(error, &self.from, &proof)
+            CliError::fetch(error, self.sources.get().unwrap_or(&self.from), &proof)
         })
     }
 }

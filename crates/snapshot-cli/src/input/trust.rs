@@ -10,7 +10,8 @@ use std::slice;
 
 use clap::{Args, ValueHint};
 use snapshot_file::statement_versioned;
-use snapshot_format::{BlobId, Epoch, InvalidBlobs, ParseIdError};
+use snapshot_format::{BlobId, Epoch, Framing, InvalidBlobs, ParseIdError};
+use snapshot_trust::chain::SnapshotState;
 use snapshot_trust::{
     Alarm, BlobMetadata, Certificate, CertificateError, Committee, Difference,
     InvalidBlobsCertificate, InvalidBlobsStatement, InvalidBlobsTally, JudgeError, MAX_DOCUMENT,
@@ -28,6 +29,10 @@ use crate::output::{Escaped, Output, joined};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Proof of origin")]
 pub(crate) struct TrustArgs {
+    /// Require the blob ID that the chain has certified for the snapshot's epoch
+    #[cfg(feature = "transport")]
+    #[arg(long, conflicts_with_all = ["expect_blob_id", "expect_blob_id_decimal", "n_shards", "certificate"])]
+    certified: bool,
     /// Expected Walrus blob ID, 43 characters
     #[arg(long, value_name = "BLOB_ID", allow_hyphen_values = true, value_parser = parse_expected_blob_id)]
     expect_blob_id: Option<BlobId>,
@@ -46,6 +51,9 @@ pub(crate) struct TrustArgs {
     /// Number of shards that must have signed [default: more than two thirds]
     #[arg(long, value_name = "K", requires = "committee")]
     threshold: Option<u16>,
+    #[cfg(feature = "transport")]
+    #[command(flatten)]
+    chain: crate::input::ChainArgs,
 }
 
 /// Parses the value of `option`, a blob ID as people copy it: with quotes and spaces, with the apostrophe by which a
@@ -100,6 +108,10 @@ impl TrustArgs {
 
     /// What proves a file that is as claimed.
     pub(crate) const fn proof(&self) -> Option<Proof> {
+        #[cfg(feature = "transport")]
+        if self.certified {
+            return Some(Proof::Chain);
+        }
         if self.expect_blob_id.is_some() || self.expect_blob_id_decimal.is_some() {
             Some(Proof::ExpectedBlobId)
         } else if self.certificate.is_some() {
@@ -115,8 +127,19 @@ impl TrustArgs {
             blob_id: self.expect_blob_id.or(self.expect_blob_id_decimal),
             certified: None,
             certified_list: None,
+            chain: None,
             shards: self.n_shards,
         };
+        #[cfg(feature = "transport")]
+        if self.certified {
+            let (_, state, snapshots) = self.chain.certified(out)?;
+            (claim.chain, claim.shards) = (Some(snapshots), state.shards);
+            return Ok(Some(claim));
+        } else if self.chain.is_given() {
+            return Err(CliError::usage(
+                "the chain options have no effect without --certified: add it",
+            ));
+        }
         let (Some(path), Some(committee)) = (&self.certificate, &self.committee) else {
             return Ok(claim.blob_id.map(|_| claim));
         };
@@ -204,18 +227,20 @@ impl CertificateArgs {
             blob_id: None,
             certified: Some(*certificate.statement()),
             certified_list: None,
+            chain: None,
             shards: shards_of(certificate.statement(), path)?,
         };
         Ok(Some((certificate, claim)))
     }
 }
 
-/// What an expected blob ID or a certificate says of a file. Only the right file has these properties.
-#[derive(Clone, Copy, Debug)]
+/// The properties that an expected blob ID, a certificate or the chain requires. Only the right file has them.
+#[derive(Clone, Debug)]
 pub(crate) struct Claim {
     blob_id: Option<BlobId>,
     certified: Option<Statement>,
     certified_list: Option<InvalidBlobsStatement>,
+    chain: Option<SnapshotState>,
     /// The number of shards that blob IDs are for.
     pub(crate) shards: ShardCount,
 }
@@ -238,7 +263,14 @@ impl Claim {
                 CliError::unexpected(format!("{name} is not the certified file: {fields}"))
             })
         });
-        [list, blob_id, uncertified].into_iter().flatten().collect()
+        let chain = self
+            .chain
+            .as_ref()
+            .and_then(|chain| not_on_chain(name, chain, summary, metadata.blob_id()));
+        [list, blob_id, uncertified, chain]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     pub(crate) fn list_difference(&self, name: &str, list: &InvalidBlobs) -> Option<CliError> {
@@ -247,6 +279,39 @@ impl Claim {
             None => Some(list_for_snapshot(name)),
         }
     }
+}
+
+/// The error if `blob_id` is not the certified blob ID of the snapshot's epoch.
+fn not_on_chain(
+    name: &str,
+    chain: &SnapshotState,
+    summary: &Summary,
+    blob_id: BlobId,
+) -> Option<CliError> {
+    let epoch = summary.header.epoch();
+    let cause = match chain.certified_in(epoch) {
+        Some(certified) if certified.blob_id == blob_id => return None,
+        Some(certified) => format!(
+            "its blob ID is {blob_id}, but the chain has {} for epoch {epoch}",
+            certified.blob_id
+        ),
+        None => format!(
+            "the chain has no snapshot of epoch {epoch}; the newest is of epoch {}",
+            chain.certified.last()?.epoch
+        ),
+    };
+    Some(
+        CliError::unexpected(format!("{name} is not certified: {cause}")).advise(
+            match summary.header.framing() {
+                Framing::Sealed => {
+                    "nodes certify the counted file: run `blob-snapshot convert` first"
+                }
+                Framing::Counted => {
+                    "`blob-snapshot fetch --certified` downloads the newest certified snapshot"
+                }
+            },
+        ),
+    )
 }
 
 fn shards_of(statement: &Statement, path: &Path) -> Result<ShardCount> {

@@ -4,6 +4,8 @@
 //! ended; the other modules have one subject each. What is not in `complete` holds in every build.
 
 mod blob_id;
+#[cfg(feature = "transport")]
+mod certified;
 mod common;
 mod compare;
 #[cfg(all(feature = "database", feature = "parquet"))]
@@ -33,6 +35,8 @@ mod shell;
 #[allow(dead_code, reason = "the tests of the library use all of it")]
 #[path = "../../../snapshot-transport/tests/it/snapshots.rs"]
 mod snapshots;
+#[cfg(feature = "transport")]
+mod stand_in;
 mod trust;
 mod verify;
 mod zst;
