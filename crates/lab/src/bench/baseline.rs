@@ -54,16 +54,13 @@ pub fn open(dir: &Path) -> Result<Db> {
 }
 
 pub(crate) fn open_with(dir: &Path, options: FamilyOptions) -> Result<Db> {
-    let families = descriptors(&Table::ALL.map(ColumnFamily::from), options);
+    let families = Table::ALL.map(|table| descriptor(table.into(), options));
     let database = Db::open_cf_descriptors_read_only(&Options::default(), dir, families, false);
     Ok(database?)
 }
 
-fn descriptors(families: &[ColumnFamily], options: FamilyOptions) -> Vec<ColumnFamilyDescriptor> {
-    let families = families.iter().map(|&family| {
-        ColumnFamilyDescriptor::new(family.name(), options(family, &MergeFailures::new()))
-    });
-    families.collect()
+fn descriptor(family: ColumnFamily, options: FamilyOptions) -> ColumnFamilyDescriptor {
+    ColumnFamilyDescriptor::new(family.name(), options(family, &MergeFailures::new()))
 }
 
 /// The node's own options for a column family. The released merge operator decodes the row and all operands with `bcs`, and
@@ -134,7 +131,7 @@ fn write_table(db: &Db, table: Table, tag: u8, out: &mut impl Write) -> Result<u
         previous = Some(key);
         out.write_all(&[ENTRY])?;
         write_bytes(out, &bcs::to_bytes(&key)?)?;
-        write_bytes(out, &encode(&record)?)?;
+        write_bytes(out, &bcs::to_bytes(&record)?)?;
         count += 1;
         iterator.next();
     }
@@ -158,14 +155,6 @@ fn decode(table: Table, value: &[u8]) -> Result<Record> {
     })
 }
 
-fn encode(record: &Record) -> Result<Vec<u8>> {
-    Ok(match record {
-        Record::PerObjectBlobInfo(row) => bcs::to_bytes(row)?,
-        Record::PerObjectPooledBlobInfo(row) => bcs::to_bytes(row)?,
-        Record::StoragePoolInfo(row) => bcs::to_bytes(row)?,
-    })
-}
-
 /// Reads the snapshot `path` whole, decodes every entry and checks the checksum.
 pub fn read(path: &Path) -> Result<Outcome> {
     read_rows(path, |_, _, record| {
@@ -180,13 +169,14 @@ pub fn load(path: &Path, dir: &Path, families: &[ColumnFamily]) -> Result<Outcom
     let mut settings = Options::default();
     settings.create_if_missing(true);
     settings.create_missing_column_families(true);
-    let descriptors = descriptors(families, node_options);
+    let descriptors = families.iter().map(|&it| descriptor(it, node_options));
     let db = Db::open_cf_descriptors(&settings, dir, descriptors)?;
     let handle = |name| db.cf_handle(name).context("a table was not created");
     let aggregate = db.cf_handle(ColumnFamily::AggregateBlobInfo.name());
     let mut batch = WriteBatch::default();
     let outcome = read_rows(path, |table, key, record| {
-        batch.put_cf(handle(table.name())?, bcs::to_bytes(key)?, encode(record)?);
+        let family = handle(table.name())?;
+        batch.put_cf(family, bcs::to_bytes(key)?, bcs::to_bytes(record)?);
         if let Some(aggregate) = aggregate
             && let Some((blob_id, operands)) = aggregate_operands(record)
         {

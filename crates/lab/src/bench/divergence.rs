@@ -12,7 +12,7 @@ use snapshot_tools::fields::FieldName;
 use snapshot_tools::fingerprint::{Digests, Fingerprint, Fingerprinter, Focus, InputKind};
 use twox_hash::XxHash64;
 
-use crate::bench::report::Row;
+use crate::bench::report::{Figure, Row, Unit};
 use crate::bench::steps::row_of_peaks;
 use crate::bench::{Bench, remove, tasks};
 
@@ -48,7 +48,7 @@ impl Bench {
         remove(&a)?;
         remove(&b)?;
         let on = "two sealed files";
-        table.push(row_of_peaks("peak memory of diff", on, &peaks)?);
+        table.push(row_of_peaks("peak memory of diff", on, &peaks));
         Ok(table)
     }
 }
@@ -96,9 +96,9 @@ fn exchange(a: &Path, b: &Path, rows: u64, key: ObjectId) -> Result<Row> {
                     "-".to_owned(),
                     "256 counts and digests of 4 bytes in each of the first rounds".to_owned(),
                 ];
-                let head = "digest exchange to locate a divergence | kib | 64 | 16";
+                let figure = Figure::new("digest exchange to locate a divergence", Unit::Kib);
                 let on = format!("1 of {:.1} M rows", rows as f64 / 1e6);
-                return Row::new(head, &on, sent.iter().sum(), cells);
+                return Ok(figure.goal(64.0, 16.0).row(&on, sent.iter().sum(), cells));
             }
             (_, Some(next)) => focus = next,
             (located, None) => bail!("the exchange ends with {located:?}"),

@@ -1,16 +1,19 @@
 //! Measures the cost of a row, and the memory that a task takes, as the number of rows grows.
 
-use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::bench::measure::{Samples, Sides, Took, percentile};
-use crate::bench::report::Row;
-use crate::bench::scope::{TEN_TIMES, USUAL};
+use crate::bench::measure::{Samples, Took, percentile, take_turns};
+use crate::bench::report::{Figure, Row, Unit};
 use crate::bench::tasks::Measured;
-use crate::bench::{Bench, machine, remove, tasks};
+use crate::bench::{Bench, machine, remove, steps, tasks};
+
+/// The sizes, in halves of `--rows`: 1 to 20 million rows by default.
+const HALVES: &[u64] = &[1, USUAL, 5, 10, TEN_TIMES];
+const USUAL: u64 = 2;
+const TEN_TIMES: u64 = 20;
 
 /// A smaller size runs several times for one sample, until it has handled as many rows as this size. The speed of a shared machine
 /// changes within seconds, so samples of short runs would vary much more than those of long ones.
@@ -37,7 +40,7 @@ struct Size {
     rows: u64,
     database: PathBuf,
     /// The most memory that a run of the current task took, in MiB.
-    peak_mib: Cell<f64>,
+    peak_mib: f64,
 }
 
 impl Bench {
@@ -46,7 +49,8 @@ impl Bench {
         let dir = self.dir.join("growth");
         fs::create_dir(&dir)?;
         let mut sizes = Vec::new();
-        for &halves in self.growth.halves() {
+        let is_chosen = |halves: &&u64| !self.ten_times || [USUAL, TEN_TIMES].contains(halves);
+        for &halves in HALVES.iter().filter(is_chosen) {
             let (rows, database) = (self.rows * halves / 2, dir.join(halves.to_string()));
             eprintln!("making a database of {rows} rows, its snapshot, and a restored one");
             fs::rename(self.database(rows, 0.0)?, &database)?;
@@ -56,37 +60,39 @@ impl Bench {
                 halves,
                 rows,
                 database,
-                peak_mib: Cell::new(0.0),
+                peak_mib: 0.0,
             });
         }
+        let sides: Vec<_> = sizes.iter().map(|it| format!("{} rows", it.rows)).collect();
+        let turns = usize::from(self.runs) * TURNS;
         let mut table = Vec::new();
-        for (what, task, freed) in TASKS.into_iter().filter(|it| self.growth.has_task(it.1)) {
-            let turns = self.runs * TURNS;
-            eprintln!("  {what} ({turns} turns)");
-            let sides = sizes.iter().fold(Sides::default(), |sides, size| {
-                size.peak_mib.set(0.0);
-                let turn = move || self.turn(task, freed, size);
-                sides.with(format!("{} rows", size.rows), turn)
-            });
-            let samples = sides.run(turns)?;
-            if !self.growth.ten_times {
-                table.push(cost_of_a_row(what, &sizes, &samples)?);
+        for (what, task, freed) in TASKS {
+            let commands = &self.growth_of;
+            if !commands.is_empty() && !commands.iter().any(|name| task.starts_with(name)) {
+                continue;
             }
-            table.extend([ten_times(what, &sizes, &samples)?, more_memory(&sizes)?]);
+            eprintln!("  {what} ({turns} turns)");
+            sizes.iter_mut().for_each(|size| size.peak_mib = 0.0);
+            let turn = |side: usize| self.turn(task, freed, &mut sizes[side]);
+            let samples = take_turns(&sides, turns, turn)?;
+            if !self.ten_times {
+                table.push(cost_of_a_row(what, &sizes, &samples));
+            }
+            table.extend([ten_times(what, &sizes, &samples), more_memory(&sizes)]);
         }
         remove(&dir)?;
         Ok(table)
     }
 
     /// The mean time of the runs that a size has in one turn.
-    fn turn(&self, task: &str, freed: u64, size: &Size) -> Result<Took> {
+    fn turn(&self, task: &str, freed: u64, size: &mut Size) -> Result<Took> {
         let runs = HALVES_IN_A_TURN.div_ceil(size.halves);
         let (mut wall, mut cpu) = (0.0, 0.0);
         for _ in 0..runs {
             let measured = self.run_into_freed_memory(task, freed * size.rows, &size.database)?;
             wall += measured.took.wall / runs as f64;
             cpu += measured.took.cpu / runs as f64;
-            size.peak_mib.update(|peak| peak.max(measured.peak_mib));
+            size.peak_mib = size.peak_mib.max(measured.peak_mib);
         }
         Ok(Took { wall, cpu })
     }
@@ -101,13 +107,13 @@ impl Bench {
         let occupied = machine::occupy(freed);
         // A machine that evicts idle pages takes a file that was read only once for idle.
         self.prepare(task, input)?;
-        let mut process = self.prepare(task, input)?;
+        let process = self.prepare(task, input)?;
         drop(occupied);
-        Measured::of(&mut process)
+        steps::run_child(process)
     }
 }
 
-fn cost_of_a_row(what: &str, sizes: &[Size], samples: &[Samples]) -> Result<Row> {
+fn cost_of_a_row(what: &str, sizes: &[Size], samples: &[Samples]) -> Row {
     // The median cost of a row in nanoseconds, at each size.
     let costs = |seconds: fn(&Samples) -> &[f64]| -> Vec<f64> {
         let sizes = sizes.iter().zip(samples);
@@ -122,11 +128,12 @@ fn cost_of_a_row(what: &str, sizes: &[Size], samples: &[Samples]) -> Result<Row>
         joined(cpu.iter().map(|cost| cost.round())) + " ns of processors",
     ];
     // The highest cost of a row may be a tenth more than the lowest.
-    let head = format!("growth of {what} | cost-spread | 1.1 | -");
+    let what = format!("growth of {what}");
+    let figure = Figure::new(&what, Unit::CostSpread).bar(1.1);
     let ratio = percentile(&relative, 1.0) / percentile(&relative, 0.0);
-    let mut row = Row::new(&head, &millions(sizes), ratio, cells)?;
+    let mut row = figure.row(&millions(sizes), ratio, cells);
     row.samples = samples.to_vec();
-    Ok(row)
+    row
 }
 
 /// For each size, the median of its cost of a row divided by the mean cost of all sizes in the same turn. The speed of a shared
@@ -146,28 +153,24 @@ fn relative_costs(rows: impl Iterator<Item = u64>, samples: &[Samples]) -> Vec<f
 }
 
 /// The cost of a row at the largest size, against that at the usual size.
-fn ten_times(what: &str, sizes: &[Size], samples: &[Samples]) -> Result<Row> {
-    let (large, usual) = (
-        &samples[place(sizes, TEN_TIMES)],
-        &samples[place(sizes, USUAL)],
-    );
-    let more_rows = (TEN_TIMES / USUAL) as f64;
-    let busy = percentile(&large.cpu_seconds, 0.5) / large.median();
+fn ten_times(what: &str, sizes: &[Size], samples: &[Samples]) -> Row {
+    let [large, usual] = [TEN_TIMES, USUAL].map(|halves| &samples[place(sizes, halves)]);
     let cells = [
         large.text(),
         format!("{}: {}", usual.side, usual.text()),
-        format!("{busy:.1} processors busy"),
+        format!("{:.1} processors busy", large.busy()),
     ];
-    let head = format!("a row of {what} at ten times the size | times-as-long | 1.1 | -");
-    let ratio = large.times_as_long_as(usual) / more_rows;
-    let mut row = Row::new(&head, &large.side, ratio, cells)?;
+    let what = format!("a row of {what} at ten times the size");
+    let figure = Figure::new(&what, Unit::TimesAsLong).bar(1.1);
+    let ratio = large.times_as_long_as(usual) / (TEN_TIMES / USUAL) as f64;
+    let mut row = figure.row(&large.side, ratio, cells);
     row.samples = vec![large.clone(), usual.clone()];
-    Ok(row)
+    row
 }
 
 /// How much more memory the process took at a larger size than at the usual one, RocksDB's share included.
-fn more_memory(sizes: &[Size]) -> Result<Row> {
-    let peaks: Vec<f64> = sizes.iter().map(|size| size.peak_mib.get()).collect();
+fn more_memory(sizes: &[Size]) -> Row {
+    let peaks: Vec<f64> = sizes.iter().map(|size| size.peak_mib).collect();
     let usual = place(sizes, USUAL);
     let more = percentile(&peaks[usual..], 1.0) - peaks[usual];
     let cells = [
@@ -175,8 +178,8 @@ fn more_memory(sizes: &[Size]) -> Result<Row> {
         format!("{:.0} MiB at {} rows", peaks[usual], sizes[usual].rows),
         "buffers, and the indexes of table files".to_owned(),
     ];
-    let head = "  more memory than at the usual size | mib | 32 | -";
-    Row::new(head, &millions(sizes), more, cells)
+    let figure = Figure::new("  more memory than at the usual size", Unit::Mib);
+    figure.bar(32.0).row(&millions(sizes), more, cells)
 }
 
 fn place(sizes: &[Size], halves: u64) -> usize {
@@ -199,9 +202,8 @@ mod tests {
     #[test]
     fn a_dearer_size_shows_however_fast_the_machine_is_in_each_turn() {
         let samples = [[1., 4., 2.], [30., 120., 60.]].map(|seconds| Samples {
-            side: String::new(),
             wall_seconds: seconds.into(),
-            cpu_seconds: Vec::new(),
+            ..Samples::default()
         });
         assert_eq!(relative_costs([1, 10].into_iter(), &samples), [0.5, 1.5]);
     }

@@ -64,25 +64,15 @@ impl Noise {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct Watch {
-    since: Instant,
-    times: Noise,
-}
-
-impl Watch {
-    pub fn start() -> Self {
-        let times = times(&read("/proc/stat"), &read("/proc/self/stat"));
-        let since = Instant::now();
-        Self { since, times }
-    }
-
-    pub fn noise(self) -> Noise {
-        let now = Self::start();
-        let passed = now.since.duration_since(self.since).as_secs_f64();
+/// Returns a function that gives the noise since this call.
+pub(super) fn watch() -> impl FnOnce() -> Noise {
+    let now = || times(&read("/proc/stat"), &read("/proc/self/stat"));
+    let (before, start) = (now(), Instant::now());
+    move || {
+        let (after, passed) = (now(), start.elapsed().as_secs_f64());
         Noise {
-            others: ((now.times.others - self.times.others) / passed).max(0.0),
-            stolen: (now.times.stolen - self.times.stolen) / passed,
+            others: ((after.others - before.others) / passed).max(0.0),
+            stolen: (after.stolen - before.stolen) / passed,
         }
     }
 }
@@ -124,8 +114,7 @@ pub fn require_disk(dir: &Path) -> Result<()> {
 
 /// Waits until all writes are on the disk of `dir`, so that they do not slow down the next measurement.
 pub fn settle(dir: &Path) -> Result<()> {
-    rustix::fs::syncfs(fs::File::open(dir)?)?;
-    Ok(())
+    Ok(rustix::fs::syncfs(fs::File::open(dir)?)?)
 }
 
 /// Brings the machine's memory to the state that it has after a long idle time, until the result is dropped.
@@ -146,14 +135,14 @@ pub fn rest(rows: u64) -> Vec<u8> {
 
 /// Uses this many bytes of memory until the result is dropped, but leaves a quarter of the memory that is available.
 pub fn occupy(bytes: u64) -> Vec<u8> {
-    let most = available(&read("/proc/meminfo")) / 4 * 3;
+    let most = kib(&read("/proc/meminfo"), "MemAvailable:").unwrap_or(0) * 1024 / 4 * 3;
     black_box(vec![1; bytes.min(most) as usize])
 }
 
-fn available(meminfo: &str) -> u64 {
-    let mut lines = meminfo.lines();
-    let kib = lines.find_map(|line| line.strip_prefix("MemAvailable:")?.strip_suffix(" kB"));
-    kib.and_then(|kib| kib.trim().parse().ok()).unwrap_or(0_u64) << 10
+/// The size that follows `label` in a file of `/proc`, in KiB.
+pub(super) fn kib(text: &str, label: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(label))?;
+    line.strip_suffix(" kB")?.trim().parse().ok()
 }
 
 /// Bytes of free memory in pieces of less than 2 MiB. A line of `buddyinfo` names a zone in four words, and then counts its free
@@ -187,7 +176,7 @@ mod tests {
         let own = "12 (a (b) c) R 1 2 3 4 5 6 7 8 9 10 100 200 300 400 20 0 1";
         let Noise { others, stolen } = times(all, own);
         assert_eq!((others, stolen), (28.0 - 10.0, 8.0));
-        assert!(Watch::start().times.others >= 0.0);
+        assert!(times(&read("/proc/stat"), &read("/proc/self/stat")).others >= 0.0);
     }
 
     #[test]
@@ -199,7 +188,8 @@ mod tests {
 
     #[test]
     fn available_memory_is_found_where_the_kernel_writes_it() {
-        assert_eq!(available("MemFree:  1 kB\nMemAvailable:    3 kB\n"), 3072);
+        let meminfo = "MemFree:  1 kB\nMemAvailable:    3 kB\n";
+        assert_eq!(kib(meminfo, "MemAvailable:"), Some(3));
         assert_eq!(occupy(5000).len(), 5000);
     }
 

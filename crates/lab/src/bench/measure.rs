@@ -29,50 +29,31 @@ fn cpu_seconds() -> f64 {
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
-/// Does the work once and returns its time, without that of preparation and cleaning up.
-type Side<'a> = Box<dyn FnMut() -> Result<Took> + 'a>;
-
-/// The sides of a comparison, each under its name.
-#[derive(Default)]
-pub struct Sides<'a>(Vec<(String, Side<'a>)>);
-
-impl<'a> Sides<'a> {
-    pub fn with(
-        mut self,
-        name: impl Into<String>,
-        side: impl FnMut() -> Result<Took> + 'a,
-    ) -> Self {
-        self.0.push((name.into(), Box::new(side)));
-        self
+/// Runs each of the `sides` once without counting it, then `turns` times in turns. `work` runs the side with this index, and
+/// returns its time without preparation and cleanup.
+///
+/// Each turn begins with another side, so that no side always runs after the same one.
+pub fn take_turns(
+    sides: &[impl ToString],
+    turns: usize,
+    mut work: impl FnMut(usize) -> Result<Took>,
+) -> Result<Vec<Samples>> {
+    let mut samples = vec![Samples::default(); sides.len()];
+    for (index, side) in sides.iter().enumerate() {
+        work(index)?;
+        samples[index].side = side.to_string();
     }
-
-    /// Runs each side once without counting it, then `runs` times in turns.
-    ///
-    /// Each turn begins with another side, so that no side always runs after the same one.
-    pub fn run(mut self, runs: usize) -> Result<Vec<Samples>> {
-        let mut samples = Vec::new();
-        for (side, work) in &mut self.0 {
-            work()?;
-            samples.push(Samples {
-                side: side.clone(),
-                wall_seconds: Vec::new(),
-                cpu_seconds: Vec::new(),
-            });
+    for turn in 0..turns {
+        for index in (0..sides.len()).map(|index| (index + turn) % sides.len()) {
+            let took = work(index)?;
+            samples[index].wall_seconds.push(took.wall);
+            samples[index].cpu_seconds.push(took.cpu);
         }
-        let mut sides: Vec<_> = self.0.iter_mut().zip(&mut samples).collect();
-        for _ in 0..runs {
-            for ((_, work), samples) in &mut sides {
-                let took = work()?;
-                samples.wall_seconds.push(took.wall);
-                samples.cpu_seconds.push(took.cpu);
-            }
-            sides.rotate_left(1);
-        }
-        Ok(samples)
     }
+    Ok(samples)
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Samples {
     pub side: String,
     pub wall_seconds: Vec<f64>,
@@ -82,6 +63,11 @@ pub struct Samples {
 impl Samples {
     pub fn median(&self) -> f64 {
         percentile(&self.wall_seconds, 0.5)
+    }
+
+    /// The number of processors that were busy during a run.
+    pub fn busy(&self) -> f64 {
+        percentile(&self.cpu_seconds, 0.5) / self.median()
     }
 
     /// The median of how many times as long as `other` this side took in each turn.
@@ -119,9 +105,8 @@ mod tests {
     #[test]
     fn a_machine_that_slows_down_within_a_turn_does_not_change_the_ratio() {
         let samples = |seconds: [f64; 5]| Samples {
-            side: String::new(),
             wall_seconds: seconds.into(),
-            cpu_seconds: Vec::new(),
+            ..Samples::default()
         };
         let (ours, other) = (samples([3., 3., 6., 6., 6.]), samples([2., 2., 2., 4., 4.]));
         assert_eq!(ours.median() / other.median(), 3.0);

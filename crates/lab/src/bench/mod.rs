@@ -12,22 +12,22 @@ mod node;
 #[path = "../../../snapshot-trust/tests/blob_id/plain.rs"]
 mod plain_blob_id;
 pub mod report;
-pub mod scope;
 mod steps;
 pub mod tasks;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::ValueEnum as _;
 
-use crate::bench::report::Row;
+use crate::bench::machine::Machine;
+use crate::bench::report::Report;
 use crate::node::bench_db::{BenchPlan, make_bench_db};
 use crate::remove;
 
 /// A part of the table, in its order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Step {
+enum Step {
     /// Database to file, fsynced: against the baseline, and against writing the same bytes.
     Create,
     /// Database to /dev/null, against bare iteration.
@@ -56,43 +56,71 @@ pub enum Step {
     Growth,
 }
 
-#[derive(Debug)]
+#[derive(Debug, clap::Args)]
 pub struct Bench {
+    /// Rows of per_object_blob_info in the databases that are measured
+    #[arg(long, default_value_t = 2_000_000)]
+    rows: u64,
+    /// Runs of each side; at least 5 for figures that are to be quoted
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    runs: u16,
+    /// Only this step (may be given several times)
+    #[arg(long, value_enum, value_name = "NAME")]
+    only: Vec<Step>,
+    /// Also measure the cost for each row at 1/2, 1, 5/2, 5 and 10 times as many rows
+    #[arg(long)]
+    growth: bool,
+    /// Measure the growth of this command only (may be given several times)
+    #[arg(long, value_name = "COMMAND", value_parser = ["create", "digest", "verify", "diff", "restore", "check"])]
+    growth_of: Vec<String>,
+    /// Measure growth only from the usual size to ten times that size
+    #[arg(long)]
+    ten_times: bool,
     /// A directory on a disk, for databases and snapshots.
-    pub dir: PathBuf,
-    /// Rows of `per_object_blob_info`.
-    pub rows: u64,
-    pub runs: usize,
-    pub growth: scope::Scope,
-    /// This program, which does tasks in processes of their own.
-    pub program: PathBuf,
+    #[arg(skip)]
+    dir: PathBuf,
 }
 
 impl Bench {
-    /// Runs the chosen steps in the order of the table, and names each on standard error.
-    pub fn run(&self, chosen: impl Fn(Step) -> bool) -> Result<Vec<Row>> {
-        let mut table = Vec::new();
-        for &step in Step::value_variants() {
-            if chosen(step) {
-                eprintln!("{step:?}");
-                table.extend(match step {
-                    Step::Create => self.on_databases(Self::CREATE)?,
-                    Step::Null => self.on_databases(Self::NULL)?,
-                    Step::Verify => self.on_file(&self.snapshot()?, Self::VERIFY)?,
-                    Step::Restore => self.on_file(&self.snapshot()?, Self::RESTORE)?,
-                    Step::Fetch => self.fetch()?,
-                    Step::Pause => self.pause()?,
-                    Step::Live => self.live()?,
-                    Step::Writer => self.writer()?,
-                    Step::FullRate => self.full_rate()?,
-                    Step::Memory => self.memory()?,
-                    Step::Divergence => self.divergence()?,
-                    Step::BlobId => self.blob_id()?,
-                    Step::Growth => self.growth()?,
-                });
-            }
+    /// Runs the chosen steps in `dir`, in the order of the table, and names each on standard error.
+    pub fn run(mut self, dir: &Path) -> Result<Report> {
+        self.dir = dir.to_path_buf();
+        if !self.growth && (self.ten_times || !self.growth_of.is_empty()) {
+            self.only.push(Step::Growth);
         }
-        Ok(table)
+        let is_chosen = |step: &&Step| match step {
+            _ if self.only.contains(step) => true,
+            Step::Growth => self.growth,
+            Step::FullRate => false,
+            _ => self.only.is_empty(),
+        };
+        let noise = machine::watch();
+        let mut table = Vec::new();
+        for step in Step::value_variants().iter().filter(is_chosen) {
+            eprintln!("{step:?}");
+            table.extend(match step {
+                Step::Create => self.on_databases(Self::CREATE)?,
+                Step::Null => self.on_databases(Self::NULL)?,
+                Step::Verify => self.on_file(&self.snapshot()?, Self::VERIFY)?,
+                Step::Restore => self.on_file(&self.snapshot()?, Self::RESTORE)?,
+                Step::Fetch => self.fetch()?,
+                Step::Pause => self.pause()?,
+                Step::Live => self.live()?,
+                Step::Writer => self.writer()?,
+                Step::FullRate => self.full_rate()?,
+                Step::Memory => self.memory()?,
+                Step::Divergence => self.divergence()?,
+                Step::BlobId => self.blob_id()?,
+                Step::Growth => self.growth()?,
+            });
+        }
+        Ok(Report {
+            machine: Machine::detect(),
+            noise: noise(),
+            rows: self.rows,
+            runs: self.runs,
+            table,
+        })
     }
 
     /// Makes a database, and removes the one that was measured before.

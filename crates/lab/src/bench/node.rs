@@ -16,10 +16,11 @@ use prometheus::Registry;
 use rocksdb::{IteratorMode, WriteBatch, WriteOptions};
 use snapshot_file::filesystem::sync_dir;
 use snapshot_format::Epoch;
-use tokio::runtime::{self, Runtime};
+use tokio::runtime::{Builder, Runtime};
 
-use crate::bench::measure::{Samples, Sides, Took, percentile, time};
-use crate::bench::report::{self, Row};
+use crate::bench::measure::{Samples, Took, percentile, take_turns, time};
+use crate::bench::report::Unit::{Millis, TimesAsLong};
+use crate::bench::report::{Figure, Row};
 use crate::bench::{Bench, machine, remove, steps, tasks};
 use crate::node::families::{Tuning, of_shard};
 use crate::node::tables::Tables;
@@ -65,10 +66,8 @@ const SLIVERS: u64 = 256;
 const LEAD: Duration = Duration::from_secs(10);
 const LEAD_PER_ROW: Duration = Duration::from_micros(5);
 
-/// The hook may take a tenth longer than the checkpoint alone, since times on a disk vary by that much.
-const PAUSE: &str = "\
-pause at the boundary, mode checkpoint | times-as-long | 1.1 | - | mode checkpoint | checkpoint alone
-pause at the boundary, mode snapshot | times-as-long | 1.1 | - | mode snapshot | checkpoint alone";
+/// The sides of the pause: the two modes that take a checkpoint, and what they are compared with.
+const PAUSES: [&str; 3] = ["mode checkpoint", "mode snapshot", "checkpoint alone"];
 
 type DbRow = (Box<[u8]>, Box<[u8]>);
 
@@ -113,9 +112,7 @@ impl Node {
         Ok(Self {
             tables,
             dir,
-            runtime: runtime::Builder::new_current_thread()
-                .enable_time()
-                .build()?,
+            runtime: Builder::new_current_thread().enable_time().build()?,
             epoch: AtomicU32::new(0),
             rows,
         })
@@ -201,22 +198,17 @@ impl Node {
 
     /// The pauses of `runs` boundaries in each mode that takes a checkpoint, and the times of as many checkpoints alone.
     fn pauses(&self, runs: usize) -> Result<Vec<Samples>> {
-        let hooked = |mode| -> Result<_> {
-            let hook = self.hook(mode)?;
-            Ok(move || {
-                self.end_epoch()?;
-                let took = self.boundary(&hook)?;
-                // The hook's work in the background must not disturb the next measurement.
-                self.runtime.block_on(hook.idle());
-                Ok(took)
-            })
-        };
-        let alone = || self.end_epoch().and_then(|()| self.checkpoint());
-        Sides::default()
-            .with("mode checkpoint", hooked(Mode::Checkpoint)?)
-            .with("mode snapshot", hooked(Mode::Snapshot)?)
-            .with("checkpoint alone", alone)
-            .run(runs)
+        let hooks = [self.hook(Mode::Checkpoint)?, self.hook(Mode::Snapshot)?];
+        take_turns(&PAUSES, runs, |side| {
+            self.end_epoch()?;
+            let Some(hook) = hooks.get(side) else {
+                return self.checkpoint();
+            };
+            let took = self.boundary(hook)?;
+            // The hook's work in the background must not disturb the next measurement.
+            self.runtime.block_on(hook.idle());
+            Ok(took)
+        })
     }
 
     /// Seconds of a checkpoint with `bytes` bytes in memory for each column family. If `prepared`, the node has begun to
@@ -309,18 +301,24 @@ impl Bench {
     /// The pause at a boundary against a checkpoint alone, with as many rows in memory each time.
     pub(super) fn pause(&self) -> Result<Vec<Row>> {
         let mut table = Vec::new();
+        let runs = usize::from(self.runs);
         for part in PARTS {
             let rows = self.rows / part;
-            let mut measured = Node::new(self, rows)?.pauses(self.runs)?;
-            for _ in 1..NODES_PER_RUN * self.runs {
-                let more = Node::new(self, rows)?.pauses(self.runs)?;
+            let mut measured = Node::new(self, rows)?.pauses(runs)?;
+            for _ in 1..NODES_PER_RUN * runs {
+                let more = Node::new(self, rows)?.pauses(runs)?;
                 for (side, more) in measured.iter_mut().zip(more) {
                     side.wall_seconds.extend(more.wall_seconds);
                     side.cpu_seconds.extend(more.cpu_seconds);
                 }
             }
             let on = format!("{rows} rows");
-            table.extend(report::rows(&measured, &on, 0.0, PAUSE)?);
+            for side in [0, 1] {
+                let what = format!("pause at the boundary, {}", PAUSES[side]);
+                // The hook may take 10% longer than the checkpoint alone, since times on a disk vary by that much.
+                let figure = Figure::new(&what, TimesAsLong).bar(1.1);
+                table.push(figure.compare(&measured, [side, 2], &on, 0.0));
+            }
         }
         Ok(table)
     }
@@ -332,11 +330,8 @@ impl Bench {
         for bytes in UNFLUSHED {
             // With few rows, less is written, to keep the run short.
             let bytes = bytes.min(self.rows as usize * BYTES_PER_ROW);
-            let on = format!(
-                "{} families, {} KiB each in memory",
-                SHARDS * 5,
-                bytes >> 10
-            );
+            let (families, kib) = (SHARDS * 5, bytes >> 10);
+            let on = format!("{families} families, {kib} KiB each in memory");
             eprintln!("{on}");
             node.fill_shards(bytes)?;
             let hook = node.hook(Mode::Live)?;
@@ -348,46 +343,42 @@ impl Bench {
                 Ok(percentile(&taken.collect::<Result<Vec<f64>>>()?, 0.5) * 1e3)
             };
             let (checkpoint, prepared) = (checkpoint(false)?, checkpoint(true)?);
-            let at = |share| percentile(&pauses, share);
-            let row = |head, ratio| {
-                let cells = [
-                    format!("median {:.2} ms, worst {:.1} ms", at(0.5), at(1.0)),
-                    format!("{checkpoint:.0} ms checkpoint, {prepared:.0} ms after `prepare`"),
-                    "the scheduler in mode live, the bytes in memory for a checkpoint".to_owned(),
-                ];
-                Row::new(head, &on, ratio, cells)
-            };
-            table.extend([
-                row("pause in mode live, median | millis | 1 | 0.2", at(0.5))?,
-                row("  99th percentile | millis | 25 | 5", at(0.99))?,
-                row(
-                    "  median vs. a checkpoint | times-as-long | 0.001 | 0.0001",
-                    at(0.5) / checkpoint,
-                )?,
-                row(
-                    "pause of a checkpoint after `prepare` | times-as-long | 0.5 | 0.1",
-                    prepared / checkpoint,
-                )?,
-            ]);
+            let [median, slow, worst] = [0.5, 0.99, 1.0].map(|share| percentile(&pauses, share));
+            let cells = [
+                format!("median {median:.2} ms, worst {worst:.1} ms"),
+                format!("{checkpoint:.0} ms checkpoint, {prepared:.0} ms after `prepare`"),
+                "the scheduler in mode live, the bytes in memory for a checkpoint".to_owned(),
+            ];
+            let figures = [
+                Figure::new("pause in mode live, median", Millis).goal(1.0, 0.2),
+                Figure::new("  99th percentile", Millis).goal(25.0, 5.0),
+                Figure::new("  median vs. a checkpoint", TimesAsLong).goal(0.001, 0.0001),
+                Figure::new("pause of a checkpoint after `prepare`", TimesAsLong).goal(0.5, 0.1),
+            ];
+            let ratios = [median, slow, median / checkpoint, prepared / checkpoint];
+            for (figure, ratio) in figures.into_iter().zip(ratios) {
+                table.push(figure.row(&on, ratio, cells.clone()));
+            }
         }
         let mut shutdowns = Vec::new();
         for _ in 0..SHUTDOWNS {
             let hook = node.hook(Mode::Live)?;
             node.boundary(&hook)?;
-            let took = time(|| {
-                node.runtime.block_on(hook.shutdown());
-                Ok(())
-            })?;
-            shutdowns.push(took.wall * 1e3);
+            let start = Instant::now();
+            node.runtime.block_on(hook.shutdown());
+            shutdowns.push(start.elapsed().as_secs_f64() * 1e3);
         }
-        let head = "shutdown in mode live, worst | millis | 100 | 10";
+        let figure = Figure::new("shutdown in mode live, worst", Millis).goal(100.0, 10.0);
         let cells = [
             format!("median {:.2} ms", percentile(&shutdowns, 0.5)),
             "-".to_owned(),
             "the piece of the file that is being written".to_owned(),
         ];
-        let (on, worst) = ("while a file is written", percentile(&shutdowns, 1.0));
-        table.push(Row::new(head, on, worst, cells)?);
+        table.push(figure.row(
+            "while a file is written",
+            percentile(&shutdowns, 1.0),
+            cells,
+        ));
         Ok(table)
     }
 
@@ -414,27 +405,27 @@ impl Bench {
             snapshots.push(written);
         }
         let on = format!("{} rows, {BATCHES_A_SECOND} batches/s", self.rows);
-        let row = |head, figure: fn(&Writes) -> f64| {
-            let median = |rounds: &[Writes], figure: fn(&Writes) -> f64| {
-                percentile(&rounds.iter().map(figure).collect::<Vec<_>>(), 0.5) * 1e3
-            };
-            let (ours, other) = (median(&beside, figure), median(&alone, figure));
-            let worst = [&beside, &alone].map(|rounds| median(rounds, |writes| writes.worst));
-            let cells = [
-                format!("{ours:.3} ms"),
-                format!("{other:.3} ms without snapshots"),
-                format!(
-                    "{:.0} snapshots in each round; worst write {:.1} ms, without them {:.1} ms",
-                    percentile(&snapshots, 0.5),
-                    worst[0],
-                    worst[1]
-                ),
-            ];
-            Row::new(head, &on, ours / other, cells)
+        // The median over all rounds in milliseconds, with snapshots and without.
+        let medians = |seconds: fn(&Writes) -> f64| {
+            let rounds = [&beside, &alone].map(|it| it.iter().map(seconds).collect::<Vec<_>>());
+            rounds.map(|seconds| percentile(&seconds, 0.5) * 1e3)
         };
-        let all = "writes beside mode live: all of them | times-as-long | 1.01 | -";
-        let slow = "  99th percentile of a write | times-as-long | 3 | 1.5";
-        Ok(vec![row(all, |it| it.all)?, row(slow, |it| it.slow)?])
+        let [worst, worst_alone] = medians(|writes| writes.worst);
+        let bound_by = format!(
+            "{:.0} snapshots in each round; worst write {worst:.1} ms, without them {worst_alone:.1} ms",
+            percentile(&snapshots, 0.5)
+        );
+        let row = |figure: Figure<'_>, [ours, other]: [f64; 2]| {
+            let without = format!("{other:.3} ms without snapshots");
+            let cells = [format!("{ours:.3} ms"), without, bound_by.clone()];
+            figure.row(&on, ours / other, cells)
+        };
+        let all = Figure::new("writes beside mode live: all of them", TimesAsLong).bar(1.01);
+        let slow = Figure::new("  99th percentile of a write", TimesAsLong).goal(3.0, 1.5);
+        Ok(vec![
+            row(all, medians(|it| it.all)),
+            row(slow, medians(|it| it.slow)),
+        ])
     }
 
     /// The pause at a boundary while a client writes as fast as it can, and the client's slowest write. That of mode `live`,
@@ -464,9 +455,9 @@ impl Bench {
                 "slowest write: ".to_owned() + &range(&writes).join(" to ") + " ms",
                 "RocksDB, which flushes only when that slows down no write".to_owned(),
             ];
-            let head = format!("pause beside writes at full rate, {what} | millis | - | -");
+            let what = format!("pause beside writes at full rate, {what}");
             let on = format!("{} families, values of {} KiB", SHARDS * 5, VALUE >> 10);
-            table.push(Row::new(&head, &on, percentile(&pauses, 0.5), cells)?);
+            table.push(Figure::new(&what, Millis).row(&on, percentile(&pauses, 0.5), cells));
         }
         Ok(table)
     }

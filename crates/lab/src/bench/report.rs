@@ -1,13 +1,11 @@
 //! The table of results: its rows, whether each meets its goal, and its text.
 
-use anyhow::{Context as _, Result, anyhow, bail};
-use clap::ValueEnum as _;
 use serde::Serialize;
 
 use crate::bench::machine::{Machine, Noise};
-use crate::bench::measure::{Samples, percentile};
+use crate::bench::measure::Samples;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Unit {
     TimesAsFast,
@@ -76,33 +74,71 @@ pub struct Row {
     pub samples: Vec<Samples>,
 }
 
-impl Row {
-    /// A row for a figure whose `head` is `NAME | UNIT | BAR | STRETCH`. The cells say what was measured of our side and
-    /// of the other one, and what bounds ours.
-    pub fn new(head: &str, on: &str, ratio: f64, cells: [String; 3]) -> Result<Self> {
-        let [what, unit, bar, stretch] = head.split(" | ").collect::<Vec<_>>()[..] else {
-            bail!("not four columns: {head}");
-        };
-        let unit = Unit::from_str(unit, false).map_err(|error| anyhow!("{error}: {head}"))?;
-        let goal = Goal {
-            bar: bar.parse().ok(),
-            stretch: stretch.parse().ok(),
-        };
-        let [ours, other, bound_by] = cells;
-        Ok(Self {
-            what: what.to_owned(),
+/// The definition of a row: what is measured, in which unit, and its goal.
+#[derive(Clone, Copy, Debug)]
+pub struct Figure<'a> {
+    pub(super) what: &'a str,
+    unit: Unit,
+    goal: Goal,
+}
+
+impl<'a> Figure<'a> {
+    pub const fn new(what: &'a str, unit: Unit) -> Self {
+        let (bar, stretch) = (None, None);
+        let goal = Goal { bar, stretch };
+        Self { what, unit, goal }
+    }
+
+    pub const fn bar(mut self, bar: f64) -> Self {
+        self.goal.bar = Some(bar);
+        self
+    }
+
+    pub const fn goal(mut self, bar: f64, stretch: f64) -> Self {
+        self.goal.stretch = Some(stretch);
+        self.bar(bar)
+    }
+
+    /// The row for the measured value `ratio`. The cells describe our side, the other side, and what bounds ours.
+    pub fn row(self, on: &str, ratio: f64, [ours, other, bound_by]: [String; 3]) -> Row {
+        Row {
+            what: self.what.to_owned(),
             on: on.to_owned(),
             ratio,
-            unit,
-            goal,
-            met: goal.judge(unit, ratio),
+            unit: self.unit,
+            goal: self.goal,
+            met: self.goal.judge(self.unit, ratio),
             ours,
             other,
             bound_by,
             samples: Vec::new(),
-        })
+        }
     }
 
+    /// The row that compares two of the `samples`, given by index. `mib` is the size of the input if that is a file.
+    pub fn compare(self, samples: &[Samples], sides: [usize; 2], on: &str, mib: f64) -> Row {
+        let [ours, other] = sides.map(|index| &samples[index]);
+        // The remaining sides are parts of our side: their own times show what limits it.
+        let mut bound_by = format!("{:.1} processors busy", ours.busy());
+        for (index, part) in samples.iter().enumerate() {
+            if !sides.contains(&index) {
+                bound_by += &format!("; {}: {:.1} ms", part.side, part.median() * 1e3);
+            }
+        }
+        let ratio = match self.unit {
+            Unit::TimesAsFast => other.times_as_long_as(ours),
+            Unit::TimesAsLong => ours.times_as_long_as(other),
+            Unit::GibPerSecond => mib / 1024.0 / ours.median(),
+            _ => mib / ours.median(),
+        };
+        let other = format!("{}: {}", other.side, other.text());
+        let mut row = self.row(on, ratio, [ours.text(), other, bound_by]);
+        row.samples = samples.to_vec();
+        row
+    }
+}
+
+impl Row {
     fn cells(&self) -> Vec<String> {
         let goal = |goal: Option<f64>| goal.map_or("-".to_owned(), |goal| self.unit.format(goal));
         vec![
@@ -119,50 +155,12 @@ impl Row {
     }
 }
 
-/// Makes the rows that `table` describes. `on` says what was measured, and `mib` how long it is if it is a file.
-///
-/// Each line is `NAME | UNIT | BAR | STRETCH | OUR SIDE | OTHER SIDE`, and may go on with other sides.
-pub fn rows(samples: &[Samples], on: &str, mib: f64, table: &str) -> Result<Vec<Row>> {
-    let side = |name: &str| {
-        let side = samples.iter().find(|samples| samples.side == name);
-        side.with_context(|| format!("no side `{name}` was measured"))
-    };
-    let row = |line: &str| {
-        let columns: Vec<&str> = line.split(" | ").collect();
-        let [_, unit, _, _, ours, other, ..] = columns[..] else {
-            bail!("no sides: {line}");
-        };
-        let (ours, other) = (side(ours)?, side(other)?);
-        let seconds = ours.median();
-        let busy = percentile(&ours.cpu_seconds, 0.5) / seconds;
-        // The remaining sides are parts of our side: their own times show what limits it.
-        let mut bound_by = format!("{busy:.1} processors busy");
-        for part in samples {
-            if ![&ours.side, &other.side].contains(&&part.side) {
-                bound_by += &format!("; {}: {:.1} ms", part.side, part.median() * 1e3);
-            }
-        }
-        let ratio = match unit {
-            "times-as-fast" => other.times_as_long_as(ours),
-            "times-as-long" => ours.times_as_long_as(other),
-            "gib-per-second" => mib / 1024.0 / seconds,
-            _ => mib / seconds,
-        };
-        let other = format!("{}: {}", other.side, other.text());
-        let cells = [ours.text(), other, bound_by];
-        let mut row = Row::new(&columns[..4].join(" | "), on, ratio, cells)?;
-        row.samples = samples.to_vec();
-        Ok(row)
-    };
-    table.lines().map(row).collect()
-}
-
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     pub machine: Machine,
     pub noise: Noise,
     pub rows: u64,
-    pub runs: usize,
+    pub runs: u16,
     pub table: Vec<Row>,
 }
 
@@ -192,17 +190,13 @@ impl Report {
 
     /// Says how many bars were met, and names the others.
     fn verdict(&self) -> String {
-        let with_bar = || self.table.iter().filter(|row| row.goal.bar.is_some());
-        let missed = with_bar().filter(|row| row.met == "missed");
+        let missed = self.table.iter().filter(|row| row.met == "missed");
         let missed: Vec<String> = missed
             .map(|row| format!("MISSED: {} ({})\n", row.what.trim(), row.on))
             .collect();
-        let bars = with_bar().count();
-        format!(
-            "{} of {bars} bars met\n{}",
-            bars - missed.len(),
-            missed.concat()
-        )
+        let bars = self.table.iter().filter_map(|row| row.goal.bar).count();
+        let met = bars - missed.len();
+        format!("{met} of {bars} bars met\n{}", missed.concat())
     }
 }
 

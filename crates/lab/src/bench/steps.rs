@@ -1,23 +1,23 @@
 //! The steps of the benchmark that compare tasks: tables of comparisons, and the databases and files for them.
 //!
-//! A line of a table is `TURNS | NAME | UNIT | BAR | STRETCH | OUR TASK | OTHER TASK`. Tasks after these are measured as well,
-//! since they are parts of our task or limit its speed. The tasks of a line take `TURNS` times as many turns as `--runs` says:
-//! single runs differ by a fifth, so a figure that lies near its bar needs many.
-//!
 //! The words of a task are those of `tasks::run`, with placeholders: `IN` for the step's input, `OUT` for a new path, and
 //! `SNAPSHOT` for a file with the rows of all databases. A task that begins with `rested` runs after [`machine::rest`].
 
+use std::env;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
+use rand::{RngCore as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
 use snapshot_transport::{self as transport, DirectoryStore, Parcel};
 
-use crate::bench::measure::Sides;
-use crate::bench::report::{Row, rows};
+use crate::bench::measure::take_turns;
+use crate::bench::report::Unit::{GibPerSecond, Mib, MibPerSecond, TimesAsFast, TimesAsLong};
+use crate::bench::report::{Figure, Row};
 use crate::bench::tasks::{self, Measured};
 use crate::bench::{Bench, loopback, machine, remove};
 
@@ -33,14 +33,23 @@ const LARGEST_BLOB: u64 = 223_346_688;
 /// Bytes of that file for each of `--rows`, so that a trial run with few rows has a short file.
 const BLOB_BYTES_FOR_ROW: u64 = 112;
 
-const BLOB_ID: &str = "\
-1 | blob ID vs a plain program | times-as-fast | 2 | 4 | blob-id IN | plain-blob-id IN | blob-id-bound IN
-1 | rows of a blob verified by one core | mib-per-second | 300 | 600 | blob-rows IN | blob-rows-bound IN";
+const CREATE: &str = "create sealed IN OUT";
+const RESTED_CREATE: &str = "rested create sealed IN OUT";
 
-/// `FETCH` stands for the task, which has the address of the server.
-const FETCH: &str = "\
-1 | fetch from loopback, fsynced, vs write + fsync | times-as-long | 2 | 1.3 | rested FETCH | rested write IN OUT
-1 |   the same, into memory that was just freed | times-as-long | - | - | FETCH | write-again IN OUT";
+const IN_FREED_MEMORY: Figure<'_> =
+    Figure::new("  the same, into memory that was just freed", TimesAsLong);
+
+/// A figure, its number of turns for each of `--runs`, and its tasks. Single runs differ by 20%, so a figure near its bar needs
+/// many turns.
+///
+/// The first task is ours, and is compared with the second. Further tasks are parts of ours, or limit its speed.
+pub(super) struct Comparison<'a>(Figure<'a>, usize, &'a [&'a str]);
+
+impl<'a> Figure<'a> {
+    const fn of(self, turns: usize, tasks: &'a [&'a str]) -> Comparison<'a> {
+        Comparison(self, turns, tasks)
+    }
+}
 
 /// The peak memory of a task with this number of rows.
 pub(super) struct Peak {
@@ -51,35 +60,56 @@ pub(super) struct Peak {
     idle: f64,
 }
 
-impl Peak {
-    fn beyond_idle(&self) -> f64 {
-        self.work - self.idle
-    }
-}
-
 impl Bench {
-    pub(super) const CREATE: &str = "\
-1 | create, fsynced, vs baseline | times-as-fast | 5 | 7 | rested create sealed IN OUT | rested baseline-create IN OUT
-3 | create, fsynced, vs write + fsync | times-as-long | 1.3 | 1.15 | rested create sealed IN OUT | rested write SNAPSHOT OUT
-1 |   the same, into memory that was just freed | times-as-long | - | - | create sealed IN OUT | write-again SNAPSHOT OUT
-12 | create, counted framing, vs sealed | times-as-long | 1.15 | 1.05 | create counted IN OUT | create sealed IN OUT";
+    pub(super) const CREATE: &[Comparison<'_>] = &[
+        Figure::new("create, fsynced, vs baseline", TimesAsFast)
+            .goal(5.0, 7.0)
+            .of(1, &[RESTED_CREATE, "rested baseline-create IN OUT"]),
+        Figure::new("create, fsynced, vs write + fsync", TimesAsLong)
+            .goal(1.3, 1.15)
+            .of(3, &[RESTED_CREATE, "rested write SNAPSHOT OUT"]),
+        IN_FREED_MEMORY.of(1, &[CREATE, "write-again SNAPSHOT OUT"]),
+        Figure::new("create, counted framing, vs sealed", TimesAsLong)
+            .goal(1.15, 1.05)
+            .of(12, &["create counted IN OUT", CREATE]),
+    ];
 
-    pub(super) const NULL: &str = "\
-1 | create to /dev/null vs bare iteration | times-as-long | 1.5 | 1.15 | create sealed IN /dev/null | iterate IN
-1 |   the same, scanned by one thread | times-as-long | - | - | create sealed IN /dev/null 1 | iterate IN";
+    pub(super) const NULL: &[Comparison<'_>] = &[
+        Figure::new("create to /dev/null vs bare iteration", TimesAsLong)
+            .goal(1.5, 1.15)
+            .of(1, &["create sealed IN /dev/null", "iterate IN"]),
+        Figure::new("  the same, scanned by one thread", TimesAsLong)
+            .of(1, &["create sealed IN /dev/null 1", "iterate IN"]),
+    ];
 
-    pub(super) const VERIFY: &str = "\
-4 | verify from page cache, one core | gib-per-second | 2 | 3 | verify IN | read IN | hash IN
-1 |   the same, vs baseline | times-as-fast | - | - | verify IN | baseline-read IN
-12 | verify with the content digest, vs without | times-as-long | 1.5 | 1.2 | verify-content IN | verify IN";
+    pub(super) const VERIFY: &[Comparison<'_>] = &[
+        Figure::new("verify from page cache, one core", GibPerSecond)
+            .goal(2.0, 3.0)
+            .of(4, &["verify IN", "read IN", "hash IN"]),
+        Figure::new("  the same, vs baseline", TimesAsFast)
+            .of(1, &["verify IN", "baseline-read IN"]),
+        Figure::new("verify with the content digest, vs without", TimesAsLong)
+            .goal(1.5, 1.2)
+            .of(12, &["verify-content IN", "verify IN"]),
+    ];
 
-    pub(super) const RESTORE: &str = "\
-1 | restore, three tables, verified, vs baseline | times-as-fast | 5 | 6 | load IN OUT | baseline-load IN OUT
-1 |   all tables, read back, vs baseline | times-as-fast | 6 | 8 | restore IN OUT | baseline-restore IN OUT
-3 |   the same from a pipe (`restore -`), vs from a file | times-as-long | 1.1 | - | restore-pipe IN OUT | restore IN OUT";
+    pub(super) const RESTORE: &[Comparison<'_>] = &[
+        Figure::new("restore, three tables, verified, vs baseline", TimesAsFast)
+            .goal(5.0, 6.0)
+            .of(1, &["load IN OUT", "baseline-load IN OUT"]),
+        Figure::new("  all tables, read back, vs baseline", TimesAsFast)
+            .goal(6.0, 8.0)
+            .of(1, &["restore IN OUT", "baseline-restore IN OUT"]),
+        Figure::new(
+            "  the same from a pipe (`restore -`), vs from a file",
+            TimesAsLong,
+        )
+        .bar(1.1)
+        .of(3, &["restore-pipe IN OUT", "restore IN OUT"]),
+    ];
 
     /// Makes the comparisons of a table on databases of all layouts.
-    pub(super) fn on_databases(&self, table: &str) -> Result<Vec<Row>> {
+    pub(super) fn on_databases(&self, table: &[Comparison<'_>]) -> Result<Vec<Row>> {
         self.snapshot()?;
         let mut made = Vec::new();
         for (unmerged_share, layout) in LAYOUTS {
@@ -91,21 +121,17 @@ impl Bench {
     }
 
     /// Makes the comparisons of a table on a file.
-    pub(super) fn on_file(&self, file: &Path, table: &str) -> Result<Vec<Row>> {
+    pub(super) fn on_file(&self, file: &Path, table: &[Comparison<'_>]) -> Result<Vec<Row>> {
         self.compare(file, &format!("{:.1} MiB", mib(file)?), table)
     }
 
-    fn compare(&self, input: &Path, on: &str, table: &str) -> Result<Vec<Row>> {
+    fn compare(&self, input: &Path, on: &str, table: &[Comparison<'_>]) -> Result<Vec<Row>> {
         let mut made = Vec::new();
-        for line in table.lines() {
-            let (turns, line) = line.split_once(" | ").context("no columns")?;
-            let turns = self.runs * turns.parse::<usize>()?;
-            let columns: Vec<&str> = line.split(" | ").collect();
-            eprintln!("  {} ({turns} turns)", columns[0].trim());
-            let sides = columns[4..].iter().fold(Sides::default(), |sides, &task| {
-                sides.with(task, move || Ok(self.task(task, input)?.took))
-            });
-            made.extend(rows(&sides.run(turns)?, on, mib(input)?, line)?);
+        for &Comparison(figure, turns, tasks) in table {
+            let turns = usize::from(self.runs) * turns;
+            eprintln!("  {} ({turns} turns)", figure.what.trim());
+            let samples = take_turns(tasks, turns, |side| Ok(self.task(tasks[side], input)?.took))?;
+            made.push(figure.compare(&samples, [0, 1], on, mib(input)?));
         }
         Ok(made)
     }
@@ -113,11 +139,11 @@ impl Bench {
     /// Does a task in a process of its own, after its input was read into memory and all writes have reached the disk.
     pub(super) fn task(&self, task: &str, input: &Path) -> Result<Measured> {
         let Some(task) = task.strip_prefix("rested ") else {
-            return Measured::of(&mut self.prepare(task, input)?);
+            return run_child(self.prepare(task, input)?);
         };
         self.clear_output()?;
         let _at_rest = machine::rest(self.rows);
-        Measured::of(&mut self.prepare(task, input)?)
+        self.task(task, input)
     }
 
     /// Removes the output of the task before, waits for the disk, and returns the path of the next output.
@@ -131,7 +157,7 @@ impl Bench {
     /// Clears the output, reads the input of a task into memory, and returns the process that will do the task.
     pub(super) fn prepare(&self, task: &str, input: &Path) -> Result<Command> {
         let output = self.clear_output()?;
-        let mut process = Command::new(&self.program);
+        let mut process = Command::new(env::current_exe()?);
         process.arg("child");
         for word in task.split(' ') {
             let ending = word.strip_prefix("IN");
@@ -173,7 +199,12 @@ impl Bench {
         transport::publish(&store, &parcel, options)?;
         let source = loopback::serve(mirror.clone())?;
         let task = format!("fetch http://{source} {} OUT", metadata.blob_id());
-        let mut table = self.on_file(&snapshot, &FETCH.replace("FETCH", &task))?;
+        let rested = [&format!("rested {task}"), "rested write IN OUT"];
+        let fetch = "fetch from loopback, fsynced, vs write + fsync";
+        let fetch = Figure::new(fetch, TimesAsLong).goal(2.0, 1.3);
+        let again = [&task, "write-again IN OUT"];
+        let table = [fetch.of(1, &rested), IN_FREED_MEMORY.of(1, &again)];
+        let mut table = self.on_file(&snapshot, &table)?;
         table.push(self.peak_on_file("peak memory of fetch", &snapshot, &task)?);
         fs::remove_dir_all(&mirror)?;
         Ok(table)
@@ -185,7 +216,15 @@ impl Bench {
         let path = self.dir.join("blob");
         let length = LARGEST_BLOB.min(self.rows * BLOB_BYTES_FOR_ROW);
         fs::write(&path, without_pattern(length))?;
-        let mut table = self.on_file(&path, BLOB_ID)?;
+        let table = [
+            Figure::new("blob ID vs a plain program", TimesAsFast)
+                .goal(2.0, 4.0)
+                .of(1, &["blob-id IN", "plain-blob-id IN", "blob-id-bound IN"]),
+            Figure::new("rows of a blob verified by one core", MibPerSecond)
+                .goal(300.0, 600.0)
+                .of(1, &["blob-rows IN", "blob-rows-bound IN"]),
+        ];
+        let mut table = self.on_file(&path, &table)?;
         table.push(self.peak_on_file("peak memory of blob-id", &path, "blob-id IN")?);
         remove(&path)?;
         Ok(table)
@@ -193,7 +232,8 @@ impl Bench {
 
     fn peak_on_file(&self, what: &str, file: &Path, task: &str) -> Result<Row> {
         let peak = self.peak(self.rows, file, task, "nothing")?;
-        row_of_peaks(what, &format!("{:.1} MiB", mib(file)?), &[peak])
+        let on = format!("{:.1} MiB", mib(file)?);
+        Ok(row_of_peaks(what, &on, &[peak]))
     }
 
     /// The peak memory of the task `work`, and of the task `idle`, which only prepares it.
@@ -221,14 +261,14 @@ impl Bench {
                     restore.push(self.peak(rows, &db, work, idle)?);
                 }
             }
-            table.push(row_of_peaks("peak memory of create", layout, &create)?);
+            table.push(row_of_peaks("peak memory of create", layout, &create));
         }
-        for (what, peaks) in [
-            ("peak memory of verify", verify),
-            ("peak memory of restore", restore),
-        ] {
-            table.push(row_of_peaks(what, "compacted", &peaks)?);
-        }
+        table.push(row_of_peaks("peak memory of verify", "compacted", &verify));
+        table.push(row_of_peaks(
+            "peak memory of restore",
+            "compacted",
+            &restore,
+        ));
         Ok(table)
     }
 
@@ -243,32 +283,32 @@ impl Bench {
     }
 }
 
-pub(super) fn row_of_peaks(what: &str, on: &str, peaks: &[Peak]) -> Result<Row> {
-    let each =
-        |show: &dyn Fn(&Peak) -> String| peaks.iter().map(show).collect::<Vec<_>>().join(" / ");
-    let most = peaks.iter().map(Peak::beyond_idle).fold(f64::NAN, f64::max);
-    let cells = [
-        each(&|peak| format!("{:.1}", peak.work)) + " MiB",
-        each(&|peak| format!("{:.1}", peak.idle)) + " MiB without the work",
-        format!(
-            "the work takes {} MiB at {} M rows",
-            each(&|peak| format!("{:.1}", peak.beyond_idle())),
-            each(&|peak| format!("{:.1}", peak.rows as f64 / 1e6)),
-        ),
-    ];
-    Row::new(&format!("{what} | mib | 64 | 32"), on, most, cells)
+/// Runs a process that does one task, and reads its report.
+pub(super) fn run_child(mut process: Command) -> Result<Measured> {
+    Ok(serde_json::from_str(&crate::output(&mut process)?)?)
 }
 
-/// Bytes without a pattern, the same each time.
-pub(super) fn without_pattern(length: u64) -> Vec<u8> {
-    let next = |state: &u64| {
-        let state = state.wrapping_mul(6_364_136_223_846_793_005);
-        Some(state.wrapping_add(1))
+pub(super) fn row_of_peaks(what: &str, on: &str, peaks: &[Peak]) -> Row {
+    let each = |figure: fn(&Peak) -> f64| {
+        let figures = peaks.iter().map(|peak| format!("{:.1}", figure(peak)));
+        figures.collect::<Vec<_>>().join(" / ")
     };
-    let words = std::iter::successors(Some(1_u64), next).take(length as usize / 8);
-    words
-        .flat_map(|state| (state ^ state >> 33).to_le_bytes())
-        .collect()
+    let beyond_idle = |peak: &Peak| peak.work - peak.idle;
+    let rows = each(|peak| peak.rows as f64 / 1e6);
+    let cells = [
+        each(|peak| peak.work) + " MiB",
+        each(|peak| peak.idle) + " MiB without the work",
+        format!("the work takes {} MiB at {rows} M rows", each(beyond_idle)),
+    ];
+    let most = peaks.iter().map(beyond_idle).fold(f64::NAN, f64::max);
+    Figure::new(what, Mib).goal(64.0, 32.0).row(on, most, cells)
+}
+
+/// Incompressible bytes, the same each time.
+pub(super) fn without_pattern(length: u64) -> Vec<u8> {
+    let mut bytes = vec![0; length as usize];
+    ChaCha8Rng::seed_from_u64(1).fill_bytes(&mut bytes);
+    bytes
 }
 
 fn mib(path: &Path) -> Result<f64> {

@@ -9,7 +9,6 @@ use std::io::{self, BufReader, Read as _, Write as _};
 use std::num::NonZeroUsize;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
-use std::process::Command;
 use std::thread;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -67,25 +66,14 @@ pub struct Measured {
     pub peak_mib: f64,
 }
 
-impl Measured {
-    /// Runs a process that does one task, and reads its report.
-    pub(super) fn of(process: &mut Command) -> Result<Self> {
-        Ok(serde_json::from_str(&crate::output(process)?)?)
-    }
-}
-
 /// Does a task in this process, which must do nothing else: the peak memory is that of the whole process.
 pub fn run(task: &[String]) -> Result<Measured> {
     let words: Vec<&str> = task.iter().map(String::as_str).collect();
     let took = measure(&words)?;
     let status = fs::read_to_string("/proc/self/status")?;
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let peak = peak.and_then(|peak| peak.trim().strip_suffix(" kB"));
-    let kib: f64 = peak.context("/proc/self/status has no VmHWM")?.parse()?;
-    Ok(Measured {
-        took,
-        peak_mib: kib / 1024.0,
-    })
+    let peak = machine::kib(&status, "VmHWM:").context("/proc/self/status has no VmHWM")?;
+    let peak_mib = peak as f64 / 1024.0;
+    Ok(Measured { took, peak_mib })
 }
 
 fn measure(task: &[&str]) -> Result<Took> {
@@ -94,10 +82,8 @@ fn measure(task: &[&str]) -> Result<Took> {
         ["nothing"] => time(|| Ok(())),
         ["open", db] => time(|| open(db)),
         ["create", framing, db, to, ref threads @ ..] => {
-            let threads = threads
-                .first()
-                .map(|threads| threads.parse::<NonZeroUsize>());
-            let (database, threads) = (open(db)?, threads.transpose()?);
+            let threads = threads.first().map(|count| count.parse()).transpose()?;
+            let database = open(db)?;
             time(|| create(&database, framing.parse()?, to.as_ref(), threads))
         }
         ["baseline-create", db, to] => {
@@ -122,15 +108,8 @@ fn measure(task: &[&str]) -> Result<Took> {
                 content: true,
                 ..CreateOptions::default()
             };
-            time(|| {
-                Ok(create_stream(
-                    &database,
-                    &header,
-                    io::sink(),
-                    &options,
-                    &progress,
-                )?)
-            })
+            let digest = || create_stream(&database, &header, io::sink(), &options, &progress);
+            time(|| Ok(digest()?))
         }
         ["check", db] => {
             let (db, options) = (Path::new(db), OpenOptions::default());

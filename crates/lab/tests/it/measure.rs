@@ -1,7 +1,7 @@
 //! Tests the arithmetic of the benchmark.
 
-use lab::bench::measure::{Sides, Took, percentile};
-use lab::bench::report::{Row, rows};
+use lab::bench::measure::{Took, percentile, take_turns};
+use lab::bench::report::{Figure, Unit};
 
 #[test]
 fn medians_are_in_the_middle() {
@@ -13,32 +13,19 @@ fn medians_are_in_the_middle() {
 
 #[test]
 fn sides_take_turns_and_each_begins_once() {
-    let order = std::cell::RefCell::new(String::new());
-    let side = |name: char, seconds| {
-        let order = &order;
-        move || {
-            order.borrow_mut().push(name);
-            let (wall, cpu) = (seconds, 2.0);
-            Ok(Took { wall, cpu })
-        }
-    };
-    let sides = Sides::default()
-        .with("a", side('a', 1.0))
-        .with("b", side('b', 4.0));
-    let measured = sides.run(3).expect("neither fails");
-    assert_eq!(*order.borrow(), "ab".to_owned() + "abbaab");
-    let table = "x | times-as-fast | 2 | 5 | a | b\nx | mib-per-second | - | - | b | b";
-    let [row, rate] =
-        <[Row; 2]>::try_from(rows(&measured, "y", 8.0, table).expect("sound")).expect("two");
+    let (sides, mut order) = (["a", "b"], String::new());
+    let measured = take_turns(&sides, 3, |side| {
+        order += sides[side];
+        let (wall, cpu) = ([1.0, 4.0][side], 2.0);
+        Ok(Took { wall, cpu })
+    });
+    let measured = measured.expect("neither fails");
+    assert_eq!(order, "ab".to_owned() + "abbaab");
+    let figure = Figure::new("x", Unit::TimesAsFast).goal(2.0, 5.0);
+    let row = figure.compare(&measured, [0, 1], "y", 8.0);
+    let rate = Figure::new("x", Unit::MibPerSecond).compare(&measured, [1, 1], "y", 8.0);
     assert_eq!((row.ratio, row.met, row.samples.len()), (4.0, "met", 2));
     assert_eq!(row.bound_by, "2.0 processors busy");
     assert_eq!((rate.ratio, rate.met), (2.0, "informative"));
     assert_eq!(rate.bound_by, "0.5 processors busy; a: 1000.0 ms");
-    for wrong in [
-        "x | times-as-fast | 2 | a | b",
-        "x | more | 2 | 5 | a | b",
-        "x | times-as-fast | 2 | 5 | a | c",
-    ] {
-        assert!(rows(&measured, "y", 8.0, wrong).is_err(), "{wrong}");
-    }
 }
