@@ -41,11 +41,8 @@ pub(crate) fn metadata(sh: &Shell) -> Result<Metadata> {
 
 /// All packages that these options select.
 pub(crate) fn metadata_with(sh: &Shell, options: &[&str]) -> Result<Metadata> {
-    let printed = cmd!(
-        sh,
-        "cargo metadata --format-version 1 --locked {options...}"
-    )
-    .read()?;
+    let metadata = cmd!(sh, "cargo metadata --format-version 1 --locked");
+    let printed = metadata.args(options).read()?;
     serde_json::from_str(&printed).context("cannot read what `cargo metadata` printed")
 }
 

@@ -10,18 +10,14 @@ pub(crate) fn line(text: &str) {
 }
 
 pub(crate) fn heading(text: &str) {
-    line(&bold(&format!("==> {text}")));
+    let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+    if is_plain || !std::io::stdout().is_terminal() {
+        line(&format!("==> {text}"));
+    } else {
+        line(&format!("\u{1b}[1m==> {text}\u{1b}[0m"));
+    }
 }
 
 pub(crate) fn note(text: &str) {
     line(&format!("    {text}"));
-}
-
-fn bold(text: &str) -> String {
-    let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-    if plain || !std::io::stdout().is_terminal() {
-        text.to_owned()
-    } else {
-        format!("\u{1b}[1m{text}\u{1b}[0m")
-    }
 }

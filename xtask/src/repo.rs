@@ -1,7 +1,7 @@
 //! Finds the repository, lists and searches its files, and starts this program in the right environment.
 
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::{env, iter};
 
@@ -20,13 +20,11 @@ const ROOT: &str = "XTASK_ROOT";
 /// Some build scripts read these variables, and cargo would build all that depends on them again for each other checkout, and
 /// after each direct call of cargo.
 pub(crate) fn prepare_environment() -> Result<()> {
-    let names = env::vars_os().map(|(name, _)| name);
-    let of_package: Vec<_> = names
-        .filter(|name| {
-            let name = name.to_string_lossy();
-            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
-        })
-        .collect();
+    let mut of_package: Vec<_> = env::vars_os().map(|(name, _)| name).collect();
+    of_package.retain(|name| {
+        let name = name.to_string_lossy();
+        name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+    });
     if of_package.is_empty() {
         return Ok(());
     }
@@ -58,11 +56,9 @@ pub(crate) fn start_with_checks() -> Result<()> {
 /// The path is found at run time: a shared target directory may have this program from another checkout.
 pub(crate) fn root() -> Result<PathBuf> {
     let of_package = env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
-    let root = match of_package.as_deref().and_then(Path::parent) {
-        Some(root) => Some(root.to_owned()),
-        None => env::var_os(ROOT).map(PathBuf::from),
-    };
-    root.context("cannot find the repository: start this as `cargo xtask`")
+    let root = of_package.and_then(|package| Some(package.parent()?.to_owned()));
+    root.or_else(|| env::var_os(ROOT).map(PathBuf::from))
+        .context("cannot find the repository: start this as `cargo xtask`")
 }
 
 /// Runs commands at the [`root`].
@@ -84,11 +80,8 @@ pub(crate) fn search(sh: &Shell, pattern: &[&str], files: &[&str]) -> Result<Str
 
 /// The files that git would commit and that match a pattern, with their text.
 pub(crate) fn read(sh: &Shell, pattern: &str) -> Result<Vec<(String, String)>> {
-    let listed = cmd!(
-        sh,
-        "git ls-files --cached --others --exclude-standard {pattern}"
-    )
-    .read()?;
+    let listed = cmd!(sh, "git ls-files --cached --others --exclude-standard");
+    let listed = listed.arg(pattern).read()?;
     // Git still lists a file whose deletion is not committed.
     let files = listed.lines().filter(|path| sh.path_exists(path));
     files

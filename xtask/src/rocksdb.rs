@@ -1,10 +1,8 @@
 //! The compilation of RocksDB's C++, which takes minutes in which cargo prints nothing.
 
-use std::ffi::OsString;
-use std::fs;
 use std::path::Path;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::Result;
 
@@ -47,17 +45,12 @@ pub(crate) fn report_progress() {
 fn compiled(builds: &Path) -> Option<usize> {
     let mut largest = None;
     for build in fs::read_dir(builds).ok()?.flatten() {
-        let output = build.path().join("out");
-        let is_rocksdb = build
-            .file_name()
-            .to_string_lossy()
-            .starts_with("librocksdb-sys-");
+        let (name, output) = (build.file_name(), build.path().join("out"));
+        let is_rocksdb = name.to_string_lossy().starts_with("librocksdb-sys-");
         if is_rocksdb && output.is_dir() && !output.join("librocksdb.a").exists() {
             let files = fs::read_dir(output).ok()?.flatten();
-            let is_object = |name: OsString| name.to_string_lossy().ends_with(".o");
-            largest = largest.max(Some(
-                files.filter(|file| is_object(file.file_name())).count(),
-            ));
+            let objects = files.filter(|file| file.path().extension() == Some("o".as_ref()));
+            largest = largest.max(Some(objects.count()));
         }
     }
     largest

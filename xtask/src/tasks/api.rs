@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use public_api::Builder;
-use xshell::{Shell, cmd};
+use xshell::cmd;
 
 use crate::{cargo, print, repo};
 
@@ -48,18 +48,12 @@ pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     }
     ensure!(failed.is_empty(), "{}", failed.join("\n"));
     if !check {
-        write_program(&sh, profile)?;
+        // The tests that compare the listings of the program and its metrics can also write them.
+        let selection = [cargo::QUICK, "--workspace", "--profile", profile];
+        let only = ["--bins", "--tests", "--", "the_listing"];
+        let test = cmd!(sh, "cargo test --quiet --locked {selection...} {only...}");
+        test.env(released::WRITE, "1").run()?;
     }
-    Ok(())
-}
-
-/// Writes the listings of the program and its metrics: the tests that compare them can also write them.
-fn write_program(sh: &Shell, profile: &str) -> Result<()> {
-    let selection = [cargo::QUICK, "--workspace", &format!("--profile={profile}")];
-    let only = ["--bins", "--tests", "--", "the_listing"];
-    cmd!(sh, "cargo test --quiet --locked {selection...} {only...}")
-        .env(released::WRITE, "1")
-        .run()?;
     Ok(())
 }
 

@@ -28,13 +28,8 @@ const RELEASED_PROGRAMS: [&str; 2] = ["bcd5af7", "c21cae8"];
 
 /// Runs the tests that use a node's own database with [`MANY_THREADS`], and then the examples.
 pub(crate) fn run(sh: &Shell) -> Result<()> {
-    let build = [
-        cargo::QUICK,
-        "--locked",
-        "--release",
-        "--features",
-        MANY_THREADS,
-    ];
+    let features = format!("--features={MANY_THREADS}");
+    let build = [cargo::QUICK, "--locked", "--release", &features];
     let tests = ["--package", "snapshot-store", "--test", "it"];
     let messages = ["--no-run", "--message-format", "json-render-diagnostics"];
     let messages = cmd!(sh, "cargo test {build...} {tests...} {messages...}").read()?;
@@ -58,11 +53,8 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     let [.., newest] = PROMETHEUS;
     print::note("programs written against released commits");
     run_package(sh, RELEASED, newest, &RELEASED_PROGRAMS)?;
-    let manifest = ["--manifest-path", "examples/node/Cargo.toml"];
-    let linked = cmd!(
-        sh,
-        "cargo tree --locked --edges normal --prefix none {manifest...}"
-    );
+    let linked = cmd!(sh, "cargo tree --locked --edges normal --prefix none");
+    let linked = linked.arg(format!("--manifest-path={EXAMPLE}/Cargo.toml"));
     ensure!(
         !linked.read()?.contains("snapshot-trust"),
         "a node that does not ask for blob IDs links what computes them: it belongs behind a feature"
@@ -82,11 +74,8 @@ fn run_package(sh: &Shell, directory: &str, prometheus: &str, programs: &[&str])
         cmd!(sh, "cargo update {manifest...} {update...}").run()?;
     }
     for program in programs {
-        cmd!(
-            sh,
-            "cargo run --quiet --locked {manifest...} --bin {program}"
-        )
-        .run()?;
+        let run = cmd!(sh, "cargo run --quiet --locked {manifest...}");
+        run.args(["--bin", program]).run()?;
     }
     Ok(())
 }
@@ -103,13 +92,9 @@ fn library(messages: &str) -> Result<PathBuf> {
         .lines()
         .filter_map(|line| serde_json::from_str::<Executed>(line).ok());
     let rocksdb = executed.find(|script| script.package_id.contains("librocksdb-sys"));
-    let dir = rocksdb
-        .context("cargo did not say where it built RocksDB")?
-        .out_dir;
-    ensure!(
-        dir.join("librocksdb.a").is_file(),
-        "there is no librocksdb.a in {}",
-        dir.display()
-    );
+    let rocksdb = rocksdb.context("cargo did not say where it built RocksDB")?;
+    let dir = rocksdb.out_dir;
+    let is_built = dir.join("librocksdb.a").is_file();
+    ensure!(is_built, "there is no librocksdb.a in {}", dir.display());
     Ok(dir)
 }

@@ -27,8 +27,8 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn simulate(arguments: &Arguments) -> Result<()> {
-    let command = [OsString::from("simulate")];
-    run("reference-node", &[], command.iter().chain(&arguments.rest))
+    let arguments = [&["simulate".into()], &arguments.rest[..]].concat();
+    run("reference-node", &[], &arguments)
 }
 
 pub(crate) fn faults(arguments: &Arguments) -> Result<()> {
@@ -43,23 +43,15 @@ pub(crate) fn bench(arguments: &Arguments) -> Result<()> {
     setup::run(Install::Ask, &[])?;
     let sh = repo::shell()?;
     // `--profile release`, so that RocksDB is compiled for both kinds of benchmarks at once.
-    Ok(cmd!(
-        sh,
-        "cargo bench {OPTIMIZED} {FAIR} --locked --workspace --profile release --bench *"
-    )
-    .run()?)
+    let selection = ["--workspace", "--profile=release", "--bench=*"];
+    Ok(cmd!(sh, "cargo bench {OPTIMIZED} {FAIR} --locked {selection...}").run()?)
 }
 
-fn run<'a>(
-    program: &str,
-    options: &[&str],
-    arguments: impl IntoIterator<Item = &'a OsString>,
-) -> Result<()> {
+fn run(program: &str, options: &[&str], arguments: &[OsString]) -> Result<()> {
     setup::run(Install::Ask, &[])?;
     print::heading("build");
     // The whole workspace is always selected: with a smaller selection, cargo may compile RocksDB again.
-    let mut selection = vec!["--workspace", "--bins"];
-    selection.extend(options);
+    let selection = [&["--workspace", "--bins"], options].concat();
     let program = build(&repo::shell()?, &selection)?.join(program);
     // The program runs in the user's directory, as its arguments may have relative paths.
     let here = Shell::new()?;

@@ -36,11 +36,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut random = ChaCha8Rng::seed_from_u64(options.seed);
     let cases: Vec<Case> = (0..options.count).map(|_| case(&mut random)).collect();
     let theirs = encode(&sh, &cases)?;
+    let (ids, count) = (theirs.lines().count(), cases.len());
     ensure!(
-        theirs.lines().count() == cases.len(),
-        "the released encoder gave {} IDs for {} blobs",
-        theirs.lines().count(),
-        cases.len()
+        ids == count,
+        "the released encoder gave {ids} IDs for {count} blobs"
     );
     for (index, (case, theirs)) in cases.iter().zip(theirs.lines()).enumerate() {
         let (ours, length, shards) = (case.blob_id()?, case.blob.len(), case.shards);
@@ -54,8 +53,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let longest = cases.iter().map(|case| case.blob.len()).max();
     let mainnet = cases.iter().filter(|case| case.shards == 1000).count();
     print::note(&format!(
-        "{} blobs of up to {} bytes have the same IDs, {mainnet} of them for 1000 shards",
-        cases.len(),
+        "{count} blobs of up to {} bytes have the same IDs, {mainnet} of them for 1000 shards",
         longest.unwrap_or_default()
     ));
     Ok(())

@@ -56,16 +56,11 @@ pub(crate) fn update(root: &Path, name: &str, offered: &str, write: bool) -> Res
 /// Returns the lines of the listing `name` that `text`, the file of corrections, permits to remove.
 fn corrections<'a>(text: &'a str, name: &str) -> Result<BTreeSet<&'a str>, String> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
-    let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
+    let mut lines = lines.filter(|line| !line.is_empty()).peekable();
+    let is_reason = |line: &&str| line.starts_with(' ');
     let mut corrected = BTreeSet::new();
-    for (index, line) in lines.iter().enumerate() {
-        if line.starts_with(' ') {
-            continue;
-        }
-        if !lines
-            .get(index + 1)
-            .is_some_and(|next| next.starts_with(' '))
-        {
+    while let Some(line) = lines.find(|line| !is_reason(line)) {
+        if lines.next_if(is_reason).is_none() {
             return Err(format!("{CORRECTED}: no reason is given below `{line}`"));
         }
         corrected.extend(line.strip_prefix(name).and_then(|l| l.strip_prefix(": ")));
@@ -114,10 +109,7 @@ fn closed<'a>(listed: &'a str, line: &str) -> Option<&'a str> {
     let member = member_of(line)?;
     let (owner, _) = member.rsplit_once("::")?;
     // A member whose line has changed is reported as missing already.
-    if listed
-        .lines()
-        .any(|line| member_of(line).as_ref() == Some(&member))
-    {
+    if listed.lines().filter_map(member_of).any(|it| it == member) {
         return None;
     }
     let field = format!("pub {owner}::");
@@ -172,10 +164,8 @@ mod tests {
             "pub struct a::New",
             "pub a::New::field: u8",
         ] {
-            assert_eq!(
-                broken_by(&format!("{LISTED}{line}\n")),
-                Vec::<String>::new()
-            );
+            let broken = broken_by(&format!("{LISTED}{line}\n"));
+            assert_eq!(broken, Vec::<String>::new());
         }
         for (line, owner) in [
             ("pub a::Closed::Two", "pub enum a::Closed"),

@@ -25,21 +25,13 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
             let code = text.split("\n#[cfg(test)]").next().unwrap_or(text);
             let file = file.strip_suffix(".rs").unwrap_or(file);
             let names = file.strip_suffix("/mod").unwrap_or(file).split('/');
-            let module = names
-                .filter(|name| !["lib", "main"].contains(name))
-                .collect();
-            let files = crates.entry(name).or_default();
+            let module = names.filter(|name| !["lib", "main"].contains(name));
+            let entry = crates.entry(name).or_default().entry(module.collect());
             // `lib.rs` comes before `main.rs`, which imports it as another crate and is left out.
-            files
-                .entry(module)
-                .or_insert_with(|| File::read(path, code));
+            entry.or_insert_with(|| File::read(path, code));
         }
     }
-    let mut mistakes = Vec::new();
-    for import in crates.values().flat_map(circles) {
-        mistakes.push(format!("{import}: part of a circle"));
-    }
-    Ok(mistakes)
+    Ok(crates.values().flat_map(circles).collect())
 }
 
 struct File<'a> {
@@ -156,8 +148,8 @@ fn circles(files: &BTreeMap<Names<'_>, File<'_>>) -> Vec<String> {
         let count = arrows.len();
         arrows.retain(|arrow| to.contains(arrow.0) && from.contains(arrow.1));
         if arrows.len() == count {
-            let words = arrows.iter().map(|(from, to)| format!("{from} -> {to}"));
-            return words.collect();
+            let mistake = |(from, to)| format!("{from} -> {to}: part of a circle");
+            return arrows.into_iter().map(mistake).collect();
         }
     }
 }

@@ -57,17 +57,15 @@ fn map(document: &str) -> BTreeMap<&str, Vec<&str>> {
     arrows.collect()
 }
 
-/// Adds a crate and everything that the arrows from it lead to. A crate may use itself: tests do so to turn features on.
-fn reach<'a>(
-    map: &BTreeMap<&'a str, Vec<&'a str>>,
-    from: &'a str,
-    reached: &mut BTreeSet<&'a str>,
-) {
-    if reached.insert(from) {
-        for &next in map.get(from).into_iter().flatten() {
-            reach(map, next, reached);
+/// Whether arrows lead from one crate to another. A crate may use itself: tests do so to turn features on.
+fn reaches(map: &BTreeMap<&str, Vec<&str>>, from: &str, to: &str) -> bool {
+    let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+    while let Some(name) = next.pop() {
+        if seen.insert(name) {
+            next.extend(map.get(name).into_iter().flatten());
         }
     }
+    seen.contains(to)
 }
 
 fn judge(map: &BTreeMap<&str, Vec<&str>>, package: &Package) -> Vec<String> {
@@ -76,12 +74,10 @@ fn judge(map: &BTreeMap<&str, Vec<&str>>, package: &Package) -> Vec<String> {
     if !map.contains_key(name) {
         mistakes.push(format!("{name}: not on the map in {DOCUMENT}"));
     }
-    let mut permitted = BTreeSet::new();
-    reach(map, name, &mut permitted);
     for dependency in &package.dependencies {
         let used = dependency.name.as_str();
         let is_permitted = if dependency.path.is_some() {
-            permitted.contains(used)
+            reaches(map, name, used)
         } else if dependency.kind.as_deref() == Some("dev") {
             true
         } else if name == "snapshot-format" {

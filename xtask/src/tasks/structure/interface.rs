@@ -23,14 +23,11 @@ struct Item<'a> {
 impl<'a> Item<'a> {
     fn read(is_of_hook: bool, line: &'a str) -> Self {
         let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
-        let words = line
-            .split(|c| !is_part(c))
-            .map(|word| word.trim_end_matches(':'));
+        let words = line.split(|c| !is_part(c));
+        let words = words.map(|word| word.trim_end_matches(':'));
         let paths = words.filter(|word| word.contains("::") && !word.starts_with(':'));
-        Self {
-            is_of_hook,
-            paths: paths.collect(),
-        }
+        let paths = paths.collect();
+        Self { is_of_hook, paths }
     }
 
     /// Whether a program that has the hook and values of these types can use the item.
