@@ -223,8 +223,7 @@ impl<'a> Fields<'a> {
     fn u64(&mut self) -> Option<u64> {
         let mut value = 0;
         for shift in (0..u64::BITS).step_by(7) {
-            let (byte, rest) = self.0.split_first()?;
-            self.0 = rest;
+            let byte = self.0.split_off_first()?;
             let bits = u64::from(byte & 0x7f);
             if bits << shift >> shift != bits {
                 return None;
@@ -244,9 +243,7 @@ impl<'a> Fields<'a> {
     /// Bytes preceded by their number.
     fn slice(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.u32()?).ok()?;
-        let (slice, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
-        Some(slice)
+        self.0.split_off(..length)
     }
 
     /// Tags and slices, up to the tag `end`.

@@ -22,10 +22,8 @@ pub fn opened_for_writing(dir: &Path) -> Option<&'static str> {
 /// directory `dir` was last opened.
 pub(crate) fn reported_logs(dir: &Path) -> BTreeSet<u64> {
     // From `DBImpl::RecoverLogFiles` and `FlushJob::WriteLevel0Table`.
-    reported_numbers(
-        &dir.join("LOG"),
-        &["Recovering log #", " with next log file: "],
-    )
+    let words = ["Recovering log #", " with next log file: "];
+    reported_numbers(&dir.join("LOG"), &words)
 }
 
 /// The sequence numbers that ingested table files took, according to RocksDB's reports since the database was created.
@@ -79,10 +77,8 @@ fn report_lines(report: &Path) -> Option<(bool, impl Iterator<Item = String> + u
 
 /// The numbers that follow one of `words` in a report. RocksDB 8.10 and 11.8 use the same words.
 fn reported_numbers(report: &Path, words: &[&str]) -> BTreeSet<u64> {
-    let lines = report_lines(report)
-        .into_iter()
-        .flat_map(|(_, lines)| lines);
-    let numbers = lines.filter_map(|line| {
+    let lines = report_lines(report).map(|(_, lines)| lines);
+    let numbers = lines.into_iter().flatten().filter_map(|line| {
         let (_, rest) = words.iter().find_map(|words| line.split_once(words))?;
         let end = rest.find(|it: char| !it.is_ascii_digit());
         rest[..end.unwrap_or(rest.len())].parse().ok()

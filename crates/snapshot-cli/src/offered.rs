@@ -17,10 +17,8 @@ fn the_listing_has_all_that_the_command_line_offers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut cli = cmd::command();
     cli.build();
-    let lines: BTreeSet<String> = iter::once(&cli)
-        .chain(cli.get_subcommands())
-        .flat_map(lines)
-        .collect();
+    let commands = iter::once(&cli).chain(cli.get_subcommands());
+    let lines: BTreeSet<String> = commands.flat_map(lines).collect();
     let listing: String = lines.iter().map(|line| format!("{line}\n")).collect();
     if let Err(error) = released::hold(&root, "blob-snapshot", &listing) {
         panic!("{error}");
@@ -78,10 +76,7 @@ fn forms(arg: &Arg) -> Vec<String> {
         if values.is_empty() {
             values.push(" VALUE".to_owned());
         }
-        if arg
-            .get_num_args()
-            .is_some_and(|range| range.max_values() > 1)
-        {
+        if arg.get_num_args().is_some_and(|it| it.max_values() > 1) {
             values.push(" VALUE VALUE".to_owned());
         }
         if let Some(delimiter) = arg.get_value_delimiter() {

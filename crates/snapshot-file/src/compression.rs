@@ -193,10 +193,8 @@ impl OutputFile {
     ///
     /// Those of [`AtomicFile::create`], or if there is no memory for a compressor.
     pub fn create(path: &Path, replace: Replace) -> Result<Self, PublishError> {
-        Self::over(
-            AtomicFile::create(path, replace)?,
-            is_named_compressed(path),
-        )
+        let file = AtomicFile::create(path, replace)?;
+        Self::over(file, is_named_compressed(path))
     }
 
     /// Writes to `file`, compressed or not.
@@ -240,7 +238,11 @@ impl OutputFile {
     pub fn finish(self) -> Result<AtomicFile, PublishError> {
         match self.0 {
             Written::Plain(file) => Ok(file),
-            Written::Zstd(encoder) => encoder.finish().map_err(publish_error),
+            // An I/O error of an `AtomicFile` contains its `PublishError`.
+            Written::Zstd(encoder) => encoder.finish().map_err(|error| {
+                let fail = PublishError::io("compress", Path::new("the output"));
+                error.downcast().unwrap_or_else(fail)
+            }),
         }
     }
 
@@ -275,12 +277,6 @@ pub fn is_named_compressed(path: &Path) -> bool {
         .is_some_and(|end| end.eq_ignore_ascii_case(EXTENSION))
 }
 
-/// Takes the [`PublishError`] out of an I/O error of an [`AtomicFile`].
-fn publish_error(error: io::Error) -> PublishError {
-    let fail = PublishError::io("compress", Path::new("the output"));
-    error.downcast().unwrap_or_else(fail)
-}
-
 /// A compression that is neither read nor written. It is recognised only so that a message can name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -300,54 +296,49 @@ impl Foreign {
     /// The compression whose files begin with these four bytes.
     #[must_use]
     pub fn of_magic(magic: [u8; 4]) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|foreign| magic.starts_with(foreign.facts().magic))
+        match magic {
+            // The third byte is its only method, deflate.
+            [0x1f, 0x8b, 0x08, _] => Some(Self::Gzip),
+            [b'B', b'Z', b'h', _] => Some(Self::Bzip2),
+            [0xfd, b'7', b'z', b'X'] => Some(Self::Xz),
+            [0x04, 0x22, 0x4d, 0x18] => Some(Self::Lz4),
+            [b'P', b'K', 0x03, 0x04] => Some(Self::Zip),
+            _ => None,
+        }
     }
 
     /// The compression that the extension of a file stands for, in upper or lower case.
     #[must_use]
     pub fn of_name(path: &Path) -> Option<Self> {
-        let end = path.extension()?.to_str()?.to_ascii_lowercase();
-        Self::ALL
-            .into_iter()
-            .find(|foreign| foreign.facts().extensions.contains(&end.as_str()))
+        match &*path.extension()?.to_str()?.to_ascii_lowercase() {
+            "gz" | "gzip" | "tgz" => Some(Self::Gzip),
+            "bz2" | "bzip2" => Some(Self::Bzip2),
+            "xz" | "lzma" => Some(Self::Xz),
+            "lz4" => Some(Self::Lz4),
+            "zip" => Some(Self::Zip),
+            _ => None,
+        }
     }
 
     /// The name of the compression.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        self.facts().name
+        self.name_and_decompressor().0
     }
 
     /// The command that decompresses a file to standard output.
     #[must_use]
     pub const fn decompressor(self) -> &'static str {
-        self.facts().decompressor
+        self.name_and_decompressor().1
     }
 
-    const fn facts(self) -> Facts {
-        let (name, decompressor, magic, extensions): (_, _, &[u8], &[_]) = match self {
-            // The third byte is its only method, deflate.
-            Self::Gzip => ("gzip", "gzip -dc", b"\x1f\x8b\x08", &["gz", "gzip", "tgz"]),
-            Self::Bzip2 => ("bzip2", "bzip2 -dc", b"BZh", &["bz2", "bzip2"]),
-            Self::Xz => ("xz", "xz -dc", b"\xfd7zX", &["xz", "lzma"]),
-            Self::Lz4 => ("lz4", "lz4 -dc", b"\x04\x22\x4d\x18", &["lz4"]),
-            Self::Zip => ("zip", "unzip -p", b"PK\x03\x04", &["zip"]),
-        };
-        Facts {
-            name,
-            decompressor,
-            magic,
-            extensions,
+    const fn name_and_decompressor(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Gzip => ("gzip", "gzip -dc"),
+            Self::Bzip2 => ("bzip2", "bzip2 -dc"),
+            Self::Xz => ("xz", "xz -dc"),
+            Self::Lz4 => ("lz4", "lz4 -dc"),
+            Self::Zip => ("zip", "unzip -p"),
         }
     }
-}
-
-struct Facts {
-    name: &'static str,
-    decompressor: &'static str,
-    /// The first bytes of its files.
-    magic: &'static [u8],
-    extensions: &'static [&'static str],
 }

@@ -56,10 +56,8 @@ impl ArtifactName {
     /// Parses a file name; `None` if it is not exactly such a name.
     #[must_use]
     pub fn parse(file_name: &str) -> Option<Self> {
-        let (name, unfinished) = match file_name.strip_suffix(UNFINISHED_SUFFIX) {
-            Some(name) => (name, true),
-            None => (file_name, false),
-        };
+        let stem = file_name.strip_suffix(UNFINISHED_SUFFIX);
+        let (name, unfinished) = (stem.unwrap_or(file_name), stem.is_some());
         ArtifactKind::ALL.into_iter().find_map(|kind| {
             let (prefix, suffix) = kind.affixes();
             let digits = name.strip_prefix(prefix)?.strip_suffix(suffix)?;
@@ -128,11 +126,10 @@ fn renamed(snapshot: &Path, rename: impl FnOnce(&str, &str) -> String) -> PathBu
 impl std::fmt::Display for ArtifactName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (prefix, suffix) = self.kind.affixes();
-        let unfinished = if self.unfinished {
-            UNFINISHED_SUFFIX
-        } else {
-            ""
-        };
-        write!(f, "{prefix}{}{suffix}{unfinished}", self.epoch)
+        write!(f, "{prefix}{}{suffix}", self.epoch)?;
+        if self.unfinished {
+            f.write_str(UNFINISHED_SUFFIX)?;
+        }
+        Ok(())
     }
 }

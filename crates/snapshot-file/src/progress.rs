@@ -112,10 +112,8 @@ impl Progress {
     /// Details about the stage, such as "from 2 sources". Most stages have none.
     #[must_use]
     pub fn detail(&self) -> String {
-        self.detail
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        let detail = self.detail.lock().unwrap_or_else(PoisonError::into_inner);
+        detail.clone()
     }
 
     /// Sets the details about the current stage.

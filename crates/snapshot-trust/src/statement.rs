@@ -281,11 +281,7 @@ pub struct Difference {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            field,
-            expected,
-            got,
-        } = self;
+        let (field, expected, got) = (self.field, &self.expected, &self.got);
         write!(f, "`{field}` is {got}, expected {expected}")
     }
 }

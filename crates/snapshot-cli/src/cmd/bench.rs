@@ -261,11 +261,8 @@ impl FurtherSteps<'_> {
             })?;
             let compressed = fs::metadata(&path)?.len();
             let ((), decompress) = self.measure("decompressing", |progress| {
-                copy(
-                    zstd::Decoder::new(File::open(&path)?)?,
-                    io::sink(),
-                    progress,
-                )?;
+                let decoder = zstd::Decoder::new(File::open(&path)?)?;
+                copy(decoder, io::sink(), progress)?;
                 let (got, size) = (progress.done(), self.snapshot.size);
                 if got == size {
                     return Ok(());

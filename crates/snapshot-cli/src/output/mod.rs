@@ -147,10 +147,9 @@ impl Output {
     /// Prints a line of text before the rest of the result is known. With `--json`, the final object includes it.
     pub(crate) fn line(&mut self, line: impl Display) -> Result<()> {
         if self.is_json {
-            Ok(())
-        } else {
-            self.print(&line)
+            return Ok(());
         }
+        self.print(&line)
     }
 
     /// Prints a document that is always JSON, on one line. A reader that closes the pipe has only a part: an error.

@@ -77,7 +77,8 @@ impl SymbolEncoder {
 pub(super) struct SymbolHasher {
     shape: Shape,
     encoder: SymbolEncoder,
-    partial: PartialLeaves,
+    /// The leaves of symbols that arrive in pieces; empty between two codewords.
+    partial: Vec<State>,
 }
 
 impl SymbolHasher {
@@ -85,7 +86,7 @@ impl SymbolHasher {
         Self {
             shape,
             encoder,
-            partial: PartialLeaves::default(),
+            partial: Vec::new(),
         }
     }
 
@@ -107,8 +108,20 @@ impl SymbolHasher {
             return Some(leaves.finish());
         }
         let encoded = self.encoder.encode(piece.len(), originals.clone());
-        self.partial.push(count, originals, encoded.recovery_iter());
-        (piece.end == self.shape.symbol).then(|| self.partial.finish())
+        if self.partial.is_empty() {
+            let mut state = params().to_state();
+            state.update(&[LEAF]);
+            self.partial.resize(count, state);
+        }
+        let mut states = self.partial.iter_mut();
+        // `zip` asks `originals` before `states`, so that it takes no state for which there is no piece.
+        let originals = originals.zip(&mut states);
+        update_many(originals.map(|(piece, state)| (state, piece)));
+        update_many(states.zip(encoded.recovery_iter()));
+        (piece.end == self.shape.symbol).then(|| {
+            let states = self.partial.drain(..);
+            states.map(|state| to_hash(&state.finalize())).collect()
+        })
     }
 }
 
@@ -176,38 +189,6 @@ impl Nodes {
     }
 }
 
-/// Hashes leaves whose contents arrive in pieces.
-#[derive(Default)]
-struct PartialLeaves(Vec<State>);
-
-impl PartialLeaves {
-    /// Adds a piece to each of `count` leaves: those of the original symbols come first, then those of the recovery
-    /// symbols.
-    fn push<'a, 'b>(
-        &mut self,
-        count: usize,
-        originals: impl Iterator<Item = &'a [u8]>,
-        recovery: impl Iterator<Item = &'b [u8]>,
-    ) {
-        if self.0.is_empty() {
-            let mut state = params().to_state();
-            state.update(&[LEAF]);
-            self.0.resize(count, state);
-        }
-        let mut states = self.0.iter_mut();
-        // `zip` asks `originals` before `states`, so that it takes no state for which there is no piece.
-        let originals = originals.zip(&mut states);
-        update_many(originals.map(|(piece, state)| (state, piece)));
-        update_many(states.zip(recovery));
-    }
-
-    /// Returns the hashes of all leaves. The next piece starts new leaves.
-    fn finish(&mut self) -> Vec<Hash> {
-        let states = self.0.drain(..);
-        states.map(|state| to_hash(&state.finalize())).collect()
-    }
-}
-
 /// Computes the next level of several trees at once. `level` has `width` nodes of each tree, the next one half as many.
 pub(super) fn parents(level: &[Hash], width: usize) -> Vec<Hash> {
     let mut nodes = Nodes::new(2 * ABSENT.len(), level.len().div_ceil(2));
@@ -266,24 +247,6 @@ mod tests {
             ),
         ] {
             assert_eq!(root_of(contents), expected, "{contents:?}");
-        }
-    }
-
-    #[test]
-    fn leaves_in_pieces_are_the_same_leaves() {
-        let contents: Vec<Vec<u8>> = (0..7).map(|byte| vec![byte; 700]).collect();
-        let mut partial = PartialLeaves::default();
-        for _ in 0..2 {
-            for range in [0..256, 256..300, 300..700] {
-                let mut pieces = contents
-                    .iter()
-                    .filter_map(|content| content.get(range.clone()));
-                let first: Vec<&[u8]> = pieces.by_ref().take(3).collect();
-                partial.push(contents.len(), first.into_iter(), pieces);
-            }
-            let mut whole = Nodes::new(700, contents.len());
-            contents.iter().for_each(|content| whole.push_leaf(content));
-            assert_eq!(partial.finish(), whole.finish());
         }
     }
 }
