@@ -9,8 +9,9 @@ use std::{fmt, io};
 
 use serde::Serialize;
 use snapshot_format::{
-    BlobId, ContentDigest, ContentHasher, Epoch, ObjectId, PerObjectBlobInfo,
-    PerObjectPooledBlobInfo, PerTable, Record, StoragePoolInfo, Table, ValueError,
+    BlobId, ContentDigest, ContentHasher, Epoch, FormatVersion, InvalidBlob, ObjectId,
+    PerObjectBlobInfo, PerObjectPooledBlobInfo, PerTable, Record, StoragePoolInfo, Table,
+    ValueError,
 };
 
 use crate::objects::{Item, SORT_BUDGET, Sorted, Sorter, groups};
@@ -37,7 +38,7 @@ pub struct CheckOptions {
 pub struct CheckReport {
     /// Rows of the three tables of a snapshot.
     pub rows: PerTable<u64>,
-    /// The digest of these rows; absent if a snapshot could not hold one of them.
+    /// The content digest of a snapshot of these rows; absent if a snapshot could not hold one of them.
     pub content: Option<ContentDigest>,
     /// Rows of `aggregate_blob_info`.
     pub aggregate_rows: u64,
@@ -64,11 +65,30 @@ pub fn check(
     database: &Database,
     options: &CheckOptions,
     progress: &Progress,
+    on_violation: impl FnMut(&Violation),
+) -> Result<CheckReport, CheckError> {
+    check_versioned(database, options, FormatVersion::V1, progress, on_violation)
+}
+
+/// As [`check`], with the content digest of a snapshot of `version`.
+///
+/// # Errors
+///
+/// As [`check`].
+pub fn check_versioned(
+    database: &Database,
+    options: &CheckOptions,
+    version: FormatVersion,
+    progress: &Progress,
     mut on_violation: impl FnMut(&Violation),
 ) -> Result<CheckReport, CheckError> {
     require_files(database)?;
     progress.begin(database.estimated_counts().total());
+    let mut content = ContentHasher::new();
+    content.item(&snapshot_format::Item::Version(version));
     let mut run = Run {
+        version,
+        content: Some(content),
         database,
         options,
         progress,
@@ -77,7 +97,10 @@ pub fn check(
     };
     let checked = run.objects().and_then(|sorted| run.aggregate(&sorted));
     match checked.and_then(|()| run.cursors()) {
-        Ok(()) => Ok(run.report),
+        Ok(()) => Ok(CheckReport {
+            content: run.content.map(ContentHasher::finish),
+            ..run.report
+        }),
         Err(Cause::Scan(source)) => {
             let path = database.path().to_path_buf();
             Err(CheckError::Scan { path, source })
@@ -119,6 +142,9 @@ struct Run<'a> {
     database: &'a Database,
     options: &'a CheckOptions,
     progress: &'a Progress,
+    version: FormatVersion,
+    /// `None` after a row that a snapshot cannot hold.
+    content: Option<ContentHasher>,
     report: CheckReport,
     on_violation: &'a mut dyn FnMut(&Violation),
 }
@@ -275,7 +301,6 @@ impl Run<'_> {
     fn objects(&mut self) -> Result<Sorted, Cause> {
         let mut sorter = Sorter::new(&self.options.scratch, SORT_BUDGET);
         let mut pools = Pools::new();
-        let mut content = Some(ContentHasher::new());
         for table in Table::ALL {
             let family = ColumnFamily::from(table);
             let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
@@ -287,11 +312,11 @@ impl Run<'_> {
                     Ok(row) => row,
                     Err(problem) => {
                         self.found(family, key, problem);
-                        content = None;
+                        self.content = None;
                         continue;
                     }
                 };
-                if let Some(content) = &mut content {
+                if let Some(content) = &mut self.content {
                     content.row(table, &id, value);
                 }
                 let object = match record {
@@ -309,7 +334,6 @@ impl Run<'_> {
                 }
             }
         }
-        self.report.content = content.map(ContentHasher::finish);
         Ok(sorter.finish()?)
     }
 
@@ -423,9 +447,22 @@ impl Run<'_> {
             BlobInfo::V1(row) => row.into(),
             BlobInfo::V2(row) => row,
         };
-        let BlobInfoV2::Valid(row) = info else {
-            self.report.invalid_rows += 1;
-            return;
+        let row = match info {
+            BlobInfoV2::Valid(row) => row,
+            BlobInfoV2::Invalid { epoch, event } => {
+                self.report.invalid_rows += 1;
+                if let Some(content) = &mut self.content
+                    && self.version.has_marks()
+                {
+                    let mark = InvalidBlob {
+                        blob_id: *blob_id,
+                        epoch,
+                        event_id: event,
+                    };
+                    content.item(&snapshot_format::Item::Mark(mark));
+                }
+                return;
+            }
         };
         let counts = [
             row.count_deletable_total,
@@ -494,6 +531,7 @@ impl AggregateRows<'_> {
                 (Ok(_), Err(error)) => Problem::Value(error),
             };
             run.found(FAMILY, key, problem);
+            run.content.take_if(|_| run.version.has_marks());
         }
         Ok(())
     }

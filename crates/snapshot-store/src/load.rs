@@ -1,4 +1,4 @@
-//! Loads only the three tables of a snapshot into a new database, to measure the least that a restore takes. A node
+//! Loads only the rows of a snapshot into a new database, to measure the least that a restore takes. A node
 //! cannot resume from such a database: use [`mod@crate::restore`] for that.
 
 use std::fs;
@@ -22,7 +22,8 @@ pub struct LoadSummary {
 
 /// Loads the snapshot file `snapshot` into a new database in the directory `dir`, which must not exist.
 ///
-/// `progress` starts over with each stage.
+/// The marks of a version 2 snapshot are loaded too, as the only rows of `aggregate_blob_info`. `progress` starts over
+/// with each stage.
 ///
 /// # Errors
 ///

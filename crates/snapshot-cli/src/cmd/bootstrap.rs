@@ -52,7 +52,7 @@ pub(crate) struct BootstrapArgs {
     /// Find and prove the snapshot, and run all preflight checks, but do not download it
     #[arg(long)]
     dry_run: bool,
-    /// Expected digest of the list of invalid blobs, 64 hex digits
+    /// Expected digest of the list of invalid blobs, 64 hex digits; ignored for format version 2
     #[arg(long, value_name = "HEX")]
     expect_invalid_blobs: Option<InvalidBlobsDigest>,
     #[command(flatten)]
@@ -141,13 +141,16 @@ fn attempt(
         },
         ..RestoreRun::default()
     };
+    let version = tables.snapshot_versioned().version;
+    args.list
+        .warn(version, args.expect_invalid_blobs, list.as_ref(), out);
     let restore = install(run, tables, out)?;
     let database = open_families(&db, &ColumnFamily::ALL, &OpenArgs::default(), out)?;
     let options = CheckOptions {
         epoch: Some(epoch),
         scratch: db,
     };
-    let check = check_tables(&database, &options, out, |_| {})?;
+    let check = check_tables(&database, &options, version, out, |_| {})?;
     if let Err(error) = fs::remove_file(&download) {
         let download = download.display();
         out.warn(format_args!("cannot remove {}: {error}", Escaped(download)));

@@ -8,14 +8,14 @@ use node_tables::ColumnFamily;
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::Unit;
-use snapshot_format::Epoch;
-use snapshot_store::check::{CheckOptions, CheckReport, Problem, Violation, check};
+use snapshot_format::{Epoch, FormatVersion};
+use snapshot_store::check::{CheckOptions, CheckReport, Problem, Violation, check_versioned};
 use snapshot_store::restore::{Condition, RestoreError, condition};
 use snapshot_store::{OpenError, is_collecting};
 
-use crate::args::{DatabaseArg, OpenArgs};
+use crate::args::{DatabaseArg, OpenArgs, format_version};
 use crate::error::{Result, with_exit_codes};
-use crate::input::{Database, open_families, temporary_file};
+use crate::input::{Database, open_families, recorded_version, temporary_file};
 use crate::output::{Escaped, Output, one_line, require_outside};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -38,8 +38,11 @@ pub(crate) struct CheckArgs {
     /// Epoch that has just started: also report rows that garbage collection should have deleted
     #[arg(long, value_name = "N")]
     epoch: Option<Epoch>,
+    /// Format version of the content digest [default: the version in the checkpoint's BOUNDARY, or else 1]
+    #[arg(long, value_name = "VERSION", value_parser = format_version())]
+    format_version: Option<FormatVersion>,
     /// Only check that no file is missing and no restore is unfinished, without opening the database
-    #[arg(long, conflicts_with_all = ["epoch", "scratch_dir", "wal_recovery", "allow_live", "threads"])]
+    #[arg(long, conflicts_with_all = ["epoch", "format_version", "scratch_dir", "wal_recovery", "allow_live", "threads"])]
     files: bool,
     /// Directory for temporary files, 41 bytes for each object [default: $TMPDIR]
     #[arg(long, value_name = "DIR")]
@@ -53,6 +56,9 @@ struct TablesReport {
     ok: bool,
     db: String,
     epoch: Option<Epoch>,
+    /// The format version that the content digest is for, unless it is 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<FormatVersion>,
     #[serde(flatten)]
     checked: CheckReport,
     listed: Vec<ViolationReport>,
@@ -83,8 +89,12 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
             None => temporary_file()?.1,
         },
     };
+    let version = args
+        .format_version
+        .or_else(|| recorded_version(args.db.path()))
+        .unwrap_or_default();
     let (mut listed, mut only_pools) = (Vec::new(), true);
-    let checked = check_tables(&database, &options, out, |violation| {
+    let checked = check_tables(&database, &options, version, out, |violation| {
         only_pools &= matches!(violation.problem, Problem::NoPool { .. });
         if listed.len() < MAX_LISTED {
             listed.push(ViolationReport {
@@ -97,8 +107,15 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
     let ok = checked.violations == 0;
     let (db, rows) = (args.db.path().display().to_string(), &checked.rows);
     if let Some(content) = checked.content {
-        let rows = rows.total();
-        out.line(format_args!("content digest {content} ({rows} rows)"))?;
+        let covered = if version.has_marks() {
+            format!(
+                "{} rows, format version {version}",
+                rows.total() + checked.invalid_rows
+            )
+        } else {
+            format!("{} rows", rows.total())
+        };
+        out.line(format_args!("content digest {content} ({covered})"))?;
     }
     out.line(format_args!(
         "{}: {}, {} objects, {} storage pools, {} aggregate rows ({} invalid, {} pending garbage collection)",
@@ -118,6 +135,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         ok,
         db,
         epoch: args.epoch,
+        version: version.has_marks().then_some(version),
         checked,
         listed,
     })?;
@@ -138,12 +156,13 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
 pub(super) fn check_tables(
     database: &Database,
     options: &CheckOptions,
+    version: FormatVersion,
     out: &mut Output,
     mut on_violation: impl FnMut(&Violation),
 ) -> Result<CheckReport> {
     let mut printed = Ok(());
     let checked = out.meter().during("checking", Unit::Rows, |progress| {
-        check(&database.opened, options, progress, |violation| {
+        check_versioned(&database.opened, options, version, progress, |violation| {
             if printed.is_ok() {
                 printed = out.line(Escaped(violation));
             }

@@ -9,14 +9,15 @@ use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, iter, mem, thread};
 
+use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily};
 use snapshot_file::{Hashing, Progress, SnapshotSummary};
-use snapshot_format::{Entry, Epoch, InvalidBlob, ObjectId, Table};
+use snapshot_format::{BlobId, Entry, Epoch, InvalidBlob, ObjectId, Table, Versioned};
 
 use super::aggregate::{Rebuilt, sort_error};
 use super::error::{RestoreError, cannot};
 use super::preflight::{Preflight, too_little_space, yet_needed};
 use super::report::{AGGREGATING, BUILDING, RestoreWarning};
-use super::source::{Counts, Source};
+use super::source::{Counts, Row, Source};
 use super::sst::{SstDir, SstFile, SstWriter};
 use super::state::{self, Previous};
 use super::target::Target;
@@ -39,6 +40,29 @@ pub(super) enum Scope {
     SnapshotTablesOnly,
 }
 
+/// Where the marks of invalid blobs come from.
+#[derive(Clone, Copy)]
+pub(super) enum Marks<'a> {
+    /// The snapshot has all marks. One more would make every later snapshot of the node differ.
+    Snapshot,
+    /// The marks are those in this list, and any others in the previous database.
+    ListAndPrevious(&'a [InvalidBlob]),
+}
+
+impl<'a> Marks<'a> {
+    pub(super) const fn listed(self) -> &'a [InvalidBlob] {
+        match self {
+            Self::Snapshot => &[],
+            Self::ListAndPrevious(listed) => listed,
+        }
+    }
+
+    /// Whether a mark in the previous database stays. The list is the same on all nodes, so it takes precedence.
+    fn keeps_old(self, blob_id: &BlobId) -> bool {
+        matches!(self, Self::ListAndPrevious(listed) if listed.binary_search_by_key(blob_id, |it| it.blob_id).is_err())
+    }
+}
+
 /// What one thread or all threads wrote.
 #[derive(Debug, Default)]
 pub(super) struct Written {
@@ -54,7 +78,7 @@ pub(super) fn write_tables(
     target: &Target,
     path: &Path,
     progress: &Progress,
-) -> Result<(SnapshotSummary, Written), RestoreError> {
+) -> Result<(Versioned<SnapshotSummary>, Written), RestoreError> {
     let hashing = match scope {
         Scope::AllTables => Hashing::FileAndContent,
         Scope::SnapshotTablesOnly => Hashing::File,
@@ -74,7 +98,7 @@ pub(super) fn write_tables(
     let mut feed = Feed {
         parts,
         emptied,
-        part: Part::new(Table::PerObjectBlobInfo, 0, Vec::new()),
+        part: Part::new(None, 0, Vec::new()),
     };
     progress.enter(BUILDING, source.length().unwrap_or_default());
     thread::scope(|threads| {
@@ -85,9 +109,12 @@ pub(super) fn write_tables(
         };
         let workers = limits::spawn_up_to(threads, target.options.threads(), work);
         let workers = workers.map_err(OpenError::from)?;
-        let read = source.read(hashing, progress, |entry| feed.push(entry));
+        let read = source.read(hashing, progress, |row| match row {
+            Row::Entry(entry) => feed.push(Some(entry.table), &entry.key, entry.value),
+            Row::Mark(mark) => feed.push(None, &mark.key(), &mark.value()),
+        });
         // Sends the last rows. The part that this begins stays empty, so its table does not matter.
-        feed.hand_over(Table::PerObjectBlobInfo);
+        feed.hand_over(None);
         drop(feed);
         let mut written = Written::default();
         // The error of a thread comes first: the reader has ended because of it.
@@ -135,10 +162,14 @@ impl Job<'_> {
             if let Some(finding) = too_little_space(&target.path, yet_needed(part.before)) {
                 return Err(finding.into());
             }
-            for entry in part.entries() {
-                writer.put(entry.table.name(), entry.key.as_bytes(), entry.value)?;
+            for (key, value) in part.rows() {
+                let Some(table) = part.table else {
+                    self.write_mark(&key, value, &mut writer, &mut sorter)?;
+                    continue;
+                };
+                writer.put(table.name(), key.as_bytes(), value)?;
                 if self.scope == Scope::AllTables
-                    && let Some((id, object)) = counts.row(self.epoch, &entry)
+                    && let Some((id, object)) = counts.row(self.epoch, &Entry { table, key, value })
                 {
                     target.sample.mark_found(&id);
                     let sorted = sorter.push(&id, &Item::Object(object));
@@ -159,11 +190,47 @@ impl Job<'_> {
             counts,
         })
     }
+
+    /// Sorts a mark with the objects of its blob. If objects are not sorted, writes it as a row of its own.
+    fn write_mark(
+        &self,
+        key: &ObjectId,
+        value: &[u8],
+        writer: &mut SstWriter<'_>,
+        sorter: &mut Sorter<'_>,
+    ) -> Result<(), RestoreError> {
+        let failed = sort_error(self.dir.path);
+        let mark = InvalidBlob::decode(BlobId::new(*key.as_bytes()), value)
+            .map_err(|error| failed(io::Error::other(error)))?;
+        match self.scope {
+            Scope::AllTables => sort_mark(&mark, sorter).map_err(failed),
+            Scope::SnapshotTablesOnly => {
+                let row = BlobInfo::V1(BlobInfoV1::Invalid {
+                    epoch: mark.epoch,
+                    event: mark.event_id,
+                });
+                writer.put(
+                    ColumnFamily::AggregateBlobInfo.name(),
+                    key.as_bytes(),
+                    &row.encode(),
+                )
+            }
+        }
+    }
+}
+
+fn sort_mark(mark: &InvalidBlob, sorter: &mut Sorter<'_>) -> io::Result<()> {
+    let known = Known {
+        invalid: Some((mark.epoch, mark.event_id)),
+        has_metadata: false,
+    };
+    sorter.push(&mark.blob_id, &Item::Known(known))
 }
 
 /// Rows of one table that become a file.
 struct Part {
-    table: Table,
+    /// `None` for the marks of invalid blobs.
+    table: Option<Table>,
     /// Bytes of all rows before these.
     before: u64,
     /// For each row: the length of the value in four bytes, the key, and the value.
@@ -171,7 +238,7 @@ struct Part {
 }
 
 impl Part {
-    fn new(table: Table, before: u64, mut rows: Vec<u8>) -> Self {
+    fn new(table: Option<Table>, before: u64, mut rows: Vec<u8>) -> Self {
         rows.reserve(PART_BYTES + PART_SLACK);
         Self {
             table,
@@ -182,22 +249,21 @@ impl Part {
 
     /// Appends a row. The decoder has validated it; an `EntryBlock` would do that again.
     #[inline]
-    fn push(&mut self, entry: &Entry<'_>) {
-        let length = entry.value.len() as u32;
+    fn push(&mut self, key: &ObjectId, value: &[u8]) {
+        let length = value.len() as u32;
         self.rows.extend_from_slice(&length.to_le_bytes());
-        self.rows.extend_from_slice(entry.key.as_bytes());
-        self.rows.extend_from_slice(entry.value);
+        self.rows.extend_from_slice(key.as_bytes());
+        self.rows.extend_from_slice(value);
     }
 
-    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        let (table, mut rest) = (self.table, self.rows.as_slice());
+    fn rows(&self) -> impl Iterator<Item = (ObjectId, &[u8])> {
+        let mut rest = self.rows.as_slice();
         iter::from_fn(move || {
             let (length, after) = rest.split_first_chunk()?;
             let (key, after) = after.split_first_chunk()?;
             let (value, after) = after.split_at_checked(u32::from_le_bytes(*length) as usize)?;
             rest = after;
-            let key = ObjectId::new(*key);
-            Some(Entry { table, key, value })
+            Some((ObjectId::new(*key), value))
         })
     }
 }
@@ -213,17 +279,17 @@ struct Feed {
 impl Feed {
     /// Adds a row. Breaks if no thread takes parts any more.
     #[inline]
-    fn push(&mut self, entry: &Entry<'_>) -> ControlFlow<()> {
-        let is_full = self.part.table != entry.table || self.part.rows.len() >= PART_BYTES;
-        if is_full && !self.hand_over(entry.table) {
+    fn push(&mut self, table: Option<Table>, key: &ObjectId, value: &[u8]) -> ControlFlow<()> {
+        let is_full = self.part.table != table || self.part.rows.len() >= PART_BYTES;
+        if is_full && !self.hand_over(table) {
             return ControlFlow::Break(());
         }
-        self.part.push(entry);
+        self.part.push(key, value);
         ControlFlow::Continue(())
     }
 
     /// Sends the rows so far, and begins a part of `table`. Returns whether a thread took the rows.
-    fn hand_over(&mut self, table: Table) -> bool {
+    fn hand_over(&mut self, table: Option<Table>) -> bool {
         let before = self.part.before + self.part.rows.len() as u64;
         // Memory is used again, because the system would have to clear new pages.
         let rows = self.emptied.try_recv().unwrap_or_default();
@@ -236,7 +302,7 @@ impl Feed {
 /// files of all tables. Closes the previous database, which must not be open while it is changed.
 pub(super) fn write_derived_tables(
     mut written: Written,
-    listed: &[InvalidBlob],
+    marks: Marks<'_>,
     target: &mut Target,
     preflight: &mut Preflight,
     path: &Path,
@@ -245,7 +311,7 @@ pub(super) fn write_derived_tables(
     progress.enter(AGGREGATING, written.sorted.objects());
     let previous = target.previous.take();
     let warnings = &mut preflight.warnings;
-    let known = sort_known_blobs(listed, previous.as_ref(), warnings, path, progress);
+    let known = sort_known_blobs(marks, previous.as_ref(), warnings, path, progress);
     written.sorted.join(known.map_err(sort_error(path))?);
     let dir = SstDir::new(path);
     let mut rebuilt = Rebuilt::make(&written.sorted, &dir, target.options.threads(), progress)?;
@@ -262,25 +328,20 @@ pub(super) fn write_derived_tables(
 
 /// Sorts what the list of invalid blobs and the previous database record about blobs.
 fn sort_known_blobs(
-    listed: &[InvalidBlob],
+    marks: Marks<'_>,
     previous: Option<&Previous>,
     warnings: &mut Vec<RestoreWarning>,
     dir: &Path,
     progress: &Progress,
 ) -> io::Result<Sorted> {
     let mut sorter = Sorter::new(dir, SORT_BUDGET);
-    for blob in listed {
-        let known = Known {
-            invalid: Some((blob.epoch, blob.event_id)),
-            has_metadata: false,
-        };
-        sorter.push(&blob.blob_id, &Item::Known(known))?;
+    for mark in marks.listed() {
+        sort_mark(mark, &mut sorter)?;
     }
     if let Some(previous) = previous {
         previous.blobs(warnings, |blob_id, mut known| {
             progress.check()?;
-            if (listed.binary_search_by_key(blob_id, |it| it.blob_id)).is_ok() {
-                // The list is the same on all nodes, so its epoch and event count.
+            if !marks.keeps_old(blob_id) {
                 known.invalid = None;
             }
             sorter.push(blob_id, &Item::Known(known))

@@ -20,13 +20,15 @@ use super::sst::SstFile;
 use super::staging::Staging;
 use super::state::{self, BYTEWISE};
 use super::target::Target;
-use crate::create::{CreateOptions, MAX_THREADS, create};
+use crate::create::{CreateOptions, MAX_THREADS};
+use crate::create_versioned;
 use crate::files::if_exists;
 use crate::open::{Damage, Database, OpenError, WalRecovery, explain};
 use crate::options::scan_options;
 use crate::rocks::{Db, MAX_OPEN_FILES, options_with};
 use node_tables::ColumnFamily;
 use snapshot_file::{Progress, SnapshotSummary, filesystem, publish};
+use snapshot_format::Versioned;
 
 /// The number of levels that a column family has by default.
 const LEVELS: i32 = 7;
@@ -72,10 +74,11 @@ impl<'a> WorkingCopy<'a> {
         })
     }
 
-    /// Creates a snapshot from the ingested tables, and fails unless it has the digest of `snapshot`.
+    /// Creates a snapshot from the ingested tables, and fails unless it has the digest of `snapshot`. In version 2
+    /// that covers the marks.
     pub(super) fn read_back(
         &self,
-        snapshot: &SnapshotSummary,
+        snapshot: &Versioned<SnapshotSummary>,
         progress: &Progress,
     ) -> Result<(), RestoreError> {
         link_default_family(self.target, &self.path, &self.manifest)
@@ -86,7 +89,15 @@ impl<'a> WorkingCopy<'a> {
             threads: NonZeroUsize::new(MAX_THREADS),
             ..CreateOptions::default()
         };
-        let created = create(&database, &snapshot.header, io::sink(), &options, progress);
+        let created = create_versioned(
+            &database,
+            &snapshot.header,
+            snapshot.version,
+            io::sink(),
+            None,
+            &options,
+            progress,
+        );
         let got = created.map_err(RestoreError::ReadBack)?.digest;
         let expected = snapshot.digest;
         if got != expected {

@@ -33,11 +33,11 @@ use std::path::{Path, PathBuf};
 #[doc(hidden)]
 pub use node_tables::{BlobObject, Doubts, PermanentObject, Tally, TooManyObjects};
 use snapshot_file::{Hashing, Progress, SnapshotSummary, lock};
-use snapshot_format::{InvalidBlob, InvalidBlobs};
+use snapshot_format::{Framing, InvalidBlobs, Versioned, marks_size};
 
 use self::aggregate::Rebuilt;
 pub use self::aggregate::{AggregateSummary, BlobCounts};
-use self::build::{Scope, Written};
+use self::build::{Marks, Scope, Written};
 pub use self::condition::{Condition, condition};
 use self::error::cannot;
 pub use self::error::{Finding, Obstacle, RestoreError};
@@ -46,8 +46,8 @@ pub use self::options::{CursorError, MAX_THREADS, OtherFamilies, RestoreOptions,
 pub use self::preflight::Preflight;
 pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
 use self::report::{INSTALLING, READING};
-use self::source::Counts;
 pub use self::source::Source;
+use self::source::{Counts, Row};
 pub use self::staging::kept;
 use self::staging::{OLD, Staging};
 use self::target::Target;
@@ -148,10 +148,20 @@ impl Plan {
         Ok(Self { source, run })
     }
 
-    /// Restores these blobs as invalid. Without this list, a node asks for the slivers of invalid blobs without end,
-    /// and may not become active as long as such blobs exist.
+    /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps requesting the slivers
+    /// of invalid blobs, and may not become active as long as such blobs exist. Without a
+    /// [complete](InvalidBlobs::is_complete) list, its snapshots of version 2 will differ from those of other nodes.
+    ///
+    /// A snapshot of version 2 has all marks itself, so the list is ignored.
     #[must_use]
     pub fn with_invalid_blobs(mut self, blobs: InvalidBlobs) -> Self {
+        if self.source.version().has_marks() {
+            return self;
+        }
+        if blobs.is_complete() {
+            let size = marks_size(Framing::Counted, blobs.blobs().len() as u64);
+            self.run.preflight.check_size(0, size);
+        }
         let (list, snapshot) = (blobs.epoch(), self.source.header().epoch());
         if list != snapshot {
             let finding = Finding::InvalidBlobsEpoch { list, snapshot };
@@ -185,15 +195,18 @@ impl Plan {
     pub fn verify(self, progress: &Progress) -> Result<Verified, RestoreError> {
         let Self { source, mut run } = self;
         let epoch = source.header().epoch();
-        let length = source.length();
+        let length = source.length().unwrap_or_default();
         let mut counts = Counts::default();
-        progress.enter(READING, length.unwrap_or_default());
-        let snapshot = source.read(Hashing::FileAndContent, progress, |entry| {
-            if let Some((blob_id, _)) = counts.row(epoch, entry) {
+        progress.enter(READING, length);
+        let snapshot = source.read(Hashing::FileAndContent, progress, |row| {
+            if let Row::Entry(entry) = row
+                && let Some((blob_id, _)) = counts.row(epoch, entry)
+            {
                 run.target.sample.mark_found(&blob_id);
             }
             ControlFlow::Continue(())
         })?;
+        // A compressed file or a stream has more bytes than its length shows.
         run.preflight.check_size(length, snapshot.size);
         run.decide(snapshot, counts, progress)
     }
@@ -260,7 +273,7 @@ impl Run {
     /// Decides what to do with `snapshot`, which was read to its end.
     fn decide(
         mut self,
-        snapshot: SnapshotSummary,
+        snapshot: Versioned<SnapshotSummary>,
         counts: Counts,
         progress: &Progress,
     ) -> Result<Verified, RestoreError> {
@@ -271,7 +284,12 @@ impl Run {
         } = &mut self;
         preflight.check_digests(&snapshot, &target.options);
         if preflight.findings.is_empty()
-            && target.holds(&snapshot, listed(list.as_ref()), preflight.resume, progress)
+            && target.holds(
+                &snapshot,
+                marks(&snapshot, list.as_ref()).listed(),
+                preflight.resume,
+                progress,
+            )
         {
             preflight.action = Action::Nothing;
             preflight.work_findings.clear();
@@ -292,14 +310,17 @@ impl Run {
     }
 }
 
-fn listed(list: Option<&InvalidBlobs>) -> &[InvalidBlob] {
-    list.map(InvalidBlobs::blobs).unwrap_or_default()
+fn marks<'a>(snapshot: &Versioned<SnapshotSummary>, list: Option<&'a InvalidBlobs>) -> Marks<'a> {
+    if snapshot.version.has_marks() {
+        return Marks::Snapshot;
+    }
+    Marks::ListAndPrevious(list.map(InvalidBlobs::blobs).unwrap_or_default())
 }
 
 /// The restore of a snapshot that was read to its end and is valid, with all obstacles.
 #[derive(Debug)]
 pub struct Verified {
-    snapshot: SnapshotSummary,
+    snapshot: Versioned<SnapshotSummary>,
     counts: Counts,
     run: Run,
 }
@@ -308,6 +329,12 @@ impl Verified {
     /// The snapshot.
     #[must_use]
     pub const fn snapshot(&self) -> &SnapshotSummary {
+        &self.snapshot.base
+    }
+
+    /// The snapshot with its format version and number of marks.
+    #[must_use]
+    pub const fn snapshot_versioned(&self) -> &Versioned<SnapshotSummary> {
         &self.snapshot
     }
 
@@ -342,13 +369,14 @@ impl Verified {
                 objects: counts.later,
             });
         }
-        if self.run.list.is_none() && preflight.action != Action::Nothing {
+        let has_marks = self.snapshot.version.has_marks() || self.run.list.is_some();
+        if !has_marks && preflight.action != Action::Nothing {
             warnings.push(RestoreWarning::NoInvalidBlobs);
         }
         RestoreReport {
             target: preflight.target.clone(),
             action,
-            snapshot: self.snapshot,
+            snapshot: self.snapshot.base,
             families: Vec::new(),
             aggregate: AggregateSummary::default(),
             next_event_index: resume.map(|cursor| cursor.next_event_index()),
@@ -400,6 +428,12 @@ pub struct Tables {
 }
 
 impl Tables {
+    /// The snapshot with its format version and number of marks.
+    #[must_use]
+    pub const fn snapshot_versioned(&self) -> &Versioned<SnapshotSummary> {
+        &self.verified.snapshot
+    }
+
     /// The report of this restore as far as it is known before anything is installed.
     #[must_use]
     pub fn report(&self) -> RestoreReport {
@@ -419,9 +453,9 @@ impl Tables {
             list,
             preflight,
         } = &mut verified.run;
-        let listed = listed(list.as_ref());
+        let marks = marks(&verified.snapshot, list.as_ref());
         let work = work.then(|dir, written| {
-            build::write_derived_tables(written, listed, target, preflight, dir, progress)
+            build::write_derived_tables(written, marks, target, preflight, dir, progress)
         })?;
         Ok(Built {
             verified,

@@ -115,9 +115,9 @@ impl Preflight {
             .extend(too_little_space(&self.target, self.needed));
     }
 
-    /// Checks the free space again if the snapshot has more bytes than its files have, as it is compressed or a stream.
-    pub(super) fn check_size(&mut self, files: Option<u64>, snapshot: u64) {
-        let more = needed(snapshot).saturating_sub(needed(files.unwrap_or_default()));
+    /// Checks the free space again if `actual` bytes of rows are restored, and only `estimated` bytes were known before.
+    pub(super) fn check_size(&mut self, estimated: u64, actual: u64) {
+        let more = needed(actual).saturating_sub(needed(estimated));
         if more > 0 {
             self.needed += more;
             self.check_space();
@@ -162,7 +162,7 @@ const fn sorted(length: u64) -> u64 {
 
 /// An upper estimate of the disk space in bytes that the restore of a snapshot of `length` bytes needs: for the tables
 /// as SST files, which are hardly larger than the snapshot, for the sorted objects, and for the tables that follow from
-/// them.
+/// them. A mark of 80 bytes needs less than its share: 77 bytes when it is sorted, and a row of about 100 bytes.
 fn needed(length: u64) -> u64 {
     let tables = length.saturating_add(sorted(length));
     tables.saturating_add(yet_needed(length))

@@ -82,7 +82,8 @@ pub enum RestoreWarning {
     /// The replaced database had `known` blobs, and hardly any were `found` in the snapshot, which may be of another
     /// network. [`Tables::report`](super::Tables::report) has this warning before anything is installed.
     OtherBlobs { known: u64, found: u64 },
-    /// No list of invalid blobs was given ([`Plan::with_invalid_blobs`](super::Plan::with_invalid_blobs)).
+    /// The snapshot is of version 1, and no list of invalid blobs was given
+    /// ([`Plan::with_invalid_blobs`](super::Plan::with_invalid_blobs)).
     NoInvalidBlobs,
 }
 

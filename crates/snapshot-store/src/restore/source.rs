@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use snapshot_format::{
-    BlobId, ChunkError, Entry, Epoch, Event, Header, NotWhole, PerObjectBlobInfo,
-    PerObjectPooledBlobInfo, Table,
+    BlobId, ChunkError, Entry, Epoch, Event, FormatVersion, Header, InvalidBlob, Item, NotWhole,
+    PerObjectBlobInfo, PerObjectPooledBlobInfo, Table, Versioned,
 };
 
 use super::error::{Obstacle, RestoreError};
@@ -18,6 +18,7 @@ use snapshot_file::{Hashing, Progress, SnapshotReader, SnapshotSummary, chunks, 
 #[derive(Debug)]
 pub struct Source {
     header: Header,
+    version: FormatVersion,
     /// The length of its files in bytes, compressed or not; `None` for a stream.
     length: Option<u64>,
     pub(super) files: Vec<PathBuf>,
@@ -43,8 +44,12 @@ impl Source {
             }
             length += fs::metadata(file).map_or(0, |metadata| metadata.len());
         }
+        let header = chunks::header(files).map_err(Box::new)?;
+        // Joining the chunks checks that all have the same version.
+        let version = SnapshotReader::open(&files[0])?.version();
         Ok(Self {
-            header: chunks::header(files).map_err(Box::new)?,
+            header,
+            version,
             length: Some(length),
             files: files.to_vec(),
             whole: None,
@@ -65,6 +70,7 @@ impl Source {
     pub const fn announced(header: Header, length: u64) -> Self {
         Self {
             header,
+            version: FormatVersion::V1,
             length: Some(length),
             files: Vec::new(),
             whole: None,
@@ -94,6 +100,7 @@ impl Source {
         header.require_whole().map_err(missing)?;
         Ok(Self {
             header,
+            version: reader.version(),
             length: reader.length(),
             files: files.to_vec(),
             whole: Some(reader),
@@ -106,35 +113,48 @@ impl Source {
         &self.header
     }
 
+    /// The format version, which is not verified yet. It is 1 for an [announced](Self::announced) snapshot.
+    #[must_use]
+    pub const fn version(&self) -> FormatVersion {
+        self.version
+    }
+
     /// The length of its files in bytes, compressed or not; `None` for a stream.
     #[must_use]
     pub const fn length(&self) -> Option<u64> {
         self.length
     }
 
-    /// Reads and verifies the snapshot, and passes each row to `on_entry` until that breaks.
+    /// Reads and verifies the snapshot, and passes each row and mark to `on_row` until that breaks.
     pub(super) fn read(
         self,
         hashing: Hashing,
         progress: &Progress,
-        mut on_entry: impl FnMut(&Entry<'_>) -> ControlFlow<()>,
-    ) -> Result<SnapshotSummary, RestoreError> {
-        let mut on_event = |event: &Event<'_>| match event {
-            Event::Entry(entry) => on_entry(entry),
+        mut on_row: impl FnMut(Row<'_>) -> ControlFlow<()>,
+    ) -> Result<Versioned<SnapshotSummary>, RestoreError> {
+        let mut on_item = |item: &Item<'_>| match item {
+            Item::Event(Event::Entry(entry)) => on_row(Row::Entry(entry)),
+            Item::Mark(mark) => on_row(Row::Mark(mark)),
             _ => ControlFlow::Continue(()),
         };
         if let Some(whole) = self.whole {
-            return Ok(whole.decode(hashing, progress, |event| on_event(&event))?);
+            return Ok(whole.decode_versioned(hashing, progress, |item| on_item(&item))?);
         }
-        let read = |path: &Path, joining: &mut dyn FnMut(Event<'_>)| {
-            SnapshotReader::open(path)?.decode(Hashing::File, progress, |event| {
-                let flow = on_event(&event);
-                joining(event);
+        let read = |path: &Path, joining: &mut dyn FnMut(Item<'_>)| {
+            SnapshotReader::open(path)?.decode_versioned(Hashing::File, progress, |item| {
+                let flow = on_item(&item);
+                joining(item);
                 flow
             })
         };
-        Ok(chunks::join_with(&self.files, io::sink(), read).map_err(Box::new)?)
+        Ok(chunks::join_versioned(&self.files, io::sink(), read).map_err(Box::new)?)
     }
+}
+
+/// A row of one of the three tables, or the mark of an invalid blob.
+pub(super) enum Row<'a> {
+    Entry(&'a Entry<'a>),
+    Mark(&'a InvalidBlob),
 }
 
 /// Numbers of objects that no correct node has directly after garbage collection.

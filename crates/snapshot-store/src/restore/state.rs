@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, IteratorMode, Options};
 use rocksdb_logs::Manifest;
-use snapshot_format::{BlobId, Epoch};
+use snapshot_format::{BlobId, Epoch, InvalidBlob, Versioned};
 
 use super::report::{COMPARING, RestoreWarning};
-use crate::check::{CheckOptions, check};
+use crate::check::{CheckOptions, check_versioned};
 use crate::merge;
 use crate::objects::Known;
 use crate::open::{
@@ -235,10 +235,10 @@ impl Previous {
         rows(resume).iter().all(is_there) && cursor.is_some() == resume.is_some()
     }
 
-    pub(super) fn are_invalid(&self, mut blobs: impl Iterator<Item = BlobId>) -> bool {
-        blobs.all(|blob_id| {
-            let row = self.get(AGGREGATE, blob_id.as_bytes());
-            row.is_some_and(|row| known(&row).invalid.is_some())
+    pub(super) fn has_marks(&self, marks: &[InvalidBlob]) -> bool {
+        marks.iter().all(|mark| {
+            let row = self.get(AGGREGATE, mark.blob_id.as_bytes());
+            row.is_some_and(|row| known(&row).invalid == Some((mark.epoch, mark.event_id)))
         })
     }
 
@@ -277,7 +277,11 @@ impl Previous {
 
 /// Whether the database in `path` has exactly the tables that a restore of this snapshot makes. That is so if a run was
 /// killed after the switch, and is repeated. Nothing is written.
-pub(super) fn holds_tables(path: &Path, summary: &SnapshotSummary, progress: &Progress) -> bool {
+pub(super) fn holds_tables(
+    path: &Path,
+    summary: &Versioned<SnapshotSummary>,
+    progress: &Progress,
+) -> bool {
     progress.enter(COMPARING, summary.counts.total());
     let options = OpenOptions::default();
     let Ok(database) =
@@ -289,10 +293,16 @@ pub(super) fn holds_tables(path: &Path, summary: &SnapshotSummary, progress: &Pr
     let (epoch, scratch) = (None, path.to_path_buf());
     let options = CheckOptions { epoch, scratch };
     let mut agree = true;
-    let checked = check(&database, &options, progress, |violation| {
-        // The snapshot itself can have violations in its rows.
-        agree &= violation.family != ColumnFamily::AggregateBlobInfo;
-    });
+    let checked = check_versioned(
+        &database,
+        &options,
+        summary.version,
+        progress,
+        |violation| {
+            // The snapshot itself can have violations in its rows.
+            agree &= violation.family != ColumnFamily::AggregateBlobInfo;
+        },
+    );
     agree && checked.is_ok_and(|checked| checked.content == summary.content)
 }
 

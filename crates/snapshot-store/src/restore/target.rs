@@ -7,7 +7,7 @@ use node_tables::StoredEventCursor;
 use snapshot_file::filesystem::is_immutable;
 use snapshot_file::lock::HeldLock;
 use snapshot_file::{Progress, SnapshotSummary, filesystem, lock};
-use snapshot_format::InvalidBlob;
+use snapshot_format::{InvalidBlob, Versioned};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::options::RestoreOptions;
@@ -66,13 +66,13 @@ impl Target {
     /// Whether the database is already what a restore of `snapshot` with the `listed` invalid blobs would build.
     pub(super) fn holds(
         &self,
-        snapshot: &SnapshotSummary,
+        snapshot: &Versioned<SnapshotSummary>,
         listed: &[InvalidBlob],
         resume: Option<StoredEventCursor>,
         progress: &Progress,
     ) -> bool {
         self.restored_at(resume)
-            .is_some_and(|it| it.are_invalid(listed.iter().map(|blob| blob.blob_id)))
+            .is_some_and(|it| it.has_marks(listed))
             && state::holds_tables(&self.path, snapshot, progress)
     }
 

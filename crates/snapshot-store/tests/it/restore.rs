@@ -6,6 +6,7 @@ mod aggregate;
 mod check;
 mod chunks;
 mod fixtures;
+mod marks;
 mod model;
 mod others;
 mod real_node;

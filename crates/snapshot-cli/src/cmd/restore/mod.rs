@@ -8,8 +8,8 @@ use std::time::Instant;
 
 use clap::{Args, ValueHint};
 use snapshot_file::naming::invalid_blobs_path;
-use snapshot_file::{Progress, filesystem};
-use snapshot_format::{InvalidBlobs, InvalidBlobsDigest};
+use snapshot_file::{Progress, SnapshotReader, filesystem};
+use snapshot_format::{FormatVersion, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::restore;
 use snapshot_store::restore::{Plan, RestoreError, RestoreOptions, Source, Tables, ToldCursor};
 
@@ -18,7 +18,7 @@ use crate::args::{WalMode, threads};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
     Blob, Claim, CursorArgs, ExpectArgs, LIST_DIGEST, Signers, Source as Place, TrustArgs,
-    mismatch, read_list,
+    mismatch, read_list, writing_command_of,
 };
 use crate::interrupt;
 use crate::output::{Escaped, OUTPUT_DISK, Output, bytes};
@@ -33,17 +33,20 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "certificate (docs/trust.md), or at least by the content digest of operators you trust. Only with the first two is the ",
     "snapshot read more than once.\n",
     "\n",
-    "A node also needs the list of blobs that were found invalid before the snapshot, which `invalid-blobs` writes from the ",
-    "database of any healthy node. If the snapshot is proven, its list has to be proven too.\n",
+    "A snapshot of format version 2 has the marks of all invalid blobs, and the database gets exactly these. Version 1 also ",
+    "needs the list of invalid blobs, which `invalid-blobs --all` writes from any healthy node while it runs. If the snapshot ",
+    "is verified, its list must be verified too.\n",
     "\n",
     "A node resumes from the event cursor. If neither the snapshot nor the options provide it, a new ",
     "database is created without one, with a warning; the tables of an existing database are replaced only ",
     "with --without-cursor.\n",
     "\n",
     "Examples:\n",
+    "  blob-snapshot restore snapshot_epoch_25.bin --db /data/db --expect-content <HEX>\n",
+    "      creates a database in the directory /data/db, which has none yet\n",
     "  blob-snapshot restore snapshot_epoch_25.bin --db /data/db \\\n",
     "      --invalid-blobs snapshot_epoch_25.invalid-blobs --expect-content <HEX>\n",
-    "      creates a database in the directory /data/db, which has none yet\n",
+    "      does the same for a snapshot of format version 1\n",
     "  blob-snapshot restore snapshot_epoch_25.bin --db /data/db \\\n",
     "      --certificate certificate.json --committee committee.json\n",
     "      does the same if storage nodes with a quorum signed for this file\n",
@@ -105,9 +108,9 @@ struct ResumeArgs {
 
 /// The list of invalid blobs. Options flattened after these need a heading of their own, or clap puts them under this.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Invalid blobs")]
+#[command(next_help_heading = "Invalid blobs (ignored for format version 2)")]
 pub(super) struct ListArgs {
-    /// List of the blobs that were found invalid before the snapshot, as `invalid-blobs` writes it
+    /// List of the blobs that were found invalid before the snapshot, as `invalid-blobs --all` writes it
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(super) invalid_blobs: Option<PathBuf>,
     /// Certificate of the list, made by `certify`, which the committee must have signed
@@ -149,6 +152,27 @@ impl ListArgs {
         out.require_expected(differences)?;
         Ok(Some(list))
     }
+
+    /// Warns if the options for a list do not apply to a snapshot of `version`, or if `list` is incomplete.
+    pub(super) fn warn(
+        &self,
+        version: FormatVersion,
+        expected: Option<InvalidBlobsDigest>,
+        list: Option<&InvalidBlobs>,
+        out: &mut Output,
+    ) {
+        if version.has_marks() {
+            if self.invalid_blobs.is_some() || expected.is_some() {
+                out.warn(format_args!("a snapshot of format version {version} has the marks of all invalid blobs, so the list is ignored"));
+            }
+        } else if let Some(list) = list.filter(|list| !list.is_complete()) {
+            out.warn(format_args!(
+            "the list of invalid blobs is incomplete, so the node will differ from other nodes once format version 2 is \
+                 active; any healthy node's operator can create the complete list with `{}`",
+            writing_command_of(list.epoch())
+        ));
+        }
+    }
 }
 
 impl RestoreArgs {
@@ -182,16 +206,7 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     let start = Instant::now();
     let list_certificate = args.list.invalid_blobs_certificate.as_deref();
     args.trust.require_certificate(list_certificate)?;
-    let (proof, digest) = (args.trust.proof(), args.expect.expect_invalid_blobs);
-    let list = (args.list).read(digest, proof.is_some(), args.trust.signers(), out)?;
-    let beside = args.snapshot.first().map(|it| invalid_blobs_path(it));
-    if let Some(path) = beside.filter(|path| list.is_none() && path.exists()) {
-        let path = Escaped(path.display());
-        out.warn(format_args!(
-            "{path}, which lies beside the snapshot, is not used: pass it with --invalid-blobs, and its digest from an operator \
-             you trust with --expect-invalid-blobs"
-        ));
-    }
+    let list = list(args, out)?;
     warn_of_origin(args, out);
     let claim = args.trust.claim(out)?;
     let proven = claim.map(|claim| prove(args, &claim, out)).transpose()?;
@@ -200,14 +215,21 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
         [stream] if stream.as_os_str() == "-" => Source::stdin(),
         files => Source::open(files),
     };
-    let mut plan = Plan::new(source?, &args.db, &options)?;
+    let source = source?;
+    args.list.warn(
+        source.version(),
+        args.expect.expect_invalid_blobs,
+        list.as_ref(),
+        out,
+    );
+    let mut plan = Plan::new(source, &args.db, &options)?;
     if let Some(list) = list {
         plan = plan.with_invalid_blobs(list);
     }
     let mut run = RestoreRun {
         dry_run: args.dry_run,
         keep_old: args.keep_old,
-        proof,
+        proof: args.trust.proof(),
         expect: args.expect,
         needed: plan.preflight().needed,
         free: plan.preflight().available,
@@ -226,12 +248,40 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     let tables = stage(out, &mut run.seconds.build, run.needed, |progress| {
         plan.build(progress)
     })?;
-    out.require_expected(run.corruption(&name, &tables.report()))?;
+    let report = tables.snapshot_versioned().map(|_| tables.report());
+    out.require_expected(run.corruption(&name, &report))?;
     if let Some(blob) = &proven {
         blob.require_unchanged()?;
     }
     let result = install(run, tables, out)?;
     out.result(&result)
+}
+
+/// Reads the list of invalid blobs, unless the snapshot is known to need none. A stream's version is not known yet.
+fn list(args: &RestoreArgs, out: &mut Output) -> Result<Option<InvalidBlobs>> {
+    let first = args.snapshot.first();
+    let reader = first
+        .filter(|path| path.is_file())
+        .and_then(|path| SnapshotReader::open(path).ok());
+    if reader.is_some_and(|reader| reader.version().has_marks()) {
+        return Ok(None);
+    }
+    let is_proven = args.trust.proof().is_some();
+    let list = args.list.read(
+        args.expect.expect_invalid_blobs,
+        is_proven,
+        args.trust.signers(),
+        out,
+    )?;
+    let beside = first.map(|it| invalid_blobs_path(it));
+    if let Some(path) = beside.filter(|path| list.is_none() && path.exists()) {
+        let path = Escaped(path.display());
+        out.warn(format_args!(
+            "{path}, which lies beside the snapshot, is not used: pass it with --invalid-blobs, and its digest from an operator \
+             you trust with --expect-invalid-blobs"
+        ));
+    }
+    Ok(list)
 }
 
 /// Derives the remaining tables from those of the snapshot, and installs all of them.
@@ -240,6 +290,7 @@ pub(super) fn install(
     tables: Tables,
     out: &mut Output,
 ) -> Result<RestoreResult> {
+    let snapshot = *tables.snapshot_versioned();
     let built = stage(out, &mut run.seconds.aggregate, run.needed, |progress| {
         tables.build_aggregate(progress)
     })?;
@@ -247,6 +298,7 @@ pub(super) fn install(
     let report = stage(out, &mut run.seconds.install, run.needed, |progress| {
         built.install(progress)
     })?;
+    let report = snapshot.map(|_| report);
     out.completed("the tables are in the database; only the summary could not be printed");
     run.warn(&report, &[], out);
     Ok(RestoreResult::new(&run, report.action, &report, blobs))

@@ -3,8 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
-use snapshot_file::SnapshotSummary;
-use snapshot_format::{Epoch, EventId, Framing};
+use snapshot_format::{Epoch, EventId, Framing, Versioned};
 use snapshot_store::restore;
 use snapshot_store::restore::{
     Action, AggregateSummary, BlobCounts, FamilySummary, Finding, Obstacle, RestoreReport,
@@ -14,6 +13,13 @@ use snapshot_store::restore::{
 use crate::error::{CliError, Result};
 use crate::input::{ExpectArgs, Proof, Summary, writing_command_of};
 use crate::output::{Escaped, Output, SnapshotReport, bytes, one_line, seconds};
+
+/// The library's report, with the format version of the snapshot.
+type Report = Versioned<RestoreReport>;
+
+fn snapshot(report: &Report) -> Summary {
+    Versioned::new(report.snapshot, report.version, report.marks)
+}
 
 #[derive(Debug, Serialize)]
 pub(crate) struct RestoreResult {
@@ -81,16 +87,15 @@ pub(crate) struct RestoreRun {
 }
 
 impl RestoreRun {
-    /// What shows that `snapshot` is the right one, if anything does but itself.
-    fn proof(&self, snapshot: &SnapshotSummary) -> Option<Proof> {
-        self.proof
-            .or_else(|| self.expect.proof(&Summary::v1(*snapshot)))
+    /// What shows that the snapshot is the right one, if anything does but itself.
+    fn proof(&self, report: &Report) -> Option<Proof> {
+        self.proof.or_else(|| self.expect.proof(&snapshot(report)))
     }
 
     /// The error of a snapshot with rows that contradict themselves, unless it is proven to be the right one.
-    pub(super) fn corruption(&self, name: &str, report: &RestoreReport) -> Option<CliError> {
+    pub(super) fn corruption(&self, name: &str, report: &Report) -> Option<CliError> {
         let rows = report.contradictory_objects;
-        let is_proven = self.proof(&report.snapshot).is_some();
+        let is_proven = self.proof(report).is_some();
         (rows > 0 && !is_proven).then(|| {
             CliError::unexpected(format!(
                 "{name}: in {rows} rows, an object was certified before it was registered, so the snapshot is probably \
@@ -106,10 +111,11 @@ impl RestoreRun {
         mut plan: Verified,
         out: &mut Output,
     ) -> Result<()> {
-        let corruption = self.corruption(name, &plan.report());
+        let report = plan.snapshot_versioned().map(|_| plan.report());
+        let corruption = self.corruption(name, &report);
         let (action, findings) = (plan.preflight().action, &plan.preflight().findings);
-        self.warn(&plan.report(), findings, out);
-        let mut planned = RestoreResult::new(self, action, &plan.report(), BlobCounts::default());
+        self.warn(&report, findings, out);
+        let mut planned = RestoreResult::new(self, action, &report, BlobCounts::default());
         let database_exists = |finding: &Finding| matches!(finding, Finding::Path { what, .. } if *what == Obstacle::Exists);
         if findings.iter().any(database_exists) {
             planned.action = "nothing";
@@ -125,8 +131,8 @@ impl RestoreRun {
     }
 
     /// Prints warnings about the database and the restored tables. `findings` are what prevents the restore.
-    pub(super) fn warn(&self, report: &RestoreReport, findings: &[Finding], out: &mut Output) {
-        if report.contradictory_objects > 0 && self.proof(&report.snapshot).is_some() {
+    pub(super) fn warn(&self, report: &Report, findings: &[Finding], out: &mut Output) {
+        if report.contradictory_objects > 0 && self.proof(report).is_some() {
             out.warn(format_args!(
                 "objects were certified before they were registered (rows: {}): the snapshot is probably corrupt; get it \
                  from another node, and compare the content digests of several nodes",
@@ -195,9 +201,9 @@ fn warn_of(warning: &RestoreWarning, epoch: Epoch, out: &mut Output) {
             }
         )),
         RestoreWarning::NoInvalidBlobs => out.warn(format_args!(
-            "no list of invalid blobs was given, and snapshots have none: the node will ask for the slivers of such blobs \
-             without end, and may not become active until they expire; any healthy node's operator can make the list \
-             with `{}`",
+            "no list of invalid blobs was given, and snapshots of version 1 have none: the node will keep requesting the \
+             slivers of such blobs, may not become active until they expire, and will differ from other nodes once format \
+             version 2 is active; any healthy node's operator can create the list with `{}`",
             writing_command_of(epoch)
         )),
         RestoreWarning::OtherBlobs { known, found } => out.warn(format_args!(
@@ -242,7 +248,7 @@ impl RestoreResult {
     pub(super) fn new(
         run: &RestoreRun,
         action: Action,
-        report: &RestoreReport,
+        report: &Report,
         blobs: BlobCounts,
     ) -> Self {
         let (word, would) = match action {
@@ -250,8 +256,8 @@ impl RestoreResult {
             Action::Replace => ("replace", "replace the blob info tables of"),
             _ => ("nothing", "change nothing, as these tables are already in"),
         };
-        let snapshot = &report.snapshot;
-        let proof = run.proof(snapshot);
+        let snapshot = &snapshot(report);
+        let proof = run.proof(report);
         let (proven_by, mut described) = describe_proof(proof, snapshot.header.framing());
         let expect = &run.expect;
         if proof.is_none() && (expect.expect_digest.is_some() || expect.expect_content.is_some()) {
@@ -262,7 +268,7 @@ impl RestoreResult {
         let is_kept = run.keep_old && (action == Action::Replace || kept.exists());
         let is_restored = !run.dry_run && action != Action::Nothing;
         Self {
-            snapshot: (&Summary::v1(*snapshot)).into(),
+            snapshot: snapshot.into(),
             db: report.target.display().to_string(),
             action: word,
             dry_run: run.dry_run,
@@ -367,6 +373,9 @@ impl RestoreResult {
 impl Display for RestoreResult {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n{}", self.snapshot, self.proof)?;
+        if let Some(marks) = self.snapshot.counts.invalid_blobs {
+            writeln!(f, "the snapshot has the marks of {marks} invalid blobs")?;
+        }
         if let (false, Some(kept)) = (self.dry_run, &self.previous_db) {
             let kept = Escaped(kept);
             match self.restored {

@@ -1,0 +1,279 @@
+//! The marks of invalid blobs in a restored database, for both format versions.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily};
+use snapshot_file::{Progress, verify_file_versioned};
+use snapshot_format::{
+    BlobId, Encoder, Epoch, FormatVersion, InvalidBlob, InvalidBlobs, Record, SealedHeader,
+};
+use snapshot_store::check::{CheckOptions, check_versioned};
+use snapshot_store::load::bulk_load;
+use snapshot_store::restore::{Action, Plan, RestoreError, RestoreReport, RestoreWarning, Source};
+use snapshot_store::{Database, OpenOptions};
+
+use super::model::{self, Numbers};
+use super::replace::{options, snapshot};
+use super::support::{event, restored, rows};
+use crate::common::create_database;
+
+const EPOCH: Epoch = Epoch(5);
+
+/// The mark of a blob without objects. Its blob ID increases with `number`.
+fn mark(number: u32) -> InvalidBlob {
+    let mut id = [0xab; 32];
+    id[..4].copy_from_slice(&number.to_be_bytes());
+    InvalidBlob {
+        blob_id: BlobId::new(id),
+        epoch: Epoch(number % 5),
+        event_id: event(number.into()),
+    }
+}
+
+/// The rows of [`snapshot`].
+fn objects() -> Vec<([u8; 32], Record)> {
+    let mut rows = model::objects(&mut Numbers(4), 60);
+    rows.sort_by_key(|(key, record)| (record.table(), *key));
+    rows
+}
+
+/// The marks of three blobs without objects, of one with an object, and of one with an object in a storage pool.
+fn some_marks() -> Vec<InvalidBlob> {
+    let owned = objects().into_iter().find_map(|(_, record)| match record {
+        Record::PerObjectBlobInfo(snapshot_format::PerObjectBlobInfo::V1(row)) => Some(row.blob_id),
+        _ => None,
+    });
+    let pooled = objects()
+        .into_iter()
+        .rev()
+        .find_map(|(_, record)| match record {
+            Record::PerObjectPooledBlobInfo(snapshot_format::PerObjectPooledBlobInfo::V1(row)) => {
+                Some(row.blob_id)
+            }
+            _ => None,
+        });
+    assert_ne!(owned, pooled);
+    let mut marks = vec![mark(1), mark(2), mark(u32::MAX)];
+    marks.extend([owned, pooled].map(|id| InvalidBlob {
+        blob_id: id.unwrap(),
+        ..mark(3)
+    }));
+    marks.sort_by_key(|mark| mark.blob_id);
+    marks
+}
+
+/// Writes a version 2 snapshot with the rows of [`snapshot`] and `marks`.
+fn snapshot_v2(dir: &Path, marks: &[InvalidBlob]) -> PathBuf {
+    let header = SealedHeader::offline(EPOCH);
+    let mut encoder = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2).unwrap();
+    for (key, record) in objects() {
+        encoder
+            .entry(record.table(), &key, &record.encode())
+            .unwrap();
+    }
+    for mark in marks {
+        encoder.mark(mark).unwrap();
+    }
+    let path = dir.join("v2.bin");
+    fs::write(&path, encoder.finish_versioned().unwrap().base.sink).unwrap();
+    path
+}
+
+fn marks_in(db: &Path) -> Vec<InvalidBlob> {
+    let mark = |(key, value): (Vec<u8>, Vec<u8>)| {
+        let row = match BlobInfo::decode(&value).unwrap() {
+            BlobInfo::V1(row) => row.into(),
+            BlobInfo::V2(row) => row,
+        };
+        let BlobInfoV2::Invalid { epoch, event } = row else {
+            return None;
+        };
+        Some(InvalidBlob {
+            blob_id: BlobId::new(key.try_into().unwrap()),
+            epoch,
+            event_id: event,
+        })
+    };
+    rows(db, ColumnFamily::AggregateBlobInfo)
+        .into_iter()
+        .filter_map(mark)
+        .collect()
+}
+
+fn restore_with_list(file: PathBuf, db: &Path, list: InvalidBlobs) -> RestoreReport {
+    let progress = Progress::new();
+    let plan = Plan::new(Source::open(&[file]).unwrap(), db, &options(db.exists())).unwrap();
+    let tables = plan.with_invalid_blobs(list).build(&progress).unwrap();
+    tables
+        .build_aggregate(&progress)
+        .unwrap()
+        .install(&progress)
+        .unwrap()
+}
+
+#[test]
+fn restore_v2_leaves_exactly_the_marks_of_the_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    let all = some_marks();
+    let mut other_event = all.clone();
+    other_event[0].event_id = event(99);
+    // Consecutive snapshots differ only in their marks.
+    for marks in [&all, &other_event, &all[1..], &[], &all] {
+        let file = snapshot_v2(dir.path(), marks);
+        let report = restored(&file, &db, &options(db.exists())).unwrap();
+        assert_ne!(report.action, Action::Nothing);
+        assert!(!report.warnings.contains(&RestoreWarning::NoInvalidBlobs));
+        assert_eq!(marks_in(&db), marks);
+        let again = restored(&file, &db, &options(false)).unwrap();
+        assert_eq!(again.action, Action::Nothing);
+    }
+}
+
+#[test]
+fn restore_v2_ignores_a_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    let file = snapshot_v2(dir.path(), &[mark(1)]);
+    for (epoch, action) in [(EPOCH, Action::Create), (Epoch(9), Action::Nothing)] {
+        let list = InvalidBlobs::complete(epoch, vec![mark(2)]).unwrap();
+        assert_eq!(restore_with_list(file.clone(), &db, list).action, action);
+        assert_eq!(marks_in(&db), [mark(1)]);
+    }
+}
+
+#[test]
+fn restore_v1_adds_a_complete_list_to_the_old_marks() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    let restore = |marks: &[InvalidBlob]| {
+        let list = InvalidBlobs::complete(EPOCH, marks.to_vec()).unwrap();
+        restore_with_list(snapshot(dir.path()), &db, list).action
+    };
+    let mut marks = some_marks();
+    assert_eq!(restore(&marks), Action::Create);
+    assert_eq!(marks_in(&db), marks);
+    assert_eq!(restore(&marks), Action::Nothing);
+    marks[0].event_id = event(99);
+    assert_eq!(restore(&marks[..1]), Action::Replace);
+    assert_eq!(marks_in(&db), marks);
+}
+
+#[test]
+fn restore_v2_read_back_detects_a_changed_mark() {
+    let dir = tempfile::tempdir().unwrap();
+    let progress = Progress::new();
+    let build = |name: &str, marks: &[InvalidBlob]| {
+        let db = dir.path().join(name);
+        let source = Source::open(&[snapshot_v2(dir.path(), marks)]).unwrap();
+        let tables = Plan::new(source, &db, &options(false))
+            .unwrap()
+            .build(&progress)
+            .unwrap();
+        let built = tables.build_aggregate(&progress).unwrap();
+        let files = fs::read_dir(db.join(".blob-snapshot-restore")).unwrap();
+        let has_mark = |path: &PathBuf| {
+            let digest = marks[0].event_id.tx_digest;
+            fs::read(path)
+                .unwrap()
+                .windows(32)
+                .any(|bytes| bytes == digest.as_bytes())
+        };
+        (
+            built,
+            files
+                .map(|file| file.unwrap().path())
+                .find(has_mark)
+                .unwrap(),
+        )
+    };
+    let [first, second] = [1 << 40, 1 << 41].map(|number| InvalidBlob {
+        event_id: event(number),
+        ..mark(1)
+    });
+    let (built, aggregate) = build("db", &[first]);
+    let (_other, other_aggregate) = build("other", &[second]);
+    fs::copy(other_aggregate, aggregate).unwrap();
+    let error = built.install(&progress).unwrap_err();
+    assert!(
+        matches!(error, RestoreError::InstalledDiffers { .. }),
+        "{error:?}"
+    );
+    assert!(!dir.path().join("db").exists());
+}
+
+#[test]
+fn restore_v2_estimate_covers_many_marks() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    // Several parts and several runs of the sorter.
+    let marks: Vec<_> = (0..200_000).map(|number| mark(number * 20_011)).collect();
+    let file = snapshot_v2(dir.path(), &marks);
+    let plan =
+        |file: PathBuf| Plan::new(Source::open(&[file]).unwrap(), &db, &options(false)).unwrap();
+    let list = InvalidBlobs::complete(EPOCH, marks.clone()).unwrap();
+    let plans = [
+        plan(file.clone()),
+        plan(snapshot(dir.path())).with_invalid_blobs(list),
+    ];
+    let report = restored(&file, &db, &options(false)).unwrap();
+    assert!(marks_in(&db) == marks);
+    let tables: u64 = report.families.iter().map(|family| family.bytes).sum();
+    let sorted = 77 * marks.len() as u64;
+    for plan in plans {
+        assert!(plan.preflight().needed > tables + sorted);
+    }
+}
+
+#[test]
+fn bulk_load_v2_keeps_the_marks() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    bulk_load(
+        &snapshot_v2(dir.path(), &some_marks()),
+        &db,
+        &Progress::new(),
+    )
+    .unwrap();
+    assert_eq!(marks_in(&db), some_marks());
+}
+
+#[test]
+fn check_v2_digest_covers_the_marks_and_needs_every_aggregate_row() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    let progress = Progress::new();
+    let v2 = snapshot_v2(dir.path(), &some_marks());
+    restored(&v2, &db, &options(false)).unwrap();
+    let checked = |version| {
+        let database =
+            Database::open_column_families(&db, &ColumnFamily::ALL, &OpenOptions::default())
+                .unwrap();
+        let options = CheckOptions {
+            epoch: None,
+            scratch: dir.path().to_path_buf(),
+        };
+        check_versioned(&database, &options, version, &progress, |_| {})
+            .unwrap()
+            .content
+    };
+    let content = |file: &Path| {
+        Some(
+            verify_file_versioned(file, &progress)
+                .unwrap()
+                .content
+                .unwrap(),
+        )
+    };
+    let v1 = snapshot(dir.path());
+    assert_eq!(checked(FormatVersion::V1), content(&v1));
+    assert_eq!(checked(FormatVersion::V2), content(&v2));
+
+    let writer = create_database(&db);
+    let aggregate = writer.cf_handle("aggregate_blob_info").unwrap();
+    writer.put_cf(aggregate, [0x77; 32], "not a row").unwrap();
+    drop(writer);
+    assert_eq!(checked(FormatVersion::V1), content(&v1));
+    assert_eq!(checked(FormatVersion::V2), None);
+}
