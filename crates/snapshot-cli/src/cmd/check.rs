@@ -10,11 +10,11 @@ use serde_json::json;
 use snapshot_file::Unit;
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::check::{CheckOptions, CheckReport, Problem, Violation, check_versioned};
-use snapshot_store::restore::{Condition, RestoreError, condition};
+use snapshot_store::restore::{Condition, RestoreError, condition, unfinished_wipe};
 use snapshot_store::{OpenError, is_collecting};
 
 use crate::args::{DatabaseArg, OpenArgs, format_version};
-use crate::error::{Result, with_exit_codes};
+use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{Database, open_families, recorded_version, temporary_file};
 use crate::output::{Escaped, Output, one_line, require_outside};
 
@@ -80,6 +80,10 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
     }
     if let Some(dir) = &args.scratch_dir {
         require_outside(dir, dir, "--scratch-dir")?;
+    }
+    // This comes first, because a partly wiped database may not open.
+    if let Some(finding) = unfinished_wipe(args.db.path()) {
+        return Err(CliError::new("database", finding).exiting(Exit::CheckFailed));
     }
     let database = open_families(args.db.path(), &ColumnFamily::ALL, &args.open, out)?;
     let options = CheckOptions {
@@ -189,6 +193,10 @@ fn check_files(db: &Path, out: &mut Output) -> Result<()> {
             "restoring",
             "a restore is running: wait until it has finished",
         ),
+        Ok(Condition::Wiping) => {
+            problem = unfinished_wipe(db).map(|finding| finding.to_string());
+            ("wiping", "")
+        }
         Ok(_) => (
             "interrupted",
             "a restore was interrupted: run the same command again",

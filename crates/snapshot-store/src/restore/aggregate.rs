@@ -119,8 +119,8 @@ impl Rebuilt {
         let row = tally.row_of_known(known.invalid);
         let mut row = row.map_err(|source| RestoreError::TooManyObjects { blob_id, source })?;
         let (has_objects, is_valid) = (tally.objects() > 0, !row.is_invalid());
+        row.set_metadata_stored(known.has_metadata);
         if has_objects {
-            row.set_metadata_stored(known.has_metadata);
             let (summary, doubts) = (&mut self.summary, tally.doubts());
             summary.rows += 1;
             summary.pooled_rows += u64::from(matches!(row, BlobInfo::V2(_)));

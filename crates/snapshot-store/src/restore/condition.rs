@@ -24,6 +24,8 @@ pub enum Condition {
     /// A restore was killed before the database was complete, or in earlier versions before it had its name. A node
     /// would make an empty database, so restore again first.
     Unnamed,
+    /// The node's own tool has not finished wiping the database. A node does not start until that tool has run again.
+    Wiping,
 }
 
 /// Tells in which condition the database in the directory `path` is, from its files alone: RocksDB does not open it,
@@ -37,6 +39,9 @@ pub fn condition(path: &Path) -> Result<Condition, RestoreError> {
     let path = target::resolve(path)?;
     if staging::is_held(&path)? {
         return Ok(Condition::Restoring);
+    }
+    if target::unfinished_wipe(&path).is_some() {
+        return Ok(Condition::Wiping);
     }
     let unreadable = cannot("read", &path);
     if !exists(&path.join("CURRENT")).map_err(&unreadable)? {

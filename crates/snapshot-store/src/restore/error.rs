@@ -198,6 +198,10 @@ obstacles! {
     LongName: "is so long that names made of it are too long",
     #[deprecated = "never returned: nothing beside the database is in the way"]
     Occupied: "is in the way and was not made by a restore",
+    Wiping: "exists, so `db-tool wipe-node-state` or `restore-node-state` has not finished, and the node does not start: \
+        run that command again first, because it would discard restored tables",
+    Strata: "does not store its slivers in RocksDB (see its column family sliver_store_backend), so they would expire at \
+        the wrong time after its tables are replaced: restore to a new directory",
 }
 
 impl Obstacle {

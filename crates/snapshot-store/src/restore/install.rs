@@ -106,16 +106,19 @@ impl<'a> WorkingCopy<'a> {
         Ok(())
     }
 
-    /// Moves the new files into the database and renames `CURRENT`. Returns whether all files got the right owner.
+    /// Moves the new files into the database, calls `before_switch`, and renames `CURRENT`. Returns whether all files got
+    /// the right owner.
     pub(super) fn switch(
         self,
         mut staging: Staging,
+        before_switch: impl FnOnce() -> Result<(), RestoreError>,
         progress: &Progress,
     ) -> Result<bool, RestoreError> {
         let names = made_files(&self.manifest);
         let has_owner =
             publish::move_files(&self.path, self.target, &names, staging.owner, progress)
                 .map_err(cannot("move files into", self.target))?;
+        before_switch()?;
         staging.switch(&manifest_name(&self.manifest))?;
         staging.finish()?;
         Ok(has_owner)

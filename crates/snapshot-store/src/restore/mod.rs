@@ -23,6 +23,7 @@ mod report;
 mod source;
 mod sst;
 mod staging;
+mod stale;
 pub(crate) mod state;
 mod target;
 
@@ -51,6 +52,7 @@ use self::source::{Counts, Row};
 pub use self::staging::kept;
 use self::staging::{OLD, Staging};
 use self::target::Target;
+pub use self::target::unfinished_wipe;
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all chunks of one snapshot.
 ///
@@ -63,7 +65,7 @@ use self::target::Target;
 /// # Errors
 ///
 /// If the snapshot is damaged or not the expected one, if there is an obstacle, or if something cannot be written. The
-/// target is then as it was, except after [`RestoreError::NotDurable`]. A second call finishes a restore that was
+/// database is then as it was, except after [`RestoreError::NotDurable`]. A second call finishes a restore that was
 /// interrupted.
 pub fn restore(
     files: &[PathBuf],
@@ -301,6 +303,9 @@ impl Run {
                 .warnings
                 .extend(previous.and_then(|it| it.goes_back(snapshot.header.epoch())));
         }
+        if preflight.findings.is_empty() && target.may_change(preflight.action) {
+            stale::find(target, &snapshot, list.as_ref(), preflight, progress)?;
+        }
         progress.check().map_err(cannot("read", &target.path))?;
         Ok(Verified {
             snapshot,
@@ -494,15 +499,22 @@ impl Built {
         let verified = &self.verified;
         let target = &verified.run.target;
         let action = verified.preflight().action;
+        let rename_stale = || stale::rename(&target.path, &verified.preflight().warnings);
         let report = match self.work {
-            Work::Unneeded => verified.report(),
+            Work::Unneeded => {
+                if target.may_change(action) {
+                    rename_stale()?;
+                }
+                verified.report()
+            }
             Work::Staged(staging, rebuilt) => {
                 progress.enter(INSTALLING, 0);
                 let copy = WorkingCopy::ingest(target, action, &staging, &rebuilt.files, progress)?;
                 if self.scope == Scope::AllTables {
                     copy.read_back(&verified.snapshot, progress)?;
                 }
-                let has_owner = copy.switch(staging, progress)?;
+                // Stale files go first, so that a node never finds them next to the new tables.
+                let has_owner = copy.switch(staging, rename_stale, progress)?;
                 RestoreReport {
                     families: report::families(&rebuilt.files),
                     aggregate: rebuilt.summary,

@@ -14,6 +14,7 @@ use snapshot_file::{SnapshotSummary, Stage, Unit};
 pub(super) const READING: Stage = stage("reading", Unit::Bytes);
 pub(super) const BUILDING: Stage = stage("building", Unit::Bytes);
 pub(super) const COMPARING: Stage = stage("comparing", Unit::Rows);
+pub(super) const COMPARING_FILE: Stage = stage("comparing", Unit::Bytes);
 pub(super) const AGGREGATING: Stage = stage("aggregating", Unit::Rows);
 pub(super) const INSTALLING: Stage = stage("installing", Unit::Rows);
 
@@ -85,6 +86,9 @@ pub enum RestoreWarning {
     /// The snapshot is of version 1, and no list of invalid blobs was given
     /// ([`Plan::with_invalid_blobs`](super::Plan::with_invalid_blobs)).
     NoInvalidBlobs,
+    /// The node created `path` from its previous tables, for an epoch boundary that it will replay. The restore renames
+    /// it to `renamed`, so that the node does not vote for it.
+    StaleArtifact { path: PathBuf, renamed: PathBuf },
 }
 
 /// A restored column family, with the number and the total length of its SST files.

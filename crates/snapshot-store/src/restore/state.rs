@@ -35,6 +35,9 @@ const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 /// The column family with the metadata of each blob that the node stores, by blob ID.
 const METADATA: &str = "metadata";
 
+/// The column family whose only row records where slivers are stored: 0 is RocksDB, and 1 is Strata.
+const SLIVER_BACKEND: &str = "sliver_store_backend";
+
 pub(super) struct StateRow {
     pub(super) family: String,
     pub(super) key: &'static [u8],
@@ -174,18 +177,29 @@ impl Previous {
         })
     }
 
-    /// Opens the column families `tables`, and `metadata` if it is there.
+    /// Opens the column families `tables`, and those of `metadata` and `sliver_store_backend` that exist.
     fn open_families(
         path: &Path,
         manifest: &Manifest,
         tables: &[&str],
     ) -> Result<ReadOnlyDb, OpenError> {
-        let metadata = manifest.family(METADATA).map(|_| METADATA);
-        open_as_node(path, Some(path), tables.iter().copied().chain(metadata))
+        let others = [METADATA, SLIVER_BACKEND]
+            .into_iter()
+            .filter(|name| manifest.family(name).is_some());
+        open_as_node(path, Some(path), tables.iter().copied().chain(others))
     }
 
     fn get(&self, family: &str, key: &[u8]) -> Option<Vec<u8>> {
         self.db.get_cf(self.db.cf_handle(family)?, key).ok()?
+    }
+
+    /// Whether the node stores its slivers outside RocksDB.
+    pub(super) fn has_external_slivers(&self) -> Result<bool, rocksdb::Error> {
+        let backend = self
+            .db
+            .cf_handle(SLIVER_BACKEND)
+            .map(|family| self.db.get_cf(family, b""));
+        Ok(backend.transpose()?.flatten().is_some_and(|it| it != [0]))
     }
 
     /// Samples the blobs that have objects. A row that cannot be read ends the sample; `blobs` reports it.

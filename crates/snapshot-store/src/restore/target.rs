@@ -45,6 +45,7 @@ impl Target {
             sample: BlobSample::default(),
         };
         target.check_directory(preflight)?;
+        preflight.findings.extend(unfinished_wipe(&target.path));
         preflight.check_space();
         if preflight.action == Action::Replace && preflight.findings.is_empty() {
             let previous = Previous::open(&target.path, &mut preflight.warnings);
@@ -54,6 +55,14 @@ impl Target {
                 .as_ref()
                 .map(Previous::sample)
                 .unwrap_or_default();
+        }
+        if let Some(previous) = &target.previous
+            && options.replace_tables
+            && previous
+                .has_external_slivers()
+                .map_err(cannot("read sliver_store_backend in", &target.path))?
+        {
+            preflight.findings.push(Obstacle::Strata.at(&target.path));
         }
         Ok(target)
     }
@@ -74,6 +83,11 @@ impl Target {
         self.restored_at(resume)
             .is_some_and(|it| it.has_marks(listed))
             && state::holds_tables(&self.path, snapshot, progress)
+    }
+
+    /// Whether the caller allows changes to the directory when the restore does `action`.
+    pub(super) fn may_change(&self, action: Action) -> bool {
+        action == Action::Create || self.options.replace_tables
     }
 
     /// Checks that the target can take a new database, or that its tables can be replaced.
@@ -198,6 +212,16 @@ impl Target {
         }
         Ok(())
     }
+}
+
+/// The obstacle if the node's own tool is wiping the database in `path`, or was interrupted while it did.
+#[must_use]
+pub fn unfinished_wipe(path: &Path) -> Option<Finding> {
+    let marker = path.join("wipe-in-progress");
+    // Opening the database reports a directory that cannot be read.
+    exists(&marker)
+        .unwrap_or(false)
+        .then(|| Obstacle::Wiping.at(&marker))
 }
 
 /// Resolves the links in the path of the target, so that files made beside the target are on its file system.

@@ -8,6 +8,7 @@ mod chunks;
 mod fixtures;
 mod marks;
 mod model;
+mod newer_node;
 mod others;
 mod real_node;
 mod refused;

@@ -140,7 +140,7 @@ impl RestoreRun {
             ));
         }
         for warning in &report.warnings {
-            warn_of(warning, report.snapshot.header.epoch(), out);
+            warn_of(warning, report.snapshot.header.epoch(), self.dry_run, out);
         }
         // A missing event cursor may be one of the findings.
         if findings.is_empty() && report.next_event_index.is_none() {
@@ -167,7 +167,7 @@ impl RestoreRun {
     }
 }
 
-fn warn_of(warning: &RestoreWarning, epoch: Epoch, out: &mut Output) {
+fn warn_of(warning: &RestoreWarning, epoch: Epoch, dry_run: bool, out: &mut Output) {
     match warning {
         RestoreWarning::TakenLate { objects } => out.warn(format_args!(
             "{objects} objects are from after the epoch began: the snapshot was taken too late, and a node that goes on \
@@ -209,6 +209,13 @@ fn warn_of(warning: &RestoreWarning, epoch: Epoch, out: &mut Output) {
         RestoreWarning::OtherBlobs { known, found } => out.warn(format_args!(
             "of {known} blobs that the node's database knows, only {found} are in the snapshot, which may be of another \
              network: compare its content digest with other nodes before this one starts"
+        )),
+        RestoreWarning::StaleArtifact { path, renamed } => out.warn(format_args!(
+            "{} {} renamed to {}, so that the node does not use it: it may come from wrong tables; remove it when the node \
+             is Active",
+            Escaped(path.display()),
+            if dry_run { "would be" } else { "is" },
+            Escaped(renamed.display())
         )),
         _ => {}
     }

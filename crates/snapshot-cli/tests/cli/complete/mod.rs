@@ -30,6 +30,7 @@ mod proven;
 mod replace;
 mod report;
 mod restore;
+mod restore_v2;
 mod stored;
 mod support;
 mod version_2;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily};
-use snapshot_file::{Progress, verify_file_versioned};
+use snapshot_file::{Hashing, Progress, decode_file_versioned};
 use snapshot_format::{
     BlobId, Encoder, Epoch, FormatVersion, InvalidBlob, InvalidBlobs, Record, SealedHeader,
 };
@@ -260,7 +260,7 @@ fn check_v2_digest_covers_the_marks_and_needs_every_aggregate_row() {
     };
     let content = |file: &Path| {
         Some(
-            verify_file_versioned(file, &progress)
+            decode_file_versioned(file, Hashing::FileAndContent, &progress, |_| {})
                 .unwrap()
                 .content
                 .unwrap(),

@@ -26,14 +26,14 @@ use super::support::{all_rows, names, told};
 const EPOCH: Epoch = Epoch(6);
 const BOUNDARY: u64 = 227;
 
-fn fixture(name: &str) -> PathBuf {
+pub(crate) fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/fixtures/real-node")
         .join(name)
 }
 
 /// Unpacks a database into `dir`.
-fn unpack(name: &str, dir: &Path) -> PathBuf {
+pub(crate) fn unpack(name: &str, dir: &Path) -> PathBuf {
     let packed = fs::File::open(fixture(&format!("{name}.tar.zst"))).unwrap();
     let unpacked = zstd::Decoder::new(packed).unwrap();
     tar::Archive::new(unpacked).unpack(dir).unwrap();
@@ -282,8 +282,9 @@ fn a_damaged_table_does_not_stop_its_own_replacement() {
     let found = rows(&db, "aggregate_blob_info");
     let lost = metadata.keys().filter(|id| !found.contains_key(*id));
     assert_eq!(lost.count(), 0);
-    let empty = BlobInfo::V1(BlobInfoV1::Valid(Default::default())).encode();
-    assert!(found.values().any(|row| *row == empty));
+    let mut only_metadata = BlobInfo::V1(BlobInfoV1::Valid(Default::default()));
+    only_metadata.set_metadata_stored(true);
+    assert!(found.values().any(|row| *row == only_metadata.encode()));
 }
 
 #[test]

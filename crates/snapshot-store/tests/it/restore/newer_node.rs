@@ -1,0 +1,336 @@
+//! The database of a newer node (`docs/tables.md`), with one test for each item.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily, ValidBlobInfoV1};
+use rocksdb::Options;
+use snapshot_file::Progress;
+use snapshot_format::{Epoch, InvalidBlobs};
+use snapshot_store::check::{CheckOptions, check};
+use snapshot_store::restore::{
+    Action, Condition, Finding, Obstacle, Plan, RestoreError, RestoreOptions, RestoreReport,
+    RestoreWarning, Source, condition,
+};
+use snapshot_store::{Database, OpenOptions};
+
+use super::real_node::{fixture, unpack};
+use super::replace::{contents, options, snapshot};
+use super::support::{all_rows, names, restored, rows};
+use crate::common::create_database;
+
+fn replacing() -> RestoreOptions {
+    RestoreOptions {
+        replace_tables: true,
+        ..RestoreOptions::default()
+    }
+}
+
+fn replace(db: &Path) -> Result<RestoreReport, RestoreError> {
+    restored(&fixture("counted-v2.bin"), db, &replacing())
+}
+
+#[track_caller]
+fn assert_refused(result: Result<RestoreReport, RestoreError>, obstacle: Obstacle) {
+    let is_it =
+        |finding: &Finding| matches!(finding, Finding::Path { what, .. } if *what == obstacle);
+    assert!(
+        matches!(&result, Err(RestoreError::Refused { findings }) if findings.iter().any(is_it)),
+        "{result:?}"
+    );
+}
+
+/// Writes a row, and creates its column family if necessary.
+fn put(db: &Path, family: &str, key: &[u8], value: &[u8]) {
+    let mut db = create_database(db);
+    if db.cf_handle(family).is_none() {
+        db.create_cf(family, &Options::default()).unwrap();
+    }
+    db.put_cf(db.cf_handle(family).unwrap(), key, value)
+        .unwrap();
+}
+
+#[test]
+fn restore_refuses_an_unfinished_wipe() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = unpack("backend-00", dir.path());
+    fs::write(db.join("wipe-in-progress"), "").unwrap();
+    let before = contents(&db);
+    assert_refused(replace(&db), Obstacle::Wiping);
+    assert_eq!(contents(&db), before);
+    assert!(matches!(condition(&db), Ok(Condition::Wiping)));
+
+    fs::remove_file(db.join("CURRENT")).unwrap();
+    assert_refused(
+        restored(&fixture("snapshot.bin"), &db, &RestoreOptions::default()),
+        Obstacle::Wiping,
+    );
+    assert!(matches!(condition(&db), Ok(Condition::Wiping)));
+}
+
+#[test]
+fn restore_refuses_slivers_outside_rocksdb() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = unpack("backend-01", dir.path());
+    let before = contents(&db);
+    assert_refused(replace(&db), Obstacle::Strata);
+    assert_eq!(contents(&db), before);
+    // These values are only in the write-ahead log.
+    put(&db, "sliver_store_backend", b"", &[2]);
+    assert_refused(replace(&db), Obstacle::Strata);
+    put(&db, "sliver_store_backend", b"", &[0]);
+    replace(&db).unwrap();
+}
+
+#[test]
+fn restore_keeps_new_column_families_and_wiped_directories() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = unpack("backend-00", dir.path());
+    put(&db, "pending_recover_blobs", &[7; 32], &[1; 13]);
+    put(&db, "strata_index", b"key", b"value");
+    let wiped = db.join("wiped-1700000000");
+    fs::rename(unpack("backend-01", dir.path()), &wiped).unwrap();
+    let before = all_rows(&db);
+    let files = contents(&wiped);
+    let keep_old = RestoreOptions {
+        keep_old: true,
+        ..options(true)
+    };
+    assert_eq!(
+        restored(&snapshot(dir.path()), &db, &keep_old)
+            .unwrap()
+            .action,
+        Action::Replace
+    );
+    let after = all_rows(&db);
+    for family in [
+        "pending_recover_blobs",
+        "blob_info_snapshot_publication",
+        "sliver_store_backend",
+        "strata_index",
+    ] {
+        assert!(!before[family].is_empty(), "{family}");
+        assert_eq!(after[family], before[family], "{family}");
+    }
+    assert_eq!(contents(&wiped), files);
+}
+
+/// The blobs whose rows have `is_metadata_stored`.
+fn with_metadata(db: &Path) -> BTreeSet<Vec<u8>> {
+    let is_stored = |(_, value): &(Vec<u8>, Vec<u8>)| {
+        let mut row = BlobInfo::decode(value).unwrap();
+        row.set_metadata_stored(false);
+        row.encode() != *value
+    };
+    rows(db, ColumnFamily::AggregateBlobInfo)
+        .into_iter()
+        .filter(is_stored)
+        .map(|(key, _)| key)
+        .collect()
+}
+
+#[test]
+fn restore_keeps_is_metadata_stored_on_rows_without_objects() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = unpack("unfinished", dir.path());
+    let before = with_metadata(&db);
+    replace(&db).unwrap();
+    assert_eq!(with_metadata(&db), before);
+    let has_no_object = |(key, value): &(Vec<u8>, Vec<u8>)| {
+        before.contains(key) && !BlobInfo::decode(value).unwrap().is_registered_at(Epoch(0))
+    };
+    assert!(
+        rows(&db, ColumnFamily::AggregateBlobInfo)
+            .iter()
+            .any(has_no_object)
+    );
+}
+
+#[test]
+fn restore_and_check_accept_a_wiped_database() {
+    let dir = tempfile::tempdir().unwrap();
+    let stored = with_metadata(&unpack("healthy", dir.path()));
+    let db = dir.path().join("wiped");
+    let row = ValidBlobInfoV1 {
+        is_metadata_stored: true,
+        ..ValidBlobInfoV1::default()
+    };
+    let row = BlobInfo::V1(BlobInfoV1::Valid(row)).encode();
+    let writer = create_database(&db);
+    for key in &stored {
+        writer
+            .put_cf(writer.cf_handle("aggregate_blob_info").unwrap(), key, &row)
+            .unwrap();
+    }
+    drop(writer);
+    let checked = || {
+        let database =
+            Database::open_column_families(&db, &ColumnFamily::ALL, &OpenOptions::default())
+                .unwrap();
+        let options = CheckOptions {
+            epoch: None,
+            scratch: dir.path().to_path_buf(),
+        };
+        check(&database, &options, &Progress::new(), |violation| {
+            panic!("{violation}")
+        })
+        .unwrap()
+    };
+    assert_eq!(checked().awaiting_collection, stored.len() as u64);
+    let report = replace(&db).unwrap();
+    assert_eq!((report.action, report.warnings), (Action::Replace, vec![]));
+    assert_eq!(checked().next_event_index, Some(227));
+    assert_eq!(with_metadata(&db), stored);
+}
+
+/// Unpacks a database whose `blob_info_snapshots` has `files`, each with its name as content.
+fn node_with(dir: &Path, files: &[&str]) -> (PathBuf, PathBuf) {
+    let db = unpack("behind", dir);
+    let own = db.join("blob_info_snapshots");
+    fs::create_dir_all(&own).unwrap();
+    for name in files {
+        fs::write(own.join(name), name).unwrap();
+    }
+    (db, own)
+}
+
+#[test]
+fn restore_renames_artifacts_of_replayed_boundaries() {
+    let dir = tempfile::tempdir().unwrap();
+    let kept = [
+        "notes.txt",
+        "snapshot_epoch_5.bin",
+        "snapshot_epoch_6.bin.before-restore",
+    ];
+    let stale = [
+        "snapshot_epoch_10.bin",
+        "snapshot_epoch_6.attestation.json",
+        "snapshot_epoch_6.bin",
+        "snapshot_epoch_6.invalid-blobs",
+    ];
+    let (db, own) = node_with(dir.path(), &[&kept[..], &stale].concat());
+    fs::create_dir(own.join("checkpoint_epoch_7")).unwrap();
+    let before = names(&own);
+
+    let source = Source::open(&[fixture("counted-v2.bin")]).unwrap();
+    let planned = Plan::new(source, &db, &replacing())
+        .unwrap()
+        .verify(&Progress::new())
+        .unwrap()
+        .report();
+    assert_eq!(names(&own), before);
+    let report = replace(&db).unwrap();
+    assert_eq!(report.warnings, planned.warnings);
+    assert_eq!(report.warnings.len(), stale.len() + 1);
+    assert_eq!(names(&own).len(), before.len());
+    assert!(own.join("checkpoint_epoch_7.before-restore").is_dir());
+    for name in kept {
+        assert_eq!(fs::read_to_string(own.join(name)).unwrap(), name);
+    }
+    for name in stale {
+        let suffix = if name == "snapshot_epoch_6.bin" {
+            "-2"
+        } else {
+            ""
+        };
+        let renamed = own.join(format!("{name}.before-restore{suffix}"));
+        assert_eq!(fs::read_to_string(renamed).unwrap(), name);
+    }
+}
+
+#[test]
+fn restore_keeps_the_correct_snapshot_and_the_given_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let (db, own) = node_with(dir.path(), &["snapshot_epoch_6.attestation.json"]);
+    let file = own.join("snapshot_epoch_6.bin");
+    fs::copy(fixture("counted-v2.bin"), &file).unwrap();
+    let before = contents(&own);
+    assert_eq!(
+        restored(&file, &db, &replacing()).unwrap().action,
+        Action::Replace
+    );
+    assert_eq!(replace(&db).unwrap().warnings, []);
+    assert_eq!(contents(&own), before);
+
+    // The file is valid and has the same tables, but its marks are not known to be right.
+    let list = InvalidBlobs::complete(Epoch(6), Vec::new()).unwrap();
+    fs::write(own.join("snapshot_epoch_6.invalid-blobs"), list.encode()).unwrap();
+    let progress = Progress::new();
+    let plan = Plan::new(
+        Source::open(&[fixture("snapshot.bin")]).unwrap(),
+        &db,
+        &replacing(),
+    )
+    .unwrap();
+    let tables = plan.with_invalid_blobs(list).build(&progress).unwrap();
+    tables
+        .build_aggregate(&progress)
+        .unwrap()
+        .install(&progress)
+        .unwrap();
+    let expected = [
+        "snapshot_epoch_6.attestation.json.before-restore",
+        "snapshot_epoch_6.bin.before-restore",
+        "snapshot_epoch_6.invalid-blobs",
+    ];
+    assert_eq!(names(&own), expected);
+}
+
+#[test]
+fn restore_renames_a_stale_snapshot_next_to_identical_or_new_tables() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    let own = db.join("blob_info_snapshots");
+    fs::create_dir_all(&own).unwrap();
+    let stale = own.join("snapshot_epoch_6.bin");
+    for (options, action, is_renamed) in [
+        (RestoreOptions::default(), Action::Create, true),
+        (RestoreOptions::default(), Action::Nothing, false),
+        (replacing(), Action::Nothing, true),
+    ] {
+        fs::write(&stale, "stale").unwrap();
+        let report = restored(&fixture("counted-v2.bin"), &db, &options).unwrap();
+        assert_eq!((report.action, !stale.exists()), (action, is_renamed));
+        assert_eq!(
+            matches!(report.warnings[..], [RestoreWarning::StaleArtifact { .. }]),
+            is_renamed
+        );
+    }
+}
+
+#[test]
+fn restore_renames_a_stale_snapshot_before_the_switch() {
+    let progress = Progress::new();
+    for rename_fails in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let (db, own) = node_with(dir.path(), &["snapshot_epoch_6.bin"]);
+        let current = fs::read(db.join("CURRENT")).unwrap();
+        let plan = Plan::new(
+            Source::open(&[fixture("counted-v2.bin")]).unwrap(),
+            &db,
+            &replacing(),
+        )
+        .unwrap();
+        let built = plan
+            .build(&progress)
+            .unwrap()
+            .build_aggregate(&progress)
+            .unwrap();
+        // A directory blocks either the new name of the snapshot or the temporary name of `CURRENT`.
+        let marker = fs::read_to_string(db.join(".blob-snapshot-restore/restore")).unwrap();
+        let blocked = if rename_fails {
+            own.join("snapshot_epoch_6.bin.before-restore")
+        } else {
+            db.join(format!("{:0>6}.dbtmp", marker.lines().next().unwrap()))
+        };
+        fs::create_dir(&blocked).unwrap();
+        built.install(&progress).unwrap_err();
+        assert_eq!(fs::read(db.join("CURRENT")).unwrap(), current);
+        assert_eq!(own.join("snapshot_epoch_6.bin").exists(), rename_fails);
+
+        fs::remove_dir(&blocked).unwrap();
+        assert_eq!(replace(&db).unwrap().action, Action::Replace);
+        assert_eq!(names(&own), ["snapshot_epoch_6.bin.before-restore"]);
+    }
+}
