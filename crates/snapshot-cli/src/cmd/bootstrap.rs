@@ -99,7 +99,13 @@ fn attempt(
             "no source lets its parts be checked: whether it is the right one shows when all of it has arrived",
         );
     }
-    let list = args.list(options, epoch, out)?;
+    let list = if found.version.has_marks() {
+        None
+    } else {
+        args.list(options, epoch, out)?
+    };
+    args.list
+        .warn(found.version, args.expect_invalid_blobs, list.as_ref(), out);
     let (needed, plan) = preflight(&found, args)?;
     let (free, db) = (plan.preflight().available, plan.preflight().target.clone());
     if args.dry_run {
@@ -142,8 +148,6 @@ fn attempt(
         ..RestoreRun::default()
     };
     let version = tables.snapshot_versioned().version;
-    args.list
-        .warn(version, args.expect_invalid_blobs, list.as_ref(), out);
     let restore = install(run, tables, out)?;
     let database = open_families(&db, &ColumnFamily::ALL, &OpenArgs::default(), out)?;
     let options = CheckOptions {

@@ -123,7 +123,11 @@ fn bootstrap_v2_needs_no_list() {
         "bootstrap --from mirror --db db --n-shards 10 --expect-blob-id={}",
         &blob_id[..43]
     );
+    let planned = succeed(&format!("{bootstrap} --dry-run"));
     let done = succeed(&format!("{bootstrap} --json"));
+    for stderr in [&planned.stderr, &done.stderr] {
+        assert!(!stderr.contains("invalid"), "{stderr}");
+    }
     let json = done.json();
     assert_eq!(json["restore"]["version"], 2);
     assert_eq!(json["check"]["invalid_rows"], 6);

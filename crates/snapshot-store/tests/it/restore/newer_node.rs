@@ -32,11 +32,11 @@ fn replace(db: &Path) -> Result<RestoreReport, RestoreError> {
 }
 
 #[track_caller]
-fn assert_refused(result: Result<RestoreReport, RestoreError>, obstacle: Obstacle) {
+fn assert_refused(result: &Result<RestoreReport, RestoreError>, obstacle: Obstacle) {
     let is_it =
         |finding: &Finding| matches!(finding, Finding::Path { what, .. } if *what == obstacle);
     assert!(
-        matches!(&result, Err(RestoreError::Refused { findings }) if findings.iter().any(is_it)),
+        matches!(result, Err(RestoreError::Refused { findings }) if findings.iter().any(is_it)),
         "{result:?}"
     );
 }
@@ -57,13 +57,13 @@ fn restore_refuses_an_unfinished_wipe() {
     let db = unpack("backend-00", dir.path());
     fs::write(db.join("wipe-in-progress"), "").unwrap();
     let before = contents(&db);
-    assert_refused(replace(&db), Obstacle::Wiping);
+    assert_refused(&replace(&db), Obstacle::Wiping);
     assert_eq!(contents(&db), before);
     assert!(matches!(condition(&db), Ok(Condition::Wiping)));
 
     fs::remove_file(db.join("CURRENT")).unwrap();
     assert_refused(
-        restored(&fixture("snapshot.bin"), &db, &RestoreOptions::default()),
+        &restored(&fixture("snapshot.bin"), &db, &RestoreOptions::default()),
         Obstacle::Wiping,
     );
     assert!(matches!(condition(&db), Ok(Condition::Wiping)));
@@ -74,11 +74,11 @@ fn restore_refuses_slivers_outside_rocksdb() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("backend-01", dir.path());
     let before = contents(&db);
-    assert_refused(replace(&db), Obstacle::Strata);
+    assert_refused(&replace(&db), Obstacle::Strata);
     assert_eq!(contents(&db), before);
     // These values are only in the write-ahead log.
     put(&db, "sliver_store_backend", b"", &[2]);
-    assert_refused(replace(&db), Obstacle::Strata);
+    assert_refused(&replace(&db), Obstacle::Strata);
     put(&db, "sliver_store_backend", b"", &[0]);
     replace(&db).unwrap();
 }
