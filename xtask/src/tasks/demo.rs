@@ -1,4 +1,5 @@
-//! `cargo xtask demo`: creates and verifies a snapshot of a made-up database, and shows every command.
+//! `cargo xtask demo`: creates, verifies and restores a snapshot of a made-up database, repairs a node, and shows every
+//! command.
 //!
 //! `demo.sh` has the commands, and fails if two digests of the same content differ.
 
@@ -28,8 +29,11 @@ const WITHOUT_DATABASE: [&str; 4] = [
     "--bin=blob-snapshot",
 ];
 
-/// Adds the commands for databases to the selection.
-const DATABASE: [&str; 2] = ["--features=snapshot-cli/database", "--bin=reference-node"];
+/// Adds the commands for databases and the network to the selection.
+const DATABASE: [&str; 2] = [
+    "--features=snapshot-cli/database,snapshot-cli/transport",
+    "--bin=reference-node",
+];
 
 /// A file that marks a directory as made by this task, which may therefore delete it.
 const MARKER: &str = ".made-by-xtask-demo";

@@ -134,12 +134,57 @@ show blob-snapshot verify "$second" --expect-content "$content"
 show blob-snapshot restore "$second" --db restored --expect-content "$content"
 show blob-snapshot digest --epoch "$epoch" "$second" restored
 
+heading "9. The network has certified that snapshot, and node-a agrees"
+echo "
+    A stand-in on loopback plays a Sui full node and a Walrus aggregator. A real node needs none of the options below.
+"
+blob_id=$(blob-snapshot --quiet blob-id "$second" | cut -c 1-43)
+cat > chain.json << END
+{"epoch": $epoch, "blobs": {"$blob_id": "$second"},
+ "certified": [{"epoch": $epoch, "blob_id": "$blob_id", "end_epoch": $((epoch + 53))}]}
+END
+# The stand-in ends with its standard input, which this script holds open.
+mkfifo .alive .urls
+python3 -B "$(dirname "$decoder")/stand_in.py" chain.json < .alive > .urls &
+exec 3> .alive
+read -r full_node aggregator < .urls
+
+# Sets up the node $1 with the tables of the snapshot $2, and with that snapshot as its own.
+set_up_node() {
+    mkdir "$1"
+    blob-snapshot --quiet restore "$2" --db "$1/db" > /dev/null 2> .errors || fail "$(cat .errors)"
+    mkdir "$1/db/blob_info_snapshots"
+    cp "$2" "$1/db/blob_info_snapshots/snapshot_epoch_$epoch.bin"
+    printf 'storage_path: %s\nsui:\n  rpc: %s\n  system_object: %s\n' "$1/db" "$full_node" \
+        0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af > "$1/walrus-node.yaml"
+}
+set_up_node node-a "$second"
+show blob-snapshot status --config node-a/walrus-node.yaml --state node-a/state --from "$aggregator"
+
+heading "10. node-b has lost a row, and status shows which"
+python3 - "$second" lost-row.bin << 'END'
+import sys
+from pathlib import Path
+
+data = Path(sys.argv[1]).read_bytes()
+count, row = 10 + data[8], 18 + data[8]
+fewer = (int.from_bytes(data[count:row], "big") - 1).to_bytes(8, "big")
+Path(sys.argv[2]).write_bytes(data[:count] + fewer + data[row + 34 + data[row + 33] :])
+END
+set_up_node node-b lost-row.bin
+show_refusal blob-snapshot status --config node-b/walrus-node.yaml --state node-b/state --from "$aggregator"
+
+heading "11. One command fetches, verifies and restores the certified snapshot"
+show blob-snapshot bootstrap --config node-b/walrus-node.yaml --replace-tables --from "$aggregator"
+show blob-snapshot digest --epoch "$epoch" "$second" node-b/db
+
 heading "What you saw"
 echo "
     A node keeps what it knows about blobs in RocksDB. At an epoch boundary three of its tables are the same on every
     honest node, so all of them print the same content digest, and write the same bytes in the same framing. You made
     such tables, wrote their snapshot in both framings, had two independent decoders verify it, saw a corrupt copy
     rejected, saw a cluster agree at every boundary despite crashes, and restored a database from a version 2 snapshot.
+    Then \`status\` found a node that differed from the certified snapshot, and \`bootstrap\` repaired it.
 
     All of it is in $(pwd)
     \`blob-snapshot --help\` shows the rest; docs/format.md describes the bytes."
