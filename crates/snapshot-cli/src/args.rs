@@ -6,8 +6,7 @@ use std::str::FromStr;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ColorChoice, ValueEnum};
-use snapshot_format::{Epoch, FormatVersion, Framing, ObjectId, ParseIdError, Table};
-use snapshot_tools::filter::Filter;
+use snapshot_format::{FormatVersion, Framing, ParseIdError};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Output options")]
@@ -87,19 +86,6 @@ impl FromStr for ByteSize {
     }
 }
 
-pub(crate) fn table() -> impl TypedValueParser<Value = Table> {
-    let value = |table: Table| {
-        PossibleValue::new(table.name()).help(match table {
-            Table::PerObjectBlobInfo => "Blob objects with their own storage",
-            Table::PerObjectPooledBlobInfo => "Blob objects in a storage pool",
-            Table::StoragePoolInfo => "Storage pools",
-        })
-    };
-    let named = |name: String| Table::ALL.into_iter().find(|table| table.name() == name);
-    PossibleValuesParser::new(Table::ALL.map(value))
-        .map(move |name| named(name).expect("clap accepts only these names"))
-}
-
 pub(crate) fn framing() -> impl TypedValueParser<Value = Framing> {
     let value = |framing: Framing| {
         PossibleValue::new(framing.name()).help(match framing {
@@ -128,34 +114,4 @@ pub(crate) enum WalMode {
     TolerateTornTail,
     /// Drop everything from the first corrupt record on, with a warning
     PointInTime,
-}
-
-#[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Row filters (combined with AND)")]
-pub(crate) struct FilterArgs {
-    /// Only rows of this table; can be repeated
-    #[arg(long = "table", value_name = "TABLE", value_parser = table())]
-    tables: Vec<Table>,
-    /// Only rows with an (exclusive) end epoch below this; leaves out pooled blobs, which have none
-    #[arg(long, value_name = "EPOCH")]
-    expiring_before: Option<Epoch>,
-    /// Only rows with an (exclusive) end epoch above this; leaves out pooled blobs, which have none
-    #[arg(long, value_name = "EPOCH")]
-    expiring_after: Option<Epoch>,
-    /// Only blob objects that are certified, or that are not; leaves out storage pools
-    #[arg(long, value_name = "YES|NO", value_parser = PossibleValuesParser::new(["yes", "no"]).map(|it| it == "yes"))]
-    certified: Option<bool>,
-}
-
-impl FilterArgs {
-    /// The filter of the library, with the pools that rows must belong to.
-    pub(crate) fn filter(&self, pools: &[ObjectId]) -> Filter {
-        Filter {
-            tables: self.tables.clone(),
-            pools: pools.to_vec(),
-            expiring_before: self.expiring_before,
-            expiring_after: self.expiring_after,
-            certified: self.certified,
-        }
-    }
 }

@@ -1,8 +1,9 @@
-//! `bootstrap`: from an empty machine to a database that a node can start on. The snapshot is restored while it arrives.
+//! `bootstrap`: creates or repairs a node's database from a snapshot, which is restored while it is downloaded.
 
 use std::cell::RefCell;
 use std::io::BufReader;
 use std::path::{self, Path, PathBuf};
+use std::sync::OnceLock;
 use std::thread::ScopedJoinHandle;
 use std::time::Instant;
 use std::{fs, io, thread};
@@ -24,28 +25,48 @@ use super::check::check_tables;
 use super::restore::{ListArgs, RestoreResult, RestoreRun, Times, install};
 use crate::args::OpenArgs;
 use crate::error::{Result, with_exit_codes};
-use crate::input::{FetchingArgs, Proof, open_families, refusal};
+use crate::input::{FetchingArgs, open_families, refusal};
 use crate::interrupt;
 use crate::output::{Escaped, Output, bytes};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Does what `fetch`, `restore` and `check` do, in one command. No mirror is trusted, and the database appears ",
-    "complete or not at all. Until all is done, the snapshot is kept beside it as DIR.snapshot, or in DIR where that is a ",
-    "mount point. If interrupted, run the same command again: it continues from there.\n",
+    "Runs `fetch`, `restore` and `check` in one command. No mirror is trusted, and the new tables appear atomically. With ",
+    "--config, the database directory and the chain come from the node's configuration, and the newest certified snapshot is ",
+    "downloaded from the network's public aggregator. Stop the node first, and run this as the node's user.\n",
+    "\n",
+    "The download is kept as DIR.snapshot, or inside DIR if that is a mount point, until the restore is complete. If the ",
+    "command is interrupted, run it again to resume.\n",
     "\n",
     "Examples:\n",
+    "  blob-snapshot bootstrap --config /opt/walrus/config/walrus-node.yaml\n",
+    "      creates the database on a new disk\n",
+    "  blob-snapshot bootstrap --config /opt/walrus/config/walrus-node.yaml \\\n",
+    "      --replace-tables\n",
+    "      repairs a stopped node whose tables differ, and keeps its slivers\n",
     "  blob-snapshot bootstrap --from https://a.example.com --from s3://b/snapshots \\\n",
     "      --committee committee.json --db /data/db --first-available-event 81230000\n",
     "  blob-snapshot bootstrap --from https://a.example.com --db /data/db \\\n",
     "      --first-available-event 81230000 --committee committee.json --dry-run\n",
-    "      finds the snapshot, proves it, and checks that nothing stands in the way"
+    "      finds the snapshot and runs the preflight checks"
 );
 
 #[derive(Debug, Args)]
 pub(crate) struct BootstrapArgs {
-    /// Database to create; one that exists is never changed
-    #[arg(long, value_name = "DIR")]
-    db: PathBuf,
+    /// Database to create or repair [default: storage_path in the node's configuration]
+    #[arg(long = "db", value_name = "DIR", required_unless_present = "config")]
+    db_option: Option<PathBuf>,
+    /// The database, from the option or from the configuration.
+    #[arg(skip)]
+    db: OnceLock<PathBuf>,
+    /// Replace the blob info tables of a stopped node's database, and keep everything else in it
+    #[arg(long)]
+    replace_tables: bool,
+    /// Keep the previous database as <DIR>.old
+    #[arg(long, requires = "replace_tables")]
+    keep_old: bool,
+    /// Succeed at once, without the network, if there is a database already
+    #[arg(long, conflicts_with = "replace_tables")]
+    if_absent: bool,
     /// Index of the first event that your node can still get; older snapshots are not used
     #[arg(long, value_name = "INDEX")]
     first_available_event: Option<u64>,
@@ -70,12 +91,30 @@ struct BootstrapReport {
 
 pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     let start = Instant::now();
+    let config = if args.db_option.is_none() {
+        args.fetching.chain.config()?
+    } else {
+        None
+    };
+    let db = args
+        .db_option
+        .clone()
+        .or(config.map(|config| config.storage_path));
+    let db = args.db.get_or_init(|| db.unwrap_or_default());
+    if args.if_absent && db.join("CURRENT").is_file() {
+        let db = db.display().to_string();
+        out.line(format_args!(
+            "{} has a database already; nothing to do",
+            Escaped(&db)
+        ))?;
+        return out.json_result(&json!({ "db": db, "exists": true }));
+    }
     let mut options = args.fetching.options(args.first_available_event, out)?;
     if !args.dry_run {
-        restore::recover(&[], &args.db, &args.restoring())?;
+        restore::recover(&[], args.db(), &args.restoring())?;
     }
     out.if_interrupted(
-        "interrupted: no database was created, and the same command continues with what has arrived",
+        "interrupted: no database was created or changed, and the same command resumes the download",
     );
     while !attempt(args, &mut options, start, out)? {}
     Ok(())
@@ -115,7 +154,7 @@ fn attempt(
     // The plan locks an existing database, and so does building the tables.
     drop(plan);
     let preflight = start.elapsed().as_secs_f64();
-    let download = download_path(&args.db, &db);
+    let download = download_path(args.db(), &db);
     // The list of invalid blobs is that of this epoch, so no other snapshot will do.
     let mut only_this = options.clone();
     only_this.epoch = Some(epoch);
@@ -134,10 +173,8 @@ fn attempt(
     }
     let tables = tables?;
     let run = RestoreRun {
-        proof: Some(match found.signed {
-            Some(_) => Proof::Certificate,
-            None => Proof::ExpectedBlobId,
-        }),
+        proof: Some(args.fetching.proof_of(&found)),
+        keep_old: args.keep_old,
         needed,
         free,
         seconds: Times {
@@ -161,8 +198,12 @@ fn attempt(
     }
     out.check(check.violations == 0);
     let objects = check.rows.per_object_blob_info + check.rows.per_object_pooled_blob_info;
+    let outcome = match check.violations {
+        0 => format!("checked: {objects} objects agree with"),
+        violations => format!("check failed: {violations} violations in {objects} objects and"),
+    };
     out.line(format_args!(
-        "checked: {objects} objects agree with {} rows of aggregate_blob_info\n{restore}",
+        "{outcome} {} rows of aggregate_blob_info\n{restore}",
         check.aggregate_rows
     ))?;
     out.json_result(&BootstrapReport {
@@ -173,12 +214,16 @@ fn attempt(
     Ok(true)
 }
 
-/// The warning about a list that is not used. After the run there is a database, which the command never changes.
+/// The warning about a list that is not used. After the run there is a database, whose tables have to be replaced.
 const UNPROVEN_LIST: &str = "the mirrors have a list of invalid blobs that nothing proves, so it is not used, and the node may \
     never become active: get the digest of the list from operators you trust, and run this again with \
-    --expect-invalid-blobs and a directory without a database";
+    --expect-invalid-blobs and --replace-tables";
 
 impl BootstrapArgs {
+    fn db(&self) -> &Path {
+        self.db.get().expect("`run` sets it first")
+    }
+
     /// The list of invalid blobs for the snapshot of `epoch`, from the command line or else from a mirror.
     fn list(
         &self,
@@ -205,13 +250,19 @@ impl BootstrapArgs {
 
     /// Prints what a run would do with the snapshot `found`.
     fn print_plan(&self, found: &Found, needed: u64, plan: &Plan, out: &mut Output) -> Result<()> {
-        let (db, free) = (self.db.display().to_string(), plan.preflight().available);
+        let (db, free) = (self.db().display().to_string(), plan.preflight().available);
         let shown = Escaped(&db);
-        if plan.preflight().action == Action::Create {
+        let action = plan.preflight().action;
+        if action == Action::Create || self.replace_tables {
+            let verb = if action == Action::Create {
+                "create"
+            } else {
+                "replace the tables of"
+            };
             let free = free.map_or_else(|| "unknown".to_owned(), bytes);
             let needed = bytes(needed);
             out.line(format_args!(
-                "would create the database {shown}: about {needed} needed, {free} free\npreflight passed"
+                "would {verb} the database {shown}: about {needed} needed, {free} free\npreflight passed"
             ))?;
         } else {
             out.line(format_args!(
@@ -232,6 +283,8 @@ impl BootstrapArgs {
     fn restoring(&self) -> RestoreOptions {
         RestoreOptions {
             first_available_event: self.first_available_event,
+            replace_tables: self.replace_tables,
+            keep_old: self.keep_old,
             ..RestoreOptions::default()
         }
     }
@@ -263,10 +316,10 @@ fn download_path(db: &Path, target: &Path) -> PathBuf {
 /// together, in bytes, and the plan.
 fn preflight(found: &Found, args: &BootstrapArgs) -> Result<(u64, Plan), RestoreError> {
     let source = Source::announced(found.header, found.size);
-    let mut plan = Plan::new(source, &args.db, &args.restoring())?;
+    let mut plan = Plan::new(source, args.db(), &args.restoring())?;
     plan.require_clear()?;
     let needed = plan.preflight().needed + found.size;
-    space::require(&args.db, needed).map_err(|error| RestoreError::Refused {
+    space::require(args.db(), needed).map_err(|error| RestoreError::Refused {
         findings: vec![Finding::Space(error)],
     })?;
     Ok((needed, plan))
@@ -323,7 +376,7 @@ fn build_from(
         // If either end of the pipe fails, it is closed, and the other end fails too.
         let feeding = scope.spawn(move || io::copy(&mut arriving, &mut feed));
         let built = Source::pipe(name, pipe, Some(size))
-            .and_then(|source| Plan::new(source, &args.db, &args.restoring()))
+            .and_then(|source| Plan::new(source, args.db(), &args.restoring()))
             .map(|plan| match list {
                 Some(list) => plan.with_invalid_blobs(list.clone()),
                 None => plan,

@@ -16,7 +16,7 @@ use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table};
 use crate::input::{
     CauseReport, Causes, ComparedRows, DiffEvent, ReadArgs, Source, diff_rows, note_not_compared,
-    note_unproven, require_whole,
+    note_unproven, open_each, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport, cells, joined};
 
@@ -108,7 +108,11 @@ struct SideReport {
 pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
     let both = [args.a.clone(), args.b.clone()];
     args.read.check(&both, out)?;
-    let [a, b] = &mut args.read.open_all(&both, out)?[..] else {
+    let open = |source: &Source, like| args.read.open_like(source, like, out);
+    let mut inputs = open_each(&both, open, |input| input.version)
+        .into_iter()
+        .collect::<Result<Vec<_>>>()?;
+    let [a, b] = &mut inputs[..] else {
         unreachable!("each source is opened as one input");
     };
     let sources = Sides {

@@ -31,8 +31,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "Examples:\n",
     "  blob-snapshot invalid-blobs /opt/walrus/db --all --epoch 11 \\\n",
     "      --output snapshot_epoch_11.invalid-blobs\n",
-    "  blob-snapshot invalid-blobs /opt/walrus/db --all --snapshot snapshot_epoch_11.bin \\\n",
-    "      --output snapshot_epoch_11.invalid-blobs"
+    "  blob-snapshot invalid-blobs /opt/walrus/db --all \\\n",
+    "      --snapshot snapshot_epoch_11.bin --output snapshot_epoch_11.invalid-blobs"
 );
 
 #[derive(Debug, Args)]

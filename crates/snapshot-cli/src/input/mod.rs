@@ -127,22 +127,6 @@ impl ReadArgs {
         let version = self.header.version(source.path(), like);
         Input::open_versioned(source, version, &self.open, Some(&self.header), out)
     }
-
-    /// Opens inputs that are compared with each other. Databases get the newest version among the other inputs.
-    pub(crate) fn open_all(&self, sources: &[Source], out: &mut Output) -> Result<Vec<Input>> {
-        // A stream shows its version only when it is opened, so databases are opened last.
-        let mut sorted: Vec<_> = sources.iter().enumerate().collect();
-        sorted.sort_by_key(|(_, source)| matches!(source, Source::Database(_)));
-        let mut like = sources.iter().filter_map(known_version).max();
-        let mut inputs = Vec::new();
-        for (index, source) in sorted {
-            let input = self.open_like(source, like, out)?;
-            like = like.max(Some(input.version));
-            inputs.push((index, input));
-        }
-        inputs.sort_by_key(|(index, _)| *index);
-        Ok(inputs.into_iter().map(|(_, input)| input).collect())
-    }
 }
 
 /// The format version of a file, or the version in a checkpoint's `BOUNDARY`. Streams are not read.

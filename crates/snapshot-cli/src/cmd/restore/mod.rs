@@ -29,9 +29,9 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "switches from the previous tables to the complete new ones; --keep-old keeps the previous database. If interrupted, ",
     "run the same command again.\n",
     "\n",
-    "The node will believe every row. If somebody else made the file, prove that it is the right one by a blob ID or a ",
-    "certificate (docs/trust.md), or at least by the content digest of operators you trust. Only with the first two is the ",
-    "snapshot read more than once.\n",
+    "The node trusts every row. Verify a file from another operator with --certified, which asks the chain, with a blob ID ",
+    "or a certificate (docs/trust.md), or at least with the content digest of operators you trust. The first three read the ",
+    "snapshot more than once.\n",
     "\n",
     "A snapshot of format version 2 has the marks of all invalid blobs, and the database gets exactly these. Version 1 also ",
     "needs the list of invalid blobs, which `invalid-blobs --all` writes from any healthy node while it runs. If the snapshot ",
@@ -325,9 +325,9 @@ fn warn_of_origin(args: &RestoreArgs, out: &mut Output) {
     }
     out.warn(if args.expect.expect_digest.is_some() {
         "a file digest shows that the copy is complete, but is no defence against forgery: unless you trust where the file \
-         is from, pass its --expect-blob-id, or --certificate with --committee"
+         is from, pass --certified, its --expect-blob-id, or --certificate with --committee"
     } else {
-        "nothing shows who made this snapshot, and the node will believe every row of it: pass --expect-blob-id, \
+        "nothing shows who made this snapshot, and the node will believe every row of it: pass --certified, --expect-blob-id, \
          --certificate with --committee, or the --expect-content of operators you trust"
     });
 }

@@ -232,6 +232,10 @@ const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str
             "certificate",
             "the snapshot is certified by the committee, which covers every byte",
         ),
+        (Some(Proof::Chain), _) => (
+            "chain",
+            "the snapshot is certified on chain, which covers every byte",
+        ),
         (Some(Proof::ExpectedDigest), _) => ("digest", "the snapshot has the expected digest"),
         (Some(_), Framing::Sealed) => ("content", "the snapshot has the expected content digest"),
         (Some(_), Framing::Counted) => (

@@ -145,7 +145,7 @@ fn the_advice_about_an_unproven_list_can_be_followed() {
         command(dir.path(), &line)
     };
     let warned = bootstrap("db").exits(0).stderr;
-    for words in ["--expect-invalid-blobs", "a directory without a database"] {
+    for words in ["--expect-invalid-blobs", "--replace-tables"] {
         assert!(warned.contains(words), "{warned}");
     }
     let proven = format!("--expect-invalid-blobs {}", list.digest());

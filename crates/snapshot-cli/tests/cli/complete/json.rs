@@ -29,7 +29,7 @@ type Printed = (BTreeMap<String, Members>, Vec<(&'static str, i32)>);
 static PRINTED: LazyLock<Printed> = LazyLock::new(run_all);
 
 /// Commands that show each member at least once; `ROWS`, `CHUNKS` and so on are put in by `run_all`.
-const RUNS: [&str; 60] = [
+const RUNS: &[&str] = &[
     "create --db checkpoint_epoch_11 --output new.bin",
     "create --db checkpoint_epoch_11 --output unverified.bin --no-verify",
     "verify s.bin c.bin missing.bin --expect-epoch 12",
@@ -53,6 +53,7 @@ const RUNS: [&str; 60] = [
     "fetch --from . -o none.bin --dry-run --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
     "bootstrap --from . --db made --first-available-event 1 --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w --dry-run",
     "bootstrap --from . --db made --first-available-event 1 --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
+    "bootstrap --from . --db made --if-absent --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
     "publish s.bin --to . --force",
     "publish epoch-12.bin --to .",
     "prune . --keep 1",
@@ -148,7 +149,7 @@ fn run_all() -> Printed {
     let (ids, pool) = ids(dir.path());
     let mut printed: BTreeMap<String, Members> = BTreeMap::new();
     let mut codes = Vec::new();
-    for shown in RUNS {
+    for &shown in RUNS {
         let chunks = names(dir.path()).into_iter();
         let chunks: Vec<String> = chunks
             .filter(|name| name.starts_with("part.chunk"))
