@@ -69,7 +69,7 @@ fn serve(path: &Path) {
     let (marks, done) = (AtomicU32::new(0), AtomicBool::new(false));
     let flush = || {
         db.flush_cf(db.cf_handle(FAMILY.name()).expect("open"))
-            .expect("flushed")
+            .expect("flushed");
     };
     let mark = || {
         let mut key = [0; 32];

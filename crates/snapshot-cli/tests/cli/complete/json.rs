@@ -74,6 +74,9 @@ const RUNS: &[&str] = &[
     "diff s.bin epoch-12.bin",
     "report s.bin node-b.bin bad.bin epoch-12.bin missing.bin --output report.html",
     "report checkpoint_epoch_11 --output database.html",
+    "compare c.bin v2.bin v2-b.bin",
+    "report c.bin v2.bin --output versions.html",
+    "report v2.bin v2-b.bin --output marks.html",
     "get s.bin IDS",
     "dump s.bin --output rows.csv",
     "convert c.bin --without-digest --output converted.bin",
@@ -201,6 +204,11 @@ fn prepared() -> TempDir {
     attested(dir.path());
     fs::write(dir.path().join("c.invalid-blobs"), list(11).encode()).expect("written");
     fs::write(dir.path().join("node-b.bin"), variant(11, Some(100))).expect("written");
+    let mut marks = fs::read(fixture("counted-v2.bin")).expect("a fixture");
+    fs::write(dir.path().join("v2.bin"), &marks).expect("written");
+    // The file ends with the event number of a mark.
+    *marks.last_mut().expect("bytes") ^= 1;
+    fs::write(dir.path().join("v2-b.bin"), marks).expect("written");
     let backdated = altered(12, |index, row| {
         let mut row = *row;
         if let (0, Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row))) = (index, &mut row) {
@@ -255,7 +263,9 @@ fn add(members: &mut Members, path: &str, value: &Value) {
         }
         Value::Object(map) => {
             for (name, value) in map {
-                let is_table = Table::ALL.iter().any(|table| table.name() == name);
+                let is_marks =
+                    name == "invalid_blobs" && map.contains_key(Table::StoragePoolInfo.name());
+                let is_table = is_marks || Table::ALL.iter().any(|table| table.name() == name);
                 let name = if is_table { "<table>" } else { name };
                 add(members, &join(path, name), value);
             }
