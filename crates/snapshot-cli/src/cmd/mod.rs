@@ -34,6 +34,8 @@ mod report;
 mod restore;
 mod shell;
 mod split;
+#[cfg(feature = "transport")]
+mod status;
 mod verify;
 
 use std::ffi::OsString;
@@ -76,7 +78,7 @@ const GROUPS: [(&str, &str); 7] = [
         "Create and restore",
         "create verify restore bootstrap check invalid-blobs",
     ),
-    ("Compare nodes", "digest compare fingerprint diff"),
+    ("Compare nodes", "status digest compare fingerprint diff"),
     (
         "Prove which snapshot is the right one",
         "blob-id attest certify",
@@ -183,7 +185,7 @@ pub(crate) fn not_built(error: &clap::Error) -> Option<CliError> {
     };
     let mut known = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
     let is_known = name == "bench-blob-info-snapshot" || known.any(|known| known == name);
-    let is_remote = ["publish", "prune", "fetch", "bootstrap"].contains(&name.as_str());
+    let is_remote = ["publish", "prune", "fetch", "bootstrap", "status"].contains(&name.as_str());
     let kind = if is_remote && !cfg!(feature = "transport") {
         "transport"
     } else {
@@ -230,6 +232,10 @@ pub(crate) enum Command {
     #[cfg(all(feature = "database", feature = "transport"))]
     #[command(after_help = bootstrap::HELP)]
     Bootstrap(bootstrap::BootstrapArgs),
+    /// Check whether this node has the network's snapshot, and show what differs
+    #[cfg(feature = "transport")]
+    #[command(after_help = status::HELP)]
+    Status(status::StatusArgs),
     /// Check that snapshot files are valid and match an expected digest
     #[command(after_help = verify::HELP)]
     Verify(verify::VerifyArgs),
@@ -304,6 +310,8 @@ impl Command {
             Self::Fetch(args) => fetch::run(&args, out),
             #[cfg(all(feature = "database", feature = "transport"))]
             Self::Bootstrap(args) => bootstrap::run(&args, out),
+            #[cfg(feature = "transport")]
+            Self::Status(args) => status::run(args, out),
             Self::Verify(args) => verify::run(&args, out),
             Self::Inspect(args) => inspect::run(&args, out),
             Self::Digest(args) => digest::run(&args, out),

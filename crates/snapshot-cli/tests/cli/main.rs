@@ -37,6 +37,8 @@ mod shell;
 mod snapshots;
 #[cfg(feature = "transport")]
 mod stand_in;
+#[cfg(feature = "transport")]
+mod status;
 mod trust;
 mod verify;
 mod zst;

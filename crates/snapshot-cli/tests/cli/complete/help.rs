@@ -2,10 +2,11 @@
 
 use crate::common::{blob_snapshot, checkpoint, run, sealed_digest, temp_dir};
 
-pub(crate) const COMMANDS: [&str; 26] = [
+pub(crate) const COMMANDS: [&str; 27] = [
     "create",
     "verify",
     "inspect",
+    "status",
     "digest",
     "fingerprint",
     "compare",

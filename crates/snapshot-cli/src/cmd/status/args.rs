@@ -1,0 +1,81 @@
+//! The options and help of `status`.
+
+use std::env;
+use std::path::PathBuf;
+
+use clap::{Args, ValueHint};
+use snapshot_transport::Location;
+
+use crate::error::{CliError, Result};
+use crate::input::{ChainArgs, location};
+
+pub(crate) const HELP: &str = "\
+The node can keep running: its directories are only read. The chain decides if it has certified the epoch; otherwise \
+the peers and the reference do. If the snapshot differs, the other snapshot is downloaded and verified, and the first \
+rows, the likely cause and the repair command are printed.
+
+Examples:
+  blob-snapshot status
+  blob-snapshot status --peer https://snapshots.example.com
+  blob-snapshot status --snapshot-dir db/blob_info_snapshots --reference ids.csv
+
+Exit codes:
+  0  agrees, or pending: no source has the newest epoch yet
+  1  differs, or behind: the node has no snapshot of the latest epoch
+  2  invalid command line
+  3  unchecked: nothing to compare with, or something cannot be read";
+
+/// The directory of snapshots in a node's storage path.
+pub(super) const SNAPSHOTS: &str = "blob_info_snapshots";
+
+#[derive(Debug, Args)]
+pub(crate) struct StatusArgs {
+    /// Directory of the node's snapshots or checkpoints [default: blob_info_snapshots in the storage path]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub(super) snapshot_dir: Option<PathBuf>,
+    /// Store that another operator publishes to; can be repeated
+    #[arg(long, value_name = "LOCATION", value_parser = location(), value_hint = ValueHint::Url)]
+    pub(super) peer: Vec<Location>,
+    /// File with an epoch and other nodes' digests or blob IDs on each line, at most 16 MiB
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(super) reference: Option<PathBuf>,
+    /// Mirror to download the other snapshot from, besides the peers; can be repeated [default: the network's public aggregator]
+    #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url)]
+    pub(super) from: Vec<Location>,
+    /// Do not download the other snapshot
+    #[arg(long)]
+    pub(super) no_diff: bool,
+    /// Directory for the node's IDs of recent epochs and the download [default: $STATE_DIRECTORY, or ~/.local/state/blob-snapshot]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub(super) state: Option<PathBuf>,
+    /// Write metrics to this file, for node_exporter's textfile collector
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(super) textfile: Option<PathBuf>,
+    /// Use the output lines and exit codes of `blob-snapshot-watch`.
+    #[arg(long, hide = true, conflicts_with = "textfile")]
+    pub(super) as_watch: bool,
+    #[command(flatten)]
+    pub(super) chain: ChainArgs,
+}
+
+impl StatusArgs {
+    pub(super) fn snapshot_dir(&self) -> Result<PathBuf> {
+        if let Some(dir) = &self.snapshot_dir {
+            return Ok(dir.clone());
+        }
+        let official = ChainArgs::default().or_default_config();
+        let config = (self.chain.config().transpose()).or_else(|| official.config().transpose());
+        let config = config.expect("the official installation has a configuration path")?;
+        Ok(config.storage_path.join(SNAPSHOTS))
+    }
+
+    pub(super) fn state_dir(&self) -> Result<PathBuf> {
+        let variable = |name| env::split_paths(&env::var_os(name)?).find(|it| it.is_absolute());
+        let user =
+            variable("XDG_STATE_HOME").or_else(|| Some(env::home_dir()?.join(".local/state")));
+        (self.state.clone())
+            .or_else(|| variable("STATE_DIRECTORY"))
+            .or_else(|| Some(user?.join("blob-snapshot")))
+            .ok_or_else(|| CliError::usage("this user has no home directory: add --state"))
+    }
+}

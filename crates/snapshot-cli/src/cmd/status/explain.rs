@@ -1,0 +1,171 @@
+//! Explains a difference: downloads the other snapshot, compares the rows, and suggests the repair.
+
+use std::path::Path;
+use std::time::Duration;
+
+use snapshot_file::publish::Replace;
+use snapshot_format::{BlobId, Epoch};
+use snapshot_tools::side::{Side, Sides};
+use snapshot_transport::{Chain, FetchOptions, Proof, fetch};
+
+use super::args::StatusArgs;
+use super::claim::{Claim, Id};
+use super::node::Node;
+use super::record::{self, Diff, Record};
+use super::report::Report;
+use crate::cmd::diff::{RowReport, differences};
+use crate::error::{CliError, Result};
+use crate::input::{DiffEvent, Input, diff_rows};
+use crate::interrupt::{clean_up_on_signals, signal_behind};
+use crate::output::{Output, one_line, quoted};
+
+/// The file in the state directory that holds the latest download.
+pub(super) const DOWNLOAD: &str = "other_snapshot.bin";
+const MAX_ROWS: usize = 10;
+/// The next run resumes a download that takes longer.
+const TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+const OTHER_VERSION: &str = "the three tables are equal, and the format versions are not: upgrade the node with \
+                             version 1, or check the activation epochs; no repair is needed";
+const REPAIR: &str = "to repair the node and keep its slivers, run:";
+const REPAIR_IF_WRONG: &str =
+    "nothing is certified, so ask more operators; if this node is the wrong one, run:";
+const DIGEST_ONLY: &str = "a digest does not show whether the rows or the format versions differ: see \
+                           docs/operations.md, My digest differs";
+
+pub(super) struct Explanation<'a> {
+    pub(super) args: &'a StatusArgs,
+    /// The claims that decide about one epoch.
+    pub(super) claims: &'a [Claim],
+}
+
+impl Explanation<'_> {
+    /// Adds diffs to the record of `epoch`, until one shows more than another framing. A failure is only a warning.
+    pub(super) fn add_diffs(
+        &self,
+        node: &mut Node,
+        epoch: Epoch,
+        chain: Option<&Chain>,
+        out: &mut Output,
+    ) -> Result<()> {
+        let (args, other) = (self.args, node.state_file(DOWNLOAD));
+        let aggregator = chain
+            .and_then(Chain::aggregator)
+            .filter(|_| args.from.is_empty());
+        let mut mirrors = Vec::from_iter(args.from.iter().cloned().chain(aggregator));
+        mirrors.extend((args.peer.iter().cloned()).filter(|peer| !args.from.contains(peer)));
+        let (Some(own), Some(kept), Ok(other)) =
+            (node.present.get(&epoch), node.kept.get_mut(&epoch), other)
+        else {
+            return Ok(());
+        };
+        for claim in self
+            .claims
+            .iter()
+            .filter(|_| !args.no_diff && !mirrors.is_empty())
+        {
+            let (Id::Blob(blob_id, shards), record) = (claim.id, &mut kept.record) else {
+                continue;
+            };
+            if record.matches(claim.id) != Some(true) && record.diff(claim.id).is_none() {
+                let mut options =
+                    FetchOptions::new(mirrors.clone(), Proof::BlobId { blob_id, shards });
+                (options.timeout, options.retries) = (Some(TIMEOUT), 2);
+                options.epoch = Some(epoch);
+                clean_up_on_signals();
+                let fetched =
+                    (out.meter()).stages(|it| fetch(&options, &other, Replace::Allow, it, &|_| {}));
+                let fetched = fetched.map_err(|error| CliError::new("transport", error));
+                let majority = claim.source.is_none().then_some(Side::B);
+                match fetched.and_then(|_| diff(own, &other, blob_id, majority, out)) {
+                    Ok(diff) => record.diffs.push(diff),
+                    Err(error) if signal_behind(&error).is_some() => return Err(error),
+                    Err(error) => out.warn(format!("cannot compare rows: {}", one_line(&error))),
+                }
+            }
+            if record.matches(claim.id) != Some(true) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the diff, the advice and the repair commands to `report`, if a claim differs from `record`.
+    pub(super) fn advise(&self, record: &Record, report: &mut Report) {
+        let differs = |claim: &&Claim| record.matches(claim.id) == Some(false);
+        // The first blob ID is the one with a diff, and `bootstrap` accepts it as a proof.
+        let is_digest = |claim: &&Claim| !matches!(claim.id, Id::Blob(..));
+        let Some(claim) = self.claims.iter().filter(differs).min_by_key(is_digest) else {
+            return;
+        };
+        report.diff = record.diff(claim.id).cloned();
+        let is_version = |diff: &Diff| diff.differences == 0 && diff.version != record.version;
+        let (args, mut mirrors) = (self.args, self.args.from.clone());
+        let config = args.chain.config_path().unwrap_or(Path::new("FILE"));
+        let config = quoted(&config.to_string_lossy());
+        let mut command = format!("blob-snapshot bootstrap --config {config} --replace-tables");
+        let advice = match claim.id {
+            _ if report.diff.as_ref().is_some_and(is_version) => OTHER_VERSION,
+            Id::Content(content) if content == record.tables => OTHER_VERSION,
+            Id::Blob(..) if claim.source.is_none() => REPAIR,
+            Id::Blob(id, shards) => {
+                command += &format!(" --expect-blob-id={id} --n-shards {shards}");
+                mirrors.extend_from_slice(&args.peer);
+                REPAIR_IF_WRONG
+            }
+            _ => DIGEST_ONLY,
+        };
+        for mirror in mirrors {
+            command += &format!(" --from {}", quoted(&mirror.to_string()));
+        }
+        report.advice = Some(advice);
+        if [REPAIR, REPAIR_IF_WRONG].contains(&advice) {
+            let service = |verb| format!("sudo systemctl {verb} walrus-node");
+            let command = format!("sudo -u walrus {command}");
+            report.repair = vec![service("stop"), command, service("start")];
+        }
+    }
+}
+
+fn diff(
+    own: &Path,
+    other: &Path,
+    blob_id: BlobId,
+    majority: Option<Side>,
+    out: &mut Output,
+) -> Result<Diff> {
+    let b = &mut Input::file(other);
+    let a = &mut record::open(own, Some(b.version), out)?;
+    let (version, stage) = (b.version, a.stage());
+    let names = [("--- A:", &a), ("+++ B:", &b)];
+    let mut lines = Vec::from(names.map(|(side, it)| format!("{side} {}", it.source.name())));
+    let limit = lines.len() + MAX_ROWS;
+    let compared = out.meter().stage(stage, |progress| {
+        diff_rows(Sides { a, b }, progress, |event| {
+            if let (DiffEvent::Row(row), true) = (event, lines.len() < limit) {
+                lines.push(RowReport::new(row).to_string());
+            }
+            Ok(())
+        })
+    })?;
+    let summary = &compared.differences;
+    for it in &summary.base.header {
+        lines.push(format!("header: {} {} -> {}", it.field, it.a, it.b));
+    }
+    for (table, it) in summary.tables().iter() {
+        let (a, b, differ) = (it.only.a, it.only.b, it.differ);
+        let line = format!("{table}: {a} only in A, {b} only in B, {differ} differ");
+        lines.extend((it.differences() > 0).then_some(line));
+    }
+    let found = compared.causes(&Sides { a: "A", b: "B" }, majority);
+    lines.extend((found.causes.iter()).map(|it| format!("likely cause: {}", it.text)));
+    let unexplained = format!("no likely cause of {}", differences(found.unexplained));
+    lines.extend((found.unexplained > 0).then_some(unexplained));
+    Ok(Diff {
+        blob_id,
+        same: summary.is_same(),
+        version,
+        differences: summary.differences(),
+        lines,
+    })
+}

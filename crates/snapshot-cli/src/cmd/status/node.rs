@@ -1,0 +1,180 @@
+//! The node's snapshots and checkpoints, and the state that keeps their records after the node has removed them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use snapshot_file::naming::{ArtifactKind, ArtifactName};
+use snapshot_file::publish::Replace;
+use snapshot_format::Epoch;
+use snapshot_trust::ShardCount;
+
+use super::args::SNAPSHOTS;
+use super::record::Record;
+use super::sources::Sources;
+use crate::error::{CliError, Result};
+use crate::input::Source;
+use crate::output::{Destination, ForceArg, Output};
+
+/// The number of epochs whose records are kept. A certified snapshot is stored for 53.
+const KEPT_EPOCHS: u32 = 60;
+const STATE_FILE: &str = "status.json";
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Kept {
+    /// The inode, size and times of the file that the record was derived from.
+    stamp: String,
+    network: Option<String>,
+    pub(super) record: Record,
+}
+
+pub(super) struct Node {
+    state_dir: PathBuf,
+    /// The finished artifacts. A snapshot replaces the checkpoint of its epoch.
+    pub(super) present: BTreeMap<Epoch, PathBuf>,
+    pub(super) kept: BTreeMap<Epoch, Kept>,
+    /// The canonical path of the directory. Several nodes can share one state file.
+    key: String,
+    network: Option<String>,
+}
+
+impl Node {
+    pub(super) fn open(dir: &Path, state_dir: PathBuf, sources: &Sources) -> Result<Self> {
+        let mut present = list(dir).map_err(|error| {
+            let context = format!("cannot read the snapshots in {}", dir.display());
+            let advice = "name blob_info_snapshots in the storage path, and run as the node's user";
+            (CliError::new("snapshot", error).context(context)).advise(advice)
+        })?;
+        let last = sources.last_possible_epoch();
+        if let Some(first) = present.keys().next().filter(|first| **first > last) {
+            let message = format!("the chain has not reached epoch {first} of the node's snapshot");
+            return Err(CliError::new("chain", message).advise("check the network"));
+        }
+        present.retain(|epoch, _| *epoch <= last);
+        let key = (dir.canonicalize().as_deref().unwrap_or(dir).display()).to_string();
+        let network = sources.chain.as_ref().map(|it| it.network.to_string());
+        let mut kept = read_state(&state_dir).remove(&key).unwrap_or_default();
+        let newest = present.keys().next_back();
+        // If the epoch went back, the node was reset or the network was redeployed.
+        let went_back = kept.keys().next_back() > newest;
+        kept.retain(|epoch, kept| {
+            let is_recent = newest.is_some_and(|it| it.0.saturating_sub(epoch.0) < KEPT_EPOCHS);
+            let is_foreign = network.is_some() && kept.network.is_some() && network != kept.network;
+            present.contains_key(epoch) || is_recent && !went_back && !is_foreign
+        });
+        Ok(Self {
+            state_dir,
+            present,
+            kept,
+            key,
+            network,
+        })
+    }
+
+    pub(super) fn newest(&self) -> Option<Epoch> {
+        self.present.keys().next_back().copied()
+    }
+
+    /// Derives the record of `epoch`, unless its file is gone, or the kept record matches the file and covers `shards`.
+    pub(super) fn update(
+        &mut self,
+        epoch: Epoch,
+        shards: &BTreeSet<ShardCount>,
+        out: &mut Output,
+    ) -> Result<()> {
+        let Some(path) = self.present.get(&epoch) else {
+            return Ok(());
+        };
+        let (stamp, network) = (stamp_of(path)?, self.network.clone());
+        let covers = |ids: &BTreeMap<_, _>| shards.iter().all(|it| ids.contains_key(&it.get()));
+        let record = match self.kept.remove(&epoch) {
+            Some(old) if old.stamp == stamp && covers(&old.record.blob_ids) => old.record,
+            old => {
+                let mut record = Record::derive(path, epoch, shards, out)?;
+                if stamp_of(path)? != stamp {
+                    return Err(Source::File(path.clone()).changed("it was replaced"));
+                }
+                match old {
+                    Some(old) if old.stamp == stamp => record.blob_ids.extend(old.record.blob_ids),
+                    // The epoch number repeats, so the earlier records belong to another history.
+                    Some(old) if old.record.content != record.content => {
+                        (self.kept).retain(|epoch, _| self.present.contains_key(epoch));
+                    }
+                    _ => {}
+                }
+                record
+            }
+        };
+        let kept = Kept {
+            stamp,
+            network,
+            record,
+        };
+        self.kept.insert(epoch, kept);
+        Ok(())
+    }
+
+    /// The path of a file in the state directory, which is created if necessary.
+    pub(super) fn state_file(&self, name: &str) -> Result<PathBuf> {
+        let failed = |error| {
+            CliError::scratch("create the state directory", &self.state_dir, error)
+                .advise("name another one with --state")
+        };
+        fs::create_dir_all(&self.state_dir).map_err(failed)?;
+        Ok(self.state_dir.join(name))
+    }
+
+    pub(super) fn save(self, out: &mut Output) -> Result<()> {
+        let (path, mut state) = (self.state_file(STATE_FILE)?, read_state(&self.state_dir));
+        state.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
+        state.insert(self.key, self.kept);
+        let json = serde_json::to_string(&state).map_err(io::Error::from)?;
+        write_atomically(path, &json, out)
+    }
+}
+
+pub(super) fn write_atomically(path: PathBuf, text: &str, out: &mut Output) -> Result<()> {
+    let replace = Replace::Allow;
+    Destination::of(path).write_whole(text.as_bytes(), ForceArg { replace }, out)
+}
+
+/// The records of all nodes. A missing or corrupt file counts as empty.
+fn read_state(dir: &Path) -> BTreeMap<String, BTreeMap<Epoch, Kept>> {
+    serde_json::from_slice(&fs::read(dir.join(STATE_FILE)).unwrap_or_default()).unwrap_or_default()
+}
+
+fn stamp_of(path: &Path) -> Result<String> {
+    let failed = |error| CliError::new("snapshot", error).context(path.display());
+    let it = fs::metadata(path).map_err(failed)?;
+    let times = [it.mtime(), it.mtime_nsec(), it.ctime(), it.ctime_nsec()];
+    Ok(format!("{} {} {times:?}", it.ino(), it.size()))
+}
+
+fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
+    // The node creates the directory at its first boundary.
+    let may_be_new = dir.ends_with(SNAPSHOTS) && dir.with_file_name("CURRENT").exists();
+    let (mut found, mut is_too_high) = (BTreeMap::new(), dir.join("CURRENT").exists());
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound && may_be_new => return Ok(found),
+        entries => entries?,
+    };
+    for entry in entries {
+        let path = entry?.path();
+        is_too_high |= path.ends_with(SNAPSHOTS) || path.join(SNAPSHOTS).exists();
+        let name = (path.file_name()).and_then(|name| ArtifactName::parse(name.to_str()?));
+        match name.map(|name| (name.kind, name.epoch, name.unfinished)) {
+            Some((ArtifactKind::Snapshot, epoch, false)) => _ = found.insert(epoch, path),
+            Some((ArtifactKind::Checkpoint, epoch, false)) => {
+                _ = found.entry(epoch).or_insert(path)
+            }
+            _ => {}
+        }
+    }
+    if found.is_empty() && is_too_high {
+        return Err(io::Error::other("this directory is above them"));
+    }
+    Ok(found)
+}

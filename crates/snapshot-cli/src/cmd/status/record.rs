@@ -1,0 +1,153 @@
+//! The digests and blob IDs of one of the node's snapshots or checkpoints.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufWriter, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use snapshot_file::Hashing;
+use snapshot_format::{
+    BlobId, ContentDigest, ContentHasher, Digest, Epoch, EventCursor, FormatVersion, Header,
+    SealedHeader,
+};
+use snapshot_trust::ShardCount;
+
+use super::claim::Id;
+use crate::args::{OpenArgs, WalMode};
+use crate::error::{CliError, Result};
+use crate::input::{Blob, HeaderArgs, Input, ReadArgs, Source, require_whole, temporary_file};
+use crate::output::{Output, SnapshotReport};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) content: ContentDigest,
+    /// The content digest that the same tables have in version 1.
+    pub(super) tables: ContentDigest,
+    pub(super) version: FormatVersion,
+    pub(super) rows: u64,
+    /// The file digest; for the sealed framing, also the digest without the event cursor.
+    digests: Vec<Digest>,
+    /// By number of shards: the ID of the counted framing, which nodes vote for, and then the ID of a sealed file.
+    pub(super) blob_ids: BTreeMap<u16, Vec<BlobId>>,
+    /// Whether the event cursor is known, without which there is no counted framing.
+    has_cursor: bool,
+    pub(super) diffs: Vec<Diff>,
+}
+
+/// The result of comparing the node's snapshot, A, with a download, B.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Diff {
+    pub(super) blob_id: BlobId,
+    /// Whether only the framing differs.
+    pub(super) same: bool,
+    pub(super) version: FormatVersion,
+    pub(super) differences: u64,
+    /// The first rows, the summary by table and the likely causes.
+    pub(super) lines: Vec<String>,
+}
+
+/// Opens a snapshot or a checkpoint of the node. A checkpoint is read in at least the version `like`.
+pub(super) fn open(path: &Path, like: Option<FormatVersion>, out: &mut Output) -> Result<Input> {
+    let (header, mut open) = (HeaderArgs::default(), OpenArgs::default());
+    // The checkpoint of a busy node may end in a truncated record, which holds no row (`docs/lifecycle.md`, "Modes").
+    open.wal_recovery = WalMode::TolerateTornTail;
+    ReadArgs { header, open }.open_like(&Source::of(path.into()), like, out)
+}
+
+impl Record {
+    /// Reads the artifact of `epoch` at `path`, and computes its blob IDs for each of `shards`.
+    pub(super) fn derive(
+        path: &Path,
+        epoch: Epoch,
+        shards: &BTreeSet<ShardCount>,
+        out: &mut Output,
+    ) -> Result<Self> {
+        let mut input = open(path, None, out)?;
+        let (name, stage, meter) = (input.source.name(), input.stage(), out.meter());
+        let mut tables = input.version.has_marks().then(ContentHasher::new);
+        let summary = meter.stage(stage, |progress| {
+            input.read(Hashing::FileAndContent, progress, |item| {
+                if let (Some(tables), Some(event)) = (&mut tables, item.event()) {
+                    tables.event(&event);
+                }
+            })
+        })?;
+        require_whole(&summary.header, &name)?;
+        let (found, version) = (summary.header.epoch(), summary.version);
+        if found != epoch {
+            let message = format!("{name} has epoch {found} in its header, expected {epoch}");
+            return Err(CliError::unexpected(message));
+        }
+        let has_cursor = summary.header.event_cursor().event_id.is_some();
+        let (mut digests, mut blobs) = (vec![summary.digest], Vec::new());
+        if let (Header::Sealed(header), true) = (summary.header, has_cursor) {
+            let event_cursor = EventCursor::default();
+            let header = Some(Header::Sealed(SealedHeader {
+                event_cursor,
+                ..header
+            }));
+            let other = meter.stage(stage, |it| input.summarize_as(header, &summary, it))?;
+            digests.extend(other.map(|other| other.digest));
+            if let Some(first) = shards.first() {
+                let counted = HeaderArgs::default().converted(&summary.header)?;
+                let (file, _) = temporary_file()?;
+                meter.stage(stage, |progress| -> Result<()> {
+                    let mut writer = BufWriter::new(&file);
+                    input.write_as(&counted, version, &summary, &mut writer, progress)?;
+                    Ok(writer.flush()?)
+                })?;
+                let copy = Source::File(format!("/proc/self/fd/{}", file.as_raw_fd()).into());
+                blobs.push(Blob::open(&copy, *first, out)?);
+            }
+        }
+        if let (Source::File(_), Some(shards)) = (&input.source, shards.first()) {
+            blobs.push(Blob::open(&input.source, *shards, out)?);
+        }
+        let mut blob_ids = BTreeMap::new();
+        for &shards in shards {
+            let id = |blob: &Blob| Ok(blob.encode(shards, out)?.blob_id());
+            blob_ids.insert(shards.get(), blobs.iter().map(id).collect::<Result<_>>()?);
+        }
+        let content = summary.content.expect("the content was hashed");
+        Ok(Self {
+            content,
+            tables: tables.map_or(content, ContentHasher::finish),
+            version,
+            rows: SnapshotReport::from(&summary).rows,
+            digests,
+            blob_ids,
+            has_cursor,
+            diffs: Vec::new(),
+        })
+    }
+
+    /// The node's value of the same kind as `id`, if it is known.
+    pub(super) fn own(&self, id: Id) -> Option<String> {
+        match id {
+            Id::Blob(_, shards) => self.blob_id(shards).map(|id| id.to_string()),
+            Id::Content(_) => Some(self.content.to_string()),
+            Id::File(_) => self.digests.first().map(Digest::to_string),
+        }
+    }
+
+    pub(super) fn blob_id(&self, shards: ShardCount) -> Option<BlobId> {
+        self.blob_ids.get(&shards.get())?.first().copied()
+    }
+
+    pub(super) fn diff(&self, id: Id) -> Option<&Diff> {
+        (self.diffs.iter()).find(|diff| matches!(id, Id::Blob(other, _) if other == diff.blob_id))
+    }
+
+    /// Whether `id` identifies this snapshot; `None` if that is unknown.
+    pub(super) fn matches(&self, id: Id) -> Option<bool> {
+        match id {
+            Id::Content(content) => Some(content == self.content),
+            Id::File(digest) => Some(self.digests.contains(&digest)),
+            Id::Blob(blob_id, shards) => self.diff(id).map(|diff| diff.same).or_else(|| {
+                let is_own = self.blob_ids.get(&shards.get())?.contains(&blob_id);
+                (is_own || self.has_cursor).then_some(is_own)
+            }),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Reads the reference file (`docs/operations.md`, "The reference file"). A line that cannot be understood is an error.
+
+use std::fs::File;
+use std::io::{ErrorKind, Read as _};
+use std::path::Path;
+
+use snapshot_file::naming::ArtifactName;
+use snapshot_format::{BlobId, Epoch};
+use snapshot_trust::{ShardCount, plain_text};
+
+use super::claim::{Claim, Id};
+use crate::decimal;
+use crate::error::{CliError, Result};
+use crate::output::Escaped;
+
+/// The maximum size in bytes: enough for 100 nodes and 2,000 epochs.
+const MAX_SIZE: u64 = 16 << 20;
+/// The maximum number of invalid lines that are reported.
+const MAX_ERRORS: usize = 10;
+
+const NO_DIGEST: &str = "has no epoch with a digest: replace it with the 64 digits that `blob-snapshot digest` \
+                         prints first, after the epoch";
+
+/// The claims of the file at `path`, which `setting` names, and the errors of its other lines.
+pub(super) fn read(
+    path: &Path,
+    setting: &str,
+    shards: ShardCount,
+) -> Result<(Vec<Claim>, Vec<CliError>)> {
+    let (mut claims, mut errors, mut column) = (Vec::new(), Vec::new(), None);
+    for (line, number) in text(path, setting)?.split(['\r', '\n']).zip(1_u32..) {
+        let source = format!("{}, line {number}", Escaped(path.display()));
+        let words = words(line);
+        let ids = ids(&words, shards);
+        let epoch = epoch(line, &words, column, shards);
+        let heading = cells(line).position(|cell| cell.eq_ignore_ascii_case("epoch"));
+        let is_heading = heading.is_some() && labeled(&words).is_none()
+            || !line.contains(|c: char| c.is_ascii_digit());
+        // A spreadsheet has an error such as #N/A in place of an epoch that it could not compute.
+        let lacks_epoch = !ids.is_empty() && epoch == Err(NO_DIGEST);
+        let problem = match (words.first(), epoch) {
+            (None, _) => continue,
+            (Some(first), _) if first.starts_with('#') && !lacks_epoch => continue,
+            _ if ids.is_empty() && claims.is_empty() && is_heading => {
+                column = heading.or(column);
+                continue;
+            }
+            _ if ids.is_empty() => NO_DIGEST,
+            _ if words.iter().any(is_mistyped) => "has an invalid digest or blob ID: copy it again",
+            (_, Err(problem)) => problem,
+            (_, Ok(epoch)) => {
+                claims.extend(ids.iter().map(|id| Claim::new(epoch, *id, Some(&source))));
+                continue;
+            }
+        };
+        if errors.len() < MAX_ERRORS {
+            let line = Escaped(format!("{line:.200}"));
+            let message = format!("{source}: \"{line}\" {problem}, or put # before it");
+            errors.push(CliError::usage(message));
+        }
+    }
+    Ok((claims, errors))
+}
+
+fn text(path: &Path, setting: &str) -> Result<String> {
+    let (name, mut bytes) = (path.display(), Vec::new());
+    let read = File::open(path).and_then(|file| file.take(MAX_SIZE + 1).read_to_end(&mut bytes));
+    let message = match read {
+        Ok(size) if size as u64 <= MAX_SIZE => {
+            // UTF-16 may have no byte order mark, and files that were concatenated have several.
+            let text = String::from_utf8_lossy(&plain_text(&bytes))
+                .replace(['\0', '\u{feff}', '\u{fffd}'], "");
+            return Ok(text.replace("\r\n", "\n"));
+        }
+        Ok(_) => format!("{name} is larger than 16 MiB, so nothing is compared: remove old epochs"),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => {
+            format!("there is no file {name}, so nothing is compared: check {setting}")
+        }
+        Err(error) => format!(
+            "{name} cannot be read, so nothing is compared: let this user read it ({error})"
+        ),
+    };
+    Err(CliError::new("trust", message))
+}
+
+/// The words before a comment. `#N/A` and the other errors of spreadsheets do not start one.
+fn words(line: &str) -> Vec<&str> {
+    let is_comment = |word: &str| {
+        word.strip_prefix('#')
+            .is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_uppercase()))
+    };
+    let words = line.split(|c: char| c.is_whitespace() || ",;:|\"'".contains(c));
+    words
+        .filter(|word| !word.is_empty())
+        .take_while(|word| !is_comment(word))
+        .collect()
+}
+
+/// The columns of a table, which can be empty or contain spaces.
+fn cells(line: &str) -> impl Iterator<Item = &str> {
+    let separators = [',', ';', '|', '\t'];
+    let has_separator = line.contains(separators);
+    let cells = line.split(move |c| separators.contains(&c) || c == ' ' && !has_separator);
+    cells
+        .filter(move |cell| has_separator || !cell.is_empty())
+        .map(|cell| cell.trim_matches([' ', '"']))
+}
+
+fn id(word: &str, shards: ShardCount) -> Option<Id> {
+    let lower = word.to_ascii_lowercase();
+    let hex = lower.strip_prefix("0x").unwrap_or(&lower);
+    match hex.len() {
+        16 => hex.parse().ok().map(Id::File),
+        64 => hex.parse().ok().map(Id::Content),
+        65.. => decimal::parse(word).ok().map(|id| Id::Blob(id, shards)),
+        _ => word.parse().ok().map(|id| Id::Blob(id, shards)),
+    }
+}
+
+/// Whether `word` is a content digest or a blob ID with a few characters too many or too few.
+fn is_mistyped(word: &&str) -> bool {
+    let hex = word.strip_prefix("0x").unwrap_or(word);
+    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let has_both_cases = *word != word.to_lowercase() && *word != word.to_uppercase();
+    match hex.len() {
+        40..=44 => has_both_cases && word.bytes().all(is_base64) && word.parse::<BlobId>().is_err(),
+        48..=63 | 65..=69 => hex.bytes().all(|byte| byte.is_ascii_hexdigit()),
+        _ => false,
+    }
+}
+
+fn number(word: &str) -> Option<Epoch> {
+    let digits = word.strip_suffix(".0").unwrap_or(word);
+    (digits.parse().ok().map(Epoch)).filter(|_| digits.len() <= 10)
+}
+
+/// The number after the word `epoch`.
+fn labeled(words: &[&str]) -> Option<Epoch> {
+    let label = words.iter().position(|it| it.eq_ignore_ascii_case("epoch"));
+    number(words.get(label? + 1)?)
+}
+
+fn ids(words: &[&str], shards: ShardCount) -> Vec<Id> {
+    let mut ids: Vec<Id> = words.iter().filter_map(|word| id(word, shards)).collect();
+    // `digest` prints the file digest too, which differs between the framings of the same rows.
+    if ids.iter().any(|id| matches!(id, Id::Content(_))) {
+        ids.retain(|id| !matches!(id, Id::File(_)));
+    }
+    ids
+}
+
+/// The epoch of a line. `column` is the position of the heading `epoch`.
+fn epoch(
+    line: &str,
+    words: &[&str],
+    column: Option<usize>,
+    shards: ShardCount,
+) -> Result<Epoch, &'static str> {
+    let before = words.iter().take_while(|word| id(word, shards).is_none());
+    let before: Vec<Epoch> = before.filter_map(|word| number(word)).collect();
+    // `blob-id` prints the epoch only as a part of the path.
+    let named = || Some(ArtifactName::parse(words.last()?.rsplit('/').next()?)?.epoch);
+    let found = match column.and_then(|column| number(cells(line).nth(column)?)) {
+        None if before.is_empty() => words.iter().find_map(|word| number(word)).or_else(named),
+        None if before.len() > 1 => {
+            let problem = "has several numbers that could be the epoch: add the heading `epoch` above its column";
+            return labeled(words).ok_or(problem);
+        }
+        found => found.or(before.first().copied()),
+    };
+    found.ok_or(NO_DIGEST)
+}

@@ -1,0 +1,440 @@
+//! `status`, and the watch script around it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::common::{Outcome, TempDir, cleaned, command, fixture_bytes, names, run, temp_dir};
+use crate::report::variant;
+use crate::stand_in::StandIn;
+
+const WRONG: &str = "abababababababababababababababababababababababababababababababab";
+
+/// A node's storage path `db` and its configuration, and counted files: `10.bin` to `13.bin`, and `wrong.bin` of epoch 11.
+struct Node(TempDir);
+
+impl Node {
+    fn new() -> Self {
+        let node = Self(temp_dir());
+        for epoch in 10_u32..14 {
+            let mut bytes = fixture_bytes("counted.bin");
+            bytes[9..13].copy_from_slice(&epoch.to_le_bytes());
+            node.write(&format!("{epoch}.bin"), bytes);
+        }
+        node.write("sealed.bin", variant(11, Some(100)));
+        let cursor = crate::common::cursor().join(" ");
+        node.run(&format!("convert sealed.bin -o wrong.bin {cursor}"))
+            .exits(0);
+        node.write("node.yaml", "storage_path: db\n");
+        node.has(11, "11.bin");
+        node
+    }
+
+    fn dir(&self) -> &Path {
+        self.0.path()
+    }
+
+    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        fs::write(self.dir().join(name), bytes).expect("written");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.dir().join(name)).expect("a file")
+    }
+
+    /// Replaces the node's snapshot, as a boundary does.
+    fn has(&self, epoch: u32, file: &str) {
+        let dir = self.dir().join("db/blob_info_snapshots");
+        let _ = fs::remove_dir_all(&dir);
+        fs::create_dir_all(&dir).expect("created");
+        let name = format!("snapshot_epoch_{epoch}.bin");
+        fs::copy(self.dir().join(file), dir.join(name)).expect("copied");
+    }
+
+    fn run(&self, line: &str) -> Outcome {
+        command(self.dir(), line.trim_end())
+    }
+
+    fn content(&self, file: &str) -> String {
+        self.run(&format!("digest {file}")).text()[..64].to_owned()
+    }
+
+    fn blob_id(&self, file: &str, shards: u16) -> String {
+        self.run(&format!("blob-id {file} --n-shards {shards}"))
+            .text()[..43]
+            .to_owned()
+    }
+
+    fn status(&self, options: &str) -> Outcome {
+        self.run(&format!(
+            "status --config node.yaml --state state {options}"
+        ))
+    }
+
+    #[track_caller]
+    fn is(&self, status: &str, options: &str) -> Value {
+        let code = match status {
+            "agrees" | "pending" => 0,
+            "unchecked" => 3,
+            _ => 1,
+        };
+        let report = self.status(&format!("--json {options}")).exits(code).json();
+        assert_eq!(report["status"], status, "{report}");
+        report
+    }
+
+    fn watch(&self, dir: &str) -> Outcome {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops/blob-snapshot-watch");
+        run(cleaned(Command::new(script)).current_dir(self.dir()).envs([
+            ("BLOB_SNAPSHOT", env!("CARGO_BIN_EXE_blob-snapshot")),
+            ("BLOB_SNAPSHOT_DIR", dir),
+            ("BLOB_SNAPSHOT_STATE", "state"),
+            ("BLOB_SNAPSHOT_REFERENCE", "reference"),
+        ]))
+    }
+
+    /// A chain of 10 shards in `epoch`, which has certified these files.
+    fn chain(&self, epoch: u32, certified: &[(u32, &str)]) -> Value {
+        let mut chain = json!({ "epoch": epoch, "shards": [10], "certified": [], "blobs": {} });
+        for (epoch, file) in certified {
+            let id = self.blob_id(file, 10);
+            let entry = json!({ "epoch": epoch, "blob_id": id, "end_epoch": 60 });
+            chain["certified"]
+                .as_array_mut()
+                .expect("a list")
+                .push(entry);
+            chain["blobs"][id] = json!(file);
+        }
+        chain
+    }
+
+    /// Starts the servers, and returns the options that name them.
+    fn serve(&self, chain: Value) -> (StandIn, String) {
+        let servers = StandIn::start(self.dir(), chain);
+        let (rpc, from) = (&servers.url, &servers.aggregator);
+        let options = format!("--network testnet --sui-rpc {rpc} --from {from}");
+        (servers, options)
+    }
+
+    fn publish(&self, file: &str, peer: &str) {
+        fs::create_dir(self.dir().join(peer)).expect("created");
+        self.run(&format!("publish {file} --to {peer}")).exits(0);
+    }
+}
+
+#[test]
+fn status_agrees_with_certified_snapshot_and_only_reads_the_node() {
+    let node = Node::new();
+    let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    // The chain decides, whatever the reference lists.
+    node.write("reference", format!("11 {WRONG}"));
+    let outcome = node.status(&format!(
+        "{chain} --reference reference --textfile node.prom"
+    ));
+    let expected = format!(
+        "epoch 11 (testnet): this node agrees with the certified snapshot\n\
+         blob ID {}, format version 1, 318 rows\n",
+        node.blob_id("11.bin", 10)
+    );
+    assert_eq!(outcome.exits(0).text(), expected);
+    let metrics = node.read("node.prom");
+    for line in [
+        "status{status=\"agrees\"} 1",
+        "status{status=\"differs\"} 0",
+        "node_epoch 11",
+        "chain_epoch 11",
+        "last_certified_epoch 11",
+    ] {
+        assert!(
+            metrics.contains(&format!("\nblob_snapshot_{line}\n")),
+            "{metrics}"
+        );
+    }
+    assert_eq!(names(&node.dir().join("db")), ["blob_info_snapshots"]);
+    assert_eq!(
+        names(&node.dir().join("db/blob_info_snapshots")),
+        ["snapshot_epoch_11.bin"]
+    );
+}
+
+#[test]
+fn status_shows_row_and_repair_and_downloads_once() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    let mut description = node.chain(11, &[(11, "11.bin")]);
+    let (servers, chain) = node.serve(description.clone());
+    assert_eq!(
+        node.is("differs", &format!("{chain} --no-diff"))["diff"],
+        Value::Null
+    );
+    let text = node.status(&chain).exits(1).text();
+    for part in [
+        "+ per_object_blob_info 0x6976e5f8",
+        "per_object_blob_info: 0 only in A, 1 only in B",
+        "systemctl stop walrus-node\n  sudo -u walrus blob-snapshot bootstrap --config node.yaml --replace-tables",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+    description["blobs"] = json!({});
+    servers.describe(description);
+    fs::remove_file(node.dir().join("state/other_snapshot.bin")).expect("downloaded");
+    assert_eq!(node.status(&chain).exits(1).text(), text);
+}
+
+#[test]
+fn status_keeps_verdict_if_download_is_wrong() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    let mut description = node.chain(11, &[(11, "11.bin")]);
+    description["blobs"][node.blob_id("11.bin", 10)] = json!("wrong.bin");
+    let (_servers, chain) = node.serve(description);
+    let report = node.is("differs", &chain);
+    assert_eq!(report["diff"], Value::Null);
+    assert!(
+        report["warnings"]
+            .to_string()
+            .contains("cannot compare rows"),
+        "{report}"
+    );
+}
+
+#[test]
+fn status_follows_the_epochs_of_the_chain() {
+    let node = Node::new();
+    let (servers, chain) = node.serve(node.chain(11, &[]));
+    for (status, epoch, certified) in [
+        ("unchecked", 11, &[][..]),
+        ("pending", 11, &[(10, "10.bin")]),
+        ("agrees", 12, &[(11, "11.bin")]),
+        ("behind", 12, &[(11, "11.bin"), (12, "12.bin")]),
+        ("behind", 13, &[(11, "11.bin")]),
+        ("unchecked", 3, &[]),
+    ] {
+        servers.describe(node.chain(epoch, certified));
+        node.is(status, &chain);
+    }
+}
+
+#[test]
+fn status_tally_distinguishes_no_quorum_from_difference() {
+    let node = Node::new();
+    let (own, other) = (node.blob_id("11.bin", 10), node.blob_id("wrong.bin", 10));
+    let (servers, chain) = node.serve(node.chain(11, &[]));
+    let vote = |epoch: u32, ours: u16, theirs: u16| {
+        let mut description = node.chain(11, &[]);
+        description["tally"] = json!({ "epoch": epoch, "weights": [[other, theirs], [own, ours]] });
+        servers.describe(description);
+        node.status(&chain)
+    };
+    let open = vote(11, 2, 3).exits(0);
+    let weights =
+        format!("quorum 7 of 10 shards:\n     2 for this node's blob ID\n     3 for {other}\n");
+    assert!(open.text().ends_with(&weights), "{}", open.text());
+    assert_eq!(open.stderr, "");
+    let weights = json!([{ "blob_id": other, "weight": 3 }, { "blob_id": own, "weight": 2 }]);
+    let expected = json!({
+        "network": "testnet", "epoch": 11, "n_shards": 10, "last_certified_epoch": null,
+        "vote": { "quorum": 7, "own_weight": 2, "weights": weights },
+    });
+    assert_eq!(node.is("pending", &chain)["chain"], expected);
+    assert!(
+        vote(11, 3, 4)
+            .exits(0)
+            .stderr
+            .contains("this node probably differs")
+    );
+    assert!(
+        vote(11, 4, 4)
+            .exits(0)
+            .stderr
+            .contains("will not be certified")
+    );
+    assert!(!vote(10, 2, 3).exits(3).text().contains("quorum"));
+}
+
+#[test]
+fn status_is_unchecked_if_something_cannot_be_seen() {
+    let node = Node::new();
+    node.publish("11.bin", "peer");
+    node.write("empty", "");
+    node.write("large", vec![b'\n'; (16 << 20) + 1]);
+    let (_servers, chain) = node.serve(json!({ "epoch": 11, "certified": [], "fail": 3 }));
+    for options in [
+        "",
+        "--peer missing",
+        "--peer missing --reference empty",
+        "--peer peer --reference missing",
+        "--peer peer --reference large",
+        "--peer peer --snapshot-dir db",
+        "--peer peer --snapshot-dir missing",
+        &format!("--peer peer {chain}"),
+    ] {
+        node.write("node.prom", "old");
+        node.is("unchecked", &format!("--textfile node.prom {options}"));
+        assert!(node.read("node.prom").contains("{status=\"unchecked\"} 1"));
+    }
+    node.is("pending", "--reference empty");
+    let report = node.is("agrees", "--peer peer --peer missing");
+    assert!(
+        report["problems"][0].to_string().contains("missing"),
+        "{report}"
+    );
+    node.has(11, "node.yaml");
+    node.is("unchecked", "--peer peer");
+}
+
+#[test]
+fn status_names_each_peer_that_differs_and_ignores_framing() {
+    let node = Node::new();
+    node.run("convert 11.bin --without-digest -o same-rows.bin")
+        .exits(0);
+    node.publish("11.bin", "same");
+    node.publish("same-rows.bin", "sealed");
+    node.publish("wrong.bin", "other");
+    node.is("agrees", "--peer same --peer sealed");
+    let text = node
+        .status("--peer same --peer sealed --peer other")
+        .exits(1)
+        .text();
+    assert!(text.contains("differs from 1 of 3 values"), "{text}");
+    assert!(text.contains("\nother has the blob ID "), "{text}");
+    assert!(text.contains("--expect-blob-id="), "{text}");
+    node.has(11, "same-rows.bin");
+    node.is("agrees", "--peer same --peer sealed --no-diff");
+}
+
+#[test]
+fn status_suggests_no_repair_for_another_format_version() {
+    let node = Node::new();
+    let mut bytes = fixture_bytes("counted.bin");
+    bytes[7] = 2;
+    bytes.extend([4, 0, 0, 0, 0, 0, 0, 0, 0]);
+    node.write("v2.bin", bytes);
+    node.publish("v2.bin", "peer");
+    node.write("reference", format!("11 {}", node.content("11.bin")));
+    for (own, options) in [
+        ("11.bin", "--peer peer"),
+        ("v2.bin", "--reference reference"),
+    ] {
+        node.has(11, own);
+        let report = node.is("differs", options);
+        assert!(
+            report["advice"].to_string().contains("format versions"),
+            "{report}"
+        );
+        assert_eq!(report["repair"], json!([]));
+    }
+    assert_eq!(node.is("agrees", "--peer peer")["node"]["version"], 2);
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn status_compares_checkpoint_with_certified_snapshot() {
+    let node = Node::new();
+    let dir = node.dir().join("db/blob_info_snapshots");
+    fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
+    crate::common::checkpoint(&dir);
+    let (servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    // This checkpoint has no event cursor, so only the rows can be compared.
+    node.is("unchecked", &format!("{chain} --no-diff"));
+    node.is("agrees", &chain);
+    servers.describe(node.chain(11, &[(11, "wrong.bin")]));
+    node.is("differs", &chain);
+}
+
+#[test]
+fn status_compares_late_answer_until_epochs_start_again() {
+    let node = Node::new();
+    node.write("reference", "");
+    node.is("pending", "--reference reference");
+    node.has(12, "12.bin");
+    node.write("reference", format!("11 {}", node.blob_id("11.bin", 1000)));
+    assert_eq!(
+        node.is("pending", "--reference reference")["compared_epoch"],
+        11
+    );
+    node.write(
+        "reference",
+        format!("11 {}", node.blob_id("wrong.bin", 1000)),
+    );
+    node.is("differs", "--reference reference");
+    node.has(10, "10.bin");
+    node.is("behind", "--reference reference");
+    node.has(12, "12.bin");
+    node.is("pending", "--reference reference");
+}
+
+#[test]
+fn status_state_is_used_until_the_file_changes() {
+    let node = Node::new();
+    let content = node.content("11.bin");
+    node.write("reference", format!("11 {content}"));
+    node.is("agrees", "--reference reference");
+    // Only a run that does not read the snapshot reports the altered number.
+    let state = node.read("state/status.json");
+    node.write(
+        "state/status.json",
+        state.replace("\"rows\":318", "\"rows\":7"),
+    );
+    assert_eq!(
+        node.is("agrees", "--reference reference")["node"]["rows"],
+        7
+    );
+    node.write("state/status.json", &state[..40]);
+    node.is("agrees", "--reference reference");
+    node.has(11, "wrong.bin");
+    node.is("differs", "--reference reference");
+}
+
+#[test]
+fn status_reads_every_column_of_a_reference() {
+    let node = Node::new();
+    let (content, id) = (node.content("11.bin"), node.blob_id("11.bin", 1000));
+    for text in [
+        format!("epoch,node 1,node 2,node 3\n11,{content},{id},@"),
+        "node,epoch,digest\n1,11,@\n2,11,@".to_owned(),
+        "node name;digest;epoch\nnode 7;@;11".to_owned(),
+        format!("11\t{content}\t#N/A\t@ # was {WRONG}"),
+        "Dec 26 09:00:01 host watch[7]: epoch 11: @, as expected".to_owned(),
+        format!("{id}  db/snapshot_epoch_11.bin\n@  -  11  checkpoint 12"),
+    ] {
+        node.write("reference", text.replace('@', &content));
+        node.is("agrees", "--reference reference");
+        node.write("reference", text.replace('@', WRONG));
+        node.is("differs", "--reference reference");
+    }
+    for line in [
+        format!("1 11 {WRONG}"),
+        format!("11 {content} {}", &id[1..]),
+        format!("11 {content} {}", &WRONG[1..]),
+    ] {
+        node.write("reference", format!("11 {content}\n{line}"));
+        node.status("--reference reference")
+            .refused(3, &["reference, line 2: "]);
+    }
+    node.write("reference", "epoch 11: 55063a89");
+    node.is("unchecked", "--reference reference");
+}
+
+#[test]
+fn watch_fails_where_it_compared_nothing_or_the_wrong_thing() {
+    const DIR: &str = "db/blob_info_snapshots";
+    let node = Node::new();
+    let right = format!("11 {}\n", node.content("11.bin"));
+    node.write("reference", &right);
+    node.watch(DIR).exits(0);
+    node.watch("db").refused(3, &["above"]);
+    node.has(11, "wrong.bin");
+    node.watch(DIR).refused(1, &["has the content digest"]);
+    node.has(12, "12.bin");
+    node.watch(DIR)
+        .refused(1, &["epoch 11 has the content digest"]);
+    // Release 0.1 kept only the digest files.
+    fs::remove_file(node.dir().join("state/status.json")).expect("kept");
+    node.watch(DIR)
+        .refused(1, &["epoch 11 has the content digest"]);
+    node.write("reference", format!("13 {WRONG}"));
+    node.watch(DIR).refused(1, &["behind"]);
+}
