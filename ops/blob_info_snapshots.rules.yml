@@ -1,4 +1,5 @@
-# Alerts on the metrics of docs/lifecycle.md. For another namespace than `walrus`, see README.md.
+# Alerts on the metrics of `blob-snapshot status`, of the node and of the hook.
+# For another namespace than `walrus`, see README.md.
 # Nodes are told apart by `instance`, networks by `job`; adapt both to your labels.
 # A range as long as a few scrapes stands for the latest value, so that a scrape that is lost, or a node that
 # restarts, neither ends an alert nor begins its `for` again.
@@ -21,6 +22,12 @@ groups:
         expr: blob_info_snapshot_checkpoint_duration_seconds or walrus_blob_info_snapshot_checkpoint_duration_seconds
       - record: blob_info_snapshot:serialize_duration_seconds
         expr: blob_info_snapshot_serialize_duration_seconds or walrus_blob_info_snapshot_serialize_duration_seconds
+      - record: blob_info_snapshot:last_certified_epoch
+        expr: blob_info_snapshot_last_certified_epoch or walrus_blob_info_snapshot_last_certified_epoch
+      - record: blob_info_snapshot:certify_error_total
+        expr: blob_info_snapshot_certify_error_total or walrus_blob_info_snapshot_certify_error_total
+      - record: blob_info_snapshot:uncertified_total
+        expr: blob_info_snapshot_uncertified_total or walrus_blob_info_snapshot_uncertified_total
 
       - alert: BlobInfoSnapshotMissed
         # Other nodes have an epoch that this one does not.
@@ -80,7 +87,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "nodes of {{ $labels.job }} have different snapshot files of one boundary (epoch modulo 100: {{ $labels.epoch }})"
-          description: "Either the tables of at least one node are wrong, or the nodes have different settings of `framing` or `n_shards`. Keep the snapshots of that epoch, and compare the content digests in the logs."
+          description: "Either the tables of at least one node are wrong, or the nodes write different format versions or, with the hook, have different settings of `framing` or `n_shards`. Keep the snapshots of that epoch, and run `blob-snapshot status` on each node."
           runbook_url: docs/operations.md#blobinfosnapshotblobiddiffers
 
       - alert: BlobInfoSnapshotErrors
@@ -94,8 +101,8 @@ groups:
                 unless max_over_time(blob_info_snapshot:error_total[45m] offset 15m))
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: blob info snapshots fail at stage {{ $labels.stage }}"
-          description: "The cause is in its log, at `blob info snapshot failed`. The node itself is not affected."
+          summary: "{{ $labels.instance }}: blob info snapshots fail{{ with $labels.stage }} at stage {{ . }}{{ end }}"
+          description: "The cause is in its log, at `failed to serialize the blob info snapshot` or, with the hook, at `blob info snapshot failed`. The node itself is not affected."
           runbook_url: docs/operations.md#blobinfosnapshoterrors
 
       - alert: BlobInfoSnapshotPinsDisk
@@ -135,5 +142,92 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }}: writing the snapshot took {{ $value | humanizeDuration }}"
-          description: "This happens in the background and blocks nothing. Compare blob_info_snapshot_entries with previous epochs."
+          description: "A node without the hook processes no events during this time; with the hook, it continues. Compare blob_info_snapshot_size_bytes with previous epochs, and check the disk."
           runbook_url: docs/operations.md#blobinfosnapshotserializegrows
+
+      - alert: BlobInfoSnapshotVoteFails
+        # A restart hides an increase, as in BlobInfoSnapshotErrors.
+        expr: |
+          increase(blob_info_snapshot:certify_error_total[6h]) > 0
+            or (max_over_time(blob_info_snapshot:certify_error_total[6h]) > 0
+                and on (job, instance) changes(process_start_time_seconds[6h]) > 0)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} could not vote for its blob info snapshot"
+          description: "The cause is in its log, at `failed to attest the blob info snapshot`. Check its wallet and its full node."
+          runbook_url: docs/operations.md#blobinfosnapshotvotefails
+
+      - alert: BlobInfoSnapshotUncertified
+        expr: |
+          increase(blob_info_snapshot:uncertified_total[6h]) > 0
+            or (max_over_time(blob_info_snapshot:uncertified_total[6h]) > 0
+                and on (job, instance) changes(process_start_time_seconds[6h]) > 0)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}'s blob info snapshot was not certified"
+          description: "Either this node differs, or there was no quorum. `blob-snapshot status` shows which."
+          runbook_url: docs/operations.md#blobinfosnapshotuncertified
+
+      - alert: BlobInfoSnapshotCertificationStalls
+        expr: |
+          (max_over_time(blob_info_snapshot:last_certified_epoch[15m]) > 0)
+            == min_over_time(blob_info_snapshot:last_certified_epoch[1d] offset 14d)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has seen no snapshot certified since epoch {{ $value }}"
+          description: "Nothing was certified for 15 days. Run `blob-snapshot status` to see the state of the chain."
+          runbook_url: docs/operations.md#blobinfosnapshotcertificationstalls
+
+  # The metrics of `blob-snapshot status --textfile`. They have the labels of node_exporter.
+  - name: blob_snapshot_status
+    rules:
+      - alert: BlobSnapshotStatusDiffers
+        expr: |
+          last_over_time(blob_snapshot_status{status="differs"}[15m]) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not have the network's blob info snapshot"
+          description: "`journalctl -u blob-snapshot-status` shows the rows, the likely cause and the repair command."
+          runbook_url: docs/operations.md#blobsnapshotstatusdiffers
+
+      - alert: BlobSnapshotStatusBehind
+        expr: |
+          last_over_time(blob_snapshot_status{status="behind"}[15m]) == 1
+        for: 2h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has no blob info snapshot of the latest epoch"
+          description: "The node is catching up, skipped the boundary, or has stopped writing snapshots. Look for `blob info snapshot` in its log."
+          runbook_url: docs/operations.md#blobsnapshotstatusbehind
+
+      - alert: BlobSnapshotStatusUnchecked
+        # One run that fails is not an alert.
+        expr: |
+          last_over_time(blob_snapshot_status{status="unchecked"}[15m]) == 1
+        for: 3h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}'s blob info snapshot cannot be checked"
+          description: "There is nothing to compare with, or something cannot be read. `journalctl -u blob-snapshot-status` shows the cause."
+          runbook_url: docs/operations.md#blobsnapshotstatusunchecked
+
+      - alert: BlobSnapshotStatusNotRun
+        # The range also finds a textfile that has disappeared.
+        expr: time() - max_over_time(blob_snapshot_last_run_timestamp_seconds[7d]) > 3 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} last ran `blob-snapshot status` {{ $value | humanizeDuration }} ago"
+          description: "Its verdict is out of date. Check `systemctl status blob-snapshot-status.timer blob-snapshot-status`."
+          runbook_url: docs/operations.md#blobsnapshotstatusnotrun
+
+      - alert: BlobSnapshotStatusAbsent
+        # Nodes are scraped, and `status` has never run or its textfile is not collected.
+        expr: |
+          absent(blob_snapshot_last_run_timestamp_seconds)
+            and on () count(blob_info_snapshot:serialize_duration_seconds)
+        for: 3h
+        labels: { severity: warning }
+        annotations:
+          summary: "no node reports the metrics of `blob-snapshot status`"
+          description: "Run `systemctl enable --now blob-snapshot-status.timer`, and let node_exporter read /var/lib/blob-snapshot/blob-snapshot.prom."
+          runbook_url: docs/operations.md#blobsnapshotstatusabsent

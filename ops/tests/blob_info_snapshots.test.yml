@@ -148,3 +148,78 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="BlobInfoSnapshotErrors",alertstate="firing"})
         eval_time: 2h
         exp_samples: [{ labels: '{instance="b"}', value: 1 }]
+
+  - name: status alerts follow the verdict, and one failed run is no alert
+    interval: 1m
+    input_series:
+      - { series: 'blob_snapshot_status{instance="a",status="agrees"}', values: '1x300' }
+      - { series: 'blob_snapshot_status{instance="a",status="differs"}', values: '0x300' }
+      - { series: 'blob_snapshot_status{instance="b",status="differs"}', values: '0x60 1x240' }
+      - { series: 'blob_snapshot_status{instance="c",status="behind"}', values: '1x300' }
+      - { series: 'blob_snapshot_status{instance="d",status="unchecked"}', values: '1x300' }
+      - { series: 'blob_snapshot_status{instance="e",status="unchecked"}', values: '0x200 1x60 0x40' }
+      - { series: 'blob_snapshot_status{instance="f",status="pending"}', values: '1x300' }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples:
+          - { labels: '{alertname="BlobSnapshotStatusDiffers",instance="b"}', value: 1 }
+          - { labels: '{alertname="BlobSnapshotStatusBehind",instance="c"}', value: 1 }
+          - { labels: '{alertname="BlobSnapshotStatusUnchecked",instance="d"}', value: 1 }
+
+  - name: status has not run if its time stands still or its textfile disappears
+    interval: 1m
+    input_series:
+      - { series: 'blob_snapshot_last_run_timestamp_seconds{instance="a"}', values: '0+60x300' }
+      - { series: 'blob_snapshot_last_run_timestamp_seconds{instance="b"}', values: '60x300' }
+      - { series: 'blob_snapshot_last_run_timestamp_seconds{instance="c"}', values: '60x10' }
+      - { series: 'walrus_blob_info_snapshot_serialize_duration_seconds{instance="a"}', values: '1x300' }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2h
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples:
+          - { labels: '{alertname="BlobSnapshotStatusNotRun",instance="b"}', value: 1 }
+          - { labels: '{alertname="BlobSnapshotStatusNotRun",instance="c"}', value: 1 }
+
+  - name: status is absent if only the nodes report
+    interval: 1m
+    input_series:
+      - { series: 'walrus_blob_info_snapshot_serialize_duration_seconds{instance="a"}', values: '1x300' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples: [{ labels: '{alertname="BlobSnapshotStatusAbsent"}', value: 1 }]
+
+  - name: certification alerts fire when a counter rises
+    interval: 1m
+    input_series:
+      - { series: 'walrus_blob_info_snapshot_certify_error_total{instance="a"}', values: '0x30 1x30' }
+      - { series: 'walrus_blob_info_snapshot_uncertified_total{instance="a"}', values: '2x60' }
+      - { series: 'walrus_blob_info_snapshot_certify_error_total{instance="b"}', values: '2x60' }
+      - { series: 'walrus_blob_info_snapshot_uncertified_total{instance="b"}', values: '0x30 1x30' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 1h
+        exp_samples:
+          - { labels: '{alertname="BlobInfoSnapshotVoteFails",instance="a"}', value: 1 }
+          - { labels: '{alertname="BlobInfoSnapshotUncertified",instance="b"}', value: 1 }
+
+  - name: the error of a node without the hook has no stage
+    interval: 1m
+    input_series:
+      - { series: 'walrus_blob_info_snapshot_error_total{instance="a"}', values: '0x70 1x20' }
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: BlobInfoSnapshotErrors
+        exp_alerts:
+          - exp_labels: { instance: a, severity: warning }
+            exp_annotations:
+              summary: "a: blob info snapshots fail"
+              description: "The cause is in its log, at `failed to serialize the blob info snapshot` or, with the hook, at `blob info snapshot failed`. The node itself is not affected."
+              runbook_url: docs/operations.md#blobinfosnapshoterrors
