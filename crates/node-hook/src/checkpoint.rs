@@ -9,7 +9,7 @@ use std::time::{Instant, SystemTime};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::space::{self, SpaceError};
 use snapshot_file::{BoundaryRecord, with_causes};
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::NodeStore;
 use tokio::runtime::Handle;
 
@@ -75,6 +75,7 @@ impl Work {
         self: &Arc<Self>,
         store: &dyn NodeStore,
         boundary: &EpochBoundary,
+        version: FormatVersion,
         claim: &Claim,
     ) -> Outcome {
         // This index is read first: if the boundary times out, the node marks the event as handled.
@@ -89,11 +90,11 @@ impl Work {
             Ok(Err(reason)) => return Outcome::skipped(boundary.epoch, reason),
             Err(error) => return self.boundary_failed(Stage::Decide, &error),
         }
-        match self.checkpoint(store, boundary, claim) {
+        match self.checkpoint(store, boundary, version, claim) {
             Ok(true) => {
                 let record = BoundaryRecord::from(boundary);
                 self.push(&self.background, Stage::Serialize, move |work| {
-                    work.after_checkpoint(&record);
+                    work.after_checkpoint(&record, version);
                 });
                 Outcome::Taken
             }
@@ -113,6 +114,7 @@ impl Work {
         &self,
         store: &dyn NodeStore,
         boundary: &EpochBoundary,
+        version: FormatVersion,
         claim: &Claim,
     ) -> Result<bool> {
         let (epoch, started) = (boundary.epoch, Instant::now());
@@ -126,7 +128,7 @@ impl Work {
                 tracing::info!(%epoch, "the snapshot is there already, so no checkpoint is taken");
             } else {
                 self.make_room(epoch);
-                let in_time = self.artifacts.checkpoint(&record, store, claim)?;
+                let in_time = self.artifacts.checkpoint(&record, version, store, claim)?;
                 if in_time {
                     tracing::info!(%epoch, took = ?started.elapsed(), "checkpoint taken");
                 } else {
@@ -144,15 +146,15 @@ impl Work {
         Ok(in_time)
     }
 
-    /// Whether mode `snapshot` needs no checkpoint, because the boundary's snapshot and its list of invalid blobs
-    /// exist. If a file cannot be read, the answer is no, and the error is reported when the snapshot is made.
+    /// Whether mode `snapshot` needs no checkpoint, because the boundary's snapshot exists, in version 1 with its list of
+    /// invalid blobs. If a file cannot be read, the answer is no, and the error is reported when the snapshot is made.
     fn has_snapshot(&self, boundary: &BoundaryRecord) -> bool {
         let stop = &self.background.stop;
         self.config.mode == Mode::Snapshot
-            && self.artifacts.has_invalid_blobs(boundary.epoch)
             && matches!(
                 self.artifacts.existing_snapshot(boundary, stop),
-                Ok(Some(_))
+                Ok(Some(found)) if found.summary.version.has_marks()
+                    || self.artifacts.has_invalid_blobs(boundary.epoch)
             )
     }
 
@@ -169,7 +171,7 @@ impl Work {
     }
 
     /// The background work after a boundary whose checkpoint exists or is not needed.
-    fn after_checkpoint(self: &Arc<Self>, boundary: &BoundaryRecord) {
+    fn after_checkpoint(self: &Arc<Self>, boundary: &BoundaryRecord, mut version: FormatVersion) {
         self.artifacts.close_build_directory();
         let epoch = boundary.epoch;
         if let Some(by) = self.turns.latest().filter(|latest| *latest != epoch) {
@@ -180,13 +182,15 @@ impl Work {
             return;
         }
         match self.artifacts.existing_checkpoint(boundary) {
-            Ok(true) => {
+            Ok(Some(recorded)) => {
+                // A replayed boundary keeps the version of its checkpoint, as a restart does.
+                version = recorded;
                 let _writing = self.writing();
                 self.clean_up(&[(ArtifactKind::Checkpoint, epoch)]);
             }
             // The snapshot exists already, or the background work of the start has made it. Otherwise `serialize`
             // fails.
-            Ok(false) if self.config.mode == Mode::Snapshot => {}
+            Ok(None) if self.config.mode == Mode::Snapshot => {}
             // This checkpoint is damaged or missing, so the newest valid one before it stays.
             other => {
                 let path = self.artifacts.path_of(checkpoint_name(epoch));
@@ -202,7 +206,7 @@ impl Work {
                 self.metrics.succeeded(epoch, time);
                 self.show_content(checkpoint_name(epoch));
             }
-            Mode::Snapshot | Mode::Live => self.serialize(boundary),
+            Mode::Snapshot | Mode::Live => self.serialize(boundary, version),
         }
     }
 

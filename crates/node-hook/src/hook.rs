@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use prometheus::Registry;
 use prometheus::core::Collector;
+use snapshot_format::FormatVersion;
 use snapshot_store::node::NodeStore;
 #[cfg(feature = "blob-id")]
 use snapshot_trust::{Network, Signer};
@@ -259,9 +260,20 @@ impl SnapshotHook {
     /// collection and before the epoch change is executed, with event processing blocked.
     ///
     /// The call returns when the checkpoint or view is taken or the time limit is over. Failures are logged and counted,
-    /// and the epoch goes on.
+    /// and the epoch goes on. The snapshot has format version 1.
     pub async fn on_epoch_boundary(&self, boundary: EpochBoundary) -> Outcome {
-        let mut work = pin!(self.boundary(boundary));
+        let version = FormatVersion::V1;
+        self.on_epoch_boundary_versioned(boundary, version).await
+    }
+
+    /// As [`on_epoch_boundary`](Self::on_epoch_boundary), with the format version of the boundary's snapshot. If the
+    /// boundary is replayed, an existing checkpoint or snapshot keeps its version.
+    pub async fn on_epoch_boundary_versioned(
+        &self,
+        boundary: EpochBoundary,
+        version: FormatVersion,
+    ) -> Outcome {
+        let mut work = pin!(self.boundary(boundary, version));
         let outcome = poll_fn(|context| {
             // Catches panics of the polled future itself; tokio panics if the runtime has no timer.
             let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));
@@ -294,14 +306,14 @@ impl SnapshotHook {
     }
 
     /// Acts at a boundary, and counts for how long event processing waited.
-    async fn boundary(&self, boundary: EpochBoundary) -> Outcome {
+    async fn boundary(&self, boundary: EpochBoundary, version: FormatVersion) -> Outcome {
         let work = &self.work;
         // If the boundary is skipped without asking the store, no thread is needed.
         if let Err(reason) = decide(work.config.enabled, &boundary, None) {
             return Outcome::skipped(boundary.epoch, reason);
         }
         let started = Instant::now();
-        let outcome = self.wait_until_taken(boundary).await;
+        let outcome = self.wait_until_taken(boundary, version).await;
         let outcome =
             outcome.unwrap_or_else(|error| work.boundary_failed(Stage::Checkpoint, &error));
         if !matches!(outcome, Outcome::Skipped(_)) {
@@ -311,14 +323,18 @@ impl SnapshotHook {
     }
 
     /// Waits until the checkpoint or view is taken, or the time limit is over.
-    async fn wait_until_taken(&self, boundary: EpochBoundary) -> Result<Outcome, HookError> {
+    async fn wait_until_taken(
+        &self,
+        boundary: EpochBoundary,
+        version: FormatVersion,
+    ) -> Result<Outcome, HookError> {
         let runtime = runtime()?;
         let limit = Duration::from_secs(self.work.config.checkpoint_timeout_secs.get());
         // A runtime without a timer panics here, before the checkpoint is begun. `start` has reported that.
         drop(tokio::time::sleep(limit));
         let claim = Arc::new(Claim::default());
         let _waiting = Waiting(&claim);
-        let mut answers = self.take(boundary, Arc::clone(&claim), &runtime);
+        let mut answers = self.take(boundary, version, Arc::clone(&claim), &runtime);
         match tokio::time::timeout(limit, answers.recv()).await {
             Ok(Some(outcome)) => Ok(outcome),
             // The thread always answers, even after a panic. So it was never begun.
@@ -336,6 +352,7 @@ impl SnapshotHook {
     fn take(
         &self,
         boundary: EpochBoundary,
+        version: FormatVersion,
         claim: Arc<Claim>,
         runtime: &Handle,
     ) -> UnboundedReceiver<Outcome> {
@@ -351,9 +368,9 @@ impl SnapshotHook {
             };
             let outcome = panics::caught(|| {
                 Ok(match mode {
-                    Mode::Live => work.live(&*store, &boundary, &claim, &answer),
+                    Mode::Live => work.live(&*store, &boundary, version, &claim, &answer),
                     Mode::Checkpoint | Mode::Snapshot => {
-                        work.take_checkpoint(&*store, &boundary, &claim)
+                        work.take_checkpoint(&*store, &boundary, version, &claim)
                     }
                 })
             });

@@ -9,10 +9,10 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use snapshot_file::{Progress, SnapshotSummary, statement};
+use snapshot_file::{Progress, statement_versioned};
 use snapshot_trust::{Attestation, BlobMetadata, ShardCount, Statement};
 
-use crate::artifacts::snapshot_name;
+use crate::artifacts::{Summary, snapshot_name};
 use crate::blob_id::{Attester, BlobIds};
 use crate::error::{BlobIdError, HookError, Result, Stage};
 use crate::panics;
@@ -24,7 +24,7 @@ const SIGNER_LIMIT: Duration = Duration::from_secs(60);
 impl Work {
     /// Begins to compute the blob ID of an existing snapshot, if it is configured. A blob ID of another snapshot that
     /// is being computed is given up.
-    pub(crate) fn identify(self: &Arc<Self>, snapshot: &SnapshotSummary) {
+    pub(crate) fn identify(self: &Arc<Self>, snapshot: &Summary) {
         if self.blob_ids.is_none() {
             return;
         }
@@ -59,11 +59,7 @@ impl Work {
     }
 
     /// Computes the blob ID of a snapshot, and exports it as a metric.
-    fn encode(
-        self: &Arc<Self>,
-        snapshot: SnapshotSummary,
-        shards: ShardCount,
-    ) -> Result<BlobMetadata> {
+    fn encode(self: &Arc<Self>, snapshot: Summary, shards: ShardCount) -> Result<BlobMetadata> {
         let started = Instant::now();
         let stop = self.blob_id_jobs.stop.part();
         let (pausing, is_stopped) = (Arc::clone(self), stop.clone());
@@ -92,10 +88,10 @@ impl Work {
     fn attest(
         &self,
         attester: &Attester,
-        snapshot: &SnapshotSummary,
+        snapshot: &Summary,
         metadata: &BlobMetadata,
     ) -> Result<()> {
-        let statement = statement(attester.network, snapshot, metadata);
+        let statement = statement_versioned(attester.network, snapshot, metadata);
         let attestation = signed(attester, statement, SIGNER_LIMIT, || !self.is_outdated())?;
         let epoch = snapshot.header.epoch();
         // Without this lock, the attestation could appear after its snapshot was removed.

@@ -4,6 +4,7 @@
 //! [`SnapshotHook::on_epoch_boundary`] in its handler of `EpochChangeStart`: after the first phase of garbage
 //! collection, before the epoch change is executed. The hook never fails the epoch. Event processing pauses for as long
 //! as a RocksDB checkpoint takes, or for microseconds in mode `live`. `docs/lifecycle.md` has the details.
+//! A node that knows its network's format version calls [`SnapshotHook::on_epoch_boundary_versioned`] instead.
 //!
 //! ```
 //! # use std::{path::Path, sync::Arc};
@@ -78,7 +79,7 @@ pub use hook::{SnapshotHook, SnapshotHookBuilder};
 pub use probe::{Probe, Step};
 #[cfg(feature = "blob-id")]
 pub use snapshot_format::ObjectId;
-pub use snapshot_format::{Epoch, EventId, Framing, TransactionDigest};
+pub use snapshot_format::{Epoch, EventId, FormatVersion, Framing, TransactionDigest};
 pub use snapshot_store::merge::{note_skipped, note_skipped_operand};
 pub use snapshot_store::node::{Need, NodeStore, NodeView, StoreError};
 #[cfg(feature = "blob-id")]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use snapshot_file::BoundaryRecord;
+use snapshot_format::FormatVersion;
 use snapshot_store::node::{NodeStore, NodeView};
 
 use crate::artifacts::Rows;
@@ -22,6 +23,7 @@ impl Work {
         self: &Arc<Self>,
         store: &dyn NodeStore,
         boundary: &EpochBoundary,
+        version: FormatVersion,
         claim: &Claim,
         answer: &dyn Fn(Outcome),
     ) -> Outcome {
@@ -44,7 +46,7 @@ impl Work {
             answer(outcome);
             // Waits for the job of the previous view, which may still be writing.
             writing = Some(self.writing());
-            let snapshot = self.snapshot(&record, Rows::Viewed(view), &stop);
+            let snapshot = self.snapshot(&record, version, Rows::Viewed(view), &stop);
             self.metrics.view_held(taken.elapsed());
             snapshot.map(Some)
         };

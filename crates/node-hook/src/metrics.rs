@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use prometheus::core::{Atomic, Collector, Desc, GenericGaugeVec};
 use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, IntGaugeVec, Opts};
-use snapshot_format::{BlobId, ContentDigest, Epoch, Framing};
+use snapshot_format::{BlobId, ContentDigest, Epoch, Framing, InvalidBlob};
 
 use crate::artifacts::SnapshotFile;
 use crate::config::{BlobInfoSnapshotConfig, Mode};
@@ -180,6 +180,13 @@ impl Metrics {
             self.entries
                 .with_label_values(&[table.name()])
                 .set(*count as f64);
+        }
+        if summary.version.has_marks() {
+            let marks = self.entries.with_label_values(&[InvalidBlob::TABLE]);
+            marks.set(summary.marks as f64);
+        } else {
+            // This fails unless the previous snapshot had version 2.
+            let _ = self.entries.remove_label_values(&[InvalidBlob::TABLE]);
         }
         let epoch = summary.header.epoch();
         // A float64 holds the top 53 bits exactly.

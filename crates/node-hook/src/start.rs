@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::{BoundaryRecord, with_causes};
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::NodeStore;
 
 use crate::artifacts::{SnapshotFile, checkpoint_name, file_name, snapshot_name};
@@ -18,7 +18,7 @@ use crate::work::Work;
 #[derive(Default)]
 struct Verified {
     valid: Vec<ValidArtifact>,
-    checkpoints: Vec<BoundaryRecord>,
+    checkpoints: Vec<(BoundaryRecord, FormatVersion)>,
     snapshots: Vec<SnapshotFile>,
     /// Artifacts that are damaged or cannot be read.
     failed: Vec<(ArtifactName, HookError)>,
@@ -80,9 +80,9 @@ impl Work {
             return;
         }
         let mut checkpoints = verified.checkpoints.iter();
-        if let Some(boundary) = checkpoints.find(|found| Some(found.epoch) == checkpoint) {
+        if let Some((boundary, version)) = checkpoints.find(|it| Some(it.0.epoch) == checkpoint) {
             tracing::info!(epoch = %boundary.epoch, "resuming a snapshot");
-            return self.serialize(boundary);
+            return self.serialize(boundary, *version);
         }
         let mut snapshots = verified.snapshots.iter();
         let newest = snapshots.find(|found| Some(found.summary.header.epoch()) == snapshot);
@@ -130,8 +130,8 @@ impl Work {
         for name in present.iter().filter(|name| !name.unfinished).copied() {
             let read = panics::caught(|| match name.kind {
                 ArtifactKind::Checkpoint => {
-                    let record = self.artifacts.valid_checkpoint(name.epoch)?;
-                    verified.checkpoints.push(record);
+                    let (record, version) = self.artifacts.valid_checkpoint(name.epoch)?;
+                    verified.checkpoints.push((record, version));
                     Ok(Some(record.event_index))
                 }
                 ArtifactKind::Snapshot => {

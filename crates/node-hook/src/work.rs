@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::PublishError;
 use snapshot_file::{BoundaryRecord, Progress, with_causes};
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, FormatVersion};
 use tokio::runtime::Handle;
 
 use crate::artifacts::{Artifacts, Rows, SnapshotFile, checkpoint_name, file_name, snapshot_name};
@@ -117,9 +117,9 @@ impl Work {
     }
 
     /// Makes the snapshot of a checkpoint, and then removes the checkpoint.
-    pub(crate) fn serialize(self: &Arc<Self>, boundary: &BoundaryRecord) {
+    pub(crate) fn serialize(self: &Arc<Self>, boundary: &BoundaryRecord, version: FormatVersion) {
         let _writing = self.writing();
-        match self.snapshot(boundary, Rows::Checkpointed, &self.background.stop) {
+        match self.snapshot(boundary, version, Rows::Checkpointed, &self.background.stop) {
             Ok(snapshot) => {
                 self.turns.forget(boundary.epoch);
                 self.after_snapshot(&snapshot);
@@ -139,7 +139,7 @@ impl Work {
     pub(crate) fn after_snapshot(self: &Arc<Self>, snapshot: &SnapshotFile) {
         let (summary, took) = (&snapshot.summary, snapshot.took);
         let (epoch, digest, size) = (summary.header.epoch(), summary.digest, summary.size);
-        tracing::info!(%epoch, %digest, size, ?took, "snapshot");
+        tracing::info!(%epoch, %digest, size, ?took, version = %summary.version, "snapshot");
         *lock(&self.shown) = Some(epoch);
         self.metrics.snapshot(snapshot);
         let after = Epoch(epoch.0.saturating_add(1));
@@ -210,14 +210,18 @@ impl Work {
         is_wanted()
     }
 
-    /// Makes the snapshot of a boundary and its list of invalid blobs, unless they exist.
+    /// Makes the snapshot of a boundary and, for version 1, its list of invalid blobs, unless they exist.
     pub(crate) fn snapshot(
         &self,
         boundary: &BoundaryRecord,
+        version: FormatVersion,
         rows: Rows<'_>,
         stop: &Stop,
     ) -> Result<SnapshotFile> {
-        let snapshot = self.snapshot_alone(boundary, rows, stop)?;
+        let snapshot = self.snapshot_alone(boundary, version, rows, stop)?;
+        if snapshot.summary.version.has_marks() {
+            return Ok(snapshot);
+        }
         let epoch = boundary.epoch;
         match panics::caught(|| self.artifacts.list_invalid_blobs(epoch, rows, stop)) {
             Ok(()) => {}
@@ -239,6 +243,7 @@ impl Work {
     fn snapshot_alone(
         &self,
         boundary: &BoundaryRecord,
+        version: FormatVersion,
         rows: Rows<'_>,
         stop: &Stop,
     ) -> Result<SnapshotFile> {
@@ -247,7 +252,7 @@ impl Work {
             return Ok(snapshot);
         }
         let header = boundary.header(self.config.framing);
-        match self.artifacts.serialize(&header, rows, stop) {
+        match self.artifacts.serialize(&header, version, rows, stop) {
             // Another writer was faster. Its file has the same rows, so the hook uses that.
             Err(HookError::Publish(error @ PublishError::Exists { .. })) => {
                 self.look_for_other_writer();
@@ -271,6 +276,7 @@ impl Work {
     /// Whether the checkpoint of a boundary exists. A damaged one is moved out of the way.
     pub(crate) fn has_checkpoint(&self, boundary: &BoundaryRecord) -> Result<bool> {
         let found = self.artifacts.existing_checkpoint(boundary);
+        let found = found.map(|version| version.is_some());
         self.or_set_aside(Stage::Checkpoint, checkpoint_name(boundary.epoch), found)
     }
 

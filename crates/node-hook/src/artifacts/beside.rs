@@ -1,4 +1,4 @@
-//! The small files beside a snapshot: its list of invalid blobs (`docs/format.md`, "The list of invalid blobs") and the
+//! The small files beside a snapshot: the list of invalid blobs of version 1 (`docs/format.md`, "The list of invalid blobs") and the
 //! node's attestation. They are removed together with the snapshot.
 
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use snapshot_file::naming::{ArtifactName, invalid_blobs_path};
 use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
-use snapshot_store::{TableView, invalid_blobs, node};
+use snapshot_store::{TableView, all_invalid_blobs, node};
 
 use super::snapshot::{Rows, progress};
 use super::{Artifacts, Place, checkpoint_name, if_exists, snapshot_name, unfinished};
@@ -24,7 +24,7 @@ impl Artifacts {
         !matches!(self.list_path(epoch).try_exists(), Ok(false))
     }
 
-    /// Makes the list for the existing snapshot of `epoch`, from the same `rows`.
+    /// Writes the complete list for the existing snapshot of `epoch`, from the same `rows`.
     pub(crate) fn list_invalid_blobs(
         &self,
         epoch: Epoch,
@@ -45,7 +45,7 @@ impl Artifacts {
                 &database
             }
         };
-        let list = invalid_blobs(view, epoch, &progress(stop));
+        let list = all_invalid_blobs(view, epoch, &progress(stop));
         let list = list.map_err(|error| stop.or(Box::new(error)))?;
         let place = Place {
             path: self.list_path(epoch),

@@ -3,12 +3,12 @@
 use std::fs::File;
 use std::num::NonZeroUsize;
 
-use snapshot_file::{Hashing, Progress, SnapshotSummary, encode_blob, space};
+use snapshot_file::{Hashing, Progress, encode_blob, space};
 use snapshot_trust::{BlobMetadata, ShardCount};
 
 use super::content::at_lowest_priority;
 use super::snapshot::{ROOM_FOR_THE_NODE, read};
-use super::{Artifacts, if_exists, snapshot_name};
+use super::{Artifacts, Summary, if_exists, snapshot_name};
 use crate::error::{BlobIdError, HookError, Result};
 use crate::probe::Step;
 
@@ -17,7 +17,7 @@ impl Artifacts {
     /// node may sign the result. Meanwhile this needs disk space for half the file.
     pub(crate) fn encode(
         &self,
-        snapshot: &SnapshotSummary,
+        snapshot: &Summary,
         shards: ShardCount,
         progress: &Progress,
     ) -> Result<BlobMetadata> {

@@ -9,9 +9,9 @@ use std::time::SystemTime;
 use snapshot_file::naming::ArtifactName;
 use snapshot_file::publish::{self, PublishError, PublishStep};
 use snapshot_file::{BoundaryRecord, with_causes};
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::NodeStore;
-use snapshot_store::{OpenWarning, node};
+use snapshot_store::{Database, OpenWarning, node};
 
 use super::{Artifacts, Place, checkpoint_name, if_exists};
 use crate::coordination::Claim;
@@ -29,12 +29,13 @@ impl Artifacts {
     pub(crate) fn checkpoint(
         &self,
         boundary: &BoundaryRecord,
+        version: FormatVersion,
         store: &dyn NodeStore,
         claim: &Claim,
     ) -> Result<bool> {
         self.make_directory()?;
         let place = self.place(checkpoint_name(boundary.epoch));
-        let build = || self.build(&place, boundary, store, claim);
+        let build = || self.build(&place, boundary, version, store, claim);
         // It is made again after a failed sync only if the boundary still waits. Otherwise the tables may have later
         // events.
         self.make(&place, || claim.give_back(), build)
@@ -44,6 +45,7 @@ impl Artifacts {
         &self,
         Place { path, tmp }: &Place,
         boundary: &BoundaryRecord,
+        version: FormatVersion,
         store: &dyn NodeStore,
         claim: &Claim,
     ) -> Result<bool> {
@@ -55,7 +57,7 @@ impl Artifacts {
         if !claim.take() {
             return self.remove_all(tmp).map(|()| false);
         }
-        self.write_record(&inner, boundary)?;
+        self.write_record(&inner, boundary, version)?;
         publish::publish_dir_watched(&inner, path, |step| {
             let step = match step {
                 PublishStep::Sync => Step::SyncCheckpoint,
@@ -85,11 +87,16 @@ impl Artifacts {
     }
 
     /// Writes the record of the boundary into a checkpoint, and syncs it.
-    fn write_record(&self, checkpoint: &Path, boundary: &BoundaryRecord) -> Result<()> {
+    fn write_record(
+        &self,
+        checkpoint: &Path,
+        boundary: &BoundaryRecord,
+        version: FormatVersion,
+    ) -> Result<()> {
         let path = checkpoint.join(BoundaryRecord::FILE);
         let fail = HookError::io("write", &path);
         self.step(Step::WriteRecord, "write", &path)?;
-        let text = boundary.encode().map_err(&fail)?;
+        let text = boundary.encode_versioned(version).map_err(&fail)?;
         let mut file = File::create_new(&path).map_err(&fail)?;
         file.write_all(&text).map_err(&fail)?;
         let synced = self.probe.step(Step::SyncRecord, &path);
@@ -97,20 +104,24 @@ impl Artifacts {
         Ok(synced.map_err(|source| PublishError::Sync { path, source })?)
     }
 
-    /// Whether the checkpoint of `boundary` exists. It is an error if it is damaged or of another boundary.
-    pub(crate) fn existing_checkpoint(&self, boundary: &BoundaryRecord) -> Result<bool> {
+    /// The format version that the checkpoint of `boundary` records, if the checkpoint exists. It is an error if it is
+    /// corrupt or from another boundary.
+    pub(crate) fn existing_checkpoint(
+        &self,
+        boundary: &BoundaryRecord,
+    ) -> Result<Option<FormatVersion>> {
         let path = self.path_of(checkpoint_name(boundary.epoch));
         let there = if_exists(fs::symlink_metadata(&path));
         let Some(metadata) = there.map_err(HookError::io("look at", &path))? else {
-            return Ok(false);
+            return Ok(None);
         };
         if !metadata.is_dir() {
             let expected = "checkpoint, which is a directory";
             return Err(HookError::InTheWay { path, expected });
         }
-        let got = self.valid_checkpoint(boundary.epoch)?;
+        let (got, version) = self.valid_checkpoint(boundary.epoch)?;
         if got == *boundary {
-            return Ok(true);
+            return Ok(Some(version));
         }
         Err(HookError::OtherBoundary {
             path,
@@ -119,17 +130,31 @@ impl Artifacts {
         })
     }
 
-    /// Checks the files of the checkpoint of `epoch`, and returns the boundary that its record names.
-    pub(crate) fn valid_checkpoint(&self, epoch: Epoch) -> Result<BoundaryRecord> {
-        let name = checkpoint_name(epoch);
-        let path = self.path_of(name);
+    /// Checks the files of the checkpoint of `epoch`, and returns its record.
+    pub(crate) fn valid_checkpoint(&self, epoch: Epoch) -> Result<(BoundaryRecord, FormatVersion)> {
+        let (name, record) = (checkpoint_name(epoch), self.record(epoch)?);
+        let checked = node::check_checkpoint(&self.path_of(name));
+        warn(name, &checked.map_err(Box::new)?);
+        Ok(record)
+    }
+
+    /// Opens the tables of the checkpoint of `epoch` that a snapshot of `version` reads.
+    pub(super) fn open_checkpoint(&self, epoch: Epoch, version: FormatVersion) -> Result<Database> {
+        let path = self.path_of(checkpoint_name(epoch));
+        let opened = match version.has_marks() {
+            true => node::open_checkpoint_for_invalid_blobs(&path),
+            false => node::open_checkpoint(&path),
+        };
+        Ok(opened.map_err(Box::new)?)
+    }
+
+    /// The boundary and format version that the checkpoint of `epoch` records.
+    pub(super) fn record(&self, epoch: Epoch) -> Result<(BoundaryRecord, FormatVersion)> {
+        let path = self.path_of(checkpoint_name(epoch));
         let file = BoundaryRecord::FILE;
-        let cause = match BoundaryRecord::read(&path) {
-            Ok(Some(record)) if record.epoch == epoch => {
-                warn(name, &node::check_checkpoint(&path).map_err(Box::new)?);
-                return Ok(record);
-            }
-            Ok(Some(record)) => format!("its record says {record}"),
+        let cause = match BoundaryRecord::read_versioned(&path) {
+            Ok(Some((record, version))) if record.epoch == epoch => return Ok((record, version)),
+            Ok(Some((record, _))) => format!("its record says {record}"),
             Ok(None) => format!("it has no file {file}"),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => format!("{file}: {error}"),
             Err(error) => return Err(HookError::io("read", &path.join(file))(error)),

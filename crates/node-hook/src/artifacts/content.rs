@@ -8,7 +8,7 @@ use rustix::process::setpriority_process;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::{ContentDigest, Header, SealedHeader};
-use snapshot_store::{CreateOptions, create, node};
+use snapshot_store::{CreateOptions, create_versioned};
 
 use super::Artifacts;
 use super::snapshot::{OPTIONS, read};
@@ -26,9 +26,10 @@ impl Artifacts {
         self.step(Step::ReadRows, "read", &path)?;
         progress.check().map_err(HookError::io("read", &path))?;
         let summary = if name.kind == ArtifactKind::Checkpoint {
+            let (_, version) = self.record(name.epoch)?;
             // The database is opened on this thread and not on the one with the lowest priority. RocksDB begins threads
             // for it, which inherit the priority, and which the node's own database uses, too.
-            let database = node::open_checkpoint(&path).map_err(Box::new)?;
+            let database = self.open_checkpoint(name.epoch, version)?;
             // The digest does not cover the header.
             let header = Header::Sealed(SealedHeader::offline(name.epoch));
             let options = CreateOptions {
@@ -36,7 +37,9 @@ impl Artifacts {
                 ..OPTIONS
             };
             at_lowest_priority(|| {
-                let summary = create(&database, &header, io::sink(), &options, progress);
+                let out = io::sink();
+                let summary =
+                    create_versioned(&database, &header, version, out, None, &options, progress);
                 Ok(summary.map_err(Box::new)?)
             })
         } else {

@@ -9,9 +9,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use snapshot_file::SnapshotSummary;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 
+use super::Summary;
 use crate::panics::lock;
 
 /// The device and inode numbers of a file. They change if another file takes its name.
@@ -25,7 +25,7 @@ pub(super) struct KnownFiles {
     /// The snapshots that existed when the hook was built, and those that it has written since.
     ours: Mutex<BTreeSet<(ArtifactName, Inode)>>,
     /// The snapshot that was verified last.
-    read: Mutex<Option<(Version, SnapshotSummary)>>,
+    read: Mutex<Option<(Version, Summary)>>,
 }
 
 impl KnownFiles {
@@ -52,12 +52,12 @@ impl KnownFiles {
     }
 
     /// The summary of `file`, if it was verified last and has not changed since.
-    pub(super) fn summary(&self, file: &Metadata) -> Option<SnapshotSummary> {
+    pub(super) fn summary(&self, file: &Metadata) -> Option<Summary> {
         let read = lock(&self.read).filter(|(read, _)| *read == version(file));
         read.map(|(_, summary)| summary)
     }
 
-    pub(super) fn set_summary(&self, file: &Metadata, summary: SnapshotSummary) {
+    pub(super) fn set_summary(&self, file: &Metadata, summary: Summary) {
         *lock(&self.read) = Some((version(file), summary));
     }
 }

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant, SystemTime};
 use snapshot_file::publish::{AtomicFile, Replace};
 use snapshot_file::space::SpaceError;
 use snapshot_file::{
-    BoundaryRecord, Hashing, Progress, SnapshotReader, SnapshotSummary, VerifyError, decode,
-    read_back, space,
+    BoundaryRecord, Hashing, Progress, SnapshotReader, SnapshotSummary, VerifyError,
+    decode_versioned, read_back, space,
 };
-use snapshot_format::{Epoch, Header, max_size};
+use snapshot_format::{Epoch, FormatVersion, Header, Versioned, max_size};
 use snapshot_store::node::NodeView;
-use snapshot_store::{CreateOptions, TableView, create, create_in, node};
+use snapshot_store::{CreateOptions, TableView, create_versioned};
 
 use super::checkpoint::warn;
 use super::{Artifacts, Place, checkpoint_name, if_exists, snapshot_name, unfinished};
@@ -41,9 +41,11 @@ pub(crate) enum Rows<'a> {
     Viewed(&'a dyn NodeView),
 }
 
+pub(crate) type Summary = Versioned<SnapshotSummary>;
+
 #[derive(Clone, Copy)]
 pub(crate) struct SnapshotFile {
-    pub(crate) summary: SnapshotSummary,
+    pub(crate) summary: Summary,
     /// When the file was written.
     pub(crate) time: SystemTime,
     /// How long it took to write, if that was just now.
@@ -51,8 +53,8 @@ pub(crate) struct SnapshotFile {
 }
 
 impl Artifacts {
-    /// The snapshot of `boundary`, if it exists, in either framing. It is an error if it is damaged or of another
-    /// boundary.
+    /// The snapshot of `boundary`, if it exists, in any framing and version. It is an error if it is corrupt or from
+    /// another boundary.
     pub(crate) fn existing_snapshot(
         &self,
         boundary: &BoundaryRecord,
@@ -141,12 +143,13 @@ impl Artifacts {
     pub(crate) fn serialize(
         &self,
         header: &Header,
+        version: FormatVersion,
         rows: Rows<'_>,
         stop: &Stop,
     ) -> Result<SnapshotFile> {
         let started = Instant::now();
         let place = self.place(snapshot_name(header.epoch()));
-        let write = || self.write(&place, header, rows, stop);
+        let write = || self.write(&place, header, version, rows, stop);
         let written = self.make(&place, || !stop.is_set(), write);
         Ok(SnapshotFile {
             summary: written.map_err(|error| stop.or(error))?,
@@ -159,22 +162,22 @@ impl Artifacts {
         &self,
         place: &Place,
         header: &Header,
+        version: FormatVersion,
         rows: Rows<'_>,
         stop: &Stop,
-    ) -> Result<SnapshotSummary> {
+    ) -> Result<Summary> {
         let database;
         let view: &dyn TableView = match rows {
             Rows::Viewed(view) => view,
             Rows::Checkpointed => {
-                let checkpoint = checkpoint_name(header.epoch());
-                database = node::open_checkpoint(&self.path_of(checkpoint)).map_err(Box::new)?;
-                warn(checkpoint, database.warnings());
+                database = self.open_checkpoint(header.epoch(), version)?;
+                warn(checkpoint_name(header.epoch()), database.warnings());
                 &database
             }
         };
         let path = &place.path;
         self.make_directory()?;
-        require_room(path, view, header, stop)?;
+        require_room(path, view, header, version, stop)?;
 
         let mut file = self.create(place, Replace::Refuse)?;
         let written = file.file().try_clone();
@@ -187,12 +190,21 @@ impl Artifacts {
             artifacts: self,
             path,
         };
-        let summary = create_in(view, header, out, &written, &OPTIONS, &progress(stop));
+        let progress = progress(stop);
+        let summary = create_versioned(
+            view,
+            header,
+            version,
+            out,
+            Some(&written),
+            &OPTIONS,
+            &progress,
+        );
         let summary = summary.map_err(Box::new)?;
         self.sync_file(place, &mut file)?;
         // The durable file gets its final name only if the bytes on disk are those that were written.
         self.step(Step::ReadSnapshot, "read back", path)?;
-        read_back(&mut file, &summary, &progress(stop)).map_err(|source| HookError::ReadBack {
+        read_back(&mut file, &summary, &progress).map_err(|source| HookError::ReadBack {
             path: path.clone(),
             source: Box::new(source),
         })?;
@@ -211,21 +223,28 @@ pub(super) fn read(
     file: impl Read,
     hashing: Hashing,
     progress: &Progress,
-) -> Result<SnapshotSummary> {
-    let read = decode(file, hashing, progress, |_| {});
+) -> Result<Summary> {
+    let read = decode_versioned(file, hashing, progress, |_| {});
     Ok(read.map_err(VerifyError::reading(path)).map_err(Box::new)?)
 }
 
 /// Checks that the disk has room for the snapshot and for the node.
 ///
 /// RocksDB's estimate can be several times too high, as it counts each unmerged operand as a row. So if the estimate
-/// does not fit, the rows are read once to compute the exact size.
-fn require_room(path: &Path, view: &dyn TableView, header: &Header, stop: &Stop) -> Result<()> {
+/// does not fit, the rows are read once to compute the exact size. The estimate omits the few marks of version 2.
+fn require_room(
+    path: &Path,
+    view: &dyn TableView,
+    header: &Header,
+    version: FormatVersion,
+    stop: &Stop,
+) -> Result<()> {
     let require = |bytes: u64| space::require(path, bytes.saturating_add(ROOM_FOR_THE_NODE));
     let estimate = max_size(header.framing(), &view.estimated_counts());
     match require(estimate) {
         Err(SpaceError::TooLittle { .. }) => {
-            let summary = create(view, header, io::sink(), &OPTIONS, &progress(stop));
+            let (out, progress) = (io::sink(), progress(stop));
+            let summary = create_versioned(view, header, version, out, None, &OPTIONS, &progress);
             Ok(require(summary.map_err(Box::new)?.size)?)
         }
         other => Ok(other?),

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use node_hook::{
-    BlobInfoSnapshotConfig, BuildError, DIRECTORY, EpochBoundary, Mode, NodeStore, Outcome, Probe,
-    SnapshotHook,
+    BlobInfoSnapshotConfig, BuildError, DIRECTORY, EpochBoundary, FormatVersion, Mode, NodeStore,
+    Outcome, Probe, SnapshotHook,
 };
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
 use prometheus::{Registry, TextEncoder};
@@ -265,6 +265,16 @@ impl Hook {
     /// Gets through a boundary and what follows in the background.
     pub(crate) async fn boundary(&self, epoch: u32) -> Outcome {
         let outcome = self.hook.on_epoch_boundary(boundary(epoch)).await;
+        self.hook.idle().await;
+        outcome
+    }
+
+    /// As [`boundary`](Self::boundary), with a format version.
+    pub(crate) async fn boundary_versioned(&self, epoch: u32, version: FormatVersion) -> Outcome {
+        let outcome = self
+            .hook
+            .on_epoch_boundary_versioned(boundary(epoch), version)
+            .await;
         self.hook.idle().await;
         outcome
     }

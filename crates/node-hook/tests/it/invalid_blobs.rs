@@ -11,7 +11,7 @@ use node_hook::{Mode, Outcome, Step};
 use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily};
 use snapshot_file::Progress;
 use snapshot_format::{BlobId, Epoch, InvalidBlob, InvalidBlobs};
-use snapshot_store::{Database, OpenOptions, invalid_blobs, invalid_blobs_of_snapshot};
+use snapshot_store::{Database, OpenOptions, all_invalid_blobs};
 
 /// The modes that write a file.
 const MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
@@ -20,7 +20,7 @@ const SNAPSHOT: &str = "snapshot_epoch_7.bin";
 const LIST: &str = "snapshot_epoch_7.invalid-blobs";
 
 /// Notes that the blob with this byte was found invalid in an epoch, as a node does.
-fn find_invalid(node: &Node, byte: u8, epoch: u32) -> InvalidBlob {
+pub(crate) fn find_invalid(node: &Node, byte: u8, epoch: u32) -> InvalidBlob {
     let (epoch, event) = (Epoch(epoch), boundary(epoch).event_id);
     let row = BlobInfo::V1(BlobInfoV1::Invalid { epoch, event });
     let blobs = node.db.cf_handle("aggregate_blob_info").expect("there");
@@ -34,14 +34,14 @@ fn find_invalid(node: &Node, byte: u8, epoch: u32) -> InvalidBlob {
     }
 }
 
-/// A node with an invalid blob that has a certified object, and two that are not listed for epoch 7. The list's file.
+/// A node with invalid blobs, and the file of their complete list for epoch 7.
 fn node() -> (Node, Vec<u8>) {
     let node = Node::new();
-    let listed = find_invalid(&node, 2, 5);
-    // No object of this one is certified, and this one is found invalid only after the boundary.
-    find_invalid(&node, 3, 5);
+    // Only the first blob has a certified object.
+    let listed = vec![find_invalid(&node, 2, 5), find_invalid(&node, 3, 5)];
+    // This blob is declared invalid after the boundary.
     find_invalid(&node, 4, 7);
-    let list = InvalidBlobs::new(Epoch(7), vec![listed]).expect("a list");
+    let list = InvalidBlobs::complete(Epoch(7), listed).expect("a list");
     (node, list.encode())
 }
 
@@ -75,7 +75,7 @@ async fn it_is_that_of_the_boundary_and_the_node_does_not_wait_for_it() {
         let made = node.store().create_checkpoint(&checkpoint);
         made.expect("a checkpoint");
         let database = open(&checkpoint);
-        let list = invalid_blobs_of_snapshot(&database, &node.path(SNAPSHOT), &Progress::new());
+        let list = all_invalid_blobs(&database, Epoch(7), &Progress::new());
         assert!(list.expect("a list").encode() == expected);
 
         // It goes with its snapshot.
@@ -85,7 +85,7 @@ async fn it_is_that_of_the_boundary_and_the_node_does_not_wait_for_it() {
         let list = InvalidBlobs::decode(&list).expect("a list");
         // By now, the one that was found in epoch 7 is listed, too.
         let listed = list.blobs().iter().map(|blob| blob.epoch);
-        assert_eq!(listed.collect::<Vec<_>>(), [Epoch(5), Epoch(7)]);
+        assert_eq!(listed.collect::<Vec<_>>(), [5, 5, 7].map(Epoch));
         assert_eq!(hook.failures(), 0.0);
     }
 }
@@ -108,13 +108,30 @@ async fn one_that_is_missing_is_made_when_the_boundary_comes_again() {
 }
 
 #[tokio::test]
+async fn list_of_version_1_is_kept_at_start() {
+    for mode in MODES {
+        let (node, _) = node();
+        assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
+        let old = InvalidBlobs::new(Epoch(7), vec![find_invalid(&node, 2, 5)]);
+        let old = old.expect("a list").encode();
+        fs::write(node.path(LIST), &old).expect("written");
+        let hook = node.hook(mode);
+        hook.start().await;
+        assert!(fs::read(node.path(LIST)).expect("there") == old);
+        assert_eq!(hook.boundary(7).await, Outcome::Taken);
+        assert_eq!(node.names(), [SNAPSHOT, LIST], "{mode:?}");
+        assert_eq!(hook.failures(), 0.0);
+    }
+}
+
+#[tokio::test]
 async fn mode_checkpoint_writes_none_and_the_command_makes_it_of_the_checkpoint() {
     let (node, expected) = node();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
     let database = open(&node.path("checkpoint_epoch_7"));
-    let list = invalid_blobs(&database, Epoch(7), &Progress::new()).expect("a list");
+    let list = all_invalid_blobs(&database, Epoch(7), &Progress::new()).expect("a list");
     assert!(list.encode() == expected);
     drop(database);
 

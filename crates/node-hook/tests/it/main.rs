@@ -25,4 +25,5 @@ mod shutdown;
 mod skips;
 mod start;
 mod stored;
+mod versions;
 mod writers;

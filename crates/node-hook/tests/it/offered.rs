@@ -10,7 +10,7 @@ use std::path::Path;
 use crate::common::signer::with_blob_ids;
 use crate::common::{Node, scraped};
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome};
-use snapshot_format::Framing;
+use snapshot_format::{FormatVersion, Framing};
 
 #[tokio::test]
 async fn the_listing_has_every_metric() {
@@ -22,9 +22,15 @@ async fn the_listing_has_every_metric() {
             ..with_blob_ids(Mode::Snapshot)
         };
         let hook = node.hook_on(config, node.store(), None);
-        assert_eq!(hook.boundary(7).await, Outcome::Taken);
+        let mut text = String::new();
+        for &version in FormatVersion::ALL {
+            // Without the files of the previous version, the same epoch is written again.
+            let _ = std::fs::remove_dir_all(node.directory());
+            assert_eq!(hook.boundary_versioned(7, version).await, Outcome::Taken);
+            text += &scraped(&hook.registry);
+        }
         let mut kind = String::new();
-        for line in scraped(&hook.registry).lines() {
+        for line in text.lines() {
             if let Some(comment) = line.strip_prefix('#') {
                 kind = comment.rsplit(' ').next().unwrap_or_default().to_owned();
             } else if let Some((series, _)) = line.rsplit_once(' ') {

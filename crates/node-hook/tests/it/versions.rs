@@ -1,0 +1,234 @@
+//! Format versions: the node chooses one for each boundary, and the hook keeps it across crashes and replays.
+
+use std::fs;
+use std::path::Path;
+
+use node_hook::FormatVersion::{self, V1, V2};
+use node_hook::{BlobInfoSnapshotConfig, Framing, Mode, Outcome, Step};
+use snapshot_file::{BoundaryRecord, Hashing, Progress, decode_versioned};
+use snapshot_format::{Epoch, InvalidBlob, Item};
+use snapshot_trust::Certificate;
+
+use crate::common::probe::{Gate, Recorder};
+use crate::common::signer::{Hand, signing};
+use crate::common::{Hook, Node, boundary, config, identity, key, left, truncate, written};
+use crate::invalid_blobs::find_invalid;
+
+const MODES: [Mode; 3] = [Mode::Checkpoint, Mode::Snapshot, Mode::Live];
+const FILE_MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
+
+const SNAPSHOT: &str = "snapshot_epoch_7.bin";
+const CHECKPOINT: &str = "checkpoint_epoch_7";
+const MARKS: &str = "entries{table=\"invalid_blobs\"}";
+
+/// A node with two invalid blobs, and their marks.
+fn node() -> (Node, Vec<InvalidBlob>) {
+    let node = Node::new();
+    let marks = vec![find_invalid(&node, 2, 5), find_invalid(&node, 3, 6)];
+    (node, marks)
+}
+
+/// The version and marks of a snapshot file, and the first 13 hex digits of its content digest.
+fn read(path: &Path) -> (FormatVersion, Vec<InvalidBlob>, f64) {
+    let (file, mut marks) = (fs::File::open(path).expect("a file"), Vec::new());
+    let summary = decode_versioned(file, Hashing::FileAndContent, &Progress::new(), |item| {
+        if let Item::Mark(mark) = item {
+            marks.push(mark);
+        }
+    });
+    let summary = summary.expect("a valid snapshot");
+    let content = summary.content.expect("requested").to_string();
+    let digits = u64::from_str_radix(&content[..13], 16).expect("hex");
+    (summary.version, marks, digits as f64)
+}
+
+/// The version of the artifact of epoch 7.
+fn version(node: &Node, mode: Mode) -> FormatVersion {
+    if mode != Mode::Checkpoint {
+        return read(&node.path(SNAPSHOT)).0;
+    }
+    let record = BoundaryRecord::read_versioned(&node.path(CHECKPOINT));
+    record.expect("readable").expect("a record").1
+}
+
+fn content_digest(hook: &Hook) -> f64 {
+    let digest = hook.metric("content_digest{epoch_bucket=\"7\"}");
+    digest.expect("exported")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_2_has_the_marks_of_the_boundary_and_no_list() {
+    for mode in FILE_MODES {
+        for framing in [Framing::Sealed, Framing::Counted] {
+            let (node, marks) = node();
+            let (gate, keeper) = Gate::at(Step::WriteSnapshot);
+            let config = BlobInfoSnapshotConfig {
+                framing,
+                ..config(mode)
+            };
+            let hook = node.hook_on(config, node.store(), Some(gate));
+            let outcome = hook.hook.on_epoch_boundary_versioned(boundary(7), V2).await;
+            assert_eq!(outcome, Outcome::Taken);
+            keeper.wait();
+            // The epoch of this mark does not exclude it; only the checkpoint or view does.
+            find_invalid(&node, 1, 5);
+            keeper.open();
+            hook.hook.idle().await;
+            assert_eq!(node.names(), [SNAPSHOT], "{mode:?}");
+            let expected = (V2, marks, content_digest(&hook));
+            assert_eq!(read(&node.path(SNAPSHOT)), expected, "{mode:?} {framing}");
+            assert_eq!(hook.metric(MARKS), Some(2.0));
+        }
+    }
+}
+
+#[tokio::test]
+async fn version_1_is_written_by_the_unversioned_call() {
+    for mode in MODES {
+        let (node, _) = node();
+        let hook = node.hook(mode);
+        assert_eq!(hook.boundary(7).await, Outcome::Taken);
+        assert_eq!(version(&node, mode), V1, "{mode:?}");
+        assert_eq!(hook.metric(MARKS), None);
+    }
+}
+
+#[tokio::test]
+async fn version_decides_the_content_digest_in_every_mode() {
+    let mut digests = Vec::new();
+    for version in [V1, V2] {
+        for mode in MODES {
+            let (node, _) = node();
+            let hook = node.hook(mode);
+            assert_eq!(hook.boundary_versioned(7, version).await, Outcome::Taken);
+            let restarted = node.hook(mode);
+            restarted.start().await;
+            digests.extend([&hook, &restarted].map(|hook| (version, content_digest(hook))));
+        }
+    }
+    digests.dedup();
+    assert_eq!(digests.len(), 2, "{digests:?}");
+    assert_ne!(digests[0].1, digests[1].1);
+}
+
+#[tokio::test]
+async fn version_of_an_existing_artifact_survives_restart_and_replay() {
+    for mode in MODES {
+        for (first, again) in [(V1, V2), (V2, V2), (V2, V1)] {
+            let (node, _) = node();
+            assert_eq!(
+                node.hook(mode).boundary_versioned(7, first).await,
+                Outcome::Taken
+            );
+            let names = node.names();
+            let before = identity(&node.path(&names[0]));
+            let probe = Recorder::new();
+            let hook = node.hook_with_probe(mode, probe.clone());
+            hook.start().await;
+            assert_eq!(hook.metric("last_epoch"), Some(7.0));
+            assert_eq!(hook.boundary_versioned(7, again).await, Outcome::Taken);
+            assert_eq!(node.names(), names, "{mode:?}");
+            assert_eq!(identity(&node.path(&names[0])), before);
+            assert_eq!(version(&node, mode), first, "{mode:?}");
+            assert_eq!(probe.count(Step::MakeCheckpoint), 0);
+            assert_eq!(hook.failures(), 0.0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn version_of_a_leftover_checkpoint_decides_its_snapshot() {
+    for (recorded, other) in [(V1, V2), (V2, V1)] {
+        for is_replayed in [false, true] {
+            let (node, marks) = node();
+            let crashing = Recorder::failing(Step::RenameSnapshot, 1);
+            let hook = node.hook_with_probe(Mode::Snapshot, crashing);
+            assert_eq!(hook.boundary_versioned(7, recorded).await, Outcome::Taken);
+            assert_eq!(node.names(), [CHECKPOINT]);
+            let hook = node.hook(Mode::Snapshot);
+            if is_replayed {
+                assert_eq!(hook.boundary_versioned(7, other).await, Outcome::Taken);
+            } else {
+                hook.start().await;
+            }
+            let (version, found, _) = read(&node.path(SNAPSHOT));
+            assert_eq!(version, recorded);
+            if recorded == V2 {
+                assert_eq!((node.names(), found), (vec![SNAPSHOT.to_owned()], marks));
+            } else {
+                assert_eq!(node.names(), written(7));
+            }
+            assert_eq!(hook.failures(), 0.0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn version_switch_replaces_older_artifacts_in_both_directions() {
+    for mode in MODES {
+        let (node, _) = node();
+        let hook = node.hook(mode);
+        assert_eq!(hook.boundary_versioned(6, V1).await, Outcome::Taken);
+        assert_eq!(hook.boundary_versioned(7, V2).await, Outcome::Taken);
+        assert_eq!(node.names(), left(mode, 7)[..1], "{mode:?}");
+        assert_eq!(hook.boundary_versioned(8, V1).await, Outcome::Taken);
+        assert_eq!(node.names(), left(mode, 8), "{mode:?}");
+        assert_eq!((hook.metric(MARKS), hook.failures()), (None, 0.0));
+    }
+}
+
+#[tokio::test]
+async fn version_2_is_attested_as_version_2() {
+    for mode in FILE_MODES {
+        let (node, _) = node();
+        let attestation = node.path("snapshot_epoch_7.attestation.json");
+        for is_restart in [false, true] {
+            let hook = signing(&node, mode, Hand::Signs);
+            if is_restart {
+                hook.start().await;
+            } else {
+                assert_eq!(hook.boundary_versioned(7, V2).await, Outcome::Taken);
+            }
+            assert_eq!(hook.failures(), 0.0, "{mode:?}");
+            assert!(hook.metric("blob_id{epoch=\"7\"}").is_some());
+            let document = fs::read(&attestation).expect("an attestation");
+            let certificate = Certificate::from_json(&document).expect("valid");
+            let statement = certificate.statement();
+            let size = fs::metadata(node.path(SNAPSHOT)).expect("a file").len();
+            assert_eq!(
+                (statement.epoch, statement.version, statement.size),
+                (Epoch(7), 2, size)
+            );
+            fs::remove_file(&attestation).expect("removed");
+        }
+    }
+}
+
+#[tokio::test]
+async fn version_2_with_a_truncated_mark_is_replaced() {
+    for mode in FILE_MODES {
+        let (node, marks) = node();
+        assert_eq!(
+            node.hook(mode).boundary_versioned(7, V2).await,
+            Outcome::Taken
+        );
+        truncate(&node.path(SNAPSHOT), 30);
+        let hook = node.hook(mode);
+        assert_eq!(hook.boundary_versioned(7, V2).await, Outcome::Taken);
+        assert_eq!(node.names(), [SNAPSHOT, "snapshot_epoch_7.bin.unsound"]);
+        assert_eq!(read(&node.path(SNAPSHOT)).1, marks);
+    }
+}
+
+#[tokio::test]
+async fn version_2_fails_on_an_unreadable_aggregate_row() {
+    for mode in FILE_MODES {
+        let (node, _) = node();
+        let blobs = node.db.cf_handle("aggregate_blob_info").expect("open");
+        node.db.put_cf(blobs, key(7), "no value").expect("written");
+        let hook = node.hook(mode);
+        assert_eq!(hook.boundary_versioned(7, V2).await, Outcome::Taken);
+        assert!(!node.path(SNAPSHOT).exists(), "{mode:?}");
+        assert_eq!((hook.failures(), hook.failures_in("serialize")), (1.0, 1.0));
+    }
+}
