@@ -30,6 +30,8 @@ pub struct Mix {
     pub extend: u32,
     pub delete: u32,
     pub invalidate: u32,
+    /// Declares any blob invalid, even one that has no object or is invalid already.
+    pub invalidate_any: u32,
     pub register_pooled: u32,
     pub certify_pooled: u32,
     pub delete_pooled: u32,
@@ -60,6 +62,7 @@ impl Mix {
         extend: 60,
         delete: 70,
         invalidate: 2,
+        invalidate_any: 0,
         register_pooled: 120,
         certify_pooled: 100,
         delete_pooled: 25,
@@ -220,12 +223,13 @@ impl Workload {
     /// The next event within the epoch.
     pub fn next_event(&mut self) -> Event {
         let mix = self.mix;
-        let operations: [(u32, Operation); 10] = [
+        let operations: [(u32, Operation); 11] = [
             (mix.register, |_| None),
             (mix.certify, Self::certify),
             (mix.extend, Self::extend),
             (mix.delete, Self::delete),
             (mix.invalidate, Self::invalidate),
+            (mix.invalidate_any, Self::invalidate_any),
             (mix.register_pooled, Self::register_pooled),
             (mix.certify_pooled, Self::certify_pooled),
             (mix.delete_pooled, Self::delete_pooled),
@@ -345,6 +349,18 @@ impl Workload {
             blob_id: self.blob_id(blob),
             epoch: self.epoch(),
         })
+    }
+
+    fn invalidate_any(&mut self) -> Option<EventKind> {
+        // The new blob is never registered.
+        self.next_blob += 1;
+        let blob = match self.percent(30) {
+            true => self.next_blob - 1,
+            false => self.rng.random_range(0..self.next_blob),
+        };
+        self.invalid.insert(blob);
+        let (blob_id, epoch) = (self.blob_id(blob), self.epoch());
+        Some(EventKind::InvalidBlobId { blob_id, epoch })
     }
 
     /// Without a pool, this creates the first one.

@@ -191,11 +191,13 @@ fn describe_simulation(run: &Run, counts: &Statistics) -> String {
         counts.boundaries_compared,
         counts.artifacts_compared
     );
-    if counts.restores > 0 {
+    let (before, after) = (counts.restores_before_switch, counts.restores_after_switch);
+    if before + after > 0 {
         text += &format!(
-            "{} nodes restored from a snapshot, which went on with all that they must have; {} rows of \
-             aggregate_blob_info compared with a node that saw all events\n",
-            counts.restores, counts.aggregate_rows_compared
+            "{before} nodes restored before the switch (version 1 and a list), {after} after it (version 2); \
+             their invalid blobs: {} with an object, {} without\n\
+             {} rows of aggregate_blob_info compared with a node that saw all events\n",
+            counts.marks_with_object, counts.marks_without_object, counts.aggregate_rows_compared
         );
     }
     for (what, by_kind) in [

@@ -26,10 +26,14 @@ pub(crate) const STREAM: EventStream = EventStream {
     seed: 1,
     epochs: 2,
     events_per_epoch: 20,
+    activation_epoch: None,
 };
 
 /// Where the hook of a node keeps what it makes.
 pub(crate) const ARTIFACTS: &str = "node/blob_info_snapshots";
+
+/// Where the old database has its node's snapshots. A restore must rename the one of its epoch.
+pub(crate) const STALE: &str = "db/blob_info_snapshots";
 
 /// A command with its arguments and input files.
 #[derive(Clone, Debug)]
@@ -68,6 +72,7 @@ const COMMANDS: [(Promise, &str); 5] = [
 create | create --db db --epoch EPOCH -o out.bin | db
 create-force | create --db db --epoch EPOCH -o out.bin --force | db b.bin=out.bin
 create-counted | create --db checkpoint --epoch 1 --framing counted --event-tx-digest DIGEST --event-seq 1 --next-event-index 7 -o out.bin | checkpoint
+create-v2 | create --db db --epoch EPOCH --format-version 2 -o out.bin | db
 create-zst | create --db db --epoch EPOCH -o out.bin.zst | db
 join | join in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin -o out.bin | b-set=in
 join-force | join in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin -o out.bin --force | b-set=in a.bin=out.bin
@@ -96,13 +101,15 @@ split-force | split b.bin --max-chunk-size SIZE-B -o out.bin --force | b.bin a-s
         Promise::NewDatabase,
         "
 restore | restore b.bin --db db | b.bin
+restore-v2 | restore b.v2 --db db | b.v2
 bootstrap | bootstrap --from store --expect-blob-id BLOB-ID --n-shards 10 --first-available-event 0 --db db | b-store=store
 restore-chunks | restore in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin --db db | b-set=in",
     ),
     (
         Promise::Replaced,
         "
-restore-replace | restore b.bin --db db --replace-tables --without-cursor | b.bin db",
+restore-replace | restore b.bin --db db --replace-tables --without-cursor | b.bin db
+restore-replace-v2 | restore b.v2 --db db --replace-tables --without-cursor | b.v2 db stale=db",
     ),
     (
         Promise::Answer,
@@ -198,17 +205,22 @@ impl Fixtures {
         };
         let (ours, theirs) = (made(1, 5, "checkpoint")?, made(2, 7, "b-checkpoint")?);
         fs::rename(&ours.database, dir.join("db"))?;
-        for (made, checkpoint, framing, name) in [
-            (&ours, "checkpoint", "sealed", "a.bin"),
-            (&theirs, "b-checkpoint", "sealed", "b.bin"),
-            (&ours, "checkpoint", "counted", "a.counted"),
+        for (made, checkpoint, format, name) in [
+            (&ours, "checkpoint", "--framing sealed", "a.bin"),
+            (&theirs, "b-checkpoint", "--framing sealed", "b.bin"),
+            (&theirs, "b-checkpoint", "--format-version 2", "b.v2"),
+            (&ours, "checkpoint", "--framing counted", "a.counted"),
         ] {
             blob_snapshot(&format!(
-                "create --db {checkpoint} --framing {framing} -o {name} --epoch {} --event-seq {} \
+                "create --db {checkpoint} {format} -o {name} --epoch {} --event-seq {} \
                  --event-tx-digest {} --next-event-index {}",
                 made.epoch, made.event_seq, made.event_tx_digest, made.next_event_index
             ))?;
         }
+        let stale = dir.join("stale").join(node_hook::DIRECTORY);
+        fs::create_dir_all(&stale)?;
+        let name = format!("snapshot_epoch_{}.bin", theirs.epoch);
+        fs::copy(dir.join("a.counted"), stale.join(name))?;
         let mut words = vec![
             ("EPOCH", ours.epoch.to_string()),
             ("DIGEST", "1".repeat(32)),

@@ -11,10 +11,11 @@ use nix::sys::signal::Signal;
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
 
-use super::commands::{ARTIFACTS, Command, Kind, Promise, STREAM, follow};
+use super::commands::{ARTIFACTS, Command, Kind, Promise, STALE, STREAM, follow};
 use super::supervise::{Exit, ITSELF, Operation, Run, TIME_LIMIT};
 use super::syscalls::Class;
-use super::worker::{Entry, FOREIGN, OtherFamilies, Tree, Worker};
+use super::worker::{Entry, FOREIGN, Tree, Worker};
+use crate::node::families::Contents;
 use crate::simulation::{EventStream, Oracle};
 
 pub(crate) type Violations = Vec<String>;
@@ -28,7 +29,7 @@ pub(crate) struct Reference {
     /// Digest of a restored database.
     digest: String,
     /// The column families of the old database that are not tables of a snapshot. A restore must not change them.
-    others: Option<OtherFamilies>,
+    others: Option<Contents>,
     /// How long `restore --replace-tables` takes when nothing watches it.
     pub(crate) duration: Duration,
 }
@@ -271,10 +272,25 @@ impl Trial<'_> {
         } else {
             self.judge_rows("the database that is there");
         }
+        let is_stale = |path: &&Path| path.parent() == Some(STALE.as_ref());
+        let stale = before
+            .0
+            .keys()
+            .map(PathBuf::as_path)
+            .filter(is_stale)
+            .collect();
+        self.require(holds(&now, before, &stale), || {
+            "a stale snapshot is lost".into()
+        });
+        let kept = stale
+            .into_iter()
+            .filter(|path| !is_old && now.0.contains_key(*path));
+        self.forbid(kept, "is stale, but has its name next to the new tables");
         // After a power failure either `CURRENT` can be the durable one, so the files of both databases must stay: only a
         // node may remove old ones.
         let must_stay = |path: &&Path| *path != current && (replaces || !path.starts_with(db));
-        self.forbid(before.changed(&now).filter(must_stay), "changed");
+        let changed = before.changed(&now).filter(|path| !is_stale(path));
+        self.forbid(changed.filter(must_stay), "changed");
         if now == *before {
             return Ok(());
         }
@@ -299,7 +315,7 @@ impl Trial<'_> {
         // Files beside the database are as after an undisturbed restore, and none of its temporary files are left.
         let is_wrong = |path: &&Path| {
             let is_left = path.to_string_lossy().contains("restore");
-            !path.starts_with(db) || *path == db || is_left
+            !path.starts_with(db) || *path == db || is_left || is_stale(path)
         };
         let now = worker.tree()?;
         let what = "is left or changed after the same command again";

@@ -3,25 +3,19 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use rocksdb::{ColumnFamilyDescriptor, IteratorMode, Options};
-use snapshot_store::Db;
 
 use super::commands::{ARTIFACTS, Command, Fixtures, Promise};
 use super::supervise::{self, Exit, Fault, Plan, Run, TIME_LIMIT};
 use super::syscalls::Class;
-use crate::node::families::OTHERS;
+use crate::node::families::{Contents, OTHERS, contents};
 
 /// A file in the output directory that does not belong to the command, which must not change it.
 pub(crate) const FOREIGN: &str = "notes.txt";
-
-/// Column families that are no tables of a snapshot, each with a hash of its rows, and with its files and their levels.
-pub(crate) type OtherFamilies = BTreeMap<&'static str, String>;
 
 pub(crate) struct Worker<'a> {
     pub(crate) fixtures: &'a Fixtures,
@@ -112,9 +106,10 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// The digest of the database `db`, to which the other node's snapshot was restored.
+    /// The digest of the database `db`, to which the other node's snapshot was restored. Version 2 covers the marks.
     pub(crate) fn digest(&self) -> Result<String> {
-        let line = format!("digest --files db --epoch {}", self.fixtures.other_epoch);
+        let epoch = &self.fixtures.other_epoch;
+        let line = format!("digest --files db --format-version 2 --epoch {epoch}");
         let ran = self.run(&self.fixtures.blob_snapshot, &line)?;
         let digest = ran.stdout.split_whitespace().next().unwrap_or("");
         let is_digest = ran.ended == Exit::Code(0) && digest.len() == 16;
@@ -123,26 +118,8 @@ impl<'a> Worker<'a> {
     }
 
     /// What the database `db` holds beside the tables of a snapshot.
-    pub(crate) fn others(&self) -> Result<OtherFamilies> {
-        let families = OTHERS.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
-        let (options, path) = (Options::default(), self.case().join("db"));
-        let db = Db::open_cf_descriptors_read_only(&options, path, families, false)?;
-        let mut files = db.live_files()?;
-        files.sort_by(|a, b| a.name.cmp(&b.name));
-        let mut others = OtherFamilies::new();
-        for name in OTHERS {
-            let family = db.cf_handle(name).context("a column family is missing")?;
-            let mut hash = DefaultHasher::new();
-            for row in db.iterator_cf(family, IteratorMode::Start) {
-                row?.hash(&mut hash);
-            }
-            let files = files.iter().filter(|file| file.column_family_name == name);
-            let files: Vec<_> = files
-                .map(|file| (&file.name, file.level, file.size))
-                .collect();
-            others.insert(name, format!("{:x} {files:?}", hash.finish()));
-        }
-        Ok(others)
+    pub(crate) fn others(&self) -> Result<Contents> {
+        contents(&self.case().join("db"), &OTHERS)
     }
 }
 

@@ -16,6 +16,7 @@ use crate::workload::FIRST_EPOCH;
 impl ReferenceNode {
     /// Continues the work that the previous process left unfinished, before any event is replayed.
     pub(crate) fn resume(&mut self) -> Result<(), NodeError> {
+        self.tables.drain_pending()?;
         let started = self.tables.collection(COLLECTION_STARTED_KEY)?;
         let completed = self.tables.collection(COLLECTION_COMPLETED_KEY)?;
         let latest = self.chain.reach(started.max(FIRST_EPOCH));
@@ -138,6 +139,7 @@ impl ReferenceNode {
             {
                 let sync = Job::Sync(*event, blob_id);
                 if self.config.sync_delay > 0 || !self.run(sync)? {
+                    self.tables.add_pending(&blob_id)?;
                     self.schedule(self.config.sync_delay, sync);
                 }
                 return Ok(());
@@ -199,6 +201,7 @@ impl ReferenceNode {
             if let Job::Sync(event, blob_id) = job
                 && !epoch.map_or(Ok(false), |epoch| self.tables.is_certified(blob_id, epoch))?
             {
+                self.tables.remove_pending(blob_id)?;
                 cancelled.push(*event);
             }
         }

@@ -2,11 +2,15 @@
 //!
 //! The six that snapshots are about come from `snapshot-store`; here are the others that a node has.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 
+use anyhow::{Context as _, Result};
 use node_tables::{ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
-use rocksdb::{BlockBasedOptions, ColumnFamilyDescriptor, DBCompressionType, Options};
+use rocksdb::{
+    BlockBasedOptions, ColumnFamilyDescriptor, DBCompressionType, IteratorMode, Options,
+};
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::{Db, options};
 
@@ -15,10 +19,18 @@ pub const DEFAULT: &str = "default";
 
 pub const METADATA: &str = "metadata";
 
+/// The certified blobs whose slivers the node has yet to fetch.
+pub const PENDING_RECOVER_BLOBS: &str = "pending_recover_blobs";
+
+/// One row: the epoch and blob ID of the node's latest snapshot.
+pub const SNAPSHOT_PUBLICATION: &str = "blob_info_snapshot_publication";
+
 /// The column families of a node that owns shard 0 which no restore replaces.
-pub const OTHERS: [&str; 6] = [
+pub const OTHERS: [&str; 8] = [
     DEFAULT,
     METADATA,
+    PENDING_RECOVER_BLOBS,
+    SNAPSHOT_PUBLICATION,
     "shard-0/primary-slivers",
     "shard-0/secondary-slivers",
     "shard-0/sync-progress",
@@ -85,6 +97,8 @@ pub(crate) fn all(shards: &BTreeSet<u16>) -> Vec<String> {
     let always = [
         DEFAULT,
         METADATA,
+        PENDING_RECOVER_BLOBS,
+        SNAPSHOT_PUBLICATION,
         NODE_STATUS_FAMILY,
         GARBAGE_COLLECTOR_FAMILY,
     ];
@@ -116,6 +130,30 @@ pub(crate) fn descriptors(
         ColumnFamilyDescriptor::new(name, options)
     };
     all(shards).into_iter().map(descriptor).collect()
+}
+
+/// Column families by name, each with a hash of its rows, and with its files and their levels.
+pub(crate) type Contents = BTreeMap<&'static str, String>;
+
+/// Reads column families without a merge operator from the closed database in `path`, and changes no file.
+pub(crate) fn contents(path: &Path, names: &[&'static str]) -> Result<Contents> {
+    let db = Db::open_cf_for_read_only(&Options::default(), path, names, false)?;
+    let mut files = db.live_files()?;
+    files.sort_by(|a, b| a.name.cmp(&b.name));
+    let mut contents = Contents::new();
+    for &name in names {
+        let family = db.cf_handle(name).context("a column family is missing")?;
+        let mut hash = DefaultHasher::new();
+        for row in db.iterator_cf(family, IteratorMode::Start) {
+            row?.hash(&mut hash);
+        }
+        let files = files.iter().filter(|file| file.column_family_name == name);
+        let files: Vec<_> = files
+            .map(|file| (&file.name, file.level, file.size))
+            .collect();
+        contents.insert(name, format!("{:x} {files:?}", hash.finish()));
+    }
+    Ok(contents)
 }
 
 pub(crate) fn other_options(name: &str, tuning: Tuning) -> Options {

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Probe, Step};
 use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
+use snapshot_format::Epoch;
 use tokio::runtime;
 use tokio::task::yield_now;
 
@@ -100,6 +101,7 @@ pub fn follow(plan: &Follow, report: impl Fn(&Message) + Send + Sync + 'static) 
             mode: plan.mode,
             ..BlobInfoSnapshotConfig::default()
         },
+        activation_epoch: plan.stream.activation_epoch.map(Epoch),
         finisher_delay: 5,
         phase_two_delay: 11,
         consistency_check_delay: 17,

@@ -32,7 +32,7 @@ use std::task::{Context, Poll, Waker};
 use node_hook::{BlobInfoSnapshotConfig, EpochBoundary, NodeStore, Outcome, Probe, SnapshotHook};
 use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
 use prometheus::Registry;
-use snapshot_format::{BlobId, CountedHeader, Epoch, EventId};
+use snapshot_format::{BlobId, CountedHeader, Epoch, EventId, FormatVersion};
 
 use crate::node::chain::Chain;
 pub use crate::node::error::NodeError;
@@ -61,6 +61,8 @@ pub(crate) enum Job {
 pub struct NodeConfig {
     /// The section `blob_info_snapshot` of the node's configuration.
     pub blob_info_snapshot: BlobInfoSnapshotConfig,
+    /// The first epoch whose snapshot has format version 2; `None` if the network does not switch.
+    pub activation_epoch: Option<Epoch>,
     pub tuning: Tuning,
     /// Whether the database is flushed before the hook takes its checkpoint.
     pub prepare: bool,
@@ -80,6 +82,7 @@ impl Default for NodeConfig {
     fn default() -> Self {
         Self {
             blob_info_snapshot: BlobInfoSnapshotConfig::default(),
+            activation_epoch: None,
             tuning: Tuning::default(),
             prepare: true,
             released_writer: false,
@@ -87,6 +90,16 @@ impl Default for NodeConfig {
             phase_two_delay: 1000,
             consistency_check_delay: 2000,
             sync_delay: 0,
+        }
+    }
+}
+
+impl NodeConfig {
+    /// The format version of the snapshot of `epoch`.
+    pub fn format_version(&self, epoch: Epoch) -> FormatVersion {
+        match self.activation_epoch {
+            Some(first) if epoch >= first => FormatVersion::V2,
+            _ => FormatVersion::V1,
         }
     }
 }
@@ -267,15 +280,20 @@ impl ReferenceNode {
         let boundary = self.reach_boundary(event)?;
         let outcome = self.take_snapshot(&boundary).await;
         self.watch.at(Point::HookReturned)?;
-        if self.config.released_writer && !boundary.reprocessing && !boundary.catching_up {
+        let is_current = !boundary.reprocessing && !boundary.catching_up;
+        if self.config.released_writer && is_current {
             let header = CountedHeader {
                 epoch: boundary.epoch,
                 event_id: boundary.event_id,
                 next_event_index: boundary.next_event_index(),
             };
-            released_writer::write(&self.tables, header)?;
+            let version = self.config.format_version(boundary.epoch);
+            released_writer::write(&self.tables, header, version)?;
         }
         self.finish_boundary(&boundary)?;
+        if is_current {
+            self.tables.set_publication(boundary.epoch)?;
+        }
         Ok(Handled::Boundary(boundary, outcome))
     }
 
@@ -321,7 +339,10 @@ impl ReferenceNode {
     /// Calls the hook: the one line that a node adds to its handler. It finds out by itself whether the
     /// event is processed again, and it cannot fail the epoch.
     pub async fn take_snapshot(&self, boundary: &Boundary) -> Outcome {
-        self.snapshots.on_epoch_boundary(boundary.for_hook()).await
+        let version = self.config.format_version(boundary.epoch);
+        self.snapshots
+            .on_epoch_boundary_versioned(boundary.for_hook(), version)
+            .await
     }
 
     /// Does what comes after the hook: executes the epoch change, whose finisher completes in the
@@ -413,6 +434,7 @@ impl ReferenceNode {
                 if !self.sync(&blob_id)? {
                     return Ok(false);
                 }
+                self.tables.remove_pending(&blob_id)?;
                 self.tables.complete(&event)?;
             }
             Job::Fill => return self.fill(),

@@ -8,19 +8,19 @@ use anyhow::{Context as _, Result};
 use node_hook::{DIRECTORY, NodeStore as _};
 use snapshot_file::Progress;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
-use snapshot_format::{CountedHeader, Header};
-use snapshot_store::{CreateOptions, create};
+use snapshot_format::{CountedHeader, FormatVersion, Header};
+use snapshot_store::{CreateOptions, create_versioned};
 
 use crate::node::tables::Tables;
 
 /// Writes the counted snapshot of a boundary unless its file exists, and removes those of other epochs.
-pub(crate) fn write(tables: &Tables, header: CountedHeader) -> Result<()> {
+pub(crate) fn write(tables: &Tables, header: CountedHeader, version: FormatVersion) -> Result<()> {
     let directory = tables.path().join(DIRECTORY);
     fs::create_dir_all(&directory)?;
     let kept = ArtifactName::finished(ArtifactKind::Snapshot, header.epoch);
     let path = directory.join(kept.to_string());
     if !path.exists() {
-        write_file(tables, header, &path)
+        write_file(tables, header, version, &path)
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     for entry in fs::read_dir(directory)? {
@@ -37,13 +37,21 @@ pub(crate) fn write(tables: &Tables, header: CountedHeader) -> Result<()> {
     Ok(())
 }
 
-fn write_file(tables: &Tables, header: CountedHeader, path: &Path) -> Result<()> {
+fn write_file(
+    tables: &Tables,
+    header: CountedHeader,
+    version: FormatVersion,
+    path: &Path,
+) -> Result<()> {
     let unfinished = path.with_extension("bin.tmp");
     let mut file = BufWriter::new(File::create(&unfinished)?);
     let mut written = None;
     tables.database().with_view(&mut |view| {
         let (header, options) = (Header::Counted(header), CreateOptions::default());
-        written = Some(create(view, &header, &mut file, &options, &Progress::new()));
+        let progress = Progress::new();
+        let created =
+            create_versioned(view, &header, version, &mut file, None, &options, &progress);
+        written = Some(created);
     })?;
     written.context("the database gave no view")??;
     file.flush()?;

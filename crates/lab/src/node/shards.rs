@@ -8,7 +8,9 @@ use rocksdb::{IteratorMode, WriteBatch};
 use snapshot_format::{BlobId, Epoch};
 
 use crate::node::error::NodeError;
-use crate::node::families::{METADATA, of_shard, other_options};
+use crate::node::families::{
+    METADATA, PENDING_RECOVER_BLOBS, SNAPSHOT_PUBLICATION, of_shard, other_options,
+};
 use crate::node::tables::{Tables, fixed, value_error};
 use crate::node::writes::Write;
 
@@ -101,6 +103,38 @@ impl Tables {
             }
         }
         self.write(batch)
+    }
+
+    /// Records that the slivers of a blob have yet to be fetched. Only the length of the value is that of a real node.
+    pub(crate) fn add_pending(&self, blob_id: &BlobId) -> Result<(), NodeError> {
+        self.put(PENDING_RECOVER_BLOBS, blob_id.as_ref(), &[0; 13])
+    }
+
+    pub(crate) fn remove_pending(&self, blob_id: &BlobId) -> Result<(), NodeError> {
+        // Most blobs are never pending, and a tombstone for each would only fill the log.
+        if self
+            .get_other(PENDING_RECOVER_BLOBS, blob_id.as_ref())?
+            .is_some()
+        {
+            let family = self.family(PENDING_RECOVER_BLOBS)?;
+            self.database().delete_cf(&family, blob_id)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the pending blobs of an earlier process. Their events are replayed, or the node checks all blobs.
+    pub(crate) fn drain_pending(&self) -> Result<(), NodeError> {
+        let family = self.family(PENDING_RECOVER_BLOBS)?;
+        for row in self.database().iterator_cf(&family, IteratorMode::Start) {
+            self.database().delete_cf(&family, row?.0)?;
+        }
+        Ok(())
+    }
+
+    /// Records the publication of the snapshot of `epoch`, with a made-up blob ID.
+    pub(crate) fn set_publication(&self, epoch: Epoch) -> Result<(), NodeError> {
+        let value = [&[0], &epoch.0.to_le_bytes()[..], &[1; 32]].concat();
+        self.put(SNAPSHOT_PUBLICATION, b"", &value)
     }
 
     /// The blobs of which the node has data, except in shards that have moved.

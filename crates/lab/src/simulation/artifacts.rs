@@ -6,11 +6,13 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
+use anyhow::Context as _;
 use node_hook::DIRECTORY;
+use node_tables::ColumnFamily;
 use snapshot_file::naming::{ArtifactKind, ArtifactName, invalid_blobs_path};
-use snapshot_file::{Hashing, Progress, ReadError, decode};
-use snapshot_format::{Epoch, Event, Framing, Table};
-use snapshot_store::{CreateOptions, Database, OpenOptions, create};
+use snapshot_file::{BoundaryRecord, Hashing, Progress, ReadError, decode_versioned};
+use snapshot_format::{Epoch, Event, Framing, Item, Table};
+use snapshot_store::{CreateOptions, Database, OpenOptions, create_versioned};
 
 use super::mutation::Mutation;
 use super::oracle::{Expected, Oracle, Rows, encode};
@@ -137,7 +139,10 @@ impl Artifacts {
                 return Err(Finding::Other(text));
             };
             let list = invalid_blobs_path(&path);
-            if list.exists() {
+            if list.exists() && expected.version.has_marks() {
+                let text = format!("{name} must have version 2, but has a list of invalid blobs");
+                return Err(Finding::Other(text));
+            } else if list.exists() {
                 let what = format!("the list of invalid blobs of {name}");
                 require_same(&what, &fs::read(list)?, &expected.invalid.encode())?;
             }
@@ -188,19 +193,25 @@ fn encode_checkpoint(
     expected: &Expected,
     mutation: Option<Mutation>,
 ) -> anyhow::Result<Vec<Vec<u8>>> {
-    let database = Database::open(path, &OpenOptions::default())?;
+    let (_, version) = BoundaryRecord::read_versioned(path)?.context("it has no record")?;
+    let [a, b, c] = Table::ALL.map(ColumnFamily::from);
+    let families = [a, b, c, ColumnFamily::AggregateBlobInfo];
+    let database = Database::open_column_families(path, &families, &OpenOptions::default())?;
+    let progress = Progress::new();
     let options = CreateOptions {
         threads: NonZeroUsize::new(1),
         ..CreateOptions::default()
     };
     let created = expected.snapshots.iter().map(|snapshot| {
         let (header, mut bytes) = (&snapshot.header, Vec::new());
-        create(&database, header, &mut bytes, &options, &Progress::new())?;
+        create_versioned(
+            &database, header, version, &mut bytes, None, &options, &progress,
+        )?;
         if mutation == Some(Mutation::HashOrder) {
             let mut rows = rows_of(&bytes)?;
             for table in Table::ALL {
-                let hashed: HashMap<_, _> = rows[table].drain(..).collect();
-                rows[table].extend(hashed);
+                let hashed: HashMap<_, _> = rows.tables[table].drain(..).collect();
+                rows.tables[table].extend(hashed);
             }
             bytes = encode(header, &rows)?.sink;
         }
@@ -225,10 +236,14 @@ fn encode_snapshot(path: &Path, expected: &Expected) -> anyhow::Result<Vec<Vec<u
 
 fn rows_of(snapshot: &[u8]) -> Result<Rows, ReadError> {
     let mut rows = Rows::default();
-    decode(snapshot, Hashing::File, &Progress::new(), |event| {
-        if let Event::Entry(entry) = event {
-            rows[entry.table].push((entry.key, entry.value.to_vec()));
+    let progress = Progress::new();
+    decode_versioned(snapshot, Hashing::File, &progress, |item| match item {
+        Item::Version(version) => rows.version = version,
+        Item::Event(Event::Entry(entry)) => {
+            rows.tables[entry.table].push((entry.key, entry.value.to_vec()));
         }
+        Item::Mark(mark) => rows.marks.push(mark),
+        _ => {}
     })?;
     Ok(rows)
 }

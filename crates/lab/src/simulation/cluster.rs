@@ -59,6 +59,7 @@ fn run(
     let mut members = Vec::new();
     for (number, mut node) in plan.nodes.into_iter().enumerate() {
         place.node = number;
+        node.config.activation_epoch = Some(plan.activation_epoch);
         if let Some(plan) = restore.as_ref().filter(|plan| plan.victim == number) {
             node.shards.clone_from(&plan.shards);
             // The restore decides how far this node is behind.
@@ -70,7 +71,8 @@ fn run(
         let dir = dir.join(format!("node-{number}"));
         members.push(Member::new(dir, &blank, node, rng, &runtime, mutation)?);
     }
-    let (mut workload, mut oracle) = (Workload::new(seed, MIX), Oracle::default());
+    let mut workload = Workload::new(seed, MIX);
+    let mut oracle = Oracle::empty(Some(plan.activation_epoch));
     let mut total = Statistics {
         seeds: 1,
         ..Statistics::default()

@@ -13,11 +13,15 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, PerObjectBlobInfo, PerTable, Table};
 use snapshot_store::{Extent, KeyRange, Row, RowCursor, ScanError, TableView};
 
+use super::oracle::Expected;
 use crate::node::error::NodeError;
 use crate::node::event::Event;
 use crate::node::gc;
 use crate::node::tables::{Tables, value_error};
 use crate::node::{Boundary, Handled, ReferenceNode};
+
+/// The ID of a blob that no event names. Before a restore of version 2, the old database gets a mark for it.
+pub(super) const STRAY_BLOB: [u8; 32] = [0xee; 32];
 
 /// A deliberate mistake in every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, clap::ValueEnum)]
@@ -50,10 +54,14 @@ pub enum Mutation {
     OldLatestHandled,
     /// A restore leaves a garbage collection of the old database under way.
     OldCollection,
-    /// A restore is not told the invalid blobs.
+    /// A restore of version 1 is not given the list of invalid blobs.
     NoInvalidBlobs,
     /// A restore leaves no rows for blobs that are gone.
     NoRowsOfGoneBlobs,
+    /// A restore of version 2 drops the mark of one invalid blob that has no object.
+    DroppedMark,
+    /// A restore of version 2 keeps a mark of the old database that is not in the snapshot.
+    ExtraMark,
 }
 
 impl Mutation {
@@ -85,7 +93,11 @@ impl Mutation {
             event_index: event.index,
             catching_up: node.is_catching_up()?,
         };
-        let outcome = node.snapshots().on_epoch_boundary(early).await;
+        let version = node.config.format_version(epoch);
+        let outcome = node
+            .snapshots()
+            .on_epoch_boundary_versioned(early, version)
+            .await;
         let boundary = Boundary {
             catching_up: early.catching_up,
             ..node.reach_boundary(event)?
@@ -103,16 +115,17 @@ impl Mutation {
                 LATEST_HANDLED_EVENT_INDEX_KEY,
             )),
             Self::OldCollection => Some((GARBAGE_COLLECTOR_FAMILY, COLLECTION_COMPLETED_KEY)),
+            Self::ExtraMark => Some((ColumnFamily::AggregateBlobInfo.name(), &STRAY_BLOB)),
             _ => None,
         }
     }
 
-    /// Changes restored tables to those that a restore with this mistake leaves. `event` began the epoch of the
+    /// Changes restored tables to those that a restore with this mistake leaves. `expected` describes the
     /// snapshot; `old` is the value that the row of [`row_left`](Self::row_left) had before.
     pub(super) fn damage(
         self,
         tables: &Tables,
-        event: &Event,
+        expected: &Expected,
         old: Option<Vec<u8>>,
     ) -> Result<(), NodeError> {
         let mut batch = WriteBatch::default();
@@ -123,11 +136,14 @@ impl Mutation {
                 None => batch.delete_cf(&family, key),
             }
         } else if self == Self::LateCursor {
-            tables.advance_cursor(event.id, 1)?;
+            tables.advance_cursor(expected.event.id, 1)?;
         } else {
             let family = tables.family(ColumnFamily::AggregateBlobInfo.name())?;
+            let drops_mark = self == Self::DroppedMark && expected.version.has_marks();
             tables.aggregates(|blob_id, mut info| {
-                if self == Self::NoRowsOfGoneBlobs && gc::counts_nothing(&info) {
+                if (self == Self::NoRowsOfGoneBlobs && gc::counts_nothing(&info))
+                    || (drops_mark && expected.without_object.first() == Some(&blob_id))
+                {
                     batch.delete_cf(&family, blob_id);
                 }
                 let count = match &mut info {

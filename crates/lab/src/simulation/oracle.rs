@@ -1,4 +1,4 @@
-//! Computes what every honest node must have at each boundary, from an account of the three tables in memory.
+//! Computes what every honest node must have at each boundary, from an account of its tables in memory.
 //!
 //! The oracle shares nothing with the nodes but the events and the types of the rows: it uses no RocksDB, no merge
 //! operator and not their garbage collection. `docs/tables.md` says what each event does.
@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use snapshot_format::{
-    BlobId, CountedHeader, EncodeError, Encoded, Encoder, Epoch, EventCursor, Header, InvalidBlob,
-    InvalidBlobs, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
-    PerObjectPooledBlobInfoV1, PerTable, SealedHeader, StoragePoolInfo, StoragePoolInfoV1,
+    BlobId, CountedHeader, EncodeError, Encoded, Encoder, Epoch, EventCursor, FormatVersion,
+    Header, InvalidBlob, InvalidBlobs, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1,
+    PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1, PerTable, SealedHeader, StoragePoolInfo,
+    StoragePoolInfoV1,
 };
 
 use super::plan::MIX;
@@ -29,6 +30,9 @@ pub struct EventStream {
     /// Events of each epoch before the one that ends it
     #[arg(long, default_value_t = 60)]
     pub events_per_epoch: u64,
+    /// The first epoch whose snapshot has format version 2; without it, all snapshots have version 1
+    #[arg(long, value_name = "EPOCH")]
+    pub activation_epoch: Option<u32>,
 }
 
 impl EventStream {
@@ -47,6 +51,7 @@ impl EventStream {
 /// The tables after the events so far, and what every honest node must have at each of their boundaries.
 #[derive(Debug, Default)]
 pub struct Oracle {
+    activation_epoch: Option<Epoch>,
     objects: BTreeMap<ObjectId, PerObjectBlobInfoV1>,
     pooled: BTreeMap<ObjectId, PerObjectPooledBlobInfoV1>,
     pools: BTreeMap<ObjectId, StoragePoolInfoV1>,
@@ -61,10 +66,13 @@ pub(super) struct Expected {
     /// The event that begins the epoch.
     pub(super) event: Event,
     pub(super) epoch: Epoch,
+    pub(super) version: FormatVersion,
     /// The snapshot in the sealed framing, and in the counted one.
     pub(super) snapshots: [Snapshot; 2],
-    /// The invalid blobs with a certified object.
+    /// The complete list of invalid blobs.
     pub(super) invalid: InvalidBlobs,
+    /// The invalid blobs that have no object, so that only their marks record them.
+    pub(super) without_object: BTreeSet<BlobId>,
     /// The valid blobs with an object. A node may have data of no others.
     pub(super) registered: BTreeSet<BlobId>,
     /// The valid blobs with a certified object, whose data each member of the committee must have.
@@ -77,8 +85,15 @@ pub(super) struct Snapshot {
     pub(super) encoded: Encoded<Vec<u8>>,
 }
 
-/// Keys and encoded values of each table.
-pub(super) type Rows = PerTable<Vec<(ObjectId, Vec<u8>)>>;
+/// The content of a snapshot.
+#[derive(Default)]
+pub(super) struct Rows {
+    pub(super) version: FormatVersion,
+    /// Keys and encoded values of each table.
+    pub(super) tables: PerTable<Vec<(ObjectId, Vec<u8>)>>,
+    /// Empty in version 1.
+    pub(super) marks: Vec<InvalidBlob>,
+}
 
 /// Encodes a snapshot of rows that are in order.
 pub(super) fn encode(
@@ -86,21 +101,32 @@ pub(super) fn encode(
     rows: &Rows,
 ) -> Result<Encoded<Vec<u8>>, EncodeError<Infallible>> {
     let mut encoder = match header {
-        Header::Sealed(header) => Encoder::sealed(Vec::new(), header)?,
-        Header::Counted(header) => Encoder::counted_later(Vec::new(), header)?,
+        Header::Sealed(header) => Encoder::sealed_versioned(Vec::new(), header, rows.version)?,
+        Header::Counted(header) => {
+            Encoder::counted_later_versioned(Vec::new(), header, rows.version)?
+        }
     };
     for table in header.framing().tables() {
-        for (id, value) in &rows[table] {
+        for (id, value) in &rows.tables[table] {
             encoder.entry(table, id.as_bytes(), value)?;
         }
     }
-    encoder.finish()
+    rows.marks.iter().try_for_each(|mark| encoder.mark(mark))?;
+    Ok(encoder.finish_versioned()?.base)
 }
 
 impl Oracle {
+    /// An oracle before the first event, for a network that switches to version 2 in `activation_epoch`.
+    pub(super) fn empty(activation_epoch: Option<Epoch>) -> Self {
+        Self {
+            activation_epoch,
+            ..Self::default()
+        }
+    }
+
     /// Follows the whole stream, without a node.
     pub fn new(stream: EventStream) -> Result<Self, Finding> {
-        let mut oracle = Self::default();
+        let mut oracle = Self::empty(stream.activation_epoch.map(Epoch));
         stream.events().try_for_each(|event| oracle.follow(event))?;
         Ok(oracle)
     }
@@ -186,7 +212,8 @@ impl Oracle {
                     epoch,
                     event_id,
                 };
-                self.invalid.insert(blob_id, blob);
+                // A node keeps the first event.
+                self.invalid.entry(blob_id).or_insert(blob);
             }
             EventKind::EpochChangeStart { epoch } => {
                 let expected = self.begin_epoch(epoch, event)?;
@@ -203,7 +230,7 @@ impl Oracle {
         let pools = &self.pools;
         self.pooled
             .retain(|_, row| pools.contains_key(&row.storage_pool_id));
-        let rows = self.rows();
+        let rows = self.rows(epoch);
         let next_event_index = event.index + 1;
         let event_cursor = EventCursor {
             event_id: Some(event.id),
@@ -223,40 +250,50 @@ impl Oracle {
             Ok::<_, Finding>(Snapshot { header, encoded })
         };
         let (mut registered, mut certified) = (BTreeSet::new(), BTreeSet::new());
-        let mut invalid = BTreeMap::new();
+        let mut without_object: BTreeSet<BlobId> = self.invalid.keys().copied().collect();
         let (objects, pooled) = (self.objects.values(), self.pooled.values());
         let objects = objects.map(|row| (row.blob_id, row.certified_epoch));
         let pooled = pooled.map(|row| (row.blob_id, row.certified_epoch));
         for (blob_id, certified_epoch) in objects.chain(pooled) {
-            if let Some(blob) = self.invalid.get(&blob_id) {
-                invalid.extend(certified_epoch.map(|_| (blob_id, *blob)));
-            } else {
+            without_object.remove(&blob_id);
+            if !self.invalid.contains_key(&blob_id) {
                 registered.insert(blob_id);
                 certified.extend(certified_epoch.map(|_| blob_id));
             }
         }
-        let invalid = InvalidBlobs::new(epoch, invalid.into_values().collect());
+        let invalid = InvalidBlobs::complete(epoch, self.invalid.values().copied().collect());
         Ok(Expected {
             event,
             epoch,
+            version: rows.version,
             snapshots: [snapshot(sealed)?, snapshot(counted)?],
             invalid: invalid.map_err(Finding::internal)?,
+            without_object,
             registered,
             certified,
         })
     }
 
-    fn rows(&self) -> Rows {
+    fn rows(&self, epoch: Epoch) -> Rows {
         let objects = self.objects.iter();
         let objects = objects.map(|(id, row)| (*id, PerObjectBlobInfo::V1(*row).encode()));
         let pooled = self.pooled.iter();
         let pooled = pooled.map(|(id, row)| (*id, PerObjectPooledBlobInfo::V1(*row).encode()));
         let pools = self.pools.iter();
         let pools = pools.map(|(id, row)| (*id, StoragePoolInfo::V1(*row).encode()));
-        Rows {
+        let tables = PerTable {
             per_object_blob_info: objects.collect(),
             per_object_pooled_blob_info: pooled.collect(),
             storage_pool_info: pools.collect(),
+        };
+        let (version, marks) = match self.activation_epoch.is_some_and(|first| first <= epoch) {
+            true => (FormatVersion::V2, self.invalid.values().copied().collect()),
+            false => (FormatVersion::V1, Vec::new()),
+        };
+        Rows {
+            version,
+            tables,
+            marks,
         }
     }
 }

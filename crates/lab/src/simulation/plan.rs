@@ -8,13 +8,13 @@ use node_hook::{BlobInfoSnapshotConfig, Mode, Step};
 use rand::{Rng, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rocksdb::DBCompressionType;
-use snapshot_format::Framing;
+use snapshot_format::{Epoch, Framing};
 
 use super::mutation::Mutation;
 use crate::node::NodeConfig;
 use crate::node::families::Tuning;
 use crate::node::point::Point;
-use crate::workload::Mix;
+use crate::workload::{FIRST_EPOCH, Mix};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cluster {
@@ -48,6 +48,8 @@ pub(super) struct ClusterPlan {
     /// Events of each epoch before the one that ends it.
     pub(super) epochs: Vec<usize>,
     pub(super) nodes: Vec<NodePlan>,
+    /// The first epoch whose snapshot has format version 2. The last boundary always has that version.
+    pub(super) activation_epoch: Epoch,
 }
 
 #[derive(Clone, Debug)]
@@ -162,6 +164,7 @@ const AN_HOUR: NonZeroU64 = NonZeroU64::new(3600).expect("3600 is not 0");
 /// invalid than do on the network.
 pub(super) const MIX: Mix = Mix {
     invalidate: 20,
+    invalidate_any: 15,
     create_pool: 30,
     extend_pool: 15,
     max_lifetime: 4,
@@ -190,7 +193,13 @@ impl ClusterPlan {
         if let Some(trigger) = cluster.crash_at {
             Self::crash_at(&mut rng, trigger, &mut nodes);
         }
-        Self { epochs, nodes }
+        let boundaries = u32::try_from(epoch_count.max(1)).unwrap_or(u32::MAX);
+        let activation_epoch = Epoch(FIRST_EPOCH.0 + rng.random_range(1..=boundaries));
+        Self {
+            epochs,
+            nodes,
+            activation_epoch,
+        }
     }
 
     /// Replaces what goes wrong by a crash at one place, for nodes of all modes in turn.
@@ -232,6 +241,8 @@ impl NodePlan {
         ];
         let config = NodeConfig {
             blob_info_snapshot,
+            // The cluster sets it.
+            activation_epoch: None,
             tuning: Tuning {
                 write_buffer_bytes: pick(rng, &[64 << 10, 64 << 20]),
                 auto_compaction: rng.random(),

@@ -61,9 +61,11 @@ impl Member<'_> {
             return Ok(());
         };
         let due = ArtifactName::finished(kind, epoch);
+        let needs_list =
+            kind == ArtifactKind::Snapshot && !self.plan.config.format_version(epoch).has_marks();
         let missing = if !artifacts.names.contains(&due) {
             due.to_string()
-        } else if kind == ArtifactKind::Snapshot && !artifacts.listed.contains(&due) {
+        } else if needs_list && !artifacts.listed.contains(&due) {
             format!("the list of invalid blobs of {due}")
         } else {
             return Ok(());

@@ -7,7 +7,7 @@ use std::{fmt, io};
 use node_hook::{Mode, Outcome, SkipReason};
 use serde::Serialize;
 use snapshot_file::with_causes;
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, FormatVersion};
 
 use crate::node::error::NodeError;
 
@@ -27,8 +27,13 @@ pub struct Statistics {
     pub starts: u64,
     /// Crashes, by where and how.
     pub crashes: BTreeMap<String, u64>,
-    /// Nodes that lost their database and were restored from another's snapshot.
-    pub restores: u64,
+    /// Nodes restored from a version 1 snapshot and the complete list of invalid blobs.
+    pub restores_before_switch: u64,
+    /// Nodes restored from a version 2 snapshot, without a list.
+    pub restores_after_switch: u64,
+    /// Invalid blobs at the boundaries of these snapshots, with an object and without one.
+    pub marks_with_object: u64,
+    pub marks_without_object: u64,
     /// Rows of `aggregate_blob_info` of restored nodes, compared with a node that saw all events.
     pub aggregate_rows_compared: u64,
     /// Faults that were no crashes, by where and how.
@@ -42,6 +47,16 @@ impl Statistics {
 
     pub fn fault_count(&self) -> u64 {
         self.faults.values().sum()
+    }
+
+    /// Counts a restore with `marks` invalid blobs.
+    pub(super) fn restore(&mut self, version: FormatVersion, marks: usize, without_object: usize) {
+        match version.has_marks() {
+            true => self.restores_after_switch += 1,
+            false => self.restores_before_switch += 1,
+        }
+        self.marks_with_object += (marks - without_object) as u64;
+        self.marks_without_object += without_object as u64;
     }
 
     pub(super) fn outcome(&mut self, outcome: Outcome) {
@@ -69,7 +84,10 @@ impl AddAssign<&Self> for Statistics {
         self.boundaries_compared += other.boundaries_compared;
         self.artifacts_compared += other.artifacts_compared;
         self.starts += other.starts;
-        self.restores += other.restores;
+        self.restores_before_switch += other.restores_before_switch;
+        self.restores_after_switch += other.restores_after_switch;
+        self.marks_with_object += other.marks_with_object;
+        self.marks_without_object += other.marks_without_object;
         self.aggregate_rows_compared += other.aggregate_rows_compared;
         for (to, from) in [
             (&mut self.outcomes, &other.outcomes),

@@ -12,17 +12,17 @@ use node_tables::{
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use snapshot_file::Progress;
-use snapshot_format::{BlobId, Epoch, InvalidBlobs};
+use snapshot_format::{BlobId, Epoch, EventId, InvalidBlobs};
 use snapshot_store::check::{CheckOptions, check};
 use snapshot_store::restore::{Plan, RestoreOptions, Source};
 use snapshot_store::{Database, OpenOptions};
 
 use super::member::Member;
-use super::mutation::Mutation;
+use super::mutation::{Mutation, STRAY_BLOB};
 use super::oracle::Oracle;
 use super::report::Finding;
 use crate::node::event::EventKind;
-use crate::node::families::Tuning;
+use crate::node::families::{self, PENDING_RECOVER_BLOBS, SNAPSHOT_PUBLICATION, Tuning};
 use crate::node::tables::Tables;
 
 /// Epochs by which the chain may be ahead of the snapshot.
@@ -100,7 +100,18 @@ impl RestorePlan {
         let database = victim.dir.clone();
         let file = database.with_extension("bin");
         fs::write(&file, &expected.snapshots[self.framing].encoded.sink)?;
-        victim.injector.lock().stats.restores += 1;
+        let (version, marks) = (expected.version, expected.invalid.blobs().len());
+        victim
+            .injector
+            .lock()
+            .stats
+            .restore(version, marks, expected.without_object.len());
+        if let Some(node) = victim.node.as_ref().filter(|_| version.has_marks()) {
+            let (epoch, event) = (Epoch(1), expected.event.id);
+            let mark = BlobInfo::V1(BlobInfoV1::Invalid { epoch, event }).encode();
+            let family = ColumnFamily::AggregateBlobInfo.name();
+            node.tables().put(family, &STRAY_BLOB, &mark)?;
+        }
         victim.stop()?;
         if !self.replace_tables {
             victim.lose_directory()?;
@@ -111,12 +122,16 @@ impl RestorePlan {
             Some((family, key)) if self.replace_tables => open()?.get_other(family, key)?,
             _ => None,
         };
-        let invalid = Some(&expected.invalid);
+        let invalid = Some(&expected.invalid).filter(|_| !version.has_marks());
         let invalid = invalid.filter(|_| mutation != Some(Mutation::NoInvalidBlobs));
         self.restore(&file, &database, expected.epoch, invalid)
             .map_err(|error| Finding::Other(format!("restored from a snapshot: {error:#}")))?;
+        // The restore renames the node's artifacts from the snapshot's epoch on, because they may be stale.
+        let mut state = victim.injector.lock();
+        state.durable = state.durable.filter(|epoch| *epoch < expected.epoch);
+        drop(state);
         if let Some(mutation) = mutation {
-            mutation.damage(&open()?, &expected.event, old)?;
+            mutation.damage(&open()?, expected, old)?;
         }
         for event in &oracle.events {
             if let EventKind::InvalidBlobId { blob_id, .. } = event.kind {
@@ -144,12 +159,17 @@ impl RestorePlan {
             ..RestoreOptions::default()
         };
         let progress = Progress::new();
+        let others =
+            || families::contents(database, &[PENDING_RECOVER_BLOBS, SNAPSHOT_PUBLICATION]);
+        let before = self.replace_tables.then(others).transpose()?;
         let mut plan = Plan::new(Source::open(&[file.to_path_buf()])?, database, &options)?;
         if let Some(blobs) = invalid {
             plan = plan.with_invalid_blobs(blobs.clone());
         }
         let tables = plan.build(&progress)?;
         tables.build_aggregate(&progress)?.install(&progress)?;
+        let after = self.replace_tables.then(others).transpose()?;
+        ensure!(before == after, "{before:?} became {after:?}");
         let options = OpenOptions::default();
         let opened = Database::open_column_families(database, &ColumnFamily::ALL, &options)?;
         let scratch = database.with_extension("scratch");
@@ -180,14 +200,7 @@ pub(super) fn compare(
     let ids: BTreeSet<&BlobId> = complete.keys().chain(restored.keys()).collect();
     for id in &ids {
         let (complete, restored) = (complete.get(id), restored.get(id));
-        let is_same = match complete {
-            // The restored node may lack the mark of an invalid blob without a certified object, which nodes never fetch.
-            Some(info) if info.is_invalid() => {
-                !restored.is_some_and(|info| info.is_certified_at(epoch))
-            }
-            _ => facts(complete, epoch) == facts(restored, epoch),
-        };
-        if !is_same {
+        if (mark(complete), facts(complete, epoch)) != (mark(restored), facts(restored, epoch)) {
             return Err(Finding::Aggregate(format!(
                 "of blob {id} a restored node has {restored:?}, another {complete:?}"
             )));
@@ -206,6 +219,15 @@ fn aggregates(member: &Member<'_>) -> Result<BTreeMap<BlobId, BlobInfo>, Finding
         })?;
     }
     Ok(rows)
+}
+
+/// The epoch and event in which the blob of an aggregate row was declared invalid.
+fn mark(info: Option<&BlobInfo>) -> Option<(Epoch, EventId)> {
+    match *info? {
+        BlobInfo::V1(BlobInfoV1::Invalid { epoch, event })
+        | BlobInfo::V2(BlobInfoV2::Invalid { epoch, event }) => Some((epoch, event)),
+        _ => None,
+    }
 }
 
 /// The parts of an aggregate row that depend on the blob's objects alone: counts, permanent objects with their ends, and

@@ -51,7 +51,11 @@ fn a_node_restored_from_a_snapshot_is_like_one_that_saw_all_events() {
         ..seeds(5000, 60, None)
     };
     let counts = run(&restoring, |_| {}).expect("no failure");
-    assert_eq!(counts.restores, 60, "{counts:?}");
+    let (before, after) = (counts.restores_before_switch, counts.restores_after_switch);
+    assert_eq!(before + after, 60, "{counts:?}");
+    assert!(before >= 15 && after >= 15, "{counts:?}");
+    assert!(counts.marks_with_object > 60, "{counts:?}");
+    assert!(counts.marks_without_object > 60, "{counts:?}");
     assert!(counts.aggregate_rows_compared > 2000, "{counts:?}");
 }
 
@@ -115,6 +119,12 @@ fn nodes_may_crash_at_every_step_of_the_hook() {
     }
 }
 
+/// Whether a comparison of aggregate rows reports a mark that only the restored node lacks.
+fn lacks_mark(text: &str) -> bool {
+    let (restored, complete) = text.split_once(", another ").expect("two rows");
+    !restored.contains("Invalid") && complete.contains("Invalid")
+}
+
 /// Whether `finding` is what this deliberate mistake leads to.
 fn is_right(mutation: Mutation, finding: &Finding) -> bool {
     match mutation {
@@ -131,10 +141,18 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
             matches!(finding, Finding::Lost { .. })
         }
         Mutation::WrongAggregateRule => matches!(finding, Finding::Aggregate { .. }),
-        Mutation::OldStatus
-        | Mutation::LateCursor
-        | Mutation::NoInvalidBlobs
-        | Mutation::NoRowsOfGoneBlobs => matches!(finding, Finding::Data { .. }),
+        Mutation::DroppedMark => matches!(finding, Finding::Aggregate(text) if lacks_mark(text)),
+        Mutation::ExtraMark => {
+            matches!(finding, Finding::Aggregate(text) if text.contains("Invalid") && text.ends_with("another None"))
+        }
+        // The node waits forever for a blob with a certified object. Otherwise it only lacks marks.
+        Mutation::NoInvalidBlobs => match finding {
+            Finding::Aggregate(text) => lacks_mark(text),
+            other => matches!(other, Finding::Data { .. }),
+        },
+        Mutation::OldStatus | Mutation::LateCursor | Mutation::NoRowsOfGoneBlobs => {
+            matches!(finding, Finding::Data { .. })
+        }
         // Events are skipped, and later events that depend on them fail, if there are any.
         Mutation::OldLatestHandled => matches!(finding, Finding::Data { .. } | Finding::Node(_)),
         Mutation::OldCollection => matches!(finding, Finding::Node(_)),

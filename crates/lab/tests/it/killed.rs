@@ -26,6 +26,9 @@ const SIGKILL: i32 = 9;
 /// Events of each epoch: enough for all work that a boundary defers to be done within it.
 const EVENTS_PER_EPOCH: u64 = 40;
 
+/// The first epoch whose snapshot has version 2. The two boundaries before it have version 1.
+const ACTIVATION_EPOCH: u32 = 4;
+
 /// A number of epochs that no process reaches.
 const ENDLESS: u32 = u32::MAX;
 
@@ -78,6 +81,7 @@ impl KilledNode {
             .args(["--seed", &self.seed.to_string()])
             .args(["--epochs", &epochs.to_string()])
             .args(["--events-per-epoch", &EVENTS_PER_EPOCH.to_string()])
+            .args(["--activation-epoch", &ACTIVATION_EPOCH.to_string()])
             .args(args)
             .stdout(Stdio::piped())
             .spawn()
@@ -195,6 +199,7 @@ impl KilledNode {
             seed: self.seed,
             epochs: 0,
             events_per_epoch: EVENTS_PER_EPOCH,
+            activation_epoch: Some(ACTIVATION_EPOCH),
         }
     }
 }

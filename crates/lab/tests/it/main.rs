@@ -13,6 +13,7 @@ mod events;
 mod killed;
 mod make_db;
 mod measure;
+mod newer_node;
 mod recount;
 mod replay;
 mod restore;
