@@ -376,6 +376,7 @@ impl<'a> Member<'a> {
                 tables.flush(some.filter(|(n, _)| n % 2 == parity).map(|(_, name)| name))?;
             }
             Upkeep::Compact => tables.compact()?,
+            Upkeep::Release => drop(self.settle(oracle)?),
             Upkeep::Restart => {
                 self.settle(oracle)?;
                 self.stop()?;

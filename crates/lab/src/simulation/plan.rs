@@ -156,6 +156,8 @@ pub(super) enum Upkeep {
     Compact,
     /// Stops in good order and starts again.
     Restart,
+    /// Lets held background work finish.
+    Release,
 }
 
 const AN_HOUR: NonZeroU64 = NonZeroU64::new(3600).expect("3600 is not 0");
@@ -260,14 +262,24 @@ impl NodePlan {
             sync_delay: pick(rng, &[0, 2, 15]),
         };
         let directory = rng.random_range(0..4) > 0;
-        let epochs = epochs.iter();
-        let epochs = epochs.map(|&events| EpochPlan::new(rng, events, mode, faults));
+        let plans = epochs.iter();
+        let plans = plans.map(|&events| EpochPlan::new(rng, events, mode, faults));
+        let mut plans: Vec<EpochPlan> = plans.collect();
+        // The next boundary cancels a view that is still held. These views are read earlier, after half an epoch of events.
+        for (number, &events) in epochs.iter().enumerate().skip(1) {
+            if faults && mode == Mode::Live && more.random_range(0..4) == 0 {
+                plans[number - 1].hold.get_or_insert(0);
+                plans[number]
+                    .upkeep
+                    .push((events as u64 / 2, Upkeep::Release));
+            }
+        }
         Self {
             config,
             directory,
             requests: !faults,
             shards: vec![vec![0]],
-            epochs: epochs.collect(),
+            epochs: plans,
         }
     }
 }
