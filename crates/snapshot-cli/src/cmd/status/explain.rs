@@ -53,7 +53,8 @@ impl Explanation<'_> {
             .and_then(Chain::aggregator)
             .filter(|_| args.from.is_empty());
         let mut mirrors = Vec::from_iter(args.from.iter().cloned().chain(aggregator));
-        mirrors.extend((args.peer.iter().cloned()).filter(|peer| !args.from.contains(peer)));
+        let peers = args.peer.iter().filter(|peer| !args.from.contains(peer));
+        mirrors.extend(peers.cloned());
         let (Some(own), Some(kept), Ok(other)) =
             (node.present.get(&epoch), node.kept.get_mut(&epoch), other)
         else {

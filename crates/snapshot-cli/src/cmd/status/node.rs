@@ -168,7 +168,7 @@ fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
         match name.map(|name| (name.kind, name.epoch, name.unfinished)) {
             Some((ArtifactKind::Snapshot, epoch, false)) => _ = found.insert(epoch, path),
             Some((ArtifactKind::Checkpoint, epoch, false)) => {
-                _ = found.entry(epoch).or_insert(path)
+                found.entry(epoch).or_insert(path);
             }
             _ => {}
         }
