@@ -29,7 +29,7 @@ mkdir db/blob_info_snapshots
 cp snapshot_epoch_25.bin db/blob_info_snapshots
 echo 'storage_path: /test/db' > node.yaml
 echo "$digest" > reference
-service=$(sed -n 's/^ExecStart=//p' /lib/systemd/system/blob-snapshot-status.service)
+service=$(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/blob-snapshot-status.service)
 STATE_DIRECTORY=/var/lib/blob-snapshot BLOB_SNAPSHOT_OPTIONS='--config node.yaml --reference reference' sh -c "$service"
 grep -Fx 'blob_snapshot_status{status="agrees"} 1' /var/lib/blob-snapshot/blob-snapshot.prom
 
