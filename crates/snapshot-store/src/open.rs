@@ -20,7 +20,7 @@ use snapshot_format::Table;
 
 use crate::files::exists;
 use crate::merge::MergeFailures;
-use crate::rocks::{Db, missing_compression, options_with};
+use crate::rocks::{Db, MAX_OPEN_FILES, missing_compression, options_with};
 use crate::{limits, options};
 use node_tables::ColumnFamily;
 use snapshot_file::filesystem::{in_temporary_dir, is_same_file, require_writable_dir};
@@ -181,6 +181,7 @@ impl Database {
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_paranoid_checks(true);
             options.set_wal_dir(logs);
+            options.set_max_open_files(MAX_OPEN_FILES.into());
             let mut open = |is_direct: bool| {
                 options.set_use_direct_reads(is_direct);
                 let descriptors = descriptors(column_families, &failures);
