@@ -12,7 +12,7 @@ use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{FetchOptions, fetch};
 
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{FetchingArgs, ListReport, Proof, read_list};
+use crate::input::{FetchingArgs, ListReport, Proof, Summary, read_list};
 use crate::output::{Content, Destination, Escaped, ForceArg, Output, SnapshotReport, warn_of};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -163,16 +163,15 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
     ));
     warn_of(&fetched.warnings, out);
     let found = fetched.found;
-    let invalid_blobs =
-        if fetched.summary.version.has_marks() && args.expect_invalid_blobs.is_none() {
-            None
-        } else {
-            args.list(&options, found.header.epoch(), out)?
-        };
+    let invalid_blobs = if found.version.has_marks() && args.expect_invalid_blobs.is_none() {
+        None
+    } else {
+        args.list(&options, found.header.epoch(), out)?
+    };
     let sources = fetched.sources.into_iter();
     out.result(&FetchReport {
         dry_run: false,
-        snapshot: (&fetched.summary).into(),
+        snapshot: (&Summary::new(fetched.summary, found.version, fetched.marks)).into(),
         blob_id: found.blob_id,
         proof: fetching.proof_of(&found),
         signed: found.signed,

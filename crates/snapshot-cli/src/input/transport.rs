@@ -142,6 +142,7 @@ impl FetchingArgs {
         first_available_event: Option<u64>,
         out: &mut Output,
     ) -> Result<FetchOptions> {
+        let mut certified = Vec::new();
         let proof = match self.expect_blob_id.or(self.expect_blob_id_decimal) {
             Some(blob_id) => Proof::BlobId {
                 blob_id,
@@ -153,10 +154,12 @@ impl FetchingArgs {
                     .certified
                     .iter()
                     .filter(|snapshot| snapshot.end_epoch > state.epoch);
-                Proof::Chain {
-                    snapshots: stored
-                        .map(|snapshot| (snapshot.epoch, snapshot.blob_id))
-                        .collect(),
+                certified.extend(stored.map(|snapshot| (snapshot.epoch, snapshot.blob_id)));
+                let &(_, blob_id) = certified
+                    .last()
+                    .ok_or_else(|| CliError::new("chain", FetchError::NotCertified))?;
+                Proof::BlobId {
+                    blob_id,
                     shards: state.shards,
                 }
             }
@@ -178,6 +181,7 @@ impl FetchingArgs {
             }
         };
         let mut options = FetchOptions::new(self.sources()?, proof);
+        options.certified = certified;
         options.epoch = self.epoch;
         options.min_epoch = self.min_epoch;
         options.fallback = !self.no_fallback;

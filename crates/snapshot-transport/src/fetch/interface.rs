@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 use snapshot_file::publish::{PublishError, PublishWarning};
 use snapshot_file::{ReadError, SnapshotSummary, with_causes};
-use snapshot_format::{BlobId, Epoch, FormatVersion, Header, InvalidBlobs, Versioned};
+use snapshot_format::{BlobId, Epoch, FormatVersion, Header, InvalidBlobs};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use super::part::Prefix;
@@ -21,6 +21,9 @@ pub struct FetchOptions {
     pub sources: Vec<Location>,
     /// What shows that a snapshot is the right one.
     pub proof: Proof,
+    /// The blob IDs that the chain has certified, each with its epoch, oldest first. If there are any, they replace the
+    /// blob ID of [`Proof::BlobId`], and are tried newest first.
+    pub certified: Vec<(Epoch, BlobId)>,
     /// The only epoch that will do.
     pub epoch: Option<Epoch>,
     /// The oldest epoch that will do.
@@ -47,11 +50,6 @@ pub struct FetchOptions {
 pub enum Proof {
     /// Its blob ID for a number of shards, which the caller has from a source of trust.
     BlobId { blob_id: BlobId, shards: ShardCount },
-    /// The blob IDs that the chain has certified for a number of shards, each with its epoch, oldest first.
-    Chain {
-        snapshots: Vec<(Epoch, BlobId)>,
-        shards: ShardCount,
-    },
     /// A certificate that lies beside it. Only snapshots of these committees' epochs will do.
     Certificate {
         committees: Vec<Committee>,
@@ -79,6 +77,7 @@ impl FetchOptions {
         Self {
             sources,
             proof,
+            certified: Vec::new(),
             epoch: None,
             min_epoch: None,
             max_epoch: None,
@@ -134,7 +133,9 @@ pub struct Fetched {
     /// What was found.
     pub found: Found,
     /// The snapshot, read to its end.
-    pub summary: Versioned<SnapshotSummary>,
+    pub summary: SnapshotSummary,
+    /// The number of marks of invalid blobs in the snapshot.
+    pub marks: u64,
     /// Bytes that were not fetched again, as the file itself or an earlier run's unfinished file had them.
     pub resumed: u64,
     /// The sources, and how many bytes each sent that proved right.

@@ -17,7 +17,7 @@ use std::path::Path;
 
 use snapshot_file::publish::Replace;
 use snapshot_file::{Hashing, Progress, decode_versioned, with_causes};
-use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
+use snapshot_format::{BlobId, Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_trust::{
     BlobMetadata, InvalidBlobsCertificate, InvalidBlobsStatement, ShardCount, judge_invalid_blobs,
 };
@@ -82,8 +82,9 @@ pub fn find(
 ///
 /// If the store cannot be reached, or has no valid catalog.
 pub fn read_catalog(store: &Location, progress: &Progress) -> Result<Catalog, FetchError> {
-    let proof = Proof::Chain {
-        snapshots: Vec::new(),
+    // No snapshot is fetched, so the proof is not used.
+    let proof = Proof::BlobId {
+        blob_id: BlobId::ZERO,
         shards: ShardCount::MAINNET,
     };
     let mut options = FetchOptions::new(vec![store.clone()], proof);
@@ -257,7 +258,8 @@ impl Session<'_> {
         })?;
         Ok(Fetched {
             found: arrived.found,
-            summary,
+            summary: summary.base,
+            marks: summary.marks,
             resumed: arrived.resumed,
             sources: arrived.sources,
             warnings: Vec::new(),

@@ -158,12 +158,14 @@ impl<'a> Session<'a> {
         self.enter("asking", 0);
         self.require_source()?;
         let (committees, threshold) = match &self.options.proof {
-            Proof::BlobId { blob_id, shards } => {
+            Proof::BlobId { blob_id, shards } if self.options.certified.is_empty() => {
                 let located = self.wait(self.mirrors.locate(*blob_id, *shards))?;
                 return deliver(&located?);
             }
-            Proof::Chain { snapshots, shards } => {
-                let accepted = snapshots
+            Proof::BlobId { shards, .. } => {
+                let accepted = self
+                    .options
+                    .certified
                     .iter()
                     .rev()
                     .filter(|(epoch, _)| self.options.accepts(*epoch));
