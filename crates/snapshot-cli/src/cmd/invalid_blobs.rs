@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use node_tables::{ColumnFamily, NodeStatus};
+use snapshot_file::lock::{self, LockState};
 use snapshot_file::{Hashing, SnapshotReader, Unit};
 use snapshot_format::{BlobId, Epoch, Event, Header, InvalidBlobs, Table};
 use snapshot_store::{
@@ -172,10 +173,15 @@ impl InvalidBlobsArgs {
         let epoch = header.map_or_else(|| self.epoch(out), |header| Ok(header.epoch()))?;
         if header.is_none_or(|header| header.event_cursor().event_id.is_none()) {
             let collected = retry_while_running(path, || collection_epoch(path))?;
-            match collected.max(epoch_of_checkpoint(path)) {
-                Some(reached) if reached < epoch => return Err(not_reached(path, epoch)),
-                Some(_) => {}
-                None => out.warn(format_args!(
+            let checkpoint = epoch_of_checkpoint(path);
+            // At the boundary itself, the garbage collector may still have the previous epoch.
+            let may_be_at_boundary = checkpoint.is_none()
+                && collected.is_some_and(|collected| collected.0.checked_add(1) == Some(epoch.0))
+                && !matches!(lock::holder(path), Ok(LockState::Held { .. }));
+            match collected.max(checkpoint) {
+                Some(reached) if reached >= epoch => {}
+                Some(_) if !may_be_at_boundary => return Err(not_reached(path, epoch)),
+                _ => out.warn(format_args!(
                     "cannot confirm that the node of {} has reached epoch {epoch}, so the list may be incomplete: pass \
                      the node's snapshot of that epoch with --snapshot",
                     Escaped(path.display())
