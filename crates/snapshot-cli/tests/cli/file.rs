@@ -32,8 +32,8 @@ fn damage_is_named_with_its_section_and_offset() {
             b"not a snapshot at all".to_vec(),
             &["not a blob info snapshot", "magic"],
         ),
-        (with(&sealed, 7, 2), &["unknown format version 2", "newer"]),
-        (with(&counted, 7, 2), &["unknown format version 2"]),
+        (with(&sealed, 7, 3), &["unknown format version 3", "newer"]),
+        (with(&counted, 7, 3), &["unknown format version 3"]),
         // The other framing's length of the header.
         (with(&sealed, 8, 1), &["header"]),
         (with(&counted, 8, 0), &["header"]),
