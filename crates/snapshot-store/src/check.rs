@@ -14,8 +14,8 @@ use snapshot_format::{
     ValueError,
 };
 
+use crate::database::{self, Database, OpenError, OpenWarning};
 use crate::objects::{Item, SORT_BUDGET, Sorted, Sorter, groups};
-use crate::open::{self, Database, OpenError, OpenWarning};
 use crate::plan::KeyRange;
 use crate::scan::{self, RangeScan, RowCursor as _, ScanError, TableView as _};
 use node_tables::{
@@ -129,7 +129,7 @@ fn require_files(database: &Database) -> Result<(), OpenError> {
     }
     let manifest = rocksdb_logs::read_manifest(database.path())?;
     for family in manifest.families.values() {
-        match open::require_family_files(database.path(), family) {
+        match database::require_family_files(database.path(), family) {
             // Slivers may be in another directory. The tables that were opened are in this one.
             Err(OpenError::OtherPath { .. }) => {}
             found => found?,

@@ -22,9 +22,10 @@
 //! rows mean, [`snapshot_format`] the bytes of a snapshot, and [`snapshot_file`] its files.
 
 pub mod check;
-#[deprecated = "use `node_tables` or `snapshot_file`, which have this now"]
+#[deprecated = "use the crate's root, `node_tables` or `snapshot_file`, which have this now"]
 #[doc(hidden)]
 mod compat;
+mod database;
 mod files;
 mod invalid_blobs;
 mod limits;
@@ -39,40 +40,14 @@ mod read_again;
 pub mod restore;
 mod rocks;
 mod scan;
-
-// The listing in `api/` leaves out whatever is defined in a hidden module, so `create` and `open` below only re-export.
-#[path = "."]
-mod inner {
-    pub(crate) mod create;
-    pub(crate) mod open;
-}
-
-/// Released as a module. Its items are at the root now.
-#[doc(hidden)]
-pub mod create {
-    pub use crate::inner::create::{
-        BUFFER_BUDGET, CreateError, CreateOptions, MAX_THREADS, WriteSink, create, create_file,
-        row, write_error,
-    };
-}
-
-/// As [`mod@create`].
-#[doc(hidden)]
-pub mod open {
-    pub(crate) use crate::inner::open::*;
-    pub use crate::inner::open::{Database, OpenError, OpenOptions, OpenWarning, WalRecovery};
-}
+mod writer;
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use these names")]
 pub use compat::*;
-pub use inner::create::{
-    CreateError, CreateOptions, create, create_file, create_file_versioned, create_in,
-    create_versioned, row,
-};
 #[doc(hidden)]
-pub use inner::open::OpenStep;
-pub use inner::open::{
+pub use database::OpenStep;
+pub use database::{
     Database, OpenError, OpenOptions, OpenWarning, OptionsFileError, WalRecovery,
     retry_while_running,
 };
@@ -90,3 +65,7 @@ pub use rocksdb_logs as wal;
 pub use scan::{Row, RowCursor, ScanError, TableView};
 #[doc(hidden)]
 pub use snapshot_file::{Progress, ReadError, SnapshotSummary, VerifyError, verify_file};
+pub use writer::{
+    CreateError, CreateOptions, create, create_file, create_file_versioned, create_in,
+    create_versioned, row,
+};

@@ -7,7 +7,7 @@ use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily};
 use snapshot_file::{Progress, VerifyError};
 use snapshot_format::{BlobId, InvalidBlob, InvalidBlobsError, NotWhole, ValueError};
 
-use crate::open::Database;
+use crate::database::Database;
 use crate::scan::{ScanError, TableView, get};
 
 pub(crate) const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;

@@ -14,7 +14,7 @@ use std::{fs, io};
 
 use rocksdb::{FlushOptions, Options, ReadOptions};
 
-use crate::open::{self, Database, OpenError, OpenOptions, OpenWarning, WalRecovery};
+use crate::database::{self, Database, OpenError, OpenOptions, OpenWarning, WalRecovery};
 use crate::rocks::{Db, NodeDatabase};
 use crate::scan::{LiveView, TableView};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
@@ -307,7 +307,7 @@ fn open_families_of_checkpoint(
 /// for damaged if it merges into one that was opened without its merge operator.
 pub fn check_checkpoint(path: &Path) -> Result<Vec<OpenWarning>, OpenError> {
     let warnings = open_checkpoint(path)?.warnings().to_vec();
-    open::require_all_files(path)?;
+    database::require_all_files(path)?;
     Ok(warnings)
 }
 

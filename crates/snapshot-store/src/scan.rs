@@ -9,9 +9,9 @@ use std::path::Path;
 use rocksdb::{DBAccess, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode};
 use snapshot_format::{ObjectId, PerTable, Table};
 
+use crate::database::Database;
 use crate::limits::LimitError;
 use crate::merge::{MergeFailure, MergeFailures, SkippedOperand, take_skipped};
-use crate::open::Database;
 use crate::plan::{Extent, KeyRange};
 use crate::rocks::{Db, NodeDatabase, missing_compression, without_compression};
 use node_tables::ColumnFamily;

@@ -11,9 +11,9 @@ use snapshot_format::BlobId;
 
 use super::error::{RestoreError, cannot};
 use super::sst::{SstDir, SstFile, SstWriter};
+use crate::database::OpenError;
 use crate::limits;
 use crate::objects::{Known, SORT_BUDGET, Sorted, groups};
-use crate::open::OpenError;
 use node_tables::{BlobInfo, ColumnFamily, Tally};
 use snapshot_file::Progress;
 

@@ -21,9 +21,9 @@ use super::source::{Counts, Row, Source};
 use super::sst::{SstDir, SstFile, SstWriter};
 use super::state::{self, Previous};
 use super::target::Target;
+use crate::database::OpenError;
 use crate::limits;
 use crate::objects::{Item, Known, SORT_BUDGET, Sorted, Sorter};
-use crate::open::OpenError;
 
 /// Bytes of rows in a part. Each part becomes an SST file, which must be worth its sync. Each thread has one in memory.
 const PART_BYTES: usize = 4 << 20;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use super::error::{RestoreError, cannot};
 use super::{legacy, staging, target};
+use crate::database::{self, OpenOptions, OpenWarning, WalRecovery};
 use crate::files::exists;
-use crate::open::{self, OpenOptions, OpenWarning, WalRecovery};
 
 /// The condition of a database before a node starts on it.
 #[derive(Debug)]
@@ -62,9 +62,9 @@ pub fn condition(path: &Path) -> Result<Condition, RestoreError> {
         wal_recovery,
         ..OpenOptions::default()
     };
-    open::require_finished(&path)?;
+    database::require_finished(&path)?;
     let mut warnings = Vec::new();
-    open::examine(&path, &options, &mut warnings)?;
-    open::require_all_files(&path)?;
+    database::examine(&path, &options, &mut warnings)?;
+    database::require_all_files(&path)?;
     Ok(Condition::Whole { warnings })
 }

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use snapshot_format::{BlobId, Digest, Epoch};
 
 use super::options::CursorError;
-use crate::create::CreateError;
-use crate::open::OpenError;
+use crate::database::OpenError;
+use crate::writer::CreateError;
 use node_tables::TooManyObjects;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::publish::PublishError;

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::staging;
+use crate::database::UNFINISHED_FILE;
 use crate::files::{exists, if_exists};
-use crate::open::UNFINISHED_FILE;
 use snapshot_file::{filesystem, publish};
 
 /// The name of the working directory inside the database, and the end of the name of the one beside it.

@@ -13,8 +13,8 @@ use rocksdb_logs::{Fault, LogKind, Manifest, WalError};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::state;
+use crate::database::{OpenError, WalRecovery};
 use crate::files::{number, numbered_files};
-use crate::open::{OpenError, WalRecovery};
 
 /// The place in the write-ahead logs from which on all writes are lost.
 #[derive(Clone, Copy)]

@@ -9,7 +9,7 @@ use node_tables::StoredEventCursor;
 use rocksdb::Options;
 use snapshot_format::{ContentDigest, Digest, Epoch, EventId, Header};
 
-use crate::open::WalRecovery;
+use crate::database::WalRecovery;
 
 /// How a snapshot is restored, and what is expected of it.
 #[derive(Clone, Debug, Default)]

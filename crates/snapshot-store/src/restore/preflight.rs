@@ -13,8 +13,8 @@ use super::options::{CursorError, RestoreOptions};
 use super::report::{Action, RestoreWarning};
 use super::source::Source;
 use super::staging;
+use crate::database::OpenError;
 use crate::limits;
-use crate::open::OpenError;
 
 /// The results of examining a snapshot and a target.
 #[derive(Debug)]

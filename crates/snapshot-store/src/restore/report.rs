@@ -7,7 +7,7 @@ use snapshot_format::{Epoch, EventId};
 
 use super::aggregate::AggregateSummary;
 use super::sst::SstFile;
-use crate::open::OpenWarning;
+use crate::database::OpenWarning;
 use node_tables::ColumnFamily;
 use snapshot_file::{SnapshotSummary, Stage, Unit};
 

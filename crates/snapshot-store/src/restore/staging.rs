@@ -15,9 +15,9 @@ use rocksdb_logs::{Manifest, TableFiles};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::state::is_replaced;
+use crate::database::OpenError;
+use crate::database::WORKING as NAME;
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
-use crate::open::OpenError;
-use crate::open::WORKING as NAME;
 use snapshot_file::filesystem::{Owner, is_immutable};
 use snapshot_file::lock::HeldLock;
 use snapshot_file::{Progress, filesystem, lock, publish};

@@ -13,11 +13,11 @@ use snapshot_format::{BlobId, Epoch, InvalidBlob, Versioned};
 
 use super::report::{COMPARING, RestoreWarning};
 use crate::check::{CheckOptions, check_versioned};
-use crate::merge;
-use crate::objects::Known;
-use crate::open::{
+use crate::database::{
     self, Damage, Database, OpenError, OpenOptions, ReadOnlyDb, UNFINISHED_FAMILY, explain,
 };
+use crate::merge;
+use crate::objects::Known;
 use crate::rocks::{Db, MAX_OPEN_FILES};
 use node_tables::{
     BlobInfo, BlobInfoV2, COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, ColumnFamily,
@@ -153,7 +153,7 @@ impl Previous {
         let mut damage = None;
         let mut present = Vec::new();
         for family in replaced().filter_map(|name| manifest.family(name)) {
-            match open::require_family_files(path, family) {
+            match database::require_family_files(path, family) {
                 Ok(()) => present.push(family.name.as_str()),
                 Err(error) if family.name == AGGREGATE => damage = Some(error),
                 Err(_) => {}

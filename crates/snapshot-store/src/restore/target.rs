@@ -15,8 +15,8 @@ use super::preflight::Preflight;
 use super::report::{Action, RestoreWarning};
 use super::state::{self, BYTEWISE, BlobSample, Previous, REVERSE};
 use super::{logs, staging};
+use crate::database::{self, OpenError, OpenOptions, WalRecovery};
 use crate::files::{exists, if_exists};
-use crate::open::{self, OpenError, OpenOptions, WalRecovery};
 use crate::rocks::MAX_OPEN_FILES;
 
 #[derive(Debug)]
@@ -158,7 +158,7 @@ impl Target {
             ..OpenOptions::default()
         };
         let mut warnings = Vec::new();
-        let damage = open::examine(&path, &reading, &mut warnings)?;
+        let damage = database::examine(&path, &reading, &mut warnings)?;
         if damage.is_torn_tail && self.options.wal_recovery == WalRecovery::Absolute {
             // The node was killed in the midst of a write. The restore cuts the incomplete record off, which the node drops.
             self.options.wal_recovery = WalRecovery::TolerateTornTail;
@@ -179,7 +179,7 @@ impl Target {
         }
         if self.options.keep_old {
             let copied = staging::bytes_to_keep(path, &mut preflight.work_findings);
-            preflight.needed += copied.map_err(open::unreadable(path))?;
+            preflight.needed += copied.map_err(database::unreadable(path))?;
         }
         let manifest = rocksdb_logs::read_manifest(path)?;
         if self.options.wal_recovery == WalRecovery::PointInTime {
@@ -188,9 +188,9 @@ impl Target {
         let families = manifest.families;
         let tables: usize = families.values().map(|family| family.tables.len()).sum();
         let files = tables.min(MAX_OPEN_FILES.into()) as u64;
-        preflight.note(open::require_open_files(path, files));
+        preflight.note(database::require_open_files(path, files));
         for family in families.into_values() {
-            match open::require_family_files(path, &family) {
+            match database::require_family_files(path, &family) {
                 // The restore replaces this column family, so its files are not needed.
                 Err(
                     OpenError::MissingFile { .. }
@@ -199,7 +199,7 @@ impl Target {
                 ) if state::is_replaced(&family.name) => {}
                 found => drop(preflight.note(found)),
             }
-            preflight.note(open::require_known_format(path, &family));
+            preflight.note(database::require_known_format(path, &family));
             let known = ["", BYTEWISE, REVERSE].contains(&family.comparator.as_str())
                 || state::is_replaced(&family.name);
             if !known && self.options.other_families.of(&family.name).is_none() {

@@ -21,9 +21,9 @@ use snapshot_format::{
     ObjectId, PerTable, Record, Sink, Table, Versioned,
 };
 
+use crate::database::Database;
 use crate::limits::{self, LimitError};
 use crate::marks::{InvalidBlobsScanError, for_each_mark};
-use crate::open::Database;
 use crate::plan::{self, KeyRange};
 use crate::read_again::WrittenPart;
 use crate::scan::{ScanError, TableView, get};
