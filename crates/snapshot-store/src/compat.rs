@@ -1,5 +1,5 @@
-//! The modules in which programs written against earlier commits find what is now at the root, in
-//! [`node_tables`] or in [`snapshot_file`].
+//! The modules in which programs written against earlier commits find what is now in [`node_tables`] or
+//! [`snapshot_file`].
 
 pub mod aggregate {
     pub use node_tables::*;
@@ -7,13 +7,6 @@ pub mod aggregate {
 
 pub mod chunks {
     pub use snapshot_file::chunks::*;
-}
-
-pub mod create {
-    pub use crate::writer::{
-        BUFFER_BUDGET, CreateError, CreateOptions, MAX_THREADS, WriteSink, create, create_file,
-        row, write_error,
-    };
 }
 
 pub mod cursor {
@@ -26,10 +19,6 @@ pub mod lock {
 
 pub mod naming {
     pub use snapshot_file::naming::*;
-}
-
-pub mod open {
-    pub use crate::database::{Database, OpenError, OpenOptions, OpenWarning, WalRecovery};
 }
 
 pub mod progress {

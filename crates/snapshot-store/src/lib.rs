@@ -22,7 +22,7 @@
 //! rows mean, [`snapshot_format`] the bytes of a snapshot, and [`snapshot_file`] its files.
 
 pub mod check;
-#[deprecated = "use the crate's root, `node_tables` or `snapshot_file`, which have this now"]
+#[deprecated = "use `node_tables` or `snapshot_file`, which have this now"]
 #[doc(hidden)]
 mod compat;
 mod database;
@@ -41,6 +41,22 @@ pub mod restore;
 mod rocks;
 mod scan;
 mod writer;
+
+/// The old paths of items that are at the root now. This module is not in `compat`, because its deprecation would also
+/// apply to imports of the function with the same name.
+#[doc(hidden)]
+pub mod create {
+    pub use crate::writer::{
+        BUFFER_BUDGET, CreateError, CreateOptions, MAX_THREADS, WriteSink, create, create_file,
+        row, write_error,
+    };
+}
+
+/// The old paths of items that are at the root now.
+#[doc(hidden)]
+pub mod open {
+    pub use crate::database::{Database, OpenError, OpenOptions, OpenWarning, WalRecovery};
+}
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use these names")]

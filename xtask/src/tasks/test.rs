@@ -57,7 +57,7 @@ without-rocksdb | files need no database
 golden | the golden vectors stay
 second-decoder | Python agrees
 fuzz | no input fails in ten seconds
-alerts | those in ops/ fire as they should | promtool test rules ops/tests/blob_info_snapshots.test.yml
+alerts | those in ops/ fire as they should | promtool test rules ops/tests/*.yml
 clippy | no lints | cargo clippy --locked --release --workspace --all-targets \
     --features rocksdb/multi-threaded-cf -- -D warnings
 tests | those of all crates, with a real RocksDB

@@ -80,10 +80,15 @@ fn alerts_and_dashboard_show_metrics_that_the_docs_list_and_the_hook_exports() {
             .as_array()
             .is_some_and(|panels| panels.len() >= 8)
     );
-    assert_eq!(metrics(&dashboard), listed);
+    // The node itself exports the metrics of certification.
+    let operations = file("docs/operations.md");
+    let table = operations.lines().filter(|line| line.contains("| v1.58"));
+    let mut known = listed.clone();
+    known.extend(table.flat_map(metrics));
+    assert_eq!(metrics(&dashboard), known);
     let watched = metrics(&file("ops/blob_info_snapshots.rules.yml"));
     assert!(watched.len() >= 6, "{watched:?}");
-    assert_eq!(watched.difference(&listed).collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(watched.difference(&known).collect::<Vec<_>>(), [""; 0]);
     let source = file("crates/node-hook/src/metrics.rs");
     for name in &listed {
         let short = name.trim_start_matches("blob_info_snapshot_");
