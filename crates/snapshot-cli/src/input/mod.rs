@@ -413,12 +413,12 @@ impl Input {
     }
 
     /// As [`Self::row`], for the mark of an invalid blob. A database has marks only in version 2.
-    pub(crate) fn mark(&self, blob_id: &BlobId) -> Result<Option<InvalidBlob>> {
+    pub(crate) fn mark(&self, id: &BlobId) -> Result<Option<InvalidBlob>> {
         #[cfg(feature = "database")]
         if let Medium::Database(database, _) = &self.medium
             && self.version.has_marks()
         {
-            return database.mark(blob_id);
+            return database.mark(id);
         }
         Ok(None)
     }

@@ -83,3 +83,13 @@ fn chain_decodes_the_snapshot_state_to_its_last_byte() {
     assert!(SnapshotState::decode(id, &[&bytes[..], &[0]].concat()).is_err());
     assert!(SnapshotState::decode(id, &snapshot_state(id, [7, 5])).is_err());
 }
+
+/// The expected ID was computed by `derive_dynamic_child_id` of Mysten's `sui-sdk-types` 0.4.0.
+#[test]
+fn chain_derives_the_id_of_the_snapshot_state() {
+    let system = system();
+    assert_eq!(
+        system.snapshot_state_id(&system.package_id).to_string(),
+        "0xc71f658b5cb7a8132269ed601ae1a720f37506eacaf169def230a3837178cafd"
+    );
+}
