@@ -146,7 +146,7 @@ pub(crate) enum HookError {
     #[error(transparent)]
     InvalidBlobs(#[from] Box<InvalidBlobsScanError>),
     #[error(
-        "{path} is there, but not its list of invalid blobs; make that with `blob-snapshot invalid-blobs --all`"
+        "{path} is there, but not its list of invalid blobs; write the complete list as `blob-snapshot help invalid-blobs` describes"
     )]
     NoInvalidBlobs {
         path: PathBuf,

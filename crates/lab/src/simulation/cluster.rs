@@ -9,8 +9,8 @@ use snapshot_format::Epoch;
 use tokio::runtime;
 
 use super::member::Member;
-use super::oracle::Oracle;
-use super::plan::{Cluster, ClusterPlan, MIX};
+use super::oracle::{MIX, Oracle};
+use super::plan::{Cluster, ClusterPlan};
 use super::report::{BoundaryReport, Failure, Finding, NodeReport, Statistics};
 use super::restoring::{self, RestorePlan};
 use crate::node::{NodeConfig, ReferenceNode};

@@ -13,10 +13,21 @@ use snapshot_format::{
     StoragePoolInfoV1,
 };
 
-use super::plan::MIX;
 use super::report::Finding;
 use crate::node::event::{Event, EventKind};
-use crate::workload::Workload;
+use crate::workload::{Mix, Workload};
+
+/// Lifetimes are short, so that every boundary has something to collect, and more blobs turn out
+/// invalid than do on the network.
+pub(super) const MIX: Mix = Mix {
+    invalidate: 20,
+    invalidate_any: 15,
+    create_pool: 30,
+    extend_pool: 15,
+    max_lifetime: 4,
+    max_extension: 3,
+    ..Mix::NETWORK
+};
 
 /// A stream of events like those of the simulated clusters, in epochs of equal length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::Args)]

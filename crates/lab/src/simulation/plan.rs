@@ -14,7 +14,7 @@ use super::mutation::Mutation;
 use crate::node::NodeConfig;
 use crate::node::families::Tuning;
 use crate::node::point::Point;
-use crate::workload::{FIRST_EPOCH, Mix};
+use crate::workload::FIRST_EPOCH;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cluster {
@@ -161,18 +161,6 @@ pub(super) enum Upkeep {
 }
 
 const AN_HOUR: NonZeroU64 = NonZeroU64::new(3600).expect("3600 is not 0");
-
-/// Lifetimes are short, so that every boundary has something to collect, and more blobs turn out
-/// invalid than do on the network.
-pub(super) const MIX: Mix = Mix {
-    invalidate: 20,
-    invalidate_any: 15,
-    create_pool: 30,
-    extend_pool: 15,
-    max_lifetime: 4,
-    max_extension: 3,
-    ..Mix::NETWORK
-};
 
 impl ClusterPlan {
     pub(super) fn new(cluster: &Cluster) -> Self {

@@ -27,6 +27,8 @@ pub struct Statistics {
     pub starts: u64,
     /// Crashes, by where and how.
     pub crashes: BTreeMap<String, u64>,
+    /// Nodes restored from a snapshot of any version.
+    pub restores: u64,
     /// Nodes restored from a version 1 snapshot and the complete list of invalid blobs.
     pub restores_before_switch: u64,
     /// Nodes restored from a version 2 snapshot, without a list.
@@ -51,6 +53,7 @@ impl Statistics {
 
     /// Counts a restore with `marks` invalid blobs.
     pub(super) fn restore(&mut self, version: FormatVersion, marks: usize, without_object: usize) {
+        self.restores += 1;
         match version.has_marks() {
             true => self.restores_after_switch += 1,
             false => self.restores_before_switch += 1,
@@ -84,6 +87,7 @@ impl AddAssign<&Self> for Statistics {
         self.boundaries_compared += other.boundaries_compared;
         self.artifacts_compared += other.artifacts_compared;
         self.starts += other.starts;
+        self.restores += other.restores;
         self.restores_before_switch += other.restores_before_switch;
         self.restores_after_switch += other.restores_after_switch;
         self.marks_with_object += other.marks_with_object;

@@ -9,10 +9,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use snapshot_file::SnapshotSummary;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
+use snapshot_format::Versioned;
 
-use super::Summary;
 use crate::panics::lock;
+
+pub(crate) type Summary = Versioned<SnapshotSummary>;
 
 /// The device and inode numbers of a file. They change if another file takes its name.
 type Inode = (u64, u64);

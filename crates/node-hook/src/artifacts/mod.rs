@@ -21,7 +21,8 @@ use snapshot_format::Epoch;
 use snapshot_store::node::{Need, NodeStore};
 
 use self::known::KnownFiles;
-pub(crate) use self::snapshot::{Rows, SnapshotFile, Summary};
+pub(crate) use self::known::Summary;
+pub(crate) use self::snapshot::{Rows, SnapshotFile};
 use crate::config::Mode;
 use crate::error::{BuildError, HookError, Result};
 use crate::probe::{Probe, Step};

@@ -9,15 +9,15 @@ use std::time::{Duration, Instant, SystemTime};
 use snapshot_file::publish::{AtomicFile, Replace};
 use snapshot_file::space::SpaceError;
 use snapshot_file::{
-    BoundaryRecord, Hashing, Progress, SnapshotReader, SnapshotSummary, VerifyError,
-    decode_versioned, read_back, space,
+    BoundaryRecord, Hashing, Progress, SnapshotReader, VerifyError, decode_versioned, read_back,
+    space,
 };
-use snapshot_format::{Epoch, FormatVersion, Header, Versioned, max_size};
+use snapshot_format::{Epoch, FormatVersion, Header, max_size};
 use snapshot_store::node::NodeView;
 use snapshot_store::{CreateOptions, TableView, create_versioned};
 
 use super::checkpoint::warn;
-use super::{Artifacts, Place, checkpoint_name, if_exists, snapshot_name, unfinished};
+use super::{Artifacts, Place, Summary, checkpoint_name, if_exists, snapshot_name, unfinished};
 use crate::background::Stop;
 use crate::error::{HookError, Result};
 use crate::probe::Step;
@@ -40,8 +40,6 @@ pub(crate) enum Rows<'a> {
     /// In the node's own database, as it was then.
     Viewed(&'a dyn NodeView),
 }
-
-pub(crate) type Summary = Versioned<SnapshotSummary>;
 
 #[derive(Clone, Copy)]
 pub(crate) struct SnapshotFile {

@@ -22,7 +22,8 @@ use crate::text::Count;
 const FEW_ROWS: u64 = 4;
 
 /// The fix for a node with wrong marks. A version 1 snapshot would leave the old marks in place.
-const REPLACE: &str = "replace its tables with a version 2 snapshot that most nodes agree on (docs/recovery.md)";
+const REPLACE: &str =
+    "replace its tables with a version 2 snapshot that most nodes agree on (docs/recovery.md)";
 
 /// The likely causes of all differences.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
