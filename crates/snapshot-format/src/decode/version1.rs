@@ -8,7 +8,9 @@ use crate::version::FormatVersion;
 /// A [`VersionedDecoder`] that passes on [`Event`]s. Events cannot represent the marks of invalid blobs, so this decoder
 /// rejects every version but 1.
 #[derive(Clone, Debug)]
-pub struct Decoder(VersionedDecoder);
+pub struct Decoder {
+    inner: VersionedDecoder,
+}
 
 impl Default for Decoder {
     fn default() -> Self {
@@ -37,7 +39,9 @@ impl Decoder {
     }
 
     fn over(decoder: VersionedDecoder) -> Self {
-        Self(decoder.up_to(FormatVersion::V1))
+        Self {
+            inner: decoder.up_to(FormatVersion::V1),
+        }
     }
 
     /// As [`VersionedDecoder::push`].
@@ -46,7 +50,7 @@ impl Decoder {
         input: &[u8],
         mut on_event: impl FnMut(Event<'_>),
     ) -> Result<Status, DecodeError> {
-        self.0.push(input, |item| {
+        self.inner.push(input, |item| {
             if let Some(event) = item.event() {
                 on_event(event);
             }
@@ -56,11 +60,11 @@ impl Decoder {
     /// As [`VersionedDecoder::received`].
     #[must_use]
     pub const fn received(&self) -> u64 {
-        self.0.received()
+        self.inner.received()
     }
 
     /// As [`VersionedDecoder::end`].
     pub fn end(self) -> Result<Decoded, DecodeError> {
-        self.0.end().map(|decoded| decoded.base)
+        self.inner.end().map(|decoded| decoded.base)
     }
 }
