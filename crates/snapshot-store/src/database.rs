@@ -300,9 +300,14 @@ pub(crate) const UNFINISHED_FAMILY: &str = "restore_unfinished";
 /// The working directory of a restore inside a database. Without `CURRENT` beside it, there is no database yet.
 pub(crate) const WORKING: &str = ".blob-snapshot-restore";
 
-/// Refuses a marked database. The temporary directory `restore.tmp` is no mark: it is there before the first table is
-/// dropped, and after the last one is complete.
-pub(crate) fn require_finished(path: &Path) -> Result<(), OpenError> {
+/// Rejects a database in which an interrupted restore of an old release left tables without their rows. Only the manifest
+/// is read. The temporary directory `restore.tmp` does not count: it exists before the first table is dropped, and after
+/// the last one is complete.
+///
+/// # Errors
+///
+/// [`OpenError::Unfinished`], or if the directory cannot be read.
+pub fn require_finished(path: &Path) -> Result<(), OpenError> {
     let file = path.join(UNFINISHED_FILE);
     let is_guarded = || {
         // A manifest that cannot be read is reported later.

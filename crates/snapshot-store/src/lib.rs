@@ -64,7 +64,7 @@ pub use compat::*;
 #[doc(hidden)]
 pub use database::OpenStep;
 pub use database::{
-    Database, OpenError, OpenOptions, OpenWarning, OptionsFileError, WalRecovery,
+    Database, OpenError, OpenOptions, OpenWarning, OptionsFileError, WalRecovery, require_finished,
     retry_while_running,
 };
 pub use invalid_blobs::{all_invalid_blobs, invalid_blobs, invalid_blobs_of_snapshot};

@@ -102,6 +102,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         .or(config.map(|config| config.storage_path));
     let db = args.db.get_or_init(|| db.unwrap_or_default());
     if args.if_absent && db.join("CURRENT").is_file() {
+        snapshot_store::require_finished(db)?;
         let db = db.display().to_string();
         out.line(format_args!(
             "{} has a database already; nothing to do",
@@ -135,7 +136,7 @@ fn attempt(
     ));
     if !found.rows {
         out.note(
-            "no source lets its parts be checked: whether it is the right one shows when all of it has arrived",
+            "no mirror has the blob's metadata, so the snapshot is verified when the download is complete",
         );
     }
     let list = if found.version.has_marks() {

@@ -68,9 +68,8 @@ impl NodeConfig {
         let mut storage_path =
             storage_path.ok_or_else(|| unusable("it has no storage_path".to_owned()))?;
         if let Ok(below) = storage_path.strip_prefix("~") {
-            // The owner of the file stands for the node's user, who need not be the user of this command.
             let home = home_of(owner).ok_or_else(|| {
-                unusable("storage_path begins with ~, and the home directory of the file's owner is unknown: write the full path".to_owned())
+                unusable("storage_path begins with ~, and the home directory of the node's user is unknown: write the full path".to_owned())
             })?;
             storage_path = home.join(below);
         }
@@ -90,8 +89,9 @@ impl NodeConfig {
     }
 }
 
-fn home_of(user: u32) -> Option<PathBuf> {
-    if user == rustix::process::geteuid().as_raw() {
+/// The home directory of the node's user, who is the user of this command. For root, the file's `owner` stands in.
+fn home_of(owner: u32) -> Option<PathBuf> {
+    if owner == 0 || !rustix::process::geteuid().is_root() {
         return std::env::home_dir();
     }
     fs::read_to_string("/etc/passwd")
@@ -99,7 +99,7 @@ fn home_of(user: u32) -> Option<PathBuf> {
         .lines()
         .find_map(|line| {
             let mut columns = line.split(':');
-            (columns.nth(2)?.parse() == Ok(user))
+            (columns.nth(2)?.parse() == Ok(owner))
                 .then(|| columns.nth(2))?
                 .map(PathBuf::from)
         })

@@ -216,7 +216,7 @@ fn node_config_errors_never_quote_the_file() {
         ),
         (
             "storage_path: db\nsui:\n  rpc: SECRET\n  system_object: ID\n",
-            2,
+            3,
             "full node 1",
         ),
         ("storage_path: db\n", 2, "the network is unknown"),
@@ -317,6 +317,10 @@ fn bootstrap_needs_only_the_node_config() {
         .exits(0)
         .json();
     assert_eq!(json["exists"], true);
+    fs::write(network.path().join("db/RESTORE-UNFINISHED"), "").expect("written");
+    network
+        .fetching("bootstrap --if-absent")
+        .refused(3, &["is not complete"]);
 }
 
 #[cfg(feature = "database")]
