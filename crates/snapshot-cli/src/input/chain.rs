@@ -11,13 +11,13 @@ use snapshot_trust::chain::SnapshotState;
 
 use super::node_config::NodeConfig;
 use crate::error::{CliError, Result};
-use crate::output::Output;
+use crate::output::{Output, quoted};
 
 /// The node's configuration in the official installation.
 const DEFAULT_CONFIG: &str = "/opt/walrus/config/walrus-node.yaml";
 
 /// The variable with a provider's headers, one per line. An option would show the token in the process list.
-const HEADER_VARIABLE: &str = "BLOB_SNAPSHOT_SUI_HEADER";
+pub(crate) const HEADER_VARIABLE: &str = "BLOB_SNAPSHOT_SUI_HEADER";
 
 const HEADING: &str = "Chain options";
 
@@ -80,12 +80,12 @@ impl ChainArgs {
                 Err(no_network())
             };
         };
-        let (endpoints, origin) = match self.config_path() {
-            Some(path) if self.sui_rpc.is_empty() => (&endpoints, path.display().to_string()),
-            _ => (&self.sui_rpc, "--sui-rpc".to_owned()),
-        };
-        let mut chain = Chain::new(network, endpoints)
-            .map_err(|error| CliError::usage(error).context(origin))?;
+        let mut chain = match self.config_path() {
+            Some(path) if self.sui_rpc.is_empty() => Chain::new(network, &endpoints)
+                .map_err(|error| CliError::new("config", error).context(path.display())),
+            _ => Chain::new(network, &self.sui_rpc)
+                .map_err(|error| CliError::usage(error).context("--sui-rpc")),
+        }?;
         for line in env::var(HEADER_VARIABLE)
             .unwrap_or_default()
             .lines()
@@ -96,6 +96,24 @@ impl ChainArgs {
                 .map_err(|error| CliError::usage(error).context(HEADER_VARIABLE))?;
         }
         Ok(Some(chain))
+    }
+
+    /// The options that name the same chain in another command. A URL that may contain a token is left to fill in.
+    pub(crate) fn as_options(&self) -> String {
+        let config = self
+            .config_path()
+            .map(|path| format!(" --config {}", quoted(&path.to_string_lossy())));
+        let network = self
+            .network
+            .or(self.system_object.map(Network::new))
+            .map(|network| format!(" --network {network}"));
+        let endpoints = self.sui_rpc.iter().map(|url| {
+            let is_host = url.split_once("://").is_some_and(|(_, rest)| {
+                !rest.trim_end_matches('/').contains(['/', '?', '@', '#'])
+            });
+            format!(" --sui-rpc {}", quoted(if is_host { url } else { "URL" }))
+        });
+        config.into_iter().chain(network).chain(endpoints).collect()
     }
 
     /// Reads the chain as a proof. A chain that has certified no snapshot is an error.

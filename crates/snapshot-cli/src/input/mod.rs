@@ -40,7 +40,7 @@ use snapshot_trust::plain_text;
 
 pub(crate) use self::blob::{Blob, blob_id, shards};
 #[cfg(feature = "transport")]
-pub(crate) use self::chain::{ChainArgs, read_chain};
+pub(crate) use self::chain::{ChainArgs, HEADER_VARIABLE, read_chain};
 #[cfg(feature = "database")]
 pub(crate) use self::database::{Database, open_database, open_families};
 pub(crate) use self::expect::{

@@ -173,7 +173,7 @@ fn status_shows_row_and_repair_and_downloads_once() {
     for part in [
         "+ per_object_blob_info 0x6976e5f8",
         "per_object_blob_info: 0 only in A, 1 only in B",
-        "systemctl stop walrus-node\n  sudo -u walrus blob-snapshot bootstrap --config node.yaml --replace-tables",
+        "systemctl stop walrus-node\n  sudo -u walrus blob-snapshot bootstrap --config node.yaml --network testnet",
     ] {
         assert!(text.contains(part), "{text}");
     }
@@ -394,6 +394,8 @@ fn status_reads_every_column_of_a_reference() {
     let (content, id) = (node.content("11.bin"), node.blob_id("11.bin", 1000));
     for text in [
         format!("epoch,node 1,node 2,node 3\n11,{content},{id},@"),
+        format!("11,{content},b=@"),
+        format!("11 {content} (@)."),
         "node,epoch,digest\n1,11,@\n2,11,@".to_owned(),
         "node name;digest;epoch\nnode 7;@;11".to_owned(),
         format!("11\t{content}\t#N/A\t@ # was {WRONG}"),
@@ -407,6 +409,7 @@ fn status_reads_every_column_of_a_reference() {
     }
     for line in [
         format!("1 11 {WRONG}"),
+        format!("11 {content} db85f334a279e6c"),
         format!("11 {content} {}", &id[1..]),
         format!("11 {content} {}", &WRONG[1..]),
     ] {
@@ -437,4 +440,104 @@ fn watch_fails_where_it_compared_nothing_or_the_wrong_thing() {
         .refused(1, &["epoch 11 has the content digest"]);
     node.write("reference", format!("13 {WRONG}"));
     node.watch(DIR).refused(1, &["behind"]);
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn status_prints_a_repair_command_that_works() {
+    let node = Node::new();
+    node.run("restore wrong.bin --db db").exits(0);
+    node.has(11, "wrong.bin");
+    fs::create_dir(node.dir().join("peer")).expect("created");
+    node.run("publish 11.bin --to peer --n-shards 10").exits(0);
+    // Only the peer has the file, and only the options name the chain.
+    let mut description = node.chain(11, &[(11, "11.bin")]);
+    description["blobs"] = json!({});
+    let (_servers, chain) = node.serve(description);
+    let status = format!(
+        "--json status --snapshot-dir db/blob_info_snapshots --state state --peer peer {chain}"
+    );
+    let report = node.run(&status).exits(1).json();
+    let repair = report["repair"][1].as_str().expect("a command");
+    node.run(
+        repair
+            .strip_prefix("sudo -u walrus blob-snapshot ")
+            .expect("for the node's user"),
+    )
+    .exits(0);
+    node.run("digest db 11.bin").exits(0);
+}
+
+#[test]
+fn status_repair_command_has_no_token() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    let (servers, _) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    let report = node.is(
+        "differs",
+        &format!(
+            "--no-diff --network testnet --sui-rpc {}/SECRET",
+            servers.url
+        ),
+    );
+    assert!(!report.to_string().contains("SECRET"), "{report}");
+    assert!(
+        report["advice"].to_string().contains("format version"),
+        "{report}"
+    );
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn status_keeps_the_version_that_a_checkpoint_records() {
+    let node = Node::new();
+    let dir = node.dir().join("db/blob_info_snapshots");
+    fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
+    let event = json!({ "tx_digest": crate::common::cursor()[1], "event_seq": 1 });
+    let boundary = json!({ "epoch": 11, "event_id": event, "event_index": 35938 });
+    fs::write(
+        crate::common::checkpoint(&dir).join("BOUNDARY"),
+        boundary.to_string(),
+    )
+    .expect("written");
+    node.write("v2.bin", fixture_bytes("counted-v2.bin"));
+    let (_servers, chain) = node.serve(node.chain(11, &[(11, "v2.bin")]));
+    let report = node.is("differs", &chain);
+    assert!(
+        report["advice"].to_string().contains("no repair is needed"),
+        "{report}"
+    );
+}
+
+#[test]
+fn status_replaces_the_metrics_after_a_configuration_error() {
+    let node = Node::new();
+    let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    node.write("node.yaml", "storage_path: db\nsui:\n  rpc: 127.0.0.1:9\n");
+    for (options, code) in [
+        ("--network testnet", 3),
+        ("--network testnet --sui-rpc nonsense", 2),
+    ] {
+        node.is("agrees", &format!("{chain} --textfile node.prom"));
+        node.status(&format!("{options} --textfile node.prom"))
+            .exits(code);
+        assert!(node.read("node.prom").contains("{status=\"unchecked\"} 1"));
+    }
+}
+
+#[test]
+fn status_and_watch_notice_a_node_that_stopped_long_ago() {
+    let node = Node::new();
+    let file = fs::File::open(
+        node.dir()
+            .join("db/blob_info_snapshots/snapshot_epoch_11.bin"),
+    );
+    file.and_then(|file| file.set_modified(std::time::UNIX_EPOCH))
+        .expect("backdated");
+    for reference in [String::new(), format!("11 {}", node.content("11.bin"))] {
+        node.write("reference", reference);
+        node.is("behind", "--reference reference");
+        node.watch("db/blob_info_snapshots")
+            .refused(1, &["days old"]);
+    }
 }

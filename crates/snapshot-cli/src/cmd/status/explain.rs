@@ -1,21 +1,22 @@
 //! Explains a difference: downloads the other snapshot, compares the rows, and suggests the repair.
 
+use std::env;
 use std::path::Path;
 use std::time::Duration;
 
 use snapshot_file::publish::Replace;
 use snapshot_format::{BlobId, Epoch};
 use snapshot_tools::side::{Side, Sides};
-use snapshot_transport::{Chain, FetchOptions, Proof, fetch};
+use snapshot_transport::{Chain, FetchOptions, Location, Proof, fetch};
 
-use super::args::StatusArgs;
+use super::args::{SNAPSHOTS, StatusArgs};
 use super::claim::{Claim, Id};
 use super::node::Node;
 use super::record::{self, Diff, Record};
 use super::report::Report;
 use crate::cmd::diff::{RowReport, differences};
 use crate::error::{CliError, Result};
-use crate::input::{DiffEvent, Input, diff_rows};
+use crate::input::{DiffEvent, HEADER_VARIABLE, Input, diff_rows};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Output, one_line, quoted};
 
@@ -28,6 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const OTHER_VERSION: &str = "the three tables are equal, and the format versions are not: upgrade the node with \
                              version 1, or check the activation epochs; no repair is needed";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
+const REPAIR_IF_ROWS: &str = "the rows were not compared; unless only the format version differs, repair the node and keep its slivers:";
 const REPAIR_IF_WRONG: &str =
     "nothing is certified, so ask more operators; if this node is the wrong one, run:";
 const DIGEST_ONLY: &str = "a digest does not show whether the rows or the format versions differ: see \
@@ -40,6 +42,20 @@ pub(super) struct Explanation<'a> {
 }
 
 impl Explanation<'_> {
+    /// The mirrors of the other snapshot: `--from` or else the public aggregator, and the peers.
+    fn mirrors(&self, chain: Option<&Chain>) -> Vec<Location> {
+        let StatusArgs { from, peer, .. } = self.args;
+        let aggregator = chain
+            .and_then(Chain::aggregator)
+            .filter(|_| from.is_empty());
+        let peers = peer.iter().filter(|peer| !from.contains(peer));
+        from.iter()
+            .chain(&aggregator)
+            .chain(peers)
+            .cloned()
+            .collect()
+    }
+
     /// Adds diffs to the record of `epoch`, until one shows more than another framing. A failure is only a warning.
     pub(super) fn add_diffs(
         &self,
@@ -48,13 +64,7 @@ impl Explanation<'_> {
         chain: Option<&Chain>,
         out: &mut Output,
     ) -> Result<()> {
-        let (args, other) = (self.args, node.state_file(DOWNLOAD));
-        let aggregator = chain
-            .and_then(Chain::aggregator)
-            .filter(|_| args.from.is_empty());
-        let mut mirrors = Vec::from_iter(args.from.iter().cloned().chain(aggregator));
-        let peers = args.peer.iter().filter(|peer| !args.from.contains(peer));
-        mirrors.extend(peers.cloned());
+        let (args, other, mirrors) = (self.args, node.state_file(DOWNLOAD), self.mirrors(chain));
         let (Some(own), Some(kept), Ok(other)) =
             (node.present.get(&epoch), node.kept.get_mut(&epoch), other)
         else {
@@ -92,7 +102,7 @@ impl Explanation<'_> {
     }
 
     /// Adds the diff, the advice and the repair commands to `report`, if a claim differs from `record`.
-    pub(super) fn advise(&self, record: &Record, report: &mut Report) {
+    pub(super) fn advise(&self, record: &Record, chain: Option<&Chain>, report: &mut Report) {
         let differs = |claim: &&Claim| record.matches(claim.id) == Some(false);
         // The first blob ID is the one with a diff, and `bootstrap` accepts it as a proof.
         let is_digest = |claim: &&Claim| !matches!(claim.id, Id::Blob(..));
@@ -101,30 +111,60 @@ impl Explanation<'_> {
         };
         report.diff = record.diff(claim.id).cloned();
         let is_version = |diff: &Diff| diff.differences == 0 && diff.version != record.version;
-        let (args, mut mirrors) = (self.args, self.args.from.clone());
-        let config = args.chain.config_path().unwrap_or(Path::new("FILE"));
-        let config = quoted(&config.to_string_lossy());
-        let mut command = format!("blob-snapshot bootstrap --config {config} --replace-tables");
-        let advice = match claim.id {
-            _ if report.diff.as_ref().is_some_and(is_version) => OTHER_VERSION,
-            Id::Content(content) if content == record.tables => OTHER_VERSION,
-            Id::Blob(..) if claim.source.is_none() => REPAIR,
-            Id::Blob(id, shards) => {
-                command += &format!(" --expect-blob-id={id} --n-shards {shards}");
-                mirrors.extend_from_slice(&args.peer);
-                REPAIR_IF_WRONG
+        let (advice, proof) = match claim.id {
+            _ if report.diff.as_ref().is_some_and(is_version) => (OTHER_VERSION, None),
+            Id::Content(content) if content == record.tables => (OTHER_VERSION, None),
+            Id::Blob(id, shards) if claim.source.is_some() => (
+                REPAIR_IF_WRONG,
+                Some(format!(" --expect-blob-id={id} --n-shards {shards}")),
+            ),
+            Id::Blob(..) if report.diff.is_none() => {
+                (REPAIR_IF_ROWS, Some(" --certified".to_owned()))
             }
-            _ => DIGEST_ONLY,
+            Id::Blob(..) => (REPAIR, Some(" --certified".to_owned())),
+            _ => (DIGEST_ONLY, None),
         };
-        for mirror in mirrors {
-            command += &format!(" --from {}", quoted(&mirror.to_string()));
-        }
         report.advice = Some(advice);
-        if [REPAIR, REPAIR_IF_WRONG].contains(&advice) {
+        if let Some(proof) = proof {
             let service = |verb| format!("sudo systemctl {verb} walrus-node");
-            let command = format!("sudo -u walrus {command}");
-            report.repair = vec![service("stop"), command, service("start")];
+            report.repair = vec![
+                service("stop"),
+                self.repair(&proof, chain),
+                service("start"),
+            ];
         }
+    }
+
+    /// The command that repairs the node, with the same full nodes and mirrors as this run.
+    fn repair(&self, proof: &str, chain: Option<&Chain>) -> String {
+        let args = self.args;
+        let keep =
+            env::var_os(HEADER_VARIABLE).map(|_| format!(" --preserve-env={HEADER_VARIABLE}"));
+        let (keep, options) = (keep.unwrap_or_default(), args.chain.as_options());
+        let mut command = format!(
+            "sudo{keep} -u walrus blob-snapshot bootstrap{options} --replace-tables{proof}"
+        );
+        if args.chain.config_path().is_none() {
+            // Snapshots that are not in their usual directory do not show where the database is.
+            let dir = args
+                .snapshot_dir()
+                .ok()
+                .filter(|dir| dir.ends_with(SNAPSHOTS));
+            let db = dir
+                .as_deref()
+                .and_then(Path::parent)
+                .filter(|db| db.join("CURRENT").exists());
+            command += &format!(
+                " --db {}",
+                quoted(&db.unwrap_or(Path::new("DIR")).to_string_lossy())
+            );
+        }
+        if !args.from.is_empty() || !args.peer.is_empty() {
+            for mirror in self.mirrors(chain) {
+                command += &format!(" --from {}", quoted(&mirror.to_string()));
+            }
+        }
+        command
     }
 }
 

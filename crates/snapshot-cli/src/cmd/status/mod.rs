@@ -36,7 +36,11 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     }
     let (mut report, errors) = match Check::open(&args, out) {
         Ok(check) => check.run(out),
-        Err(error) if error.exit == Exit::Usage => return Err(error),
+        Err(error) if error.exit == Exit::Usage => {
+            // The previous verdict must not stay in the metrics. The usage error is the one to report.
+            let _ = write_metrics(&args, &Report::default(), out);
+            return Err(error);
+        }
         Err(error) => (Report::default(), vec![error]),
     };
     out.exit = report.status.exit();
@@ -50,7 +54,12 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
             out.warn(one_line(&error));
         }
     }
-    let metrics = report.metrics();
-    let written = (args.textfile).map_or(Ok(()), |path| write_atomically(path, &metrics, out));
+    let written = write_metrics(&args, &report, out);
     out.result(&report).and(written)
+}
+
+fn write_metrics(args: &StatusArgs, report: &Report, out: &mut Output) -> Result<()> {
+    args.textfile.clone().map_or(Ok(()), |path| {
+        write_atomically(path, &report.metrics(), out)
+    })
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
@@ -76,6 +77,24 @@ impl Node {
 
     pub(super) fn newest(&self) -> Option<Epoch> {
         self.present.keys().next_back().copied()
+    }
+
+    /// The reason to think that the node has stopped writing snapshots: its newest one is older than two epochs of Mainnet.
+    pub(super) fn stalled(&self) -> Option<String> {
+        let newest = fs::metadata(self.present.values().next_back()?).ok()?;
+        // A checkpoint that was unpacked from an archive has an old modification time.
+        let written = if newest.is_dir() {
+            newest.ctime()
+        } else {
+            newest.mtime()
+        };
+        let days = UNIX_EPOCH
+            .elapsed()
+            .ok()?
+            .as_secs()
+            .saturating_sub(u64::try_from(written).ok()?)
+            / 86_400;
+        (days > 30).then(|| format!("is behind: its newest snapshot is {days} days old"))
     }
 
     /// Derives the record of `epoch`, unless its file is gone, or the kept record matches the file and covers `shards`.

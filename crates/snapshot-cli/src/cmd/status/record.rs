@@ -16,7 +16,9 @@ use snapshot_trust::ShardCount;
 use super::claim::Id;
 use crate::args::{OpenArgs, WalMode};
 use crate::error::{CliError, Result};
-use crate::input::{Blob, HeaderArgs, Input, ReadArgs, Source, require_whole, temporary_file};
+use crate::input::{
+    Blob, HeaderArgs, Input, ReadArgs, Source, recorded_version, require_whole, temporary_file,
+};
 use crate::output::{Output, SnapshotReport};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,11 +49,12 @@ pub(super) struct Diff {
     pub(super) lines: Vec<String>,
 }
 
-/// Opens a snapshot or a checkpoint of the node. A checkpoint is read in at least the version `like`.
+/// Opens a snapshot or a checkpoint of the node. A checkpoint is read in the version that it records, or else in `like`.
 pub(super) fn open(path: &Path, like: Option<FormatVersion>, out: &mut Output) -> Result<Input> {
     let (header, mut open) = (HeaderArgs::default(), OpenArgs::default());
     // The checkpoint of a busy node may end in a truncated record, which holds no row (`docs/lifecycle.md`, "Modes").
     open.wal_recovery = WalMode::TolerateTornTail;
+    let like = like.filter(|_| recorded_version(path).is_none());
     ReadArgs { header, open }.open_like(&Source::of(path.into()), like, out)
 }
 

@@ -89,8 +89,9 @@ fn words(line: &str) -> Vec<&str> {
         word.strip_prefix('#')
             .is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_uppercase()))
     };
-    let words = line.split(|c: char| c.is_whitespace() || ",;:|\"'".contains(c));
+    let words = line.split(|c: char| c.is_whitespace() || ",;:|\"'=()[]{}<>`".contains(c));
     words
+        .map(|word| word.trim_end_matches('.'))
         .filter(|word| !word.is_empty())
         .take_while(|word| !is_comment(word))
         .collect()
@@ -117,12 +118,16 @@ fn id(word: &str, shards: ShardCount) -> Option<Id> {
     }
 }
 
-/// Whether `word` is a content digest or a blob ID with a few characters too many or too few.
+/// Whether `word` is a digest or a blob ID with a few characters too many or too few.
 fn is_mistyped(word: &&str) -> bool {
     let hex = word.strip_prefix("0x").unwrap_or(word);
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     let has_both_cases = *word != word.to_lowercase() && *word != word.to_uppercase();
     match hex.len() {
+        // A word of only digits is more likely a time or a size.
+        14 | 15 | 17 | 18 => {
+            hex.bytes().all(|byte| byte.is_ascii_hexdigit()) && hex.parse::<u64>().is_err()
+        }
         40..=44 => has_both_cases && word.bytes().all(is_base64) && word.parse::<BlobId>().is_err(),
         48..=63 | 65..=69 => hex.bytes().all(|byte| byte.is_ascii_hexdigit()),
         _ => false,

@@ -92,11 +92,13 @@ impl<'a> Check<'a> {
         } else if chain_epoch.0.saturating_sub(newest.0) >= 2 {
             let reason = format!("is behind: the chain is in epoch {chain_epoch}");
             (Status::Behind, reason)
+        } else if let Some(reason) = self.node.stalled().filter(|_| sources.state.is_none()) {
+            (Status::Behind, reason)
         } else if report.compared_epoch == Some(newest) {
             // The download explained a difference that no longer exists.
             let _ = self.node.state_file(DOWNLOAD).map(fs::remove_file);
             (Status::Agrees, format!("agrees with {others}"))
-        } else if is_expected || self.args.as_watch || !sources.errors.is_empty() {
+        } else if is_expected || !sources.errors.is_empty() {
             let reason = "is pending: no source has this epoch yet".to_owned();
             (Status::Pending, reason)
         } else {
@@ -142,7 +144,7 @@ impl<'a> Check<'a> {
             let error = CliError::new("snapshot", cause).context(message);
             self.sources.errors.push(error);
         }
-        explanation.advise(record, &mut self.report);
+        explanation.advise(record, self.sources.chain.as_ref(), &mut self.report);
         Ok(())
     }
 }

@@ -35,6 +35,8 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
             errors.push(mismatch(&name, it.kind, it.own.clone(), &it.value));
         }
         errors.extend(compare_digest_files(&check));
+    } else if let Some(reason) = check.node.stalled() {
+        errors.push(CliError::unexpected(format!("this node {reason}")));
     }
     errors.extend((check.sources.errors.into_iter()).chain(check.sources.minor_errors));
     errors.extend(check.node.save(out).err());
