@@ -49,12 +49,23 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
         items.iter().any(|item| item.is_of_hook),
         "{INTERFACE} is missing; run `cargo xtask api`"
     );
+    let crates: BTreeSet<String> = listings
+        .iter()
+        .filter_map(|(path, _)| path.strip_prefix("api/")?.strip_suffix(".txt"))
+        .map(|name| name.replace('-', "_"))
+        .collect();
     // Types are compared by name, as a re-export has another path.
     let mut types = BTreeSet::new();
     loop {
         let reached = items.iter().filter(|item| item.is_reached(&types));
         // The first path of an item in another crate is its own: it names the type through which the item was reached.
         let paths = reached.flat_map(|item| item.paths.iter().skip(usize::from(!item.is_of_hook)));
+        // A type of a crate without a listing only shares its name with ours, as `prometheus::Collector` does.
+        let paths = paths.filter(|path| {
+            path.split("::")
+                .next()
+                .is_some_and(|name| crates.contains(name))
+        });
         let names = paths.filter_map(|path| path.rsplit("::").next());
         let is_type = |name: &&str| name.starts_with(char::is_uppercase);
         let names: Vec<&str> = names.filter(is_type).collect();
@@ -98,6 +109,14 @@ mod tests {
         assert!(found[0].starts_with("rocksdb::Error: reached"), "{found:?}");
         let bound = "pub trait store::node::Store: rocksdb::db::DBAccess\n";
         assert_eq!(errors(bound).len(), 1);
+    }
+
+    #[test]
+    fn interface_ignores_a_type_that_only_shares_a_foreign_name() {
+        assert_eq!(
+            errors("pub store::Arc::inner: rocksdb::Error\n"),
+            Vec::<String>::new()
+        );
     }
 
     #[test]
