@@ -6,7 +6,10 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::common::{Outcome, TempDir, cleaned, command, fixture_bytes, names, run, temp_dir};
+use crate::common::{
+    Outcome, TempDir, cleaned, command, content_digest, fixture, fixture_bytes, names, run,
+    temp_dir,
+};
 use crate::report::variant;
 use crate::stand_in::StandIn;
 
@@ -539,5 +542,48 @@ fn status_and_watch_notice_a_node_that_stopped_long_ago() {
         node.is("behind", "--reference reference");
         node.watch("db/blob_info_snapshots")
             .refused(1, &["days old"]);
+    }
+}
+
+#[test]
+fn watch_reads_a_spreadsheet_or_names_its_bad_line() {
+    let dir = temp_dir();
+    fs::create_dir(dir.path().join("node")).expect("created");
+    let snapshot = dir.path().join("node/snapshot_epoch_11.bin");
+    fs::copy(fixture("counted.bin"), snapshot).expect("copied");
+    let (right, other) = (content_digest(), "a".repeat(64));
+    let watch = |reference: &str| {
+        fs::write(dir.path().join("reference"), reference).expect("written");
+        let ops = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops");
+        let mut command = cleaned(Command::new(ops.join("blob-snapshot-watch")));
+        command.current_dir(dir.path());
+        command.env("BLOB_SNAPSHOT", env!("CARGO_BIN_EXE_blob-snapshot"));
+        command.envs([
+            ("BLOB_SNAPSHOT_DIR", "node"),
+            ("BLOB_SNAPSHOT_STATE", "state"),
+        ]);
+        run(command.env("BLOB_SNAPSHOT_REFERENCE", "reference"))
+    };
+    for begin in [
+        "sep=,\r\nepoch,digest\r\n",
+        "Digests of Mainnet,\r\n,\r\nepoch,digest\r\n",
+        &format!("# mine\r\n#12,{other}\r\n# 12,{other}\r\n"),
+    ] {
+        let outcome = watch(&format!("{begin}11,{right}\r\n")).exits(0);
+        assert!(
+            outcome.text().contains("as expected"),
+            "{begin}: {}",
+            outcome.text()
+        );
+    }
+    for wrong in [
+        format!("#N/A,{other}"),
+        format!("#NV;{other}"),
+        "Digests 2026".to_owned(),
+    ] {
+        let told = watch(&format!("epoch,digest\n{wrong}\n11,{right}\n"))
+            .exits(2)
+            .stderr;
+        assert!(told.contains("reference, line 2: "), "{told}");
     }
 }

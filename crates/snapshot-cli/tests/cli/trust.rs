@@ -8,8 +8,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::common::{
-    TempDir, cleaned, command, content_digest, counted_digest, fixture, fixture_bytes, run,
-    run_unjudged, temp_dir,
+    TempDir, cleaned, command, counted_digest, fixture, fixture_bytes, run_unjudged, temp_dir,
 };
 
 /// The blob ID of the counted fixture for 10 shards.
@@ -409,49 +408,6 @@ fn a_key_as_the_setup_of_a_node_writes_it_signs_with_a_warning() {
     assert!(told.contains("run `chmod 600 protocol.key`"), "{told}");
     attest(0o666).refused(3, &["chmod 600 protocol.key"]);
     assert!(!attest(0o600).exits(0).stderr.contains("chmod"));
-}
-
-#[test]
-fn a_reference_that_a_spreadsheet_saved_is_read_or_its_line_is_named() {
-    let dir = temp_dir();
-    fs::create_dir(dir.path().join("node")).expect("created");
-    let snapshot = dir.path().join("node/snapshot_epoch_11.bin");
-    fs::copy(fixture("counted.bin"), snapshot).expect("copied");
-    let (right, other) = (content_digest(), "a".repeat(64));
-    let watch = |reference: &str| {
-        fs::write(dir.path().join("reference"), reference).expect("written");
-        let ops = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops");
-        let mut command = cleaned(Command::new(ops.join("blob-snapshot-watch")));
-        command.current_dir(dir.path());
-        command.env("BLOB_SNAPSHOT", env!("CARGO_BIN_EXE_blob-snapshot"));
-        command.envs([
-            ("BLOB_SNAPSHOT_DIR", "node"),
-            ("BLOB_SNAPSHOT_STATE", "state"),
-        ]);
-        run(command.env("BLOB_SNAPSHOT_REFERENCE", "reference"))
-    };
-    for begin in [
-        "sep=,\r\nepoch,digest\r\n",
-        "Digests of Mainnet,\r\n,\r\nepoch,digest\r\n",
-        &format!("# mine\r\n#12,{other}\r\n# 12,{other}\r\n"),
-    ] {
-        let outcome = watch(&format!("{begin}11,{right}\r\n")).exits(0);
-        assert!(
-            outcome.text().contains("as expected"),
-            "{begin}: {}",
-            outcome.text()
-        );
-    }
-    for wrong in [
-        format!("#N/A,{other}"),
-        format!("#NV;{other}"),
-        "Digests 2026".to_owned(),
-    ] {
-        let told = watch(&format!("epoch,digest\n{wrong}\n11,{right}\n"))
-            .exits(2)
-            .stderr;
-        assert!(told.contains("reference, line 2: "), "{told}");
-    }
 }
 
 #[test]
