@@ -147,19 +147,21 @@ pub(super) struct Previous {
 
 impl Previous {
     /// Opens the database in `path`. Tables that will be replaced are left out if they cannot be opened. Adds a warning
-    /// if that is `aggregate_blob_info`.
+    /// if that is `aggregate_blob_info`. Each step is retried once, so that a transient I/O error does not lose marks.
     pub(super) fn open(path: &Path, warnings: &mut Vec<RestoreWarning>) -> Result<Self, OpenError> {
         let manifest = rocksdb_logs::read_manifest(path)?;
         let mut damage = None;
         let mut present = Vec::new();
         for family in replaced().filter_map(|name| manifest.family(name)) {
-            match database::require_family_files(path, family) {
+            let check = || database::require_family_files(path, family);
+            match check().or_else(|_| check()) {
                 Ok(()) => present.push(family.name.as_str()),
                 Err(error) if family.name == AGGREGATE => damage = Some(error),
                 Err(_) => {}
             }
         }
-        let db = match Self::open_families(path, &manifest, &present) {
+        let open = || Self::open_families(path, &manifest, &present);
+        let db = match open().or_else(|_| open()) {
             // One of the tables is damaged. None is needed: without its row, the garbage collector begins anew.
             Err(error) if error.is_verdict() || matches!(error, OpenError::AheadOfLogs { .. }) => {
                 damage = Some(error);
@@ -267,22 +269,26 @@ impl Previous {
         for name in [AGGREGATE, METADATA] {
             let handle = self.db.cf_handle(name).filter(|_| !is_complete);
             let Some(handle) = handle else { continue };
-            let mut rows = self.db.raw_iterator_cf(handle);
-            rows.seek_to_first();
-            // The metadata is large. It is read only if `aggregate_blob_info` may lack rows.
-            is_complete = rows.valid() && !self.is_incomplete;
-            while let Some((key, value)) = rows.item() {
-                // Nodes have no other keys.
-                if let Ok(key) = key.try_into() {
-                    let mut known = known(value);
-                    known.has_metadata |= name == METADATA;
-                    on_blob(&BlobId::new(key), known)?;
+            // A failed scan is retried once, so that a transient read error does not lose marks.
+            for is_retry in [false, true] {
+                let mut rows = self.db.raw_iterator_cf(handle);
+                rows.seek_to_first();
+                let has_rows = rows.valid();
+                while let Some((key, value)) = rows.item() {
+                    // Nodes have no other keys.
+                    if let Ok(key) = key.try_into() {
+                        let mut known = known(value);
+                        known.has_metadata |= name == METADATA;
+                        on_blob(&BlobId::new(key), known)?;
+                    }
+                    rows.next();
                 }
-                rows.next();
-            }
-            if let Err(error) = rows.status() {
-                is_complete = false;
-                warnings.push(unread(name, error.to_string()));
+                let Err(error) = rows.status() else {
+                    // The metadata is large. It is read only if `aggregate_blob_info` may lack rows.
+                    is_complete = has_rows && !self.is_incomplete;
+                    break;
+                };
+                warnings.extend(is_retry.then(|| unread(name, error.to_string())));
             }
         }
         Ok(())
