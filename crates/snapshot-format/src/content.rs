@@ -176,7 +176,11 @@ impl ContentHasher {
     /// correct only if a [`VersionedDecoder`] accepts the file.
     pub fn file(&mut self, bytes: &[u8]) {
         // The decoder that validates the file reports this error to the caller.
-        let _ = self.file.push(bytes, |item| self.sections.item(&item));
+        let _ = self.file.push(
+            bytes,
+            #[inline(always)]
+            |item| self.sections.item(&item),
+        );
     }
 
     /// Takes in the next item of a decoder. The digest depends on [`Item::Version`] too.

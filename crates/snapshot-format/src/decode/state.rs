@@ -301,21 +301,32 @@ impl Machine {
                 .admit(key)
                 .map_err(|previous| not_increasing(reader.location_of(key_at), previous, key))?;
         }
-        let invalid = |source| invalid_value(reader.location_of(value_at), key, source);
         if let Some(table) = table {
             if !self.validated {
-                record::validate(table, value).map_err(invalid)?;
+                record::validate(table, value)
+                    .map_err(|source| invalid_value(reader.location_of(value_at), key, source))?;
             }
             let key = ObjectId::new(*key);
             on_item(Item::Event(Event::Entry(Entry { table, key, value })));
         } else {
-            on_item(Item::Mark(
-                InvalidBlob::decode(BlobId::new(*key), value).map_err(invalid)?,
-            ));
+            mark(key, value, on_item)
+                .map_err(|source| invalid_value(reader.location_of(value_at), key, source))?;
         }
         self.count += 1;
         Ok(())
     }
+}
+
+/// Decodes a mark and passes it on. Inlined, this would slow down the loops over the rows of the three tables.
+#[cold]
+#[inline(never)]
+fn mark(
+    key: &[u8; KEY_LEN],
+    value: &[u8],
+    on_item: &mut impl FnMut(Item<'_>),
+) -> Result<(), ValueError> {
+    on_item(Item::Mark(InvalidBlob::decode(BlobId::new(*key), value)?));
+    Ok(())
 }
 
 // The errors about an entry are made in functions of their own. Inlined, they would make the compiler take every key
