@@ -52,7 +52,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 
 #[derive(Debug, Args)]
 pub(crate) struct BootstrapArgs {
-    /// Database to create or repair [default: storage_path in the node's configuration]
+    /// Database to create or repair [default with --config: the node's storage_path]
     #[arg(long = "db", value_name = "DIR", required_unless_present = "config")]
     db_option: Option<PathBuf>,
     /// The database, from the option or from the configuration.

@@ -78,8 +78,8 @@ pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {
     ArgGroup::new("proof").args(["certified", "expect_blob_id", "expect_blob_id_decimal", "committee"])
 ))]
 pub(crate) struct FetchingArgs {
-    /// Directory, web server, bucket or Walrus aggregator to fetch from; repeat for more mirrors [default with a
-    /// chain: the network's public aggregator]
+    /// Directory, web server, bucket or Walrus aggregator (walrus+https://HOST) to fetch from; repeat for more mirrors
+    /// [default with a chain: the network's public aggregator]
     #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = SOURCE)]
     from: Vec<Location>,
     /// Fetch the snapshot of this epoch only

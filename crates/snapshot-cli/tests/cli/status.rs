@@ -289,6 +289,29 @@ fn status_is_unchecked_if_something_cannot_be_seen() {
 }
 
 #[test]
+fn status_does_not_guess_the_shards_of_an_unreadable_private_chain() {
+    let node = Node::new();
+    node.write("reference", format!("11 {}\n", node.blob_id("11.bin", 10)));
+    let (servers, _) = node.serve(json!({ "epoch": 11, "certified": [], "fail": 3 }));
+    let (object, rpc) = ("ab".repeat(32), &servers.url);
+    let options = format!("--reference reference --system-object 0x{object} --sui-rpc {rpc}");
+    let report = node.is("unchecked", &options);
+    let problem = report["problems"][0].as_str().expect("a problem");
+    assert!(problem.contains(rpc.as_str()), "{problem}");
+    assert!(!problem.contains("\\n"), "{problem}");
+}
+
+#[test]
+fn status_gives_the_next_step_for_a_node_without_snapshots() {
+    let node = Node::new();
+    fs::remove_dir_all(node.dir().join("db/blob_info_snapshots")).expect("removed");
+    node.status("").refused(3, &["bootstrap --config"]);
+    node.write("db/CURRENT", "");
+    let text = node.status("").exits(1).text();
+    assert!(text.contains("next epoch boundary"), "{text}");
+}
+
+#[test]
 fn status_names_each_peer_that_differs_and_ignores_framing() {
     let node = Node::new();
     node.run("convert 11.bin --without-digest -o same-rows.bin")

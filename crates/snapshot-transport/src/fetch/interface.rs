@@ -164,7 +164,7 @@ pub enum FetchError {
     NoSource,
     #[error("no source says that it holds a snapshot that would do{}", Listed(.sources))]
     Nothing { sources: Vec<SourceFailure> },
-    #[error("the chain has no unexpired certified snapshot of an accepted epoch")]
+    #[error("no unexpired certified snapshot of an accepted epoch is available")]
     NotCertified,
     /// No committee is of an epoch that would do.
     #[error("the newest committee is of epoch {given}, so give that of epoch {wanted}")]

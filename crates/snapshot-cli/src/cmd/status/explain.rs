@@ -31,7 +31,7 @@ const OTHER_VERSION: &str = "the three tables are equal, and the format versions
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
 const REPAIR_IF_ROWS: &str = "the rows were not compared; unless only the format version differs, repair the node and keep its slivers:";
 const REPAIR_IF_WRONG: &str =
-    "nothing is certified, so ask more operators; if this node is the wrong one, run:";
+    "no certified snapshot is known, so ask more operators; if this node is the wrong one, run:";
 const DIGEST_ONLY: &str = "a digest does not show whether the rows or the format versions differ: see \
                            docs/operations.md, My digest differs";
 
@@ -159,7 +159,9 @@ impl Explanation<'_> {
                 quoted(&db.unwrap_or(Path::new("DIR")).to_string_lossy())
             );
         }
-        if !args.from.is_empty() || !args.peer.is_empty() {
+        if self.mirrors(chain).is_empty() {
+            command += " --from MIRROR";
+        } else if !args.from.is_empty() || !args.peer.is_empty() {
             for mirror in self.mirrors(chain) {
                 command += &format!(" --from {}", quoted(&mirror.to_string()));
             }

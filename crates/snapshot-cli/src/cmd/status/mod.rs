@@ -45,13 +45,15 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     };
     out.exit = report.status.exit();
     for error in errors {
-        report.problems.push(one_line(&error));
+        // An error of the chain has one line for each full node.
+        let problem = one_line(&error).replace("\\n  ", " ");
+        report.problems.push(problem.clone());
         if signal_behind(&error).is_some() {
             return Err(error);
         } else if report.status == Status::Unchecked {
             out.error(&error.exiting(Exit::Unusable));
         } else {
-            out.warn(one_line(&error));
+            out.warn(problem);
         }
     }
     let written = write_metrics(&args, &report, out);

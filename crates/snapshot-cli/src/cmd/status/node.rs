@@ -46,7 +46,11 @@ impl Node {
     pub(super) fn open(dir: &Path, state_dir: PathBuf, sources: &Sources) -> Result<Self> {
         let mut present = list(dir).map_err(|error| {
             let context = format!("cannot read the snapshots in {}", dir.display());
-            let advice = "name blob_info_snapshots in the storage path, and run as the node's user";
+            let advice = if error.kind() == ErrorKind::NotFound {
+                "check the path and that the disk is mounted; on a new disk, run `blob-snapshot bootstrap --config FILE`"
+            } else {
+                "name blob_info_snapshots in the storage path, and run as the node's user"
+            };
             (CliError::new("snapshot", error).context(context)).advise(advice)
         })?;
         let last = sources.last_possible_epoch();

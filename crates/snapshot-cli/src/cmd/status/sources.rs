@@ -55,7 +55,11 @@ impl Sources {
                 let name = path.display();
                 out.warn(format_args!("{name} has no digest, so nothing is compared"));
             }
-            all.claims.extend(claims);
+            // A blob ID depends on the number of shards, which only the chain can tell for a private network.
+            let is_private = (all.chain.as_ref()).is_some_and(|it| it.aggregator().is_none());
+            let knows_shards = all.state.is_some() || !is_private;
+            let is_comparable = |claim: &Claim| knows_shards || !matches!(claim.id, Id::Blob(..));
+            all.claims.extend(claims.into_iter().filter(is_comparable));
             all.errors.extend(errors);
         }
         let last = all.last_possible_epoch();

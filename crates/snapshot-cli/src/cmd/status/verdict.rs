@@ -14,6 +14,8 @@ use super::sources::Sources;
 use crate::error::{CliError, Result};
 use crate::output::Output;
 
+const NO_SNAPSHOT: &str = "this is normal after a bootstrap or repair, until the running node reaches its next epoch boundary";
+
 pub(super) struct Check<'a> {
     pub(super) args: &'a StatusArgs,
     pub(super) node: Node,
@@ -59,6 +61,7 @@ impl<'a> Check<'a> {
         self.report.epoch = self.node.newest();
         let Some(newest) = self.report.epoch else {
             self.report.reason = "this node is behind: it has no snapshot".to_owned();
+            self.report.advice = Some(NO_SNAPSHOT);
             return Ok(Status::Behind);
         };
         self.update(newest, out)?;
