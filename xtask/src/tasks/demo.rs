@@ -20,11 +20,12 @@ const FILES: &str = "golden-vectors/v1/accept";
 
 /// Selects the commands for files, which are built first, so that a new user has something to see after two minutes.
 ///
-/// The selected packages decide with which features dependencies are compiled. These two give RocksDB the features that
-/// it has in the whole workspace, so that `cargo xtask test` does not compile it again.
-const WITHOUT_DATABASE: [&str; 4] = [
+/// The selected packages decide with which features dependencies are compiled. These give dependencies the features that
+/// they have in the second build, and RocksDB the features that it has in the whole workspace, so nothing is compiled twice.
+const WITHOUT_DATABASE: [&str; 5] = [
     "--package=snapshot-cli",
     "--package=lab",
+    "--package=snapshot-transport",
     "--no-default-features",
     "--bin=blob-snapshot",
 ];
