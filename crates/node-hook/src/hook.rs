@@ -260,7 +260,7 @@ impl SnapshotHook {
     /// collection and before the epoch change is executed, with event processing blocked.
     ///
     /// The call returns when the checkpoint or view is taken or the time limit is over. Failures are logged and counted,
-    /// and the epoch goes on. The snapshot has format version 1.
+    /// and the epoch continues. The snapshot has format version 1.
     pub async fn on_epoch_boundary(&self, boundary: EpochBoundary) -> Outcome {
         let version = FormatVersion::V1;
         self.on_epoch_boundary_versioned(boundary, version).await

@@ -65,7 +65,7 @@ impl Samples {
         percentile(&self.wall_seconds, 0.5)
     }
 
-    /// The number of processors that were busy during a run.
+    /// The number of CPUs that were busy during a run.
     pub fn busy(&self) -> f64 {
         percentile(&self.cpu_seconds, 0.5) / self.median()
     }

@@ -105,7 +105,7 @@ impl Tables {
         self.write(batch)
     }
 
-    /// Records that the slivers of a blob have yet to be fetched. Only the length of the value is that of a real node.
+    /// Records that the slivers of a blob have yet to be fetched. Only the length of the value matches a real node.
     pub(crate) fn add_pending(&self, blob_id: &BlobId) -> Result<(), NodeError> {
         self.put(PENDING_RECOVER_BLOBS, blob_id.as_ref(), &[0; 13])
     }

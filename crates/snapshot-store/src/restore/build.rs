@@ -63,7 +63,7 @@ impl<'a> Marks<'a> {
     }
 }
 
-/// What one thread or all threads wrote.
+/// The output of one thread, or of all threads.
 #[derive(Debug, Default)]
 pub(super) struct Written {
     pub(super) files: Vec<SstFile>,

@@ -84,7 +84,7 @@ impl<'a> WorkingCopy<'a> {
         link_default_family(self.target, &self.path, &self.manifest)
             .map_err(cannot("read", self.target))?;
         let database = Database::open_with_logs(&self.path, self.target, &ColumnFamily::ALL)?;
-        // With more threads than processors, some scan while others wait for the disk.
+        // With more threads than CPUs, some scan while others wait for the disk.
         let options = CreateOptions {
             threads: NonZeroUsize::new(MAX_THREADS),
             ..CreateOptions::default()

@@ -152,7 +152,7 @@ impl Plan {
 
     /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps requesting the slivers
     /// of invalid blobs, and may not become active as long as such blobs exist. Without a
-    /// [complete](InvalidBlobs::is_complete) list, its snapshots of version 2 will differ from those of other nodes.
+    /// [complete](InvalidBlobs::is_complete) list, its version 2 snapshots will differ from other nodes' snapshots.
     ///
     /// A snapshot of version 2 has all marks itself, so the list is ignored.
     #[must_use]

@@ -1,4 +1,4 @@
-//! What a restore will do, and what prevents it. The checks of the snapshot and the estimate of disk space are here;
+//! The plan of a restore, and its obstacles. The checks of the snapshot and the estimate of disk space are here;
 //! the checks of the database are in `target`.
 
 use std::mem;
