@@ -23,13 +23,9 @@ const SLICE: usize = 256 * 1024;
 
 /// Keys and encoded values, in key order.
 fn generate() -> Vec<([u8; 32], Vec<u8>)> {
-    let mut rows = Rows::new(&BenchPlan {
-        rows: ROWS,
-        seed: 1,
-        unmerged_share: 0.0,
-    });
-    let rows = (0..ROWS).map(|number| rows.row(number));
-    rows.map(|row| (row.key, row.compacted_value(TABLE).expect("all are")))
+    let mut rows = Rows::new(&BenchPlan::new(ROWS, 1));
+    let rows = (0..ROWS).map(|number| rows.row(TABLE, number));
+    rows.map(|row| (row.key, row.compacted_value().expect("all are")))
         .collect()
 }
 

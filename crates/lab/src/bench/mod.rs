@@ -128,9 +128,8 @@ impl Bench {
         let scratch = self.dir.join("scratch");
         remove(&scratch)?;
         let plan = BenchPlan {
-            rows: rows.max(1),
-            seed: 5,
             unmerged_share,
+            ..BenchPlan::new(rows.max(1), 5)
         };
         Ok(make_bench_db(&scratch, &plan)?.database)
     }

@@ -1,26 +1,32 @@
-//! Makes large databases quickly, for benchmarks, without processing events.
+//! Creates large databases for benchmarks quickly, without processing events. The databases pass `check`.
 //!
-//! Every row is a function of the seed and its number, so threads make SST files in parallel and keep nothing in memory.
+//! Every row is a function of the seed and its number, so threads write SST files in parallel.
 
 use std::path::{Path, PathBuf};
-use std::thread;
+use std::{fs, thread};
 
-use anyhow::{Result, ensure};
-use node_tables::merge::{ChangeInfo, ChangeType, PooledInfo, StoragePoolOperand, merge};
-use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
+use anyhow::{Context as _, Result, ensure};
+use node_tables::merge::{
+    BlobInfoOperand, ChangeInfo, ChangeType, PooledInfo, StoragePoolOperand, merge,
+};
+use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY, NodeStatus};
 use rand::{RngCore as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rocksdb::{IngestExternalFileOptions, SstFileWriter, WriteBatch};
+use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter, WriteBatch};
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, PerTable, Table, TransactionDigest};
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::options;
 
-use crate::node::families::Tuning;
+use crate::node::families::{self, Tuning};
 use crate::node::make_db::{DATABASE, take_empty_dir};
+use crate::node::shards::ShardStatus;
 use crate::node::storage::Storage;
-use crate::node::tables::Tables;
+use crate::node::tables::{NodeDb, Tables};
 use crate::node::writes::{of_object, of_pooled_object};
+
+/// The epoch that has just started: all objects were registered before it, and end after it.
+pub const EPOCH: Epoch = Epoch(21);
 
 const ROWS_PER_FILE: u64 = 500_000;
 
@@ -29,15 +35,18 @@ const ROUNDS: u64 = 4;
 
 const BATCH: usize = 1000;
 
-/// Rows of `per_object_blob_info` for each pooled object, and for each storage pool.
+/// Rows of `per_object_blob_info` for each pooled object, and pooled objects for each storage pool.
 const ROWS_PER_POOLED: u64 = 20;
-const ROWS_PER_POOL: u64 = 1000;
+const POOLED_PER_POOL: u64 = 50;
+
+/// One blob in this many is invalid.
+const BLOBS_PER_INVALID: u64 = 10_000;
+
+/// A large node has more table files than a process may open.
+const MAX_OPEN_FILES: i32 = 256;
 
 /// 32-bit words of the ChaCha stream that one row takes.
 const WORDS_PER_ROW: u128 = 32;
-
-/// Objects are registered in the epochs from 1 to this one.
-const LAST_REGISTRATION: u32 = 20;
 
 /// Each object is certified in the epoch in which it is registered.
 pub(crate) const LIFE: [ChangeType; 2] = [ChangeType::Register, ChangeType::Certify];
@@ -54,6 +63,34 @@ pub struct BenchPlan {
     /// one on top of a compacted value
     #[arg(long, default_value_t = 0.0)]
     pub unmerged_share: f64,
+    /// Number of shards, each with five column families; a large node has 100
+    #[arg(long, default_value_t = 0)]
+    pub shards: u16,
+    /// Number of table files with slivers, spread over the shards; a large node has 50000
+    #[arg(long, default_value_t = 0)]
+    pub sliver_files: usize,
+}
+
+impl BenchPlan {
+    /// A compacted database without shards.
+    pub const fn new(rows: u64, seed: u64) -> Self {
+        Self {
+            rows,
+            seed,
+            unmerged_share: 0.0,
+            shards: 0,
+            sliver_files: 0,
+        }
+    }
+
+    const fn counts(&self) -> PerTable<u64> {
+        let pooled = self.rows / ROWS_PER_POOLED;
+        PerTable {
+            per_object_blob_info: self.rows,
+            per_object_pooled_blob_info: pooled,
+            storage_pool_info: pooled.div_ceil(POOLED_PER_POOL),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -65,10 +102,11 @@ pub struct BenchDb {
     pub unmerged_rows: u64,
     pub tables: PerTable<u64>,
     pub seed: u64,
+    /// Does not include the shards.
     pub storage: Storage,
 }
 
-/// Makes a database in `dir`, which must be empty or missing. After an error, the files made so far stay.
+/// Creates a database in `dir`, which must be empty or missing. After an error, the files written so far stay.
 pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
     let share = plan.unmerged_share;
     ensure!(
@@ -76,84 +114,161 @@ pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
         "the share of unmerged rows must be from 0 to 1, got {share}"
     );
     ensure!(plan.rows > 0, "the number of rows must be at least 1");
+    ensure!(
+        plan.shards > 0 || plan.sliver_files == 0,
+        "sliver files need at least one shard; add --shards"
+    );
     take_empty_dir(dir)?;
     let tuning = Tuning {
         auto_compaction: false,
         ..Tuning::default()
     };
     let tables = Tables::open(&dir.join(DATABASE), tuning)?;
-    let counts = PerTable {
-        per_object_blob_info: plan.rows,
-        per_object_pooled_blob_info: plan.rows / ROWS_PER_POOLED,
-        storage_pool_info: plan.rows / ROWS_PER_POOL,
-    };
-    let scratch = tempfile::tempdir_in(dir)?;
-    for (number, (table, &rows)) in (0..).zip(counts.iter()) {
-        // With a seed for each table, no blob is in two of them.
-        let seed = plan.seed ^ number << 32;
-        let plan = BenchPlan {
-            rows,
-            seed,
-            ..*plan
-        };
-        ingest_compacted(&tables, table, &plan, scratch.path())?;
+    let counts = plan.counts();
+    for (table, &rows) in counts.iter() {
+        ingest(&tables, table.into(), rows, plan, |rows, number| {
+            let row = rows.row(table, number);
+            Some((row.key, row.compacted_value()?))
+        })?;
     }
+    ingest_aggregate(&tables, plan)?;
     let unmerged_rows = write_unmerged(&tables, plan)?;
     write_cursor(&tables, plan)?;
+    tables.set_status(NodeStatus::Active)?;
     tables.flush(tables.families())?;
-    Ok(BenchDb {
+    let created = BenchDb {
         database: tables.path().to_path_buf(),
         rows: plan.rows,
         unmerged_rows,
         tables: counts,
         seed: plan.seed,
         storage: Storage::of(&tables)?,
+    };
+    drop(tables);
+    if plan.shards > 0 {
+        add_shards(&created.database, plan.shards, plan.sliver_files)?;
+    }
+    Ok(created)
+}
+
+/// Fills `family` with compacted files. `entry` returns the key and value for each number below `count`, in key order.
+fn ingest(
+    tables: &Tables,
+    family: ColumnFamily,
+    count: u64,
+    plan: &BenchPlan,
+    entry: impl Fn(&mut Rows, u64) -> Option<([u8; 32], Vec<u8>)> + Sync,
+) -> Result<()> {
+    let scratch = tempfile::tempdir_in(tables.path())?;
+    let write_file = |first: u64| -> Result<Option<PathBuf>> {
+        let mut rows = Rows::new(plan);
+        let mut entries = (first..count.min(first + ROWS_PER_FILE))
+            .filter_map(|number| entry(&mut rows, number))
+            .peekable();
+        // RocksDB cannot write an empty file.
+        if entries.peek().is_none() {
+            return Ok(None);
+        }
+        let path = scratch.path().join(format!("{first}.sst"));
+        let options = options::writer_options(family, &MergeFailures::new());
+        write_sst(&path, &options, entries)?;
+        Ok(Some(path))
+    };
+    let files = thread::scope(|scope| {
+        let threads: Vec<_> = (0..count)
+            .step_by(ROWS_PER_FILE as usize)
+            .map(|first| scope.spawn(move || write_file(first)))
+            .collect();
+        threads
+            .into_iter()
+            .filter_map(|thread| thread.join().expect("a writer does not panic").transpose())
+            .collect::<Result<_>>()
+    })?;
+    move_into(tables.database(), family.name(), files)
+}
+
+fn write_sst(
+    path: &Path,
+    options: &Options,
+    entries: impl IntoIterator<Item = ([u8; 32], Vec<u8>)>,
+) -> Result<()> {
+    let mut writer = SstFileWriter::create(options);
+    writer.open(path)?;
+    for (key, value) in entries {
+        writer.put(key, value)?;
+    }
+    Ok(writer.finish()?)
+}
+
+fn move_into(db: &NodeDb, family: &str, files: Vec<PathBuf>) -> Result<()> {
+    if files.is_empty() {
+        return Ok(());
+    }
+    let mut options = IngestExternalFileOptions::default();
+    options.set_move_files(true);
+    let family = db.cf_handle(family).context("a column family is missing")?;
+    Ok(db.ingest_external_file_cf_opts(&family, &options, files)?)
+}
+
+/// Writes `aggregate_blob_info`. Each object has a different blob. Sorting the blobs takes 48 bytes of memory for each.
+fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
+    let mut rows = Rows::new(plan);
+    let mut blobs = Vec::new();
+    for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
+        for number in 0..plan.counts()[table] {
+            blobs.push((rows.row(table, number).info.blob_id, table, number));
+        }
+    }
+    blobs.sort_unstable_by_key(|&(blob_id, ..)| blob_id);
+    let family = ColumnFamily::AggregateBlobInfo;
+    ingest(tables, family, blobs.len() as u64, plan, |rows, index| {
+        let (blob_id, table, number) = blobs[index as usize];
+        let is_invalid = index % BLOBS_PER_INVALID == 0;
+        let value = rows.row(table, number).aggregate_value(is_invalid);
+        Some((*blob_id.as_bytes(), value))
     })
 }
 
-fn ingest_compacted(tables: &Tables, table: Table, plan: &BenchPlan, dir: &Path) -> Result<()> {
-    let made = thread::scope(|scope| {
-        let write = |file| scope.spawn(move || write_sst(table, plan, file, dir));
-        let files = 0..plan.rows.div_ceil(ROWS_PER_FILE);
-        let threads: Vec<_> = files.map(write).collect();
-        let made = threads.into_iter().map(|thread| {
-            let made = thread.join();
-            made.expect("a writer does not panic")
-        });
-        made.collect::<Result<Vec<_>>>()
-    })?;
-    let made: Vec<PathBuf> = made.into_iter().flatten().collect();
-    if !made.is_empty() {
-        let mut options = IngestExternalFileOptions::default();
-        options.set_move_files(true);
-        let family = tables.family(table.name())?;
-        let database = tables.database();
-        database.ingest_external_file_cf_opts(&family, &options, made)?;
+/// Adds active shards to the closed database in `path`, which has none, and spreads `files` table files over their sliver
+/// families. Each file holds one small sliver, since no command reads slivers.
+pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
+    let mut options = Options::default();
+    options.create_missing_column_families(true);
+    options.set_max_open_files(MAX_OPEN_FILES);
+    let tuning = Tuning {
+        auto_compaction: false,
+        ..Tuning::default()
+    };
+    let descriptors = families::descriptors(tuning, &(0..shards).collect(), &MergeFailures::new());
+    let db = NodeDb::open_cf_descriptors(&options, path, descriptors)?;
+    let mut sliver_families = Vec::new();
+    for [primary, secondary, status, ..] in (0..shards).map(families::of_shard) {
+        let status = db.cf_handle(&status).context("a shard has no status")?;
+        db.put_cf(&status, b"", [ShardStatus::Active as u8])?;
+        db.flush_cf(&status)?;
+        sliver_families.extend([primary, secondary]);
+    }
+
+    // RocksDB syncs each file that it writes, so one file is written for each key, and copied for the other families.
+    let scratch = tempfile::tempdir_in(path)?;
+    let mut copies = vec![Vec::new(); sliver_families.len()];
+    let template = scratch.path().join("template.sst");
+    for number in 0..files {
+        let family = number % copies.len();
+        if family == 0 {
+            let mut key = [0; 32];
+            key[..8].copy_from_slice(&(number as u64).to_be_bytes());
+            write_sst(&template, &options, [(key, key.to_vec())])?;
+        }
+        let copy = scratch.path().join(format!("{number}.sst"));
+        fs::copy(&template, &copy)?;
+        copies[family].push(copy);
+    }
+    rustix::fs::syncfs(fs::File::open(path)?)?;
+    for (family, copies) in sliver_families.iter().zip(copies) {
+        move_into(&db, family, copies)?;
     }
     Ok(())
-}
-
-/// Writes one SST file, unless none of its rows has a compacted value.
-fn write_sst(table: Table, plan: &BenchPlan, file: u64, dir: &Path) -> Result<Option<PathBuf>> {
-    let mut rows = Rows::new(plan);
-    let numbers = file * ROWS_PER_FILE..plan.rows.min((file + 1) * ROWS_PER_FILE);
-    let values = numbers.filter_map(|number| {
-        let row = rows.row(number);
-        Some((row.key, row.compacted_value(table)?))
-    });
-    let mut values = values.peekable();
-    if values.peek().is_none() {
-        return Ok(None);
-    }
-    let options = options::writer_options(table.into(), &MergeFailures::new());
-    let path = dir.join(format!("{table}-{file}.sst"));
-    let mut writer = SstFileWriter::create(&options);
-    writer.open(&path)?;
-    for (key, value) in values {
-        writer.put(key, value)?;
-    }
-    writer.finish()?;
-    Ok(Some(path))
 }
 
 /// Writes the operands of the unmerged rows into files of level 0, and returns how many rows that are.
@@ -166,9 +281,9 @@ fn write_unmerged(tables: &Tables, plan: &BenchPlan) -> Result<u64> {
         let mut rows = Rows::new(plan);
         let mut batch = WriteBatch::default();
         for number in (round..plan.rows).step_by(ROUNDS as usize) {
-            let row = rows.row(number);
+            let row = rows.row(Table::PerObjectBlobInfo, number);
             unmerged += u64::from(row.unmerged > 0);
-            let life = row.life(Table::PerObjectBlobInfo);
+            let life = row.life();
             for operand in life.iter().skip(LIFE.len() - row.unmerged) {
                 batch.merge_cf(&tables.family(table)?, row.key, operand);
             }
@@ -186,21 +301,24 @@ fn write_cursor(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     let (family, latest) = (ColumnFamily::LatestHandledEventIndex.name(), events - 1);
     let key = LATEST_HANDLED_EVENT_INDEX_KEY;
     tables.put(family, key, &latest.to_le_bytes())?;
-    let last = Rows::new(plan).row(plan.rows - 1);
+    let last = Rows::new(plan).row(Table::PerObjectBlobInfo, plan.rows - 1);
     Ok(tables.advance_cursor(last.info.status_event, events)?)
 }
 
 pub struct Rows {
     rng: ChaCha8Rng,
-    rows: u64,
+    counts: PerTable<u64>,
     /// The share of unmerged rows, of 2^32.
     unmerged: u64,
 }
 
-/// A row of a certified object.
+/// A row of a certified object, or of a storage pool.
 pub struct Row {
     pub key: [u8; 32],
+    table: Table,
     info: ChangeInfo,
+    /// The pool of a pooled object.
+    pool: Option<ObjectId>,
     /// How many of the changes in [`LIFE`], counted from the last, are merge operands in level 0.
     unmerged: usize,
 }
@@ -209,21 +327,28 @@ impl Rows {
     pub fn new(plan: &BenchPlan) -> Self {
         Self {
             rng: ChaCha8Rng::seed_from_u64(plan.seed),
-            rows: plan.rows,
+            counts: plan.counts(),
             unmerged: (plan.unmerged_share * 2_f64.powi(32)) as u64,
         }
     }
 
-    /// The row with this number; keys ascend with the numbers.
-    pub fn row(&mut self, number: u64) -> Row {
-        self.rng.set_word_pos(u128::from(number) * WORDS_PER_ROW);
-        let key = self.key(number);
+    /// The row of `table` with this number; keys ascend with the numbers.
+    pub fn row(&mut self, table: Table, number: u64) -> Row {
+        let pool = (table == Table::PerObjectPooledBlobInfo).then(|| {
+            let pool = number % self.counts.storage_pool_info;
+            ObjectId::new(self.row(Table::StoragePoolInfo, pool).key)
+        });
+        // Each table has a separate part of the stream, so no blob is in two tables.
+        let position = (table as u128) << 48 | u128::from(number);
+        self.rng.set_word_pos(position * WORDS_PER_ROW);
+        let key = self.key(number, self.counts[table]);
         let blob_id = BlobId::new(self.bytes());
         let tx_digest = TransactionDigest::new(self.bytes());
-        let epoch = 1 + self.rng.next_u32() % LAST_REGISTRATION;
-        let end_epoch = 1 + LAST_REGISTRATION + self.rng.next_u32() % 40;
+        let epoch = 1 + self.rng.next_u32() % (EPOCH.0 - 1);
+        let end_epoch = 1 + EPOCH.0 + self.rng.next_u32() % 40;
         let dice = self.rng.next_u32();
-        let is_unmerged = u64::from(self.rng.next_u32()) < self.unmerged;
+        let is_unmerged =
+            table == Table::PerObjectBlobInfo && u64::from(self.rng.next_u32()) < self.unmerged;
         let info = ChangeInfo {
             blob_id,
             deletable: dice & 1 == 0,
@@ -237,16 +362,18 @@ impl Rows {
         let operands = if dice & 2 == 0 { 1 } else { 2 };
         Row {
             key,
+            table,
             info,
+            pool,
             unmerged: if is_unmerged { operands } else { 0 },
         }
     }
 
     /// The space of keys is divided evenly between the rows, and each row has a random key in its part.
-    fn key(&mut self, number: u64) -> [u8; 32] {
+    fn key(&mut self, number: u64, rows: u64) -> [u8; 32] {
         let mut key = self.bytes();
         let jitter = u128::from(self.rng.next_u64());
-        let start = |number: u128| (number << 64) / u128::from(self.rows.max(1));
+        let start = |number: u128| (number << 64) / u128::from(rows.max(1));
         let from = start(number.into());
         let part = start(u128::from(number) + 1) - from;
         // This is below 2^64, where the last part ends.
@@ -263,41 +390,53 @@ impl Rows {
 }
 
 impl Row {
-    /// The row's value in compacted files, if it has one there. Only `per_object_blob_info` has unmerged rows.
-    pub fn compacted_value(&self, table: Table) -> Option<Vec<u8>> {
-        let mut life = self.life(table);
-        if table == Table::PerObjectBlobInfo {
-            life.truncate(LIFE.len() - self.unmerged);
-        }
-        let merged = || merge(table.into(), None, life.iter().map(Vec::as_slice));
-        (!life.is_empty()).then(|| merged().expect("the operands fit"))
+    /// The row's value in compacted files, if it has one there.
+    pub fn compacted_value(&self) -> Option<Vec<u8>> {
+        let mut life = self.life();
+        life.truncate(life.len() - self.unmerged);
+        (!life.is_empty()).then(|| merged(self.table.into(), &life))
+    }
+
+    /// The value of this object's blob in `aggregate_blob_info`.
+    fn aggregate_value(&self, is_invalid: bool) -> Vec<u8> {
+        let life = LIFE.map(|change| match self.pooled_info() {
+            Some(info) => of_pooled_object(change, info).1,
+            None => of_object(change, self.info).1,
+        });
+        let mark = is_invalid.then_some(BlobInfoOperand::MarkInvalid {
+            epoch: self.info.epoch,
+            status_event: self.info.status_event,
+        });
+        let operands: Vec<_> = life.iter().chain(&mark).map(|it| it.encode()).collect();
+        merged(ColumnFamily::AggregateBlobInfo, &operands)
+    }
+
+    fn pooled_info(&self) -> Option<PooledInfo> {
+        Some(PooledInfo {
+            blob_id: self.info.blob_id,
+            epoch: self.info.epoch,
+            storage_pool_id: self.pool?,
+            status_event: self.info.status_event,
+        })
     }
 
     /// All merge operands of the row, the oldest first.
-    fn life(&self, table: Table) -> Vec<Vec<u8>> {
-        let info = self.info;
-        match table {
-            Table::PerObjectBlobInfo => {
-                let operands = LIFE.map(|change| of_object(change, info).0);
-                operands.map(|operand| operand.encode()).into()
-            }
-            Table::PerObjectPooledBlobInfo => {
-                let info = PooledInfo {
-                    blob_id: info.blob_id,
-                    epoch: info.epoch,
-                    storage_pool_id: ObjectId::new([info.epoch.0 as u8; 32]),
-                    status_event: info.status_event,
-                };
-                let operands = LIFE.map(|change| of_pooled_object(change, info).0);
-                operands.map(|operand| operand.encode()).into()
-            }
-            Table::StoragePoolInfo => {
-                let operand = StoragePoolOperand::Create {
-                    start_epoch: info.epoch,
-                    end_epoch: info.end_epoch,
-                };
-                vec![operand.encode()]
-            }
+    fn life(&self) -> Vec<Vec<u8>> {
+        if self.table == Table::StoragePoolInfo {
+            let operand = StoragePoolOperand::Create {
+                start_epoch: self.info.epoch,
+                end_epoch: self.info.end_epoch,
+            };
+            return vec![operand.encode()];
         }
+        let operand = |change| match self.pooled_info() {
+            Some(info) => of_pooled_object(change, info).0.encode(),
+            None => of_object(change, self.info).0.encode(),
+        };
+        LIFE.map(operand).into()
     }
+}
+
+fn merged(family: ColumnFamily, operands: &[Vec<u8>]) -> Vec<u8> {
+    merge(family, None, operands.iter().map(Vec::as_slice)).expect("the operands are valid")
 }

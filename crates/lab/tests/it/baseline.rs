@@ -15,9 +15,8 @@ const ROWS: u64 = 12_345;
 /// A database in `dir`, with this share of unmerged rows.
 fn make(dir: &Path, rows: u64, unmerged_share: f64) -> BenchDb {
     let plan = BenchPlan {
-        rows,
-        seed: 5,
         unmerged_share,
+        ..BenchPlan::new(rows, 5)
     };
     make_bench_db(dir, &plan).expect("made")
 }

@@ -2,17 +2,16 @@
 
 use std::path::Path;
 
-use lab::node::bench_db::{BenchDb, BenchPlan, make_bench_db};
+use lab::node::bench_db::{BenchDb, BenchPlan, EPOCH, make_bench_db};
 use node_tables::ColumnFamily;
+use snapshot_file::Progress;
 use snapshot_format::PerObjectBlobInfo;
+use snapshot_store::check::{CheckOptions, check};
+use snapshot_store::{Database, OpenOptions};
 
 use crate::support::{Rows, dir, dump, tables};
 
-const PLAN: BenchPlan = BenchPlan {
-    rows: 10_000,
-    seed: 1,
-    unmerged_share: 0.0,
-};
+const PLAN: BenchPlan = BenchPlan::new(10_000, 1);
 
 fn make(path: &Path, plan: &BenchPlan) -> (BenchDb, Rows) {
     let made = make_bench_db(path, plan).expect("a database");
@@ -43,6 +42,67 @@ fn all_rows_are_there_certified_and_compacted() {
         (PLAN.rows, 0)
     );
     assert_eq!(made.storage.total().wal_entries, 0);
+}
+
+#[test]
+fn bench_db_passes_check() {
+    for (rows, unmerged_share) in [(1, 0.0), (20, 0.0), (10_000, 0.0), (10_000, 0.25)] {
+        let dir = dir();
+        let plan = BenchPlan {
+            rows,
+            unmerged_share,
+            shards: 2,
+            sliver_files: 9,
+            ..PLAN
+        };
+        let made = make_bench_db(dir.path(), &plan).expect("a database");
+        let database = Database::open_column_families(
+            &made.database,
+            &ColumnFamily::ALL,
+            &OpenOptions::default(),
+        )
+        .expect("the database opens");
+        let options = CheckOptions {
+            epoch: Some(EPOCH),
+            scratch: dir.path().to_path_buf(),
+        };
+        let report = check(&database, &options, &Progress::new(), |it| panic!("{it}"))
+            .expect("the tables are readable");
+        assert_eq!(report.rows, made.tables);
+        assert_eq!(report.aggregate_rows, rows + rows / 20);
+        assert_eq!(report.invalid_rows, report.aggregate_rows.div_ceil(10_000));
+    }
+}
+
+#[test]
+fn bench_db_has_the_requested_shards_and_files() {
+    let dir = dir();
+    let plan = BenchPlan {
+        shards: 3,
+        sliver_files: 20,
+        ..PLAN
+    };
+    let tables = tables(
+        &make_bench_db(dir.path(), &plan)
+            .expect("a database")
+            .database,
+    );
+    let families = tables.families();
+    assert_eq!(
+        families
+            .iter()
+            .filter(|it| it.starts_with("shard-"))
+            .count(),
+        15
+    );
+    let files = tables.database().live_files().expect("a list of files");
+    let count = |suffix| {
+        files
+            .iter()
+            .filter(|it| it.column_family_name.ends_with(suffix))
+            .count()
+    };
+    assert_eq!((count("-slivers"), count("/status")), (20, 3));
 }
 
 #[test]
