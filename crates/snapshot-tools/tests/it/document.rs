@@ -1,11 +1,14 @@
 //! The JSON document of a fingerprint: its size, reading it back, and errors.
 
 use serde_json::{Value, json};
-use snapshot_format::Table;
-use snapshot_tools::fingerprint::{DocumentError, Fingerprint, Focus, MAX_DOCUMENT, Part};
+use snapshot_format::{Digest, ObjectId, PerTable, Table};
+use snapshot_tools::fingerprint::{
+    DocumentError, Fingerprint, Focus, InputKind, MAX_DOCUMENT, MOST_KEYS, Part, Prefix,
+    RangeDigest, RangePrint, RowPrint, ShortDigest, SubRange, TablePrint, VersionedFingerprint,
+};
 
 use crate::changes::try_document;
-use crate::support::{Tables, document, fingerprint};
+use crate::support::{Tables, document, fingerprint, sealed_header};
 
 /// The permitted size of a document, in bytes.
 const SMALL: usize = 16 * 1024;
@@ -43,26 +46,51 @@ fn documents_are_small_and_read_back() {
     }
 }
 
+/// The two candidates for the largest document: every table has 100 million rows, or as many as are listed by key.
 #[test]
-fn the_largest_document_is_small_too() {
-    // Change the counts to a hundred million rows in each table, evenly distributed.
-    let print = fingerprint(&Tables::at_boundary(12, 60_000).counted(), Focus::All);
-    let mut value: Value = serde_json::from_slice(&document(&print)).expect("JSON");
-    for table in Table::ALL {
-        let range = &mut value["tables"][table.name()]["range"];
-        let Some(counts) = range["counts"].as_array_mut() else {
-            continue;
+fn document_size_is_bounded_in_the_worst_case() {
+    let range = |byte| SubRange {
+        byte,
+        rows: 390_625,
+        digest: ShortDigest([0xff; 4]),
+    };
+    let key = |byte| RowPrint {
+        key: ObjectId::new([byte; 32]),
+        digest: ShortDigest([0xff; 8]),
+    };
+    let most_keys = MOST_KEYS as u8;
+    for (rows, part) in [
+        (100_000_000, Part::Ranges((0..=255).map(range).collect())),
+        (
+            most_keys.into(),
+            Part::Keys((0..most_keys).map(key).collect()),
+        ),
+    ] {
+        let digest = RangeDigest([0xff; 32]);
+        let range = Some(RangePrint {
+            prefix: Prefix::EMPTY,
+            rows,
+            digest,
+            part,
+        });
+        let table = TablePrint {
+            rows,
+            digest,
+            range,
         };
-        for count in counts.iter_mut() {
-            *count = json!(390_625);
+        for (marks, limit) in [(None, SMALL), (Some(table.clone()), 18 * 1024)] {
+            let tables =
+                snapshot_tools::table::Tables::new(PerTable::from_fn(|_| table.clone()), marks);
+            let input = "/opt/walrus/db/blob_info_snapshots/snapshot_epoch_1000.bin".to_owned();
+            let mut print =
+                VersionedFingerprint::new(input, InputKind::File, sealed_header(), tables);
+            print.digests.sealed = Some(Digest(u64::MAX));
+            print.digests.counted = Some(Digest(u64::MAX));
+            let bytes = serde_json::to_vec(&print).expect("JSON");
+            assert_eq!(VersionedFingerprint::parse(&bytes).expect("valid"), print);
+            assert!(bytes.len() < limit, "{rows} rows: {} bytes", bytes.len());
         }
-        range["digests"] = json!("A".repeat(256 * 4 * 4 / 3 + 1));
     }
-    assert!(
-        value.to_string().len() < SMALL,
-        "{}",
-        value.to_string().len()
-    );
 }
 
 #[test]
