@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dozen_files_are_compiled_as_one() {
+    fn unity_build_joins_files_unless_turned_off() {
         let sh = Shell::new().unwrap();
         let dir = sh.create_temp_dir().unwrap();
         sh.change_dir(dir.path());
@@ -79,6 +79,8 @@ mod tests {
             compile.run().unwrap();
         }
         cmd!(sh, "{compiler} a.o b.o").run().unwrap();
+        let alone = cmd!(sh, "{compiler} -c rocksdb/b.cc").ignore_stderr();
+        assert!(alone.env("XTASK_PLAIN_CXX", "1").run().is_err());
     }
 
     #[test]
