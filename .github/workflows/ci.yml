@@ -3,8 +3,8 @@ name: CI
 on:
   push:
     branches: [main]
-    tags: ["v*"]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
@@ -12,29 +12,25 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    # The package runs on systems whose C and C++ libraries are as new as those here.
     container:
       image: rust:bookworm
-      # For the Debian that the package is tested in.
+      # Tests mount file systems, and the package is tested in a chroot.
       options: --privileged
-    timeout-minutes: 240
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update
-      # RocksDB's C++ takes minutes to compile.
+      # `.ci/run` installs the tools that Debian does not have with micromamba.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          generate-run-shell: false
+          micromamba-binary-path: /usr/local/bin/micromamba
       - uses: actions/cache@v5
         with:
           path: ~/.cache/blob-info-snapshot
           key: ${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
           restore-keys: ${{ hashFiles('Cargo.lock') }}-
-      - uses: lycheeverse/lychee-action@v2
-        with:
-          args: --offline --include-fragments '**/*.md'
       - run: .ci/run
       - run: CARGO_TARGET_DIR="$HOME/.cache/blob-info-snapshot" cargo xtask dist --test --yes
-      - uses: actions/upload-artifact@v6
-        if: startsWith(github.ref, 'refs/tags/')
-        with:
-          name: packages
-          path: ~/.cache/blob-info-snapshot/dist

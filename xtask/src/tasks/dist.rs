@@ -1,8 +1,9 @@
-//! `cargo xtask dist`: makes a Debian package for operators, and an archive of the same files.
+//! `cargo xtask dist`: builds the release files: a Debian package, an archive of the same files, the bare binary and checksums.
 //!
 //! `[package.metadata.deb]` of `snapshot-cli` lists the files and their places.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -89,7 +90,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Builds and unpacks the package and the archive, and runs the main job with each. This does not need root.
+/// Builds the release files, and runs the main job with each. This does not need root.
 pub(crate) fn run_unpacked(sh: &Shell, yes: bool) -> Result<()> {
     run(&Options { test: false, yes })?;
     let root = sh.current_dir();
@@ -205,14 +206,15 @@ fn collect_notices(sh: &Shell) -> Result<String> {
             texts.entry(text).or_default().push(name.clone());
         }
     }
-    let mut notices = "What blob-snapshot contains, and the notices of it.\n".to_owned();
+    let mut notices =
+        "Third-party software in blob-snapshot, with its licence notices.\n".to_owned();
     for (text, names) in texts {
         notices += &format!("\n{}\n{}\n\n{text}\n", "=".repeat(80), names.join(", "));
     }
     Ok(notices)
 }
 
-/// Fills `directory` with the package, the archive and `SHA256SUMS`, and returns the path of the package.
+/// Fills `directory` with the package, the archive, the binary and `SHA256SUMS`, and returns the path of the package.
 fn pack(sh: &Shell, directory: &Path) -> Result<PathBuf> {
     sh.remove_path(directory)?;
     sh.create_dir(directory)?;
@@ -234,8 +236,11 @@ fn pack(sh: &Shell, directory: &Path) -> Result<PathBuf> {
     )
     .run()?;
     cmd!(sh, "gzip --best --no-name {name}.tar").run()?;
+    let version = cmd!(sh, "dpkg-deb --field {package} Version").read()?;
+    let binary = format!("blob-snapshot-{version}-{ARCH}-linux");
+    sh.copy_file(Path::new(name).join("usr/bin/blob-snapshot"), &binary)?;
     sh.remove_path(name)?;
-    let sums = cmd!(sh, "sha256sum {name}.deb {name}.tar.gz").read()?;
+    let sums = cmd!(sh, "sha256sum {name}.deb {name}.tar.gz {binary}").read()?;
     sh.write_file("SHA256SUMS", sums + "\n")?;
     Ok(package)
 }
@@ -261,7 +266,7 @@ fn show(sh: &Shell, package: &Path) -> Result<()> {
 fn test(sh: &Shell, package: &Path, root: &Path) -> Result<()> {
     ensure!(
         cmd!(sh, "id -u").read()? == "0",
-        "the files are made, but not tested: that takes root"
+        "the files were built but not tested, because the test needs root"
     );
     let remove = cmd!(sh, "rm -rf --one-file-system {root}");
     remove.run()?;

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Run by the step `package` of `cargo xtask test --all`, in an empty directory: unpacks the package and the archive in DIST,
-# and runs the main job with each. FIXTURES has the snapshots of one node.
+# Run by the step `package` of `cargo xtask test --all`, in an empty directory: runs the main job with the package, the
+# archive and the bare binary in DIST. FIXTURES has the snapshots of one node.
 set -eu
 dist=$1 fixtures=$2
 
@@ -8,8 +8,9 @@ dpkg-deb --extract "$dist"/blob-snapshot_*.deb package
 mkdir archive
 tar --extract --file "$dist"/blob-snapshot_*.tar.gz --directory archive --strip-components=1
 (cd "$dist" && sha256sum --check SHA256SUMS)
+install -D "$dist"/blob-snapshot-*-linux binary/usr/bin/blob-snapshot
 
-for root in package archive; do
+for root in package archive binary; do
     program=$root/usr/bin/blob-snapshot
     "$program" --version
     "$program" restore "$fixtures/counted-v2.bin" --db "$root.db" \
