@@ -19,6 +19,7 @@ pub(crate) struct Package {
     pub(crate) name: String,
     pub(crate) version: String,
     pub(crate) license: Option<String>,
+    pub(crate) rust_version: Option<String>,
     pub(crate) manifest_path: PathBuf,
     /// `None` for members of the workspace.
     pub(crate) source: Option<String>,

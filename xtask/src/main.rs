@@ -42,28 +42,26 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Find what a build needs, and print the command that installs what is missing
+    /// Check the build tools, and print the command that installs missing ones
     Setup {
         /// Run that command
         #[arg(long)]
         install: bool,
     },
-    /// From a database to a verified snapshot, step by step, with what each step shows
+    /// Create, verify and restore a snapshot, then find and repair a wrong node
     Demo(tasks::demo::Options),
-    /// Run clusters of nodes with everything going wrong that can, and compare what they write
+    /// Simulate clusters with seeded faults, and compare the snapshots of their nodes
     ///
-    /// `--seeds N` of them, the first of which is `--seed S`; `--restore` lets nodes lose their databases,
-    /// `--mutate MISTAKE` shows that a mistake is found.
+    /// `--seeds N` runs N clusters, starting at `--seed S`. With `--restore`, nodes lose their databases.
+    /// `--mutate MISTAKE` injects a bug that the simulation must detect.
     Simulate(tasks::programs::Arguments),
     /// Fail or kill every command at each of its file operations, and check what it leaves
     ///
-    /// `--only COMMAND` tries one, `--case COMMAND/KIND/N` one case alone.
+    /// `--only COMMAND` runs one command, and `--case COMMAND/KIND/N` one case.
     Faults(tasks::programs::Arguments),
     /// Measure the whole job against the baseline and print one table
     ///
-    /// The whole table takes about 25 minutes on two idle cores. `--only STEP` measures one step (`create`, `verify`,
-    /// `restore` and others), `--json FILE` writes the table as JSON too, and `--criterion` runs the small benchmarks
-    /// instead.
+    /// `-- --help` lists the options. `--criterion` runs the microbenchmarks instead.
     Bench(tasks::programs::Arguments),
     #[cfg(feature = "checks")]
     #[command(flatten)]
@@ -75,11 +73,11 @@ enum Task {
 enum Check {
     /// Run the tests; with `--all`, everything that has to hold before a change lands
     Test(tasks::test::Options),
-    /// Make what operators install: a Debian package, an archive of the same files, and their SHA-256 sums
+    /// Build the release files: a Debian package, an archive, the binary and their SHA-256 sums
     Dist(tasks::dist::Options),
-    /// Run the targets of libFuzzer in `fuzz/` on all cores, and print what each did
+    /// Run the libFuzzer targets in `fuzz/` on all cores
     Fuzz(tasks::fuzz::Options),
-    /// Write the listings of what the library crates offer, `api/*.txt`
+    /// Write the public API of the libraries to `api/*.txt`
     Api {
         /// Write nothing; fail if a listing would change
         #[arg(long)]
@@ -88,7 +86,7 @@ enum Check {
         #[arg(long, default_value = "release")]
         profile: String,
     },
-    /// Compare the IDs of random blobs with those of Walrus's released encoder, which takes Node.js
+    /// Check the IDs of random blobs against Walrus's released encoder (needs Node.js)
     CompareWalrus(tasks::walrus_encoder::Options),
     /// Write the golden vectors of all format versions
     RegenGolden {

@@ -14,6 +14,8 @@ pub(crate) mod programs;
 pub(crate) mod second_opinion;
 pub(crate) mod setup;
 #[cfg(feature = "checks")]
+mod steps;
+#[cfg(feature = "checks")]
 pub(crate) mod structure;
 #[cfg(feature = "checks")]
 pub(crate) mod test;

@@ -1,0 +1,217 @@
+//! The steps of `cargo xtask test`.
+//!
+//! The default steps share one build, so that a first run ends soon. Everything that links RocksDB is built in the release
+//! profile and for the whole workspace: another profile or feature set would compile its C++ again.
+
+use std::num::NonZeroUsize;
+use std::thread;
+
+use anyhow::{Result, ensure};
+use xshell::{Shell, cmd};
+
+use super::setup::{self, Install};
+use super::{api, dist, fuzz, linking, second_opinion, structure};
+use crate::{cargo, golden, print};
+
+/// What a step needs to know about the run.
+pub(super) struct Context<'a> {
+    pub(super) sh: &'a Shell,
+    /// Whether to install missing tools without asking.
+    pub(super) yes: bool,
+    pub(super) needs_deny: bool,
+}
+
+pub(super) struct Step {
+    pub(super) name: &'static str,
+    /// What holds when the step passes.
+    pub(super) claim: &'static str,
+    /// A slow step needs a separate build or takes minutes, and runs only with `--all` or `--only`.
+    pub(super) is_slow: bool,
+    pub(super) tool: Option<Tool>,
+    action: Action,
+}
+
+/// A tool that `setup` does not install. Without it the step is skipped, or fails in CI.
+#[derive(Clone, Copy)]
+pub(super) struct Tool {
+    /// A shell command that fails if the tool is missing.
+    pub(super) probe: &'static str,
+    pub(super) source: &'static str,
+}
+
+enum Action {
+    Command(&'static str),
+    Task(fn(&Context<'_>) -> Result<()>),
+}
+
+fn step(name: &'static str, claim: &'static str, action: Action) -> Step {
+    Step {
+        name,
+        claim,
+        is_slow: false,
+        tool: None,
+        action,
+    }
+}
+
+impl Step {
+    fn slow(mut self) -> Self {
+        self.is_slow = true;
+        self
+    }
+
+    fn needs(mut self, probe: &'static str, source: &'static str) -> Self {
+        self.tool = Some(Tool { probe, source });
+        self
+    }
+
+    pub(super) fn run(&self, context: &Context<'_>) -> Result<()> {
+        match self.action {
+            Action::Task(task) => task(context),
+            Action::Command(command) => {
+                print::line(&format!("$ {command}"));
+                Ok(cmd!(context.sh, "sh -c {command}").quiet().run()?)
+            }
+        }
+    }
+}
+
+const FMT: &str = "cargo fmt --all --check && cargo fmt --manifest-path fuzz/Cargo.toml --check";
+const LINKS: &str = "lychee --offline --include-fragments --no-progress $(git ls-files '*.md')";
+const PYTHON: &str = "ruff check --no-cache tools && ruff format --no-cache --check tools && \
+    mypy --strict --cache-dir=/dev/null tools/snapshot_decoder.py tools/stand_in.py";
+const SCRIPTS: &str = "shellcheck $(git grep -lE '^#!/.*sh')";
+const ALERTS: &str = "promtool test rules ops/tests/*.yml";
+/// Advisories are checked on a schedule instead, so that a new one does not fail an unrelated change.
+const DENY: &str = "cargo deny --locked check --deny unmatched-skip --deny unnecessary-skip \
+    bans licenses sources";
+/// Clippy checks RocksDB's multi-threaded handles, which nodes use. The tests are built with the others.
+const CLIPPY: &str = "cargo clippy --locked --release --workspace --all-targets \
+    --features rocksdb/multi-threaded-cf -- -D warnings";
+const RUSTDOC: &str =
+    "RUSTDOCFLAGS='-D warnings' cargo doc --locked --release --workspace --no-deps";
+
+/// Part of the name of every test that simulates a cluster.
+const CLUSTERS: &str = "cluster::";
+
+/// All steps in order. The steps that need RocksDB come last.
+#[rustfmt::skip]
+pub(super) fn steps() -> Vec<Step> {
+    use Action::{Command, Task};
+    vec![
+        step("setup", "the build tools are installed", Task(set_up)),
+        step("fmt", "the code is formatted", Command(FMT)),
+        step("structure", "crates and requirements follow the rules", Task(|c| structure::run(c.sh))),
+        step("links", "documents have no broken links", Command(LINKS))
+            .needs("lychee --version", "`lychee` from conda-forge"),
+        step("python", "tools/ has no lints", Command(PYTHON))
+            .needs("ruff --version && mypy --version", "pip install -r .ci/requirements.txt"),
+        step("scripts", "shell scripts have no lints", Command(SCRIPTS))
+            .needs("shellcheck --version", "Debian's package `shellcheck`"),
+        step("workflows", "GitHub workflows have no lints", Command("actionlint"))
+            .needs("actionlint --version", "`actionlint` from conda-forge"),
+        step("deny", "licences, sources and versions are allowed", Command(DENY)).slow(),
+        step("without-rocksdb", "commands on files need no database", Task(without_rocksdb)).slow(),
+        step("minimum-rust", "the declared minimum Rust compiles it", Task(minimum_rust)).slow()
+            .needs("test -x \"$MINIMUM_RUST/bin/cargo\"", "set MINIMUM_RUST to that toolchain's directory"),
+        step("golden", "the golden vectors are unchanged", Task(|_| golden::run(true, false))),
+        step("second-decoder", "the Python decoder agrees", Task(|c| second_opinion::run(c.sh))),
+        step("fuzz", "no target fails in ten seconds", Task(|c| fuzz::run_briefly(c.sh))).slow()
+            .needs("cargo fuzz --version", "cargo install cargo-fuzz"),
+        step("alerts", "the alerts in ops/ fire correctly", Command(ALERTS))
+            .needs("promtool --version", "Debian's package `prometheus`"),
+        step("clippy", "Rust has no lints", Command(CLIPPY)).slow(),
+        step("tests", "all crates pass, with a real RocksDB", Task(|c| run_tests(c.sh, &cargo::TESTS, &["--skip", CLUSTERS]))),
+        step("doc-tests", "the examples run", Task(|c| Ok(cmd!(c.sh, "cargo test --doc").args(cargo::TESTS).run()?))),
+        step("clusters", "simulated nodes agree despite faults", Task(|c| run_tests(c.sh, &cargo::TESTS, &[CLUSTERS]))).slow(),
+        step("faults", "a sample of the fault campaign passes", Task(faults)).slow(),
+        step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow(),
+        step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
+        step("api", "the public API matches api/", Task(|_| api::run(true, "release"))).slow(),
+        step("package", "each release file runs the main job", Task(|c| dist::run_unpacked(c.sh, c.yes))).slow(),
+    ]
+}
+
+fn set_up(context: &Context<'_>) -> Result<()> {
+    let deny = context.needs_deny.then_some(setup::CARGO_DENY);
+    setup::run(Install::ask_unless(context.yes), deny.as_slice())
+}
+
+/// Type-checks the libraries and programs with the toolchain in `$MINIMUM_RUST`.
+fn minimum_rust(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    let bin = sh.var("MINIMUM_RUST")? + "/bin";
+    let metadata = cargo::metadata(sh)?;
+    let declared = metadata.packages.into_iter().find_map(|p| p.rust_version);
+    let declared = declared.unwrap_or_default();
+    let found = cmd!(sh, "{bin}/rustc --version").read()?;
+    ensure!(
+        found.starts_with(&format!("rustc {declared}.")),
+        "MINIMUM_RUST has {found}, but Cargo.toml declares {declared}"
+    );
+    let target = metadata.target_directory.join("minimum-rust");
+    let check = cmd!(
+        sh,
+        "{bin}/cargo check --locked --workspace --target-dir {target}"
+    );
+    // Nothing is linked, so a library directory only keeps the build scripts from compiling C++.
+    let libraries = ["ROCKSDB_LIB_DIR", "SNAPPY_LIB_DIR"].map(|name| (name, &target));
+    Ok(check.env("RUSTC", bin + "/rustc").envs(libraries).run()?)
+}
+
+/// The packages that build without RocksDB; the CLI does so without its default features.
+const WITHOUT_ROCKSDB: [&str; 9] = [
+    "node-tables",
+    "rocksdb-logs",
+    "snapshot-cli",
+    "snapshot-file",
+    "snapshot-format",
+    "snapshot-tools",
+    "snapshot-transport",
+    "snapshot-trust",
+    "xtask",
+];
+
+/// Tests everything that needs no RocksDB, with debug assertions.
+fn without_rocksdb(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    let packages = WITHOUT_ROCKSDB.iter().flat_map(|name| ["--package", name]);
+    let mut selection: Vec<&str> = packages.collect();
+    selection.extend([
+        "--locked",
+        "--no-default-features",
+        "--features=xtask/checks",
+    ]);
+    let tree = cmd!(sh, "cargo tree --prefix none")
+        .args(&selection)
+        .read()?;
+    ensure!(
+        !tree.contains("librocksdb-sys"),
+        "one of these packages depends on RocksDB; `cargo tree --no-default-features --invert rocksdb` shows which"
+    );
+    run_tests(sh, &selection, &[])
+}
+
+/// Runs the tests of the selected packages whose names pass `filter`.
+fn run_tests(sh: &Shell, selection: &[&str], filter: &[&str]) -> Result<()> {
+    // Many tests wait for a disk, a server or a process.
+    let threads = 2 * thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    let threads = format!("--test-threads={threads}");
+    let nextest = cmd!(sh, "cargo nextest --version").ignore_stderr();
+    let runner: &[&str] = if nextest.read().is_ok() {
+        &["nextest", "run", &threads]
+    } else {
+        // Doc tests are a separate step, because nextest cannot run them.
+        &["test", "--lib", "--bins", "--tests"]
+    };
+    let tests = cmd!(sh, "cargo {runner...} --no-fail-fast {selection...} --");
+    Ok(tests.args(filter).run()?)
+}
+
+/// Runs a sample of the fault campaign, in about a minute.
+fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    // The programs are built with the tests: alone they have other features, for which most of the workspace compiles again.
+    cmd!(sh, "cargo test --no-run").args(cargo::TESTS).run()?;
+    let target = cargo::metadata(sh)?.target_directory;
+    let program = target.join("release/fault-injection");
+    let bounds = ["--count=400", "--interleavings=100", "--random-kills=20"];
+    Ok(cmd!(sh, "{program} {bounds...}").run()?)
+}
