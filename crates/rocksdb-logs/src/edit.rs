@@ -3,7 +3,7 @@
 //! An [`Edit`] keeps only the fields that decide which files belong to the database. Other fields are skipped.
 
 /// The tags that begin the fields of a record, as RocksDB 8.10 numbers them.
-mod tag {
+pub(crate) mod tag {
     /// A reader may skip unknown tags that have this bit.
     pub(super) const SAFE_TO_IGNORE: u32 = 1 << 13;
 
@@ -19,9 +19,9 @@ mod tag {
     pub(super) const NEW_FILE_2: u32 = 100;
     pub(super) const NEW_FILE_3: u32 = 102;
     pub(super) const NEW_FILE_4: u32 = 103;
-    pub(super) const COLUMN_FAMILY: u32 = 200;
-    pub(super) const COLUMN_FAMILY_ADD: u32 = 201;
-    pub(super) const COLUMN_FAMILY_DROP: u32 = 202;
+    pub(crate) const COLUMN_FAMILY: u32 = 200;
+    pub(crate) const COLUMN_FAMILY_ADD: u32 = 201;
+    pub(crate) const COLUMN_FAMILY_DROP: u32 = 202;
     pub(super) const MAX_COLUMN_FAMILY: u32 = 203;
     pub(super) const IN_ATOMIC_GROUP: u32 = 300;
     pub(super) const BLOB_FILE_ADDITION: u32 = 400;

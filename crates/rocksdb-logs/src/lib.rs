@@ -10,8 +10,8 @@
 //!
 //! These files are therefore read here before RocksDB opens the database. What RocksDB recovers completely is accepted
 //! here, too; the comments name the functions of RocksDB that decide it. Nothing here links RocksDB or decodes
-//! operations, and only [`cut_torn_tail`] writes. Memory is one block of 32 KiB for write-ahead logs, and one record
-//! for the manifest.
+//! operations, and only [`cut_torn_tail`] and the two functions that rewrite a manifest write. Memory is one block of
+//! 32 KiB for write-ahead logs, and one record for the manifest.
 //!
 //! Not detected are:
 //!
@@ -30,6 +30,7 @@ mod logs;
 mod manifest;
 mod physical;
 mod records;
+mod rewrite;
 
 pub use crate::edit::LiveFile;
 pub use crate::error::{Fault, LogKind, WalError};
@@ -41,3 +42,4 @@ pub use crate::manifest::{
     Family, Manifest, ManifestSummary, TableFiles, compare_table_files, read_manifest,
     read_manifest_log, verify_manifest, verify_manifest_log,
 };
+pub use crate::rewrite::{copy_manifest_renaming, drop_column_families};

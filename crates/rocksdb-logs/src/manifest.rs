@@ -294,7 +294,7 @@ pub fn verify_manifest_log<R: Read>(path: &Path, source: R) -> Result<ManifestSu
 }
 
 /// The manifest that `CURRENT` names.
-fn current_manifest(dir: &Path) -> Result<PathBuf, WalError> {
+pub(crate) fn current_manifest(dir: &Path) -> Result<PathBuf, WalError> {
     /// More than the longest valid content, `MANIFEST-`, 20 digits and a line feed.
     const LIMIT: u64 = 64;
 

@@ -3,7 +3,7 @@
 //! This file knows block borders, headers, checksums and record types, and where the records of a file end. One block
 //! is in memory. `records` joins the fragments of a record.
 
-use std::io::Read;
+use std::io::{self, Read, Write};
 use std::path::Path;
 
 use crate::error::{Fault, LogKind, WalError, io_error};
@@ -337,6 +337,40 @@ fn parse(rest: &[u8], room: usize) -> Result<Record, Fault> {
         number: number_of(rest).filter(|_| header > HEADER),
         lengths,
     })
+}
+
+/// Appends `record` to the log `out`, and updates its `length` (`log::Writer::AddRecord`).
+pub(crate) fn append_record(
+    out: &mut impl Write,
+    length: &mut u64,
+    mut record: &[u8],
+) -> io::Result<()> {
+    let mut is_first = true;
+    while is_first || !record.is_empty() {
+        let room = BLOCK - (*length % BLOCK as u64) as usize;
+        if room < HEADER {
+            out.write_all(&[0; HEADER][..room])?;
+            *length += room as u64;
+            continue;
+        }
+        let (payload, rest) = record.split_at(record.len().min(room - HEADER));
+        let type_byte = match (is_first, rest.is_empty()) {
+            (true, true) => 1,
+            (true, false) => 2,
+            (false, false) => 3,
+            (false, true) => 4,
+        };
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&[type_byte]), payload);
+        let checksum = checksum
+            .rotate_right(15)
+            .wrapping_add(MASK_DELTA)
+            .to_le_bytes();
+        let size = (payload.len() as u16).to_le_bytes();
+        out.write_all(&[&checksum[..], &size, &[type_byte], payload].concat())?;
+        *length += (HEADER + payload.len()) as u64;
+        (record, is_first) = (rest, false);
+    }
+    Ok(())
 }
 
 /// The log number in the header of a record that has one.

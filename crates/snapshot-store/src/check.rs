@@ -132,7 +132,7 @@ fn require_files(database: &Database) -> Result<(), OpenError> {
         match database::require_family_files(database.path(), family) {
             // Slivers may be in another directory. The tables that were opened are in this one.
             Err(OpenError::OtherPath { .. }) => {}
-            found => found?,
+            found => drop(found?),
         }
     }
     Ok(())

@@ -20,7 +20,7 @@ use snapshot_format::Table;
 
 use crate::files::exists;
 use crate::merge::MergeFailures;
-use crate::rocks::{Db, MAX_OPEN_FILES, missing_compression, options_with};
+use crate::rocks::{Db, limit_open_files, missing_compression, options_with};
 use crate::{limits, options};
 use node_tables::ColumnFamily;
 use snapshot_file::filesystem::{in_temporary_dir, is_same_file, require_writable_dir};
@@ -31,9 +31,9 @@ pub(crate) use self::error::unreadable;
 pub use self::error::{OpenError, OpenWarning, OptionsFileError};
 pub use self::examine::WalRecovery;
 pub(crate) use self::examine::{
-    Damage, require_all_files, require_family_files, require_known_format,
+    Damage, require_all_files, require_family_files, require_files, require_known_format,
 };
-use self::examine::{require_files, require_own_logs, verify_logs};
+use self::examine::{require_own_logs, verify_logs};
 pub use self::running::retry_while_running;
 
 /// How far the opening of a database is.
@@ -181,7 +181,7 @@ impl Database {
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_paranoid_checks(true);
             options.set_wal_dir(logs);
-            options.set_max_open_files(MAX_OPEN_FILES.into());
+            limit_open_files(&mut options);
             let mut open = |is_direct: bool| {
                 options.set_use_direct_reads(is_direct);
                 let descriptors = descriptors(column_families, &failures);
@@ -358,19 +358,33 @@ fn changed(path: &Path) -> OpenError {
     }
 }
 
-/// An estimate of the files that a process has open beside those of a database.
-const OTHER_FILES: u64 = 64;
+/// The number of files that a process has open at most besides table files, and besides those of worker threads.
+pub(crate) const OTHER_FILES: u64 = 40;
 
-/// Refuses to go on if the process may not open `files` files of the database in `path`.
-pub(crate) fn require_open_files(path: &Path, files: u64) -> Result<(), OpenError> {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let (path, needed) = (path.to_path_buf(), files.saturating_add(OTHER_FILES));
-    let error = OpenError::TooManyFiles {
-        path,
+/// Fails if the process may not open `needed` files to work on the database in `path`.
+pub(crate) fn require_open_files(path: &Path, needed: u64) -> Result<(), OpenError> {
+    match open_files_limit() {
+        limit if limit < needed => Err(too_many_files(path, needed)),
+        _ => Ok(()),
+    }
+}
+
+fn open_files_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// The error if the limit on open files is too low. An `estimate` that the limit already meets was too low as well.
+fn too_many_files(path: &Path, estimate: u64) -> OpenError {
+    let limit = open_files_limit();
+    OpenError::TooManyFiles {
+        path: path.to_path_buf(),
         limit,
-        needed,
-    };
-    if limit < needed { Err(error) } else { Ok(()) }
+        needed: if estimate > limit {
+            estimate
+        } else {
+            limit.saturating_mul(2)
+        },
+    }
 }
 
 /// Converts the error with which RocksDB failed to open the database in `path`, whose logs have this damage.
@@ -378,14 +392,11 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
     let path = path.to_path_buf();
     let text = source.to_string();
     let manifest = rocksdb_logs::read_manifest(&path).unwrap_or_default();
-    let mut families = manifest.families.values();
+    let families = manifest.families.values();
     if text.contains("Too many open files") {
-        let tables = families.map(|family| family.tables.len() as u64);
-        return OpenError::TooManyFiles {
-            needed: tables.sum::<u64>() + OTHER_FILES,
-            limit: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
-            path,
-        };
+        let opened = families.filter(|family| ColumnFamily::from_name(&family.name).is_some());
+        let tables: usize = opened.map(|family| family.tables.len()).sum();
+        return too_many_files(&path, tables as u64 + OTHER_FILES);
     }
     // These are the messages of RocksDB 8.10 and 11.8 (`DBImpl::RecoverLogFiles`).
     if text.contains("ahead of WALs") || text.contains("beyond the point of corruption") {
@@ -398,7 +409,8 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
     if let Some(method) = missing_compression(&source) {
         return OpenError::Compression { path, method };
     }
-    let newer = families.find_map(|family| require_known_format(&path, family).err());
+    let mut formats = families.filter_map(|family| require_family_files(&path, family).ok());
+    let newer = formats.find_map(|format| require_known_format(&path, format).err());
     newer.unwrap_or(OpenError::RocksDb { path, source })
 }
 

@@ -15,8 +15,12 @@ use rocksdb::{
 /// enables the feature `multi-threaded-cf`.
 pub type Db = DBWithThreadMode<SingleThreaded>;
 
-/// The maximum number of open files for databases that may have many thousands.
-pub(crate) const MAX_OPEN_FILES: u16 = 256;
+/// Keeps RocksDB from holding table files open that are not being read, of which a database may have many thousands.
+pub(crate) fn limit_open_files(options: &mut Options) {
+    // This is RocksDB's minimum. It caches 10 files less, but at least one in each shard of the cache.
+    options.set_max_open_files(20);
+    options.set_table_cache_num_shard_bits(0);
+}
 
 /// A node's own database: plain or with optimistic transactions, single- or multi-threaded.
 #[expect(clippy::missing_errors_doc, reason = "all errors are those of RocksDB")]

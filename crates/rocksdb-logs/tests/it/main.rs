@@ -4,6 +4,7 @@ mod by_hand;
 mod directories;
 mod log_writer;
 mod manifests;
+mod rewrite;
 
 use std::fs;
 use std::path::{Path, PathBuf};

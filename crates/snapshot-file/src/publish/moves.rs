@@ -54,8 +54,8 @@ pub fn publish_dir_watched(
 }
 
 /// The number of files whose owner is changed before the first of them is synced. One sync then writes all these
-/// changes.
-const SYNCED_AT_ONCE: usize = 64;
+/// changes. They are all open at the same time.
+const SYNCED_AT_ONCE: usize = 16;
 
 /// Moves the files `names` durably from the directory `from` to the directory `to`, which must be on the same file
 /// system. The files get `owner`; returns `false` if this user may not change that.

@@ -123,12 +123,12 @@ fn wal_dir(text: &str) -> Option<PathBuf> {
 pub(crate) fn require_all_files(path: &Path) -> Result<(), OpenError> {
     let manifest = rocksdb_logs::read_manifest(path)?;
     let mut families = manifest.families.values();
-    families.try_for_each(|family| require_family_files(path, family))
+    families.try_for_each(|family| require_family_files(path, family).map(drop))
 }
 
 /// As [`require_all_files`], for the column families that are opened. They must exist, too. Otherwise RocksDB ends the
 /// process or reports a damaged manifest.
-pub(super) fn require_files(
+pub(crate) fn require_files(
     path: &Path,
     column_families: &[ColumnFamily],
 ) -> Result<(), OpenError> {
@@ -149,11 +149,11 @@ pub(super) fn require_files(
     }
     let opened = names.chain(["default"]);
     let mut families = opened.filter_map(|name| manifest.family(name));
-    families.try_for_each(|family| require_family_files(path, family))
+    families.try_for_each(|family| require_family_files(path, family).map(drop))
 }
 
-/// As [`require_all_files`], for a single column family.
-pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<(), OpenError> {
+/// As [`require_all_files`], for a single column family. Returns the newest format of its table files.
+pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<u32, OpenError> {
     let path_ids = family.tables.values().map(|file| file.path_id);
     if let Some(path_id) = path_ids.max().filter(|path_id| *path_id > 0) {
         return Err(OpenError::OtherPath {
@@ -166,32 +166,33 @@ pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<(), O
     let tables = tables.map(|(number, table)| (format!("{number:06}.sst"), table.size));
     let blobs = family.blob_sizes();
     let blobs = blobs.map(|(number, size)| (format!("{number:06}.blob"), size));
+    let mut newest = 0;
     for (name, expected) in tables.chain(blobs) {
-        let file = path.join(name);
+        let file = path.join(&name);
         let family = family.name.clone();
-        match fs::metadata(&file) {
-            // A file system that lost a page after a power cut has zeroes in its place.
-            Ok(metadata) if metadata.len() == expected => {
-                let is_table = file.extension().is_some_and(|it| it == "sst");
-                if is_table && format_of(&file).map_err(unreadable(&file))? == 0 {
-                    return Err(OpenError::CutTable { file, family });
-                }
-            }
-            Ok(metadata) => {
-                return Err(OpenError::WrongSize {
-                    file,
-                    family,
-                    expected,
-                    got: metadata.len(),
-                });
-            }
+        let got = match fs::metadata(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(OpenError::MissingFile { file, family });
             }
-            Err(error) => return Err(unreadable(&file)(error)),
+            metadata => metadata.map_err(unreadable(&file))?.len(),
+        };
+        if got != expected {
+            return Err(OpenError::WrongSize {
+                file,
+                family,
+                expected,
+                got,
+            });
+        }
+        if name.ends_with(".sst") {
+            // A file system that lost a page in a power failure has zeroes in its place.
+            let Some(format) = format_of(&file, got).map_err(unreadable(&file))? else {
+                return Err(OpenError::CutTable { file, family });
+            };
+            newest = newest.max(format);
         }
     }
-    Ok(())
+    Ok(newest)
 }
 
 /// Checks the manifest and the write-ahead logs, and returns the tolerated damage.
@@ -262,36 +263,25 @@ const NEWEST_FORMAT: u32 = 6;
 /// The last bytes of each table file. The number of its format is in front of them (`Footer::EncodeTo`).
 const MAGIC: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
 
-/// Refuses a column family of the database in `path` if this program's RocksDB does not read the format of its table
-/// files. Files that are missing or damaged are ignored.
-pub(crate) fn require_known_format(path: &Path, family: &Family) -> Result<(), OpenError> {
-    let files = family.tables.keys();
-    let files = files.map(|number| path.join(format!("{number:06}.sst")));
-    let newest = files.filter_map(|file| format_of(&file).ok()).max();
-    match newest {
-        Some(format) if format > NEWEST_FORMAT && !is_known(format) => {
-            Err(OpenError::NewerTables {
-                path: path.to_path_buf(),
-                format,
-            })
-        }
-        _ => Ok(()),
+/// Rejects the database in `path` if the linked RocksDB cannot read table files of `format`.
+pub(crate) fn require_known_format(path: &Path, format: u32) -> Result<(), OpenError> {
+    if format <= NEWEST_FORMAT || is_known(format) {
+        return Ok(());
     }
+    let path = path.to_path_buf();
+    Err(OpenError::NewerTables { path, format })
 }
 
-/// The format of a table file; 0 if the file does not end as one, which RocksDB reports.
-fn format_of(file: &Path) -> io::Result<u32> {
-    /// A larger number is damage. RocksDB gets a new format about every two years.
+/// The format of a table file of `length` bytes; `None` if it has no valid footer.
+fn format_of(file: &Path, length: u64) -> io::Result<Option<u32>> {
+    /// A larger number is corruption. RocksDB gets a new format about every two years.
     const PLAUSIBLE: u32 = 15;
 
-    let file = File::open(file)?;
     let mut end = [0; 12];
-    let length = file.metadata()?.len();
-    file.read_exact_at(&mut end, length.saturating_sub(12))?;
+    File::open(file)?.read_exact_at(&mut end, length.saturating_sub(12))?;
     let [f0, f1, f2, f3, magic @ ..] = end;
     let format = u32::from_le_bytes([f0, f1, f2, f3]);
-    let is_table = magic == MAGIC && format <= PLAUSIBLE;
-    Ok(if is_table { format } else { 0 })
+    Ok((magic == MAGIC && (1..=PLAUSIBLE).contains(&format)).then_some(format))
 }
 
 /// Whether this program's RocksDB knows a format. It has no function for that, but refuses options with an unknown

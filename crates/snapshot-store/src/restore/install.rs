@@ -3,6 +3,7 @@
 //! RocksDB takes over the files in a working copy of the database, which begins with the manifest alone. The files of
 //! the copy are then moved into the database's directory, and one rename of `CURRENT` switches to them (ADR 0008).
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::num::NonZeroUsize;
@@ -24,7 +25,7 @@ use crate::create_versioned;
 use crate::database::{Damage, Database, OpenError, WalRecovery, explain};
 use crate::files::if_exists;
 use crate::options::scan_options;
-use crate::rocks::{Db, MAX_OPEN_FILES, options_with};
+use crate::rocks::{Db, limit_open_files, options_with};
 use crate::writer::{CreateOptions, MAX_THREADS};
 use node_tables::ColumnFamily;
 use snapshot_file::{Progress, SnapshotSummary, filesystem, publish};
@@ -133,11 +134,27 @@ fn copy_manifest(before: Option<&Manifest>, copy: &Path, first: u64) -> io::Resu
     File::create_new(copy.join(format!("{first:06}.sst")))?;
     if let Some(before) = before {
         let dir = filesystem::parent(&before.path);
-        fs::copy(&before.path, copy.join(manifest_name(before)))?;
+        let to = copy.join(manifest_name(before));
+        rocksdb_logs::copy_manifest_renaming(&before.path, &to, &old_names(before))?;
         fs::copy(dir.join("CURRENT"), copy.join("CURRENT"))?;
         if_exists(fs::copy(dir.join("IDENTITY"), copy.join("IDENTITY")))?;
     }
     Ok(())
+}
+
+/// The names that the replaced column families have in the working copy until they are dropped, by ID.
+///
+/// Each `drop_cf` and `create_cf` rewrites the options of all column families, which takes time quadratic in the number
+/// of shards. With the old names free, opening the copy creates all new column families at once. Overwriting a shard's
+/// status in place would be wrong: the node would replay an older status from its write-ahead log on top of it.
+fn old_names(before: &Manifest) -> BTreeMap<u32, String> {
+    let replaced = before
+        .families
+        .iter()
+        .filter(|(_, it)| state::is_replaced(&it.name));
+    replaced
+        .map(|(id, _)| (*id, format!("replaced-by-restore-{id}")))
+        .collect()
 }
 
 /// Opens the working copy `copy` of the database in `target`, and replaces the tables by `files`.
@@ -160,39 +177,40 @@ fn replace_families(
     options.set_paranoid_checks(false);
     options.create_if_missing(before.is_none());
     options.set_skip_stats_update_on_db_open(true);
-    options.set_max_open_files(MAX_OPEN_FILES.into());
+    limit_open_files(&mut options);
     options.set_max_file_opening_threads(1);
-    let present = before.iter().flat_map(|before| before.families.values());
-    let descriptors = present.clone().map(|family| {
+    options.create_missing_column_families(true);
+    let old_names = before.map(old_names).unwrap_or_default();
+    let present = before.iter().flat_map(|before| &before.families);
+    let old = present.clone().map(|(id, family)| {
         let mut options = (restore.other_families.of(&family.name))
             .unwrap_or_else(|| placeholder_options(family));
         options.set_disable_auto_compactions(true);
-        ColumnFamilyDescriptor::new(&family.name, options)
+        ColumnFamilyDescriptor::new(old_names.get(id).unwrap_or(&family.name), options)
     });
-    let mut db = Db::open_cf_descriptors(&options, copy, descriptors)
+    let shards = present.map(|(_, family)| family.name.as_str());
+    let shards = shards.filter(|name| state::is_shard_status(name));
+    let names: Vec<&str> = state::replaced().chain(shards).collect();
+    // These options only ingest files. A block cache would keep the first and the last block of each.
+    let new = names
+        .iter()
+        .map(|name| ColumnFamilyDescriptor::new(*name, scan_options()));
+    let db = Db::open_cf_descriptors(&options, copy, old.chain(new))
         .map_err(|source| explain(target, Damage::NONE, source))?;
-    for family in present.clone().filter(|it| state::is_replaced(&it.name)) {
-        let dropped = db.drop_cf(&family.name);
-        dropped.map_err(cannot("drop a table of", copy))?;
-    }
-    // These options only take over finished files. A block cache would keep the first and the last block of each.
-    let options = scan_options();
     let mut ingest = IngestExternalFileOptions::default();
     ingest.set_move_files(true);
-    let shards = present.map(|family| family.name.as_str());
-    let shards = shards.filter(|name| state::is_shard_status(name));
-    for name in state::replaced().chain(shards) {
-        progress.check().map_err(cannot("make", copy))?;
-        let created = db.create_cf(name, &options);
-        created.map_err(cannot("create a table of", copy))?;
+    for name in names {
+        progress.check().map_err(cannot("create", copy))?;
         let files = files.iter().filter(|file| file.family == name);
         let paths: Vec<&PathBuf> = files.map(|file| &file.path).collect();
         if let (false, Some(handle)) = (paths.is_empty(), db.cf_handle(name)) {
             db.ingest_external_file_cf_opts(handle, &ingest, paths)
-                .map_err(cannot("take over files into", copy))?;
+                .map_err(cannot("ingest SST files into", copy))?;
         }
     }
-    Ok(())
+    drop(db);
+    rocksdb_logs::drop_column_families(copy, old_names.into_keys())
+        .map_err(cannot("drop the previous tables of", copy))
 }
 
 /// Options for a column family that is opened, but neither read nor written.
@@ -221,11 +239,12 @@ fn require_same_others(
             // A new manifest lacks the blob files that hold no value any more.
             && was.blob_files().eq(is.blob_files())
     };
-    let others = before.families.iter();
-    let others = others.filter(|(_, was)| !state::is_replaced(&was.name));
-    let differ =
-        others.filter(|(id, was)| !after.families.get(id).is_some_and(|is| is_same(was, is)));
-    let families: Vec<_> = differ.map(|(_, was)| was.name.clone()).collect();
+    let differs = |(id, was): &(&u32, &Family)| match after.families.get(id) {
+        Some(is) => state::is_replaced(&was.name) || !is_same(was, is),
+        None => !state::is_replaced(&was.name),
+    };
+    let differing = before.families.iter().filter(differs);
+    let families: Vec<_> = differing.map(|(_, was)| was.name.clone()).collect();
     if families.is_empty() && before.min_log_number == after.min_log_number {
         return Ok(());
     }

@@ -18,7 +18,7 @@ use crate::database::{
 };
 use crate::merge;
 use crate::objects::Known;
-use crate::rocks::{Db, MAX_OPEN_FILES};
+use crate::rocks::{Db, limit_open_files};
 use node_tables::{
     BlobInfo, BlobInfoV2, COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, ColumnFamily,
     EVENT_CURSOR_KEY, GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY,
@@ -155,7 +155,7 @@ impl Previous {
         for family in replaced().filter_map(|name| manifest.family(name)) {
             let check = || database::require_family_files(path, family);
             match check().or_else(|_| check()) {
-                Ok(()) => present.push(family.name.as_str()),
+                Ok(_) => present.push(family.name.as_str()),
                 Err(error) if family.name == AGGREGATE => damage = Some(error),
                 Err(_) => {}
             }
@@ -303,10 +303,7 @@ pub(super) fn holds_tables(
     progress: &Progress,
 ) -> bool {
     progress.enter(COMPARING, summary.counts.total());
-    let options = OpenOptions::default();
-    let Ok(database) =
-        Database::open_observed(path, &ColumnFamily::ALL, &options, Some(path), |_| {})
-    else {
+    let Ok(database) = open_restored(path) else {
         return false;
     };
     // A restore needs room in this directory anyway, and the system's temporary directory may be missing.
@@ -324,6 +321,14 @@ pub(super) fn holds_tables(
         },
     );
     agree && checked.is_ok_and(|checked| checked.content == summary.content)
+}
+
+/// Opens all tables of the intact database in `path`, whose lock the caller holds. Few files are open at a time.
+pub(super) fn open_restored(path: &Path) -> Result<Database, OpenError> {
+    database::require_finished(path)?;
+    database::examine(path, &OpenOptions::default(), &mut Vec::new())?;
+    database::require_files(path, &ColumnFamily::ALL)?;
+    Database::open_with_logs(path, path, &ColumnFamily::ALL)
 }
 
 const fn unread(family: &'static str, cause: String) -> RestoreWarning {
@@ -415,7 +420,7 @@ fn open_as_node<'a>(
     });
     ReadOnlyDb::open(path, spare, |dir, mut options| {
         options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-        options.set_max_open_files(MAX_OPEN_FILES.into());
+        limit_open_files(&mut options);
         Db::open_cf_descriptors_read_only(&options, dir, families, false)
             .map_err(|source| explain(path, Damage::NONE, source))
     })

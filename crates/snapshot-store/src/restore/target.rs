@@ -10,14 +10,13 @@ use snapshot_file::{Progress, SnapshotSummary, filesystem, lock};
 use snapshot_format::{InvalidBlob, Versioned};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
-use super::options::RestoreOptions;
+use super::options::{MAX_THREADS, RestoreOptions};
 use super::preflight::Preflight;
 use super::report::{Action, RestoreWarning};
 use super::state::{self, BYTEWISE, BlobSample, Previous, REVERSE};
 use super::{logs, staging};
 use crate::database::{self, OpenError, OpenOptions, WalRecovery};
 use crate::files::{exists, if_exists};
-use crate::rocks::MAX_OPEN_FILES;
 
 #[derive(Debug)]
 pub(super) struct Target {
@@ -44,6 +43,9 @@ impl Target {
             previous: None,
             sample: BlobSample::default(),
         };
+        // Each thread has a file of sorted objects and an SST file open.
+        let files = database::OTHER_FILES + 2 * options.threads().max(MAX_THREADS) as u64;
+        preflight.note(database::require_open_files(&target.path, files));
         target.check_directory(preflight)?;
         preflight.findings.extend(unfinished_wipe(&target.path));
         preflight.check_space();
@@ -185,11 +187,8 @@ impl Target {
         if self.options.wal_recovery == WalRecovery::PointInTime {
             preflight.findings.extend(logs::examine(path, &manifest)?);
         }
-        let families = manifest.families;
-        let tables: usize = families.values().map(|family| family.tables.len()).sum();
-        let files = tables.min(MAX_OPEN_FILES.into()) as u64;
-        preflight.note(database::require_open_files(path, files));
-        for family in families.into_values() {
+        let mut newest_format = 0;
+        for family in manifest.families.into_values() {
             match database::require_family_files(path, &family) {
                 // The restore replaces this column family, so its files are not needed.
                 Err(
@@ -197,9 +196,8 @@ impl Target {
                     | OpenError::WrongSize { .. }
                     | OpenError::CutTable { .. },
                 ) if state::is_replaced(&family.name) => {}
-                found => drop(preflight.note(found)),
+                found => newest_format = newest_format.max(preflight.note(found).unwrap_or(0)),
             }
-            preflight.note(database::require_known_format(path, &family));
             let known = ["", BYTEWISE, REVERSE].contains(&family.comparator.as_str())
                 || state::is_replaced(&family.name);
             if !known && self.options.other_families.of(&family.name).is_none() {
@@ -210,6 +208,7 @@ impl Target {
                 });
             }
         }
+        preflight.note(database::require_known_format(path, newest_format));
         Ok(())
     }
 }

@@ -14,6 +14,7 @@ mod real_node;
 mod refused;
 mod released;
 mod replace;
+mod shards;
 mod streams;
 mod support;
 mod surroundings;
