@@ -137,12 +137,15 @@ fn set_up(context: &Context<'_>) -> Result<()> {
     setup::run(Install::ask_unless(context.yes), deny.as_slice())
 }
 
-/// Type-checks the libraries and programs with the toolchain in `$MINIMUM_RUST`.
+/// Type-checks the workspace with the toolchain in `$MINIMUM_RUST`. This crate declares a newer minimum.
 fn minimum_rust(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let bin = sh.var("MINIMUM_RUST")? + "/bin";
     let metadata = cargo::metadata(sh)?;
-    let declared = metadata.packages.into_iter().find_map(|p| p.rust_version);
-    let declared = declared.unwrap_or_default();
+    let cli = metadata
+        .packages
+        .into_iter()
+        .find(|p| p.name == "snapshot-cli");
+    let declared = cli.and_then(|cli| cli.rust_version).unwrap_or_default();
     let found = cmd!(sh, "{bin}/rustc --version").read()?;
     ensure!(
         found.starts_with(&format!("rustc {declared}.")),
@@ -151,7 +154,7 @@ fn minimum_rust(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let target = metadata.target_directory.join("minimum-rust");
     let check = cmd!(
         sh,
-        "{bin}/cargo check --locked --workspace --target-dir {target}"
+        "{bin}/cargo check --locked --workspace --exclude=xtask --target-dir {target}"
     );
     // Nothing is linked, so a library directory only keeps the build scripts from compiling C++.
     let libraries = ["ROCKSDB_LIB_DIR", "SNAPPY_LIB_DIR"].map(|name| (name, &target));
