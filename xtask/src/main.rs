@@ -23,7 +23,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use self::tasks::setup::{CARGO_DENY, Install};
+use self::tasks::setup::{CARGO_DENY, Install, JQ};
 
 /// The tasks that work without the feature `checks`.
 #[cfg(not(feature = "checks"))]
@@ -119,8 +119,8 @@ fn start() -> Result<()> {
     }
     rocksdb::report_progress();
     match Args::parse().task {
-        Task::Setup { install: true } => tasks::setup::run(Install::Yes, &[CARGO_DENY]),
-        Task::Setup { install: false } => tasks::setup::run(Install::No, &[CARGO_DENY]),
+        Task::Setup { install: true } => tasks::setup::run(Install::Yes, &[JQ, CARGO_DENY]),
+        Task::Setup { install: false } => tasks::setup::run(Install::No, &[JQ, CARGO_DENY]),
         Task::Demo(options) => tasks::demo::run(&options),
         Task::Simulate(arguments) => tasks::programs::simulate(&arguments),
         Task::Faults(arguments) => tasks::programs::faults(&arguments),

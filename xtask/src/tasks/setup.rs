@@ -63,6 +63,13 @@ const BUILD: [Need; 4] = [
     },
 ];
 
+/// Needed for the tests.
+pub(crate) const JQ: Need = Need {
+    package: "jq",
+    what: "jq, for the commands of the manual",
+    probe: "jq --version",
+};
+
 /// Needed for the step `deny` of the tests.
 pub(crate) const CARGO_DENY: Need = Need {
     package: "cargo-deny",

@@ -133,8 +133,9 @@ pub(super) fn steps() -> Vec<Step> {
 }
 
 fn set_up(context: &Context<'_>) -> Result<()> {
-    let deny = context.needs_deny.then_some(setup::CARGO_DENY);
-    setup::run(Install::ask_unless(context.yes), deny.as_slice())
+    let mut needs = vec![setup::JQ];
+    needs.extend(context.needs_deny.then_some(setup::CARGO_DENY));
+    setup::run(Install::ask_unless(context.yes), &needs)
 }
 
 /// Type-checks the workspace with the toolchain in `$MINIMUM_RUST`. This crate declares a newer minimum.
