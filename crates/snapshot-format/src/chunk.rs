@@ -10,21 +10,21 @@ use crate::size::{empty_size, entry_size, marks_size};
 use crate::table::Table;
 use crate::version::FormatVersion;
 
-/// Why files are not the chunks of one snapshot.
+/// The files are not the chunks of one snapshot, or a snapshot cannot be split.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum ChunkError {
-    /// A counted file is always a whole snapshot.
-    #[error("this is a counted file, which is a whole snapshot and no chunk of one")]
+    /// A counted file is never a chunk.
+    #[error("this file is not a chunk: it has the counted framing, so it is a complete snapshot")]
     Counted,
     /// A chunk is missing, given twice, or out of order.
     #[error("this is chunk {got}, expected chunk {expected} (counting from 0)")]
     Index { expected: u32, got: u32 },
-    /// The chunks are of different snapshots.
-    #[error("{field} in the header is not that of chunk 0: the chunks are of different snapshots")]
+    /// The chunks belong to different snapshots.
+    #[error("{field} in the header differs from chunk 0: the chunks belong to different snapshots")]
     Header { field: &'static str },
-    /// A key is not above the last one of the chunks before.
+    /// A key is not greater than the last one in the previous chunks.
     #[error(
         "table {table}: keys must strictly increase across chunks, but {key} follows {previous}"
     )]
@@ -34,9 +34,9 @@ pub enum ChunkError {
         key: ObjectId,
     },
     /// An earlier chunk has entries of a later section.
-    #[error("entries of {table} follow those of {previous} in a chunk before")]
+    #[error("entries of {table} follow entries of {previous} in an earlier chunk")]
     TableOrder { table: Table, previous: Table },
-    /// A mark is not above the last one of the chunks before.
+    /// A mark is not greater than the last one in the previous chunks.
     #[error(
         "marks of invalid blobs must strictly increase across chunks, but {blob_id} follows {previous}"
     )]
@@ -53,16 +53,18 @@ pub enum ChunkError {
         got: FormatVersion,
     },
     /// Chunks are missing at the end.
-    #[error("the snapshot has {expected} chunks, but only {got} are given: give all of them")]
-    Missing { expected: u32, got: u32 },
-    /// A chunk with a single entry, or even one without entries, is longer than the limit.
     #[error(
-        "a limit of {limit} bytes is too small for a chunk with one entry, which takes {needed}"
+        "the snapshot has {expected} chunks, but only {got} of them were given: pass all chunks"
+    )]
+    Missing { expected: u32, got: u32 },
+    /// The size limit is too small for a chunk with one entry, or even for an empty chunk.
+    #[error(
+        "a limit of {limit} bytes is too small for a chunk with one entry, which needs {needed} bytes"
     )]
     Limit { limit: u64, needed: u64 },
 }
 
-/// Decides before which entries a snapshot is split, so that no chunk exceeds a limit.
+/// Chooses where to split a snapshot so that no chunk exceeds a size limit.
 ///
 /// ```
 /// use snapshot_format::{ChunkPlan, Epoch, SealedHeader};
@@ -87,20 +89,20 @@ pub struct ChunkPlan {
 }
 
 impl ChunkPlan {
-    /// The plan of a version 1 snapshot with `header` and chunks of at most `limit` bytes.
+    /// Creates a plan for a version 1 snapshot with chunks of at most `limit` bytes.
     ///
     /// # Errors
     ///
-    /// [`ChunkError::Limit`] if not even a snapshot without entries fits.
+    /// [`ChunkError::Limit`] if even an empty snapshot exceeds the limit.
     pub fn new(header: &SealedHeader, limit: u64) -> Result<Self, ChunkError> {
         Self::new_versioned(header, FormatVersion::V1, limit)
     }
 
-    /// As [`Self::new`], for a snapshot of `version`. A mark counts as an entry.
+    /// Like [`Self::new`], for a snapshot of `version`. A mark counts as an entry.
     ///
     /// # Errors
     ///
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub fn new_versioned(
         header: &SealedHeader,
         version: FormatVersion,
@@ -123,11 +125,11 @@ impl ChunkPlan {
         })
     }
 
-    /// Takes the next entry, whose value has `value_len` bytes, and tells whether it begins a new chunk.
+    /// Adds an entry whose value has `value_len` bytes. Returns whether the entry starts a new chunk.
     ///
     /// # Errors
     ///
-    /// [`ChunkError::Limit`] if the entry does not fit into a chunk of its own.
+    /// [`ChunkError::Limit`] if the entry does not fit into an empty chunk.
     pub fn admit(&mut self, value_len: usize) -> Result<bool, ChunkError> {
         let entry = self.frame + value_len as u64;
         if self.empty + entry > self.limit {
@@ -152,7 +154,7 @@ impl ChunkPlan {
     }
 }
 
-/// Checks that chunks are those of one snapshot, from the events of their decoders, one chunk after the other.
+/// Checks that chunks form one snapshot. Pass it the decoder events of each chunk, in order.
 ///
 /// ```
 /// use snapshot_format::{ChunkError, ChunkPosition, ChunkSet, Epoch, Event, Header, SealedHeader};
@@ -182,17 +184,17 @@ pub struct ChunkSet {
 }
 
 impl ChunkSet {
-    /// Makes a set without chunks.
+    /// Creates an empty set.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes the next event of a [`Decoder`](crate::Decoder) that reads the chunks.
+    /// Checks the next event of a [`Decoder`](crate::Decoder) that reads the chunks.
     ///
     /// # Errors
     ///
-    /// If the chunk or the entry cannot follow what came before.
+    /// If the chunk belongs to another snapshot, or the chunk or entry is out of order.
     pub fn admit(&mut self, event: &Event<'_>) -> Result<(), ChunkError> {
         match event {
             Event::Header(header) => self.header(header),
@@ -201,11 +203,11 @@ impl ChunkSet {
         }
     }
 
-    /// Takes the next item of a [`VersionedDecoder`](crate::VersionedDecoder) that reads the chunks.
+    /// Checks the next item of a [`VersionedDecoder`](crate::VersionedDecoder) that reads the chunks.
     ///
     /// # Errors
     ///
-    /// As [`Self::admit`].
+    /// See [`Self::admit`].
     pub fn admit_item(&mut self, item: &Item<'_>) -> Result<(), ChunkError> {
         match *item {
             Item::Version(got) => match *self.version.get_or_insert(got) {
@@ -223,7 +225,7 @@ impl ChunkSet {
         }
     }
 
-    /// Ends the set, and returns the header of the whole snapshot in one file.
+    /// Finishes the check and returns the header of the joined snapshot.
     ///
     /// # Errors
     ///

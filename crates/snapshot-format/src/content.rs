@@ -1,8 +1,7 @@
-//! Computes the content digest, which covers only the rows. Two snapshots with the same rows have the same content
-//! digest, whatever their framing, event cursor and chunks are (`docs/fingerprint.md`, "The digests").
+//! The content digest, which covers only the rows: it does not depend on the framing, the event cursor or the chunks
+//! (`docs/fingerprint.md`, "The digests").
 //!
-//! All digests of rows use [`RangeHasher`], so that all of them hash rows in the same form. `snapshot-tools` computes
-//! those of parts of a table, to find differences.
+//! `snapshot-tools` uses the same [`RangeHasher`] for the digests of key ranges, which locate differences.
 
 use alloc::vec::Vec;
 
@@ -28,20 +27,19 @@ const HASHED_AT_ONCE: usize = 65_536;
 digest256! {
     /// The digest of all rows of a snapshot, printed as 64 lower-case hex digits.
     ///
-    /// Two snapshots have the same digest if and only if they have the same format version and rows. It does not cover the
-    /// header, so compare the epochs too. Source: `docs/fingerprint.md`, "The digests".
+    /// Two snapshots have the same digest if and only if they have the same format version and rows. The digest does
+    /// not cover the header, so compare the epochs too. See `docs/fingerprint.md`, "The digests".
     ContentDigest, "a content digest"
 }
 
 impl ContentDigest {
-    /// The digest of a version 1 snapshot, from the number of rows in each table and its digest
-    /// ([`RangeHasher::finalize`]).
+    /// Computes the digest of a version 1 snapshot from each table's row count and [`RangeHasher::finalize`] result.
     #[must_use]
     pub fn of_tables(tables: &PerTable<(u64, [u8; 32])>) -> Self {
         Self::of_tables_and_marks(tables, None)
     }
 
-    /// As [`Self::of_tables`]. With the number and the digest of the `marks`, the digest of a version 2 snapshot.
+    /// Like [`Self::of_tables`]. If `marks` has a count and a digest, the result is for a version 2 snapshot.
     #[must_use]
     pub fn of_tables_and_marks(
         tables: &PerTable<(u64, [u8; 32])>,
@@ -58,7 +56,7 @@ impl ContentDigest {
     }
 }
 
-/// Hashes rows of one table whose keys begin with the same bytes.
+/// Hashes the rows of one table that share a key prefix.
 #[derive(Clone, Debug)]
 pub struct RangeHasher(Buffered);
 
@@ -70,13 +68,13 @@ struct Buffered {
 }
 
 impl RangeHasher {
-    /// Makes a hasher for the rows of `table` whose keys begin with `prefix`, of at most 32 bytes; empty for all rows.
+    /// Creates a hasher for the rows of `table` whose keys start with `prefix` (at most 32 bytes; empty for all rows).
     #[must_use]
     pub fn new(table: Table, prefix: &[u8]) -> Self {
         Self::tagged(tag(table), prefix)
     }
 
-    /// As [`Self::new`], for the marks of invalid blobs.
+    /// Like [`Self::new`], for the marks of invalid blobs.
     #[must_use]
     pub fn of_marks(prefix: &[u8]) -> Self {
         Self::tagged(MARKS_TAG, prefix)
@@ -91,7 +89,7 @@ impl RangeHasher {
         Self(Buffered { hasher, pending })
     }
 
-    /// Appends a row to `bytes` as [`Self::update`] takes it.
+    /// Appends a row to `bytes` in the encoding that [`Self::update`] expects.
     #[inline]
     pub fn put_row(bytes: &mut Vec<u8>, key: &ObjectId, value: &[u8]) {
         bytes.reserve(ObjectId::LEN + 4 + value.len());
@@ -102,7 +100,7 @@ impl RangeHasher {
         bytes.extend_from_slice(value);
     }
 
-    /// Takes in the next row, in key order.
+    /// Hashes the next row. Rows must be in key order.
     #[inline]
     pub fn row(&mut self, key: &ObjectId, value: &[u8]) {
         let Buffered { hasher, pending } = &mut self.0;
@@ -116,7 +114,7 @@ impl RangeHasher {
         }
     }
 
-    /// Takes in the next rows, in key order, as [`Self::put_row`] writes them. From 16 KiB on it is fastest.
+    /// Hashes the next rows, encoded by [`Self::put_row`] in key order. Slices of 16 KiB or more are fastest.
     pub fn update(&mut self, rows: &[u8]) {
         let Buffered { hasher, pending } = &mut self.0;
         hasher.update(pending);
@@ -132,7 +130,7 @@ impl RangeHasher {
     }
 }
 
-/// Makes the [`ContentDigest`] of rows that pass, in key order within each table.
+/// Computes a [`ContentDigest`] incrementally. The rows of each table must be in key order.
 #[derive(Clone, Debug)]
 pub struct ContentHasher {
     sections: Sections,
@@ -159,7 +157,7 @@ impl Default for ContentHasher {
 }
 
 impl ContentHasher {
-    /// Makes a hasher without rows.
+    /// Creates an empty hasher.
     #[must_use]
     pub fn new() -> Self {
         let tables = PerTable::from_fn(|table| TableHasher::new(tag(table)));
@@ -172,7 +170,7 @@ impl ContentHasher {
         }
     }
 
-    /// Takes in the next bytes of a file of any version, in slices of any size. They are not validated: the digest is
+    /// Hashes the rows in the next slice of a snapshot file of any version. The input is not validated: the digest is
     /// correct only if a [`VersionedDecoder`] accepts the file.
     pub fn file(&mut self, bytes: &[u8]) {
         // The decoder that validates the file reports this error to the caller.
@@ -183,24 +181,24 @@ impl ContentHasher {
         );
     }
 
-    /// Takes in the next item of a decoder. The digest depends on [`Item::Version`] too.
+    /// Hashes the next item of a decoder. The digest depends on [`Item::Version`] too.
     pub fn item(&mut self, item: &Item<'_>) {
         self.sections.item(item);
     }
 
-    /// Takes in the next event of a decoder.
+    /// Hashes the next event of a decoder.
     pub fn event(&mut self, event: &Event<'_>) {
         if let Event::Entry(entry) = event {
             self.row(entry.table, &entry.key, entry.value);
         }
     }
 
-    /// Takes in the next row of `table`.
+    /// Hashes the next row of `table`.
     pub fn row(&mut self, table: Table, key: &ObjectId, value: &[u8]) {
         self.sections.tables[table].row(key, value);
     }
 
-    /// Takes in the next `count` rows of `table`, as [`RangeHasher::put_row`] writes them.
+    /// Hashes the next `count` rows of `table`, encoded by [`RangeHasher::put_row`].
     pub fn rows(&mut self, table: Table, count: u64, rows: &[u8]) {
         let hashed = &mut self.sections.tables[table];
         hashed.rows += count;

@@ -1,11 +1,9 @@
 //! The file digest of a snapshot, which is xxhash64 with seed 0, and the text form of 256-bit digests.
 
-use alloc::string::String;
 use core::fmt;
 use core::hash::Hasher as _;
 use core::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use twox_hash::XxHash64;
 
 use crate::id::ParseIdError;
@@ -15,20 +13,14 @@ const SEED: u64 = 0;
 
 /// The file digest: xxhash64 of a snapshot's bytes, printed as 16 lower-case hex digits.
 ///
-/// The digest of a sealed file covers all bytes before the trailer, which contains the digest. The digest of a counted
-/// file covers the whole file. Source: `docs/format.md`, "Digest".
+/// For a sealed file it covers all bytes before the trailer, which stores it. For a counted file it covers the entire
+/// file. See `docs/format.md`, "Digest".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub u64);
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
-    }
-}
-
-impl fmt::Debug for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 
@@ -39,7 +31,7 @@ impl FromStr for Digest {
         let mut bytes = [0; 8];
         hex::decode_to_slice(text, &mut bytes).map_err(|_| {
             let expected = if text.len() == 64 {
-                "a file digest: expected 16 hex digits, and a content digest has 64"
+                "a file digest: expected 16 hex digits; a content digest has 64"
             } else {
                 "a file digest: expected 16 hex digits"
             };
@@ -49,21 +41,34 @@ impl FromStr for Digest {
     }
 }
 
-impl Serialize for Digest {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
+/// Implements `Debug` and the serde traits by `Display` and `FromStr`.
+macro_rules! as_text {
+    ($name:ident) => {
+        impl core::fmt::Debug for $name {
+            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+                core::fmt::Display::fmt(self, f)
+            }
+        }
 
-impl<'de> Deserialize<'de> for Digest {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?
-            .parse()
-            .map_err(serde::de::Error::custom)
-    }
-}
+        impl serde::Serialize for $name {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(self)
+            }
+        }
 
-/// Computes a digest while bytes pass.
+        impl<'de> serde::Deserialize<'de> for $name {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                let text = alloc::string::String::deserialize(deserializer)?;
+                text.parse().map_err(serde::de::Error::custom)
+            }
+        }
+    };
+}
+pub(crate) use as_text;
+
+as_text!(Digest);
+
+/// Computes a digest incrementally.
 #[derive(Clone, Debug)]
 pub(crate) struct RunningDigest(XxHash64);
 
@@ -95,12 +100,6 @@ macro_rules! digest256 {
             }
         }
 
-        impl core::fmt::Debug for $name {
-            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-                core::fmt::Display::fmt(self, f)
-            }
-        }
-
         impl core::str::FromStr for $name {
             type Err = crate::id::ParseIdError;
 
@@ -108,7 +107,7 @@ macro_rules! digest256 {
                 let mut bytes = [0; 32];
                 hex::decode_to_slice(text, &mut bytes).map_err(|_| {
                     let expected = if text.len() == 16 {
-                        concat!($noun, ": expected 64 hex digits, and a file digest has 16")
+                        concat!($noun, ": expected 64 hex digits; a file digest has 16")
                     } else {
                         concat!($noun, ": expected 64 hex digits")
                     };
@@ -118,18 +117,7 @@ macro_rules! digest256 {
             }
         }
 
-        impl serde::Serialize for $name {
-            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_str(self)
-            }
-        }
-
-        impl<'de> serde::Deserialize<'de> for $name {
-            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                let text = <alloc::string::String as serde::Deserialize>::deserialize(deserializer)?;
-                text.parse().map_err(serde::de::Error::custom)
-            }
-        }
+        crate::digest::as_text!($name);
     };
 }
 pub(crate) use digest256;

@@ -1,5 +1,4 @@
-//! The errors of encoding and decoding, one enum for each operation. None of them is an I/O error: those are errors of
-//! the sink, or of the code that reads a file.
+//! Encoding and decoding errors. I/O errors are reported by the sink or by the code that reads the file.
 
 #![expect(missing_docs, reason = "the messages say what the fields are")]
 
@@ -18,41 +17,41 @@ use crate::table::Table;
 use crate::value::ValueError;
 use crate::version::FormatVersion;
 
-/// Why bytes are not a snapshot (`docs/format.md`, "Rules of the decoder"). `at` is the place of the wrong bytes, `got`
-/// is what they say, and `expected` what they must say.
+/// The input is not a valid snapshot (`docs/format.md`, "Rules of the decoder"). `at` locates the invalid field, `got`
+/// is its value, and `expected` is the required value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
     /// The file does not begin with the magic number.
     #[error("{at}: not a blob info snapshot: magic is {got:#010x}, expected {MAGIC:#010x}")]
     WrongMagic { at: Location, got: u32 },
-    /// The file has a version that this crate does not know, or that the entry point cannot represent.
+    /// The format version is unknown, or the decoder was limited to an older version.
     #[error("{at}: {}; use a newer version of this program", unsupported(*got))]
     UnknownVersion { at: Location, got: u32 },
-    /// The file is of the other framing than the caller requires.
+    /// The file does not have the framing that the caller requires.
     #[error("{at}: framing is {got}, expected {expected}")]
     WrongFraming {
         at: Location,
         expected: Framing,
         got: Framing,
     },
-    /// The header is not the canonical BCS of a header.
+    /// The header is not canonical BCS.
     #[error("{at}: header is not canonical")]
     InvalidHeader { at: Location, source: ValueError },
-    /// A section begins with another tag than its place demands.
+    /// A section has the wrong tag for its position.
     #[error("{at}: section tag is {got}, expected {expected}")]
     WrongTag { at: Location, expected: u8, got: u8 },
     /// The byte before an entry is neither "entry" nor "end of section".
     #[error("{at}: unknown entry marker {got:#04x}, expected 0x00 or 0x01")]
     UnknownMarker { at: Location, got: u8 },
-    /// The count after a section is not the number of its entries.
+    /// The count at the end of a section does not match its number of entries.
     #[error("{at}: section says {got} entries, but has {expected}")]
     CountMismatch {
         at: Location,
         expected: u64,
         got: u64,
     },
-    /// A key is not above the one before it.
+    /// A key is not greater than the previous one.
     #[error("{at}: keys must strictly increase, but {key} follows {previous}")]
     KeysNotIncreasing {
         at: Location,
@@ -62,7 +61,7 @@ pub enum DecodeError {
     /// A key is not 32 bytes long.
     #[error("{at}: key length is {got}, expected 32")]
     KeyLength { at: Location, got: u32 },
-    /// A length is beyond what any snapshot holds.
+    /// A length exceeds the limit of the format.
     #[error("{at}: {what} length is {got} bytes, the limit is {limit}")]
     LengthLimit {
         at: Location,
@@ -77,7 +76,7 @@ pub enum DecodeError {
         key: ObjectId,
         source: ValueError,
     },
-    /// A value is of a variant this crate does not know.
+    /// A value has an unknown enum variant.
     #[error(
         "{at}: value of {key} has unknown variant {variant}: written by newer software; use a newer \
          version of this program"
@@ -93,21 +92,21 @@ pub enum DecodeError {
     /// A ULEB128 number does not fit into 32 bits.
     #[error("{at}: length is a ULEB128 number of more than 32 bits")]
     OversizedUleb128 { at: Location },
-    /// The input ends before the snapshot does.
+    /// The input is truncated.
     #[error("{at}: file ends early: it is truncated or still being written")]
     UnexpectedEnd { at: Location },
-    /// Bytes follow the snapshot.
+    /// The input continues after the end of the snapshot.
     #[error("{at}: bytes follow the end of the snapshot")]
     TrailingBytes { at: Location },
-    /// The checksum is not that of the bytes.
+    /// The checksum does not match the data.
     #[error("{at}: checksum is {got}, but the bytes have {expected}: the file is damaged")]
     ChecksumMismatch {
         at: Location,
         expected: Digest,
         got: Digest,
     },
-    /// The section with the marks of invalid blobs breaks the rule that `cause` names. [`Section`](crate::Section) has
-    /// no name for this section, and the keys in `cause` have the bytes of blob IDs.
+    /// `cause` occurred in the section with the marks of invalid blobs, which has no [`Section`](crate::Section)
+    /// variant. The keys in `cause` hold the bytes of blob IDs.
     #[error("section {} at byte {}: {}", InvalidBlob::TABLE, at.offset, about_marks(cause))]
     Marks { at: Location, cause: Box<Self> },
 }
@@ -170,14 +169,14 @@ impl DecodeError {
     }
 }
 
-/// Why an entry cannot stand in a snapshot.
+/// An entry is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EntryError {
     /// The key is not 32 bytes long.
     #[error("table {table}: key {} has {} bytes, expected 32", hex::encode(key), key.len())]
     KeyLength { table: Table, key: Vec<u8> },
-    /// The key is not above the one before it.
+    /// The key is not greater than the previous one.
     #[error("table {table}: keys must strictly increase, but {key} follows {previous}")]
     KeysNotIncreasing {
         table: Table,
@@ -193,49 +192,49 @@ pub enum EntryError {
     },
 }
 
-/// Why a snapshot cannot be encoded. `E` is the error of the sink.
+/// Encoding a snapshot failed. `E` is the sink's error type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodeError<E> {
-    /// The header contradicts itself.
+    /// The header's chunk index is out of range.
     #[error("header cannot be encoded")]
     InvalidHeader(#[source] ValueError),
-    /// An entry cannot stand in a snapshot.
+    /// An entry is invalid.
     #[error(transparent)]
     Entry(#[from] EntryError),
-    /// Entries of a table came after its section was closed.
-    #[error("entries of {table} came after those of {current}")]
+    /// An entry was added after its table's section was closed.
+    #[error("tables are out of order: an entry of {table} follows entries of {current}")]
     TableOrder { table: Table, current: Table },
-    /// A block was made for the other framing.
+    /// A block was built for the other framing.
     #[error("block of entries is framed as {got}, expected {expected}")]
     BlockFraming { expected: Framing, got: Framing },
-    /// The count given in advance is not the number of entries that came.
-    #[error("table {table}: {expected} entries were announced, but {got} came")]
+    /// The number of entries does not match the declared count.
+    #[error("table {table}: {expected} entries were declared, but {got} were written")]
     CountMismatch {
         table: Table,
         expected: u64,
         got: u64,
     },
-    /// A mark was given for a snapshot of version 1.
+    /// A mark was added to a version 1 snapshot.
     #[error("format version 1 cannot hold the marks of invalid blobs")]
     MarkInVersion1,
-    /// The blob ID of a mark is not above the one before it.
+    /// The blob ID of a mark is not greater than the previous one.
     #[error("marks of invalid blobs must strictly increase, but {blob_id} follows {previous}")]
     MarksNotIncreasing { previous: BlobId, blob_id: BlobId },
-    /// Entries of a table came after a mark.
-    #[error("entries of {table} came after the marks of invalid blobs")]
+    /// A table entry was added after a mark.
+    #[error("an entry of {table} follows the marks of invalid blobs")]
     EntryAfterMarks { table: Table },
-    /// The number of marks given in advance is not the number that came.
-    #[error("{expected} marks of invalid blobs were announced, but {got} came")]
+    /// The number of marks does not match the declared count.
+    #[error("{expected} marks of invalid blobs were declared, but {got} were written")]
     MarkCountMismatch { expected: u64, got: u64 },
-    /// After the counts were filled in, the sink returned other bytes than were written to it. The fields are
-    /// checksums of these bytes, and not the digest of any file.
-    #[error("what was written reads differently: its checksum was {expected}, and now it is {got}")]
+    /// The data read back from the sink differs from the data written to it. The fields are internal checksums, not
+    /// file digests.
+    #[error("data read back differs from data written: checksum is {got}, expected {expected}")]
     ReadAgain { expected: Digest, got: Digest },
     /// The sink failed.
     #[error("the sink failed")]
     Sink(#[source] E),
-    /// An earlier call failed, so the bytes so far are no beginning of a snapshot.
-    #[error("an earlier call failed; the snapshot must be begun again")]
+    /// An earlier call failed, so the sink does not hold a valid prefix of a snapshot.
+    #[error("an earlier call failed; start again with a new encoder")]
     Poisoned,
 }

@@ -12,27 +12,27 @@ use crate::value::{Fields, ValueError};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventCursor {
-    /// The event that began the epoch, if known.
+    /// The event that started the epoch, if known.
     pub event_id: Option<EventId>,
     /// Index of the next event to process.
     pub element_index: u64,
 }
 
-/// Which part of a snapshot a file is.
+/// The position of a file in a set of chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChunkPosition {
-    /// The chunk's index, from 0.
+    /// The zero-based index of the chunk.
     pub index: u32,
     /// The number of chunks in the set, at least 1.
     pub count: u32,
 }
 
 impl ChunkPosition {
-    /// The position of a snapshot that is one file.
+    /// The position of a snapshot that is not split.
     pub const WHOLE: Self = Self { index: 0, count: 1 };
 
-    /// Whether the file is the whole snapshot.
+    /// Whether the file is the entire snapshot.
     #[must_use]
     pub const fn is_whole(self) -> bool {
         self.count == 1
@@ -49,18 +49,18 @@ impl core::fmt::Display for ChunkPosition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SealedHeader {
-    /// The epoch that begins at the snapshot's boundary.
+    /// The epoch that starts at the snapshot's boundary.
     pub epoch: Epoch,
     /// The position in the event stream from which a node continues.
     pub event_cursor: EventCursor,
-    /// The blob that holds the snapshot of the epoch before, or [`BlobId::ZERO`].
+    /// The blob ID of the previous epoch's snapshot, or [`BlobId::ZERO`] if unknown.
     pub prev_snapshot_blob_id: BlobId,
-    /// Which chunk of the snapshot the file is.
+    /// The position of the file in its set of chunks.
     pub chunk: ChunkPosition,
 }
 
 impl SealedHeader {
-    /// The header of a whole snapshot made offline: no cursor, no previous blob.
+    /// A header for an unsplit snapshot, with no event cursor and no previous blob ID.
     #[must_use]
     pub fn offline(epoch: Epoch) -> Self {
         Self {
@@ -87,9 +87,7 @@ impl SealedHeader {
         let header = Self {
             epoch: fields.epoch("epoch")?,
             event_cursor: EventCursor {
-                event_id: fields.option("event_cursor.event_id", |fields, name| {
-                    fields.event_id(name)
-                })?,
+                event_id: fields.option("event_cursor.event_id", Fields::event_id)?,
                 element_index: fields.u64("event_cursor.element_index")?,
             },
             prev_snapshot_blob_id: fields.blob_id("prev_snapshot_blob_id")?,
@@ -119,9 +117,9 @@ impl SealedHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CountedHeader {
-    /// The epoch that begins at the snapshot's boundary.
+    /// The epoch that starts at the snapshot's boundary.
     pub epoch: Epoch,
-    /// The event that began the epoch.
+    /// The event that started the epoch.
     pub event_id: EventId,
     /// Index of the next event to process.
     pub next_event_index: u64,
@@ -186,7 +184,7 @@ impl Header {
         }
     }
 
-    /// The epoch that begins at the snapshot's boundary.
+    /// The epoch that starts at the snapshot's boundary.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         match self {
@@ -207,7 +205,7 @@ impl Header {
         }
     }
 
-    /// Which part of the snapshot the file is; a counted file is always whole.
+    /// The position of the file in its set of chunks. A counted file is never split.
     #[must_use]
     pub const fn chunk(&self) -> ChunkPosition {
         match self {
@@ -225,7 +223,7 @@ impl Header {
         }
     }
 
-    /// Checks that the file is a whole snapshot, and not one chunk of several.
+    /// Checks that the file is an entire snapshot.
     ///
     /// # Errors
     ///
@@ -240,13 +238,13 @@ impl Header {
     }
 }
 
-/// A sound file that is one chunk of several was given where a whole snapshot is needed.
+/// A complete snapshot is required, but the file is only one of its chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this is chunk {} of {} (counting from 0), not a whole snapshot: the other chunks are needed too",
+    "this is chunk {} of {} (counting from 0), not a complete snapshot: the other chunks are needed too",
     chunk.index, chunk.count
 )]
 pub struct NotWhole {
-    /// Which chunk it is.
+    /// The position of the chunk.
     pub chunk: ChunkPosition,
 }

@@ -1,7 +1,7 @@
-//! Identifiers, and their forms in BCS and in text.
+//! Identifiers, with their BCS and text encodings.
 //!
-//! The text forms are those that Walrus and Sui print (`docs/format.md`, "Identifiers"). Parsing accepts exactly what
-//! printing produces, and also upper-case hex digits and leading zeros of decimal numbers.
+//! The text encodings match Walrus and Sui (`docs/format.md`, "Identifiers"). Parsing accepts what `Display` prints,
+//! plus upper-case hex digits and leading zeros in decimal numbers.
 
 use alloc::string::String;
 use core::fmt;
@@ -12,11 +12,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::de::{Error as _, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Why a text is not an identifier.
+/// A string is not a valid identifier.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{input}` is not {expected}")]
 pub struct ParseIdError {
-    /// The text as it was given, cut to a printable length.
+    /// The input, truncated to 100 characters.
     pub input: String,
     /// The expected kind of identifier and its form.
     pub expected: &'static str,
@@ -41,7 +41,7 @@ macro_rules! id32 {
             /// Length in bytes.
             pub const LEN: usize = 32;
 
-            /// The identifier with these bytes.
+            /// Creates an identifier from its bytes.
             #[must_use]
             pub const fn new(bytes: [u8; 32]) -> Self {
                 Self(bytes)
@@ -74,7 +74,7 @@ macro_rules! id32 {
     };
 }
 
-/// Serializes an identifier as text in formats for people, and as a fixed array of bytes in BCS.
+/// Serializes an identifier as text in human-readable formats, and as a fixed-size array in BCS.
 macro_rules! serde_array {
     ($name:ident) => {
         impl Serialize for $name {
@@ -104,7 +104,7 @@ serde_array!(ObjectId);
 serde_array!(BlobId);
 
 id32! {
-    /// The ID of an object on Sui, a blob object or a storage pool: 32 bytes, printed as `0x` and 64 hex digits.
+    /// The ID of a Sui object, such as a blob object or a storage pool: 32 bytes, printed as `0x` and 64 hex digits.
     ObjectId
 }
 
@@ -114,8 +114,8 @@ id32! {
 }
 
 id32! {
-    /// The digest of a Sui transaction: 32 bytes, printed as base58. Its BCS is a byte string (a length
-    /// byte `0x20` in front), unlike that of the other identifiers.
+    /// The digest of a Sui transaction: 32 bytes, printed as base58. Unlike the other identifiers, it has a length
+    /// prefix (`0x20`) in BCS.
     TransactionDigest
 }
 
@@ -139,7 +139,7 @@ impl FromStr for ObjectId {
 }
 
 impl BlobId {
-    /// The ID that stands for "unknown" in a header: all bytes zero.
+    /// The all-zero ID, which means "unknown" in a header.
     pub const ZERO: Self = Self([0; 32]);
 }
 
@@ -223,14 +223,13 @@ impl<'de> Deserialize<'de> for TransactionDigest {
     }
 }
 
-/// The ID of an event on Sui: the transaction that emitted it, and its place among that
-/// transaction's events. Printed as `<digest>:<sequence>`.
+/// The ID of a Sui event, printed as `<transaction digest>:<sequence number>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventId {
     /// The transaction that emitted the event.
     pub tx_digest: TransactionDigest,
-    /// The event's place in the transaction, from 0.
+    /// The zero-based index of the event in its transaction.
     pub event_seq: u64,
 }
 

@@ -1,7 +1,7 @@
-//! The list of invalid blobs that goes with a version 1 snapshot (`docs/format.md`, "The list of invalid blobs").
+//! The list of invalid blobs that accompanies a version 1 snapshot (`docs/format.md`, "The list of invalid blobs").
 //!
-//! The network may find out that a certified blob was encoded wrongly. A node records this in a table that version 1
-//! snapshots do not have, so a restored node learns it from this list. `snapshot-store` decides which blobs are in a list.
+//! The network may discover that a certified blob is incorrectly encoded. A node records this in a table that version 1
+//! snapshots omit, so a restored node needs this list. `snapshot-store` selects the blobs.
 
 use alloc::vec::Vec;
 
@@ -30,8 +30,9 @@ const DIGEST_LEN: usize = 32;
 digest256! {
     /// The digest of a list of invalid blobs, printed as 64 lower-case hex digits.
     ///
-    /// Two lists have the same digest if and only if they have the same version, epoch and entries; nobody can forge it. It
-    /// never equals a [`ContentDigest`](crate::ContentDigest). Source: `docs/format.md`, "The list of invalid blobs".
+    /// Two lists have the same digest if and only if they have the same version, epoch and entries. The hash is
+    /// cryptographic, and never equals a [`ContentDigest`](crate::ContentDigest). See `docs/format.md`, "The list of
+    /// invalid blobs".
     InvalidBlobsDigest, "a digest of invalid blobs"
 }
 
@@ -44,15 +45,15 @@ pub struct InvalidBlobs {
     blobs: Vec<InvalidBlob>,
 }
 
-/// Why blobs are no list of invalid blobs.
+/// The entries do not form a valid list of invalid blobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum InvalidBlobsError {
-    /// A blob ID is not above the one before it.
+    /// A blob ID is not greater than the previous one.
     #[error("blob IDs must strictly increase, but {blob_id} follows {previous}")]
     NotIncreasing { previous: BlobId, blob_id: BlobId },
-    /// A blob was found invalid after the boundary at which the list's epoch began.
+    /// A blob was found invalid in the list's epoch or later.
     #[error(
         "blob {blob_id} was found invalid in epoch {got}, which is not before epoch {epoch} of the list"
     )]
@@ -63,7 +64,7 @@ pub enum InvalidBlobsError {
     },
 }
 
-/// Why bytes are no list of invalid blobs. Source: `docs/format.md`, "The list of invalid blobs".
+/// The input is not a valid list of invalid blobs (`docs/format.md`, "The list of invalid blobs").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
@@ -74,24 +75,24 @@ pub enum InvalidBlobsDecodeError {
         InvalidBlobs::MAGIC
     )]
     WrongMagic { got: u32 },
-    /// The file is of a version that this crate does not know.
+    /// The file's version is unknown.
     #[error(
         "byte 4: unknown version {got} of a list of invalid blobs, expected {PARTIAL} or {COMPLETE}: written by newer software; \
          use a newer version of this program"
     )]
     UnknownVersion { got: u32 },
-    /// An entry cannot stand in the list.
+    /// An entry is invalid.
     #[error("byte {offset}: {source}")]
     Entry {
         offset: u64,
         source: InvalidBlobsError,
     },
-    /// The input ends before the list does.
+    /// The input is truncated.
     #[error(
         "byte {offset}: list of invalid blobs ends early: it is truncated or still being written"
     )]
     UnexpectedEnd { offset: u64 },
-    /// The digest at the end is not that of the bytes before it.
+    /// The stored digest does not match the data.
     #[error(
         "byte {offset}: digest is {got}, but the bytes have {expected}: the list of invalid blobs is damaged"
     )]
@@ -100,7 +101,7 @@ pub enum InvalidBlobsDecodeError {
         expected: InvalidBlobsDigest,
         got: InvalidBlobsDigest,
     },
-    /// Bytes follow the list.
+    /// The input continues after the end of the list.
     #[error("byte {offset}: bytes follow the end of the list of invalid blobs")]
     TrailingBytes { offset: u64 },
 }
@@ -124,7 +125,7 @@ impl InvalidBlobs {
     /// The first four bytes of every list, big-endian. No snapshot begins with them.
     pub const MAGIC: u32 = 0xb10b_1bad;
 
-    /// A list of version 1: the invalid blobs that have a certified object in the snapshot of `epoch`.
+    /// Creates a version 1 list: the invalid blobs that have a certified object in the snapshot of `epoch`.
     ///
     /// # Errors
     ///
@@ -142,11 +143,11 @@ impl InvalidBlobs {
         })
     }
 
-    /// A list of version 2: every blob that was found invalid before `epoch`.
+    /// Creates a version 2 list: every blob that was found invalid before `epoch`.
     ///
     /// # Errors
     ///
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub fn complete(epoch: Epoch, blobs: Vec<InvalidBlob>) -> Result<Self, InvalidBlobsError> {
         Self::new(epoch, blobs).map(|list| Self {
             version: COMPLETE,
@@ -160,7 +161,7 @@ impl InvalidBlobs {
         self.version == COMPLETE
     }
 
-    /// The epoch of the snapshot that the list goes with.
+    /// The epoch of the snapshot that the list accompanies.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         self.epoch
@@ -172,7 +173,7 @@ impl InvalidBlobs {
         &self.blobs
     }
 
-    /// The bytes of the list's file.
+    /// Encodes the list as a file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = self.encode_body();
@@ -181,11 +182,11 @@ impl InvalidBlobs {
         bytes
     }
 
-    /// Decodes a file strictly: for each list, exactly one byte string is accepted.
+    /// Decodes a file. Only the canonical encoding is accepted.
     ///
     /// # Errors
     ///
-    /// [`InvalidBlobsDecodeError`] with the first thing that is wrong, in the order of the bytes.
+    /// The first violation of the format, in file order.
     pub fn decode(file: &[u8]) -> Result<Self, InvalidBlobsDecodeError> {
         let mut reader = Reader { file, rest: file };
         let magic = reader.u32()?;
@@ -253,7 +254,7 @@ impl InvalidBlobs {
         digest(&self.encode_body())
     }
 
-    /// All bytes of the file but the digest.
+    /// Encodes everything except the digest.
     fn encode_body(&self) -> Vec<u8> {
         let len = HEADER_LEN + self.blobs.len() * ENTRY_LEN + DIGEST_LEN;
         let mut bytes = Vec::with_capacity(len);

@@ -1,19 +1,19 @@
-//! The bytes of Walrus blob info snapshots: a pure encoder and decoder.
+//! Encoder and decoder for Walrus blob info snapshots.
 //!
 //! A snapshot holds three tables of a storage node at an epoch boundary and, in [`FormatVersion::V2`], the marks of
-//! invalid blobs. Every honest node must write the same bytes, and all code that decides these bytes is in this crate.
-//! It does no I/O, has no `unsafe`, reads no clock and starts no thread, which the compiler enforces by `no_std`.
-//! `docs/format.md` in the repository defines the format.
+//! invalid blobs. Every honest node must write the same bytes, and this crate contains all code that determines them.
+//! It is `no_std`: it does no I/O, reads no clock and spawns no thread. `docs/format.md` in the repository specifies
+//! the format.
 //!
 //! - [`Encoder`] takes entries in order and writes bytes to a [`Sink`]. Several threads can prepare [`EntryBlock`]s for
 //!   it.
-//! - [`VersionedDecoder`] takes bytes in slices of any size and passes on borrowed [`Item`]s. It accepts exactly one
-//!   byte string for one content. [`Decoder`] does the same for version 1 only.
-//! - [`ContentHasher`] makes the digest of the rows alone, by which snapshots are compared.
-//! - [`InvalidBlobs`] is the list that goes with a version 1 snapshot: blobs that a restored node must not ask for.
+//! - [`VersionedDecoder`] takes input in slices of any size and emits borrowed [`Item`]s. It accepts only the canonical
+//!   encoding. [`Decoder`] does the same for version 1 only.
+//! - [`ContentHasher`] computes the content digest, which covers only the rows and is used to compare snapshots.
+//! - [`InvalidBlobs`] is the list of invalid blobs that accompanies a version 1 snapshot.
 //! - [`Record`] is a typed value, and [`ObjectId`], [`BlobId`] and [`EventId`] are identifiers.
 //!
-//! Errors name the section, the byte offset, and what was expected.
+//! Decoding errors report the section, the byte offset and the expected value.
 
 #![no_std]
 #![warn(clippy::indexing_slicing, clippy::unwrap_used, clippy::panic)]

@@ -1,4 +1,4 @@
-//! Places in a snapshot file, for errors.
+//! Locations in a snapshot file, for error messages.
 
 use core::fmt;
 
@@ -32,7 +32,7 @@ impl fmt::Display for Section {
     }
 }
 
-/// A place in a snapshot file.
+/// A location in a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Location {
     /// The part of the file.

@@ -36,9 +36,7 @@ pub(crate) fn entry_size(framing: Framing, value_len: usize) -> u64 {
     bytes.len() as u64
 }
 
-/// Length in bytes of a version 1 snapshot whose tables have these entries, given as lengths of values.
-///
-/// This counts the bytes that an [`Encoder`] writes, so the size is exact.
+/// The exact size in bytes of a version 1 snapshot, given the length of each value.
 pub fn size(header: &Header, values: impl IntoIterator<Item = usize>) -> u64 {
     let framing = header.framing();
     empty_size(header)
@@ -48,8 +46,8 @@ pub fn size(header: &Header, values: impl IntoIterator<Item = usize>) -> u64 {
             .sum::<u64>()
 }
 
-/// The largest size in bytes of a version 1 snapshot with this many entries in each table, which it has if all objects
-/// are certified. This serves to check the disk space before anything is written.
+/// An upper bound on the size in bytes of a version 1 snapshot with these entry counts, for checking free disk space.
+/// The bound is reached if all objects are certified.
 #[must_use]
 pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
     let header = match framing {
@@ -75,7 +73,7 @@ pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
     entries.fold(empty_size(&header), u64::saturating_add)
 }
 
-/// Length in bytes of the section with `count` marks, by which a version 2 snapshot is longer than version 1.
+/// The size in bytes of the section with `count` marks, which version 2 adds to version 1.
 #[must_use]
 pub fn marks_size(framing: Framing, count: u64) -> u64 {
     // The tag and the count, and in the sealed framing the end marker.

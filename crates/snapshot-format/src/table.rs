@@ -7,7 +7,7 @@ use core::ops::{Index, IndexMut};
 
 use serde::{Deserialize, Serialize};
 
-/// A table of the node that a snapshot holds (`docs/tables.md`).
+/// A node table that is included in a snapshot (`docs/tables.md`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Table {
@@ -27,7 +27,7 @@ impl Table {
         Self::StoragePoolInfo,
     ];
 
-    /// The table's name, which is that of the node's column family.
+    /// The name of the table's column family.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -54,7 +54,7 @@ pub struct PerTable<T> {
 }
 
 impl<T> PerTable<T> {
-    /// Makes the value of each table.
+    /// Calls `make` for each table.
     pub fn from_fn(mut make: impl FnMut(Table) -> T) -> Self {
         Self {
             per_object_blob_info: make(Table::PerObjectBlobInfo),

@@ -1,6 +1,4 @@
-//! Reads BCS strictly, in place and without allocating, and writes it.
-//!
-//! The values of tables and the headers share this code. `record` and `header` define their fields.
+//! Strict, allocation-free BCS parsing, shared by `record` and `header`.
 
 use alloc::vec::Vec;
 
@@ -8,9 +6,7 @@ use serde::Serialize;
 
 use crate::id::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
-/// Why bytes are not the canonical BCS of a value.
-///
-/// Offsets count from the first byte of the value. Source: `docs/format.md`, "Values".
+/// A value is not canonical BCS (`docs/format.md`, "Values"). Offsets are relative to the start of the value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
@@ -47,7 +43,7 @@ pub enum ValueError {
         offset: usize,
         got: u8,
     },
-    /// The variant index is canonical, but this version does not know the variant.
+    /// The variant index is canonical but unknown.
     #[error(
         "unknown variant {got}: written by newer software; use a newer version of this program"
     )]
@@ -60,22 +56,19 @@ pub enum ValueError {
     Invalid { what: &'static str },
 }
 
-/// Reads BCS strictly and in place, field by field, without allocating.
-///
-/// It reads the values of tables, and other values that a node stores in BCS.
+/// A strict BCS reader that parses a value in place, field by field, without allocating.
 ///
 /// # Errors
 ///
-/// Each method fails if the value ends before the field does, or if the bytes are not canonical. Errors mention the
-/// name of the field.
+/// Each method fails if the field is truncated or not canonical. The error includes the field's name.
 #[derive(Clone, Debug)]
 pub struct Fields<'a> {
     rest: &'a [u8],
     len: usize,
 }
 
-// Everything is always inlined, errors too. The offset then stays in a register, and a caller that only asks whether a
-// value is valid has no code for errors.
+// Everything is inlined, including the errors: the offset stays in a register, and the compiler drops the error paths
+// for a caller that only checks validity.
 #[expect(clippy::missing_errors_doc, reason = "the type says when methods fail")]
 impl<'a> Fields<'a> {
     /// Reads `value` with `read`. Fails if that leaves bytes unread.
@@ -99,7 +92,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The subtraction cannot overflow. A check for that would be made even where no error needs the offset.
+    /// The subtraction cannot overflow. Wrapping avoids an overflow check on paths that never use the offset.
     #[inline(always)]
     const fn offset(&self) -> usize {
         self.len.wrapping_sub(self.rest.len())
@@ -188,7 +181,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Reads an option, its content with `read`.
+    /// Reads an option, using `read` for its content.
     #[inline(always)]
     pub fn option<T>(
         &mut self,
@@ -235,7 +228,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// Ends the value. Fails if bytes are left.
+    /// Finishes reading. Fails if any bytes remain.
     #[inline(always)]
     pub fn end(self) -> Result<(), ValueError> {
         if self.rest.is_empty() {
@@ -249,7 +242,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Encodes a value in BCS, in which it has at most `max_len` bytes.
+/// Encodes a value in BCS. `max_len` is its maximum encoded length.
 pub(crate) fn to_bcs(value: &impl Serialize, max_len: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(max_len);
     bcs::serialize_into(&mut bytes, value)

@@ -78,7 +78,7 @@ impl fmt::Display for FormatVersion {
     }
 }
 
-/// A description of a snapshot of any version. `T` describes the header and the three tables.
+/// Adds the format version and the number of marks to `T`, which describes the header and the three tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Versioned<T> {
@@ -91,7 +91,7 @@ pub struct Versioned<T> {
 }
 
 impl<T> Versioned<T> {
-    /// Describes a snapshot of `version` with this number of marks.
+    /// Describes a snapshot with the given version and number of marks.
     pub const fn new(base: T, version: FormatVersion, marks: u64) -> Self {
         Self {
             base,
@@ -105,7 +105,7 @@ impl<T> Versioned<T> {
         Self::new(base, FormatVersion::V1, 0)
     }
 
-    /// Converts the base, and keeps the version and the number of marks.
+    /// Maps `base`, keeping the version and the number of marks.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Versioned<U> {
         Versioned::new(convert(self.base), self.version, self.marks)
     }

@@ -7,7 +7,7 @@ use crate::table::Table;
 use crate::value::ValueError;
 use crate::version::FormatVersion;
 
-/// A part of a snapshot of any version. Items come in the order of these variants.
+/// A decoded part of a snapshot of any version. Items are emitted in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Item<'a> {
@@ -15,7 +15,7 @@ pub enum Item<'a> {
     Version(FormatVersion),
     /// A part that all versions have: the header, or a part of the three tables.
     Event(Event<'a>),
-    /// The mark of an invalid blob; its blob ID is above the one before.
+    /// The mark of an invalid blob; blob IDs strictly increase.
     Mark(InvalidBlob),
 }
 
@@ -31,14 +31,14 @@ impl<'a> Item<'a> {
     }
 }
 
-/// A part of a snapshot that the decoder has read.
+/// A decoded part of the header or the three tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
     /// The header. It is always the first event.
     Header(&'a Header),
-    /// The beginning of a table's section.
+    /// The start of a table's section.
     SectionStart(Table),
-    /// An entry; its value is canonical and its key is above the one before.
+    /// An entry; its value is canonical, and keys strictly increase.
     Entry(Entry<'a>),
     /// The end of a table's section.
     SectionEnd(Table),
@@ -55,11 +55,11 @@ pub struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// The typed value.
+    /// Decodes the value.
     ///
     /// # Errors
     ///
-    /// None for an entry that came from a [`Decoder`](crate::Decoder).
+    /// Never fails for an entry emitted by a [`Decoder`](crate::Decoder).
     pub fn record(&self) -> Result<Record, ValueError> {
         Record::decode(self.table, self.value)
     }

@@ -1,8 +1,7 @@
-//! The decoder takes bytes in slices of any size, and passes on borrowed items.
+//! The streaming decoder: it takes input in slices of any size and emits borrowed items.
 //!
-//! `element` reads single elements from contiguous bytes, and `state` knows their order. This module joins elements
-//! that are cut by the end of a slice, and computes the digest. `event` has the results, and `version1` the
-//! adapter for callers that only know version 1.
+//! `element` parses single elements from contiguous bytes, and `state` enforces their order. This module reassembles
+//! elements that span two slices and computes the digest.
 
 mod element;
 mod event;
@@ -47,10 +46,10 @@ pub(crate) fn entries(
     })
 }
 
-/// Wraps a callback that can fail, for [`Decoder::push`] or [`VersionedDecoder::push`], which take one that cannot.
+/// Adapts a fallible callback for [`Decoder::push`] or [`VersionedDecoder::push`].
 ///
-/// After its first error the callback is not called any more, and the decoder still reads the snapshot to its end.
-/// [`finish`](Self::finish) returns the error. So the caller can report first that a snapshot is invalid.
+/// After the first error, the callback is not called again and [`finish`](Self::finish) returns that error. The decoder
+/// still reads all input, so the caller can report an invalid snapshot in preference to the callback's error.
 ///
 /// ```
 /// use snapshot_format::{Decoder, Encoder, Epoch, Event, FallibleCallback, SealedHeader};
@@ -103,7 +102,7 @@ impl<E, F: FnMut(Item<'_>) -> Result<(), E>> FallibleCallback<F, E> {
 }
 
 impl<F, E> FallibleCallback<F, E> {
-    /// Ends the events.
+    /// Returns the result of the callback.
     ///
     /// # Errors
     ///
@@ -113,7 +112,7 @@ impl<F, E> FallibleCallback<F, E> {
     }
 }
 
-/// Whether a decoder has read the whole snapshot.
+/// Whether a decoder has read the entire snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     /// The snapshot is not complete yet.
@@ -137,9 +136,9 @@ pub struct Decoded {
 
 /// Decodes a snapshot of any version and framing, strictly (`docs/format.md`, "Rules of the decoder").
 ///
-/// Exactly one byte string is accepted for one content. The items and the outcome do not depend on
-/// how the input is sliced. Memory is bounded by the longest entry, whatever lengths the input
-/// claims. A failed decoder returns its error again.
+/// Only the canonical encoding is accepted. The items and the result do not depend on how the input is sliced. Memory
+/// use is bounded by the longest entry, whatever lengths the input claims. After an error, every call returns the same
+/// error.
 ///
 /// ```
 /// use snapshot_format::{Encoder, Epoch, FormatVersion, Item, SealedHeader, VersionedDecoder};
@@ -176,20 +175,21 @@ impl Default for VersionedDecoder {
 }
 
 impl VersionedDecoder {
-    /// A decoder that tells the framing from the file.
+    /// Creates a decoder that detects the framing.
     #[must_use]
     pub fn new() -> Self {
         Self::begin(None, false)
     }
 
-    /// A decoder that accepts `framing` only.
+    /// Creates a decoder that accepts only `framing`.
     #[must_use]
     pub fn expecting(framing: Framing) -> Self {
         Self::begin(Some(framing), false)
     }
 
-    /// A decoder for a file that another decoder validates, or that an [`Encoder`](crate::Encoder) just wrote. It finds
-    /// the rows, but checks and hashes nothing. The counts of the counted framing may still be missing.
+    /// Creates a decoder that extracts rows without validating or hashing them. Use it only for a file that another
+    /// decoder validates or that an [`Encoder`](crate::Encoder) just wrote. The counts of a counted file need not be
+    /// filled in yet.
     #[must_use]
     pub fn of_validated() -> Self {
         Self::begin(None, true)
@@ -217,7 +217,7 @@ impl VersionedDecoder {
     ///
     /// # Errors
     ///
-    /// The first rule that the bytes break. The items so far then belong to an invalid file.
+    /// The first violation of the format. Items that were already emitted belong to an invalid file.
     pub fn push(
         &mut self,
         input: &[u8],
@@ -243,11 +243,11 @@ impl VersionedDecoder {
         self.received
     }
 
-    /// Ends the input.
+    /// Signals the end of the input.
     ///
     /// # Errors
     ///
-    /// If the snapshot is not complete, or an earlier call failed.
+    /// If the snapshot is truncated or an earlier call failed.
     pub fn end(self) -> Result<Versioned<Decoded>, DecodeError> {
         if let Some(failure) = self.failure {
             return Err(failure);
@@ -322,8 +322,8 @@ impl VersionedDecoder {
         }
     }
 
-    /// Completes the element that the end of the last input cut, and returns the rest of `input`; `None` if the element
-    /// is still incomplete. `base` is the place of `input` in the file.
+    /// Completes the element that the previous slice left incomplete, and returns the rest of `input`, or `None` if the
+    /// element is still incomplete. `base` is the file offset of `input`.
     fn join<'a>(
         &mut self,
         input: &'a [u8],

@@ -5,8 +5,8 @@ use crate::error::DecodeError;
 use crate::framing::Framing;
 use crate::version::FormatVersion;
 
-/// A [`VersionedDecoder`] that passes on [`Event`]s. Events cannot represent the marks of invalid blobs, so this decoder
-/// rejects every version but 1.
+/// A decoder that emits [`Event`]s and accepts only version 1, because events cannot represent the marks of invalid
+/// blobs. Otherwise it behaves like [`VersionedDecoder`].
 #[derive(Clone, Debug)]
 pub struct Decoder {
     inner: VersionedDecoder,
@@ -20,19 +20,19 @@ impl Default for Decoder {
 
 #[expect(clippy::missing_errors_doc, reason = "see the linked methods")]
 impl Decoder {
-    /// As [`VersionedDecoder::new`].
+    /// See [`VersionedDecoder::new`].
     #[must_use]
     pub fn new() -> Self {
         Self::over(VersionedDecoder::new())
     }
 
-    /// As [`VersionedDecoder::expecting`].
+    /// See [`VersionedDecoder::expecting`].
     #[must_use]
     pub fn expecting(framing: Framing) -> Self {
         Self::over(VersionedDecoder::expecting(framing))
     }
 
-    /// As [`VersionedDecoder::of_validated`].
+    /// See [`VersionedDecoder::of_validated`].
     #[must_use]
     pub fn of_validated() -> Self {
         Self::over(VersionedDecoder::of_validated())
@@ -44,7 +44,7 @@ impl Decoder {
         }
     }
 
-    /// As [`VersionedDecoder::push`].
+    /// See [`VersionedDecoder::push`].
     pub fn push(
         &mut self,
         input: &[u8],
@@ -57,13 +57,13 @@ impl Decoder {
         })
     }
 
-    /// As [`VersionedDecoder::received`].
+    /// See [`VersionedDecoder::received`].
     #[must_use]
     pub const fn received(&self) -> u64 {
         self.inner.received()
     }
 
-    /// As [`VersionedDecoder::end`].
+    /// See [`VersionedDecoder::end`].
     pub fn end(self) -> Result<Decoded, DecodeError> {
         self.inner.end().map(|decoded| decoded.base)
     }

@@ -11,7 +11,7 @@ use crate::order::OrderGuard;
 use crate::record;
 use crate::table::Table;
 
-/// Entries of one table in key order, as they stand in a file.
+/// Entries of one table in key order, encoded as in a file.
 ///
 /// Any thread can fill a block. [`Encoder::append`](crate::Encoder::append) writes it, and checks the order of blocks.
 #[derive(Clone, Debug)]
@@ -25,13 +25,13 @@ pub struct EntryBlock {
 }
 
 impl EntryBlock {
-    /// An empty block of `table` for a snapshot framed as `framing`.
+    /// Creates an empty block of `table` for the given framing.
     #[must_use]
     pub fn new(framing: Framing, table: Table) -> Self {
         Self::with_capacity(framing, table, 0)
     }
 
-    /// An empty block with room for `capacity` bytes.
+    /// Creates an empty block with room for `capacity` bytes.
     #[must_use]
     pub fn with_capacity(framing: Framing, table: Table, capacity: usize) -> Self {
         Self {
@@ -48,8 +48,8 @@ impl EntryBlock {
     ///
     /// # Errors
     ///
-    /// If the key is not 32 bytes or not above the last one, or the value is not the canonical BCS of
-    /// a known variant. The block is then as before.
+    /// If the key is not 32 bytes or is out of order, or the value is not the canonical BCS of a known variant. The
+    /// block is left unchanged.
     #[inline]
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), EntryError> {
         let Ok(key) = <&[u8; KEY_LEN]>::try_from(key) else {
@@ -73,14 +73,14 @@ impl EntryBlock {
         Ok(())
     }
 
-    /// Removes all entries and keeps the memory. Keys still have to be above the last one.
+    /// Removes all entries but keeps the allocation. The next key must still be greater than the last one.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.count = 0;
         self.first = None;
     }
 
-    /// Removes all entries and keeps the memory. Any key of `table` may follow.
+    /// Removes all entries but keeps the allocation. Any key of `table` may follow.
     pub fn reset(&mut self, table: Table) {
         self.clear();
         self.table = table;
@@ -92,7 +92,7 @@ impl EntryBlock {
         self.order.restart(last);
     }
 
-    /// The framing the block is made for.
+    /// The block's framing.
     #[must_use]
     pub const fn framing(&self) -> Framing {
         self.framing
@@ -104,7 +104,7 @@ impl EntryBlock {
         self.table
     }
 
-    /// The entries as they stand in a file.
+    /// The encoded entries.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
@@ -125,19 +125,19 @@ impl EntryBlock {
         self.count
     }
 
-    /// Whether there is no entry.
+    /// Whether the block has no entries.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The first key, if there is any.
+    /// The first key, or `None` if the block is empty.
     #[must_use]
     pub const fn first_key(&self) -> Option<ObjectId> {
         self.first
     }
 
-    /// The last key, if there is any.
+    /// The last key, or `None` if the block is empty.
     #[must_use]
     pub const fn last_key(&self) -> Option<ObjectId> {
         if self.is_empty() {

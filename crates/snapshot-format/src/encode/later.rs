@@ -17,28 +17,28 @@ const COUNT_LEN: u64 = 8;
 /// The bytes in the place of a count until it is filled in.
 const ZEROS: [u8; 8] = [0; 8];
 
-/// A [`Sink`] whose bytes can be changed and read again.
+/// A [`Sink`] whose contents can be overwritten and read back.
 pub trait AmendableSink: Sink {
-    /// Replaces bytes that were written before, from `offset` on.
+    /// Overwrites previously written bytes, starting at `offset`.
     ///
     /// # Errors
     ///
-    /// If the bytes cannot be replaced. The snapshot in the sink is damaged then.
+    /// If the write fails. The snapshot is then corrupt.
     fn amend(&mut self, offset: u64, bytes: &[u8]) -> Result<(), Self::Error>;
 
-    /// Passes all bytes to `on_bytes`, from the first to the last, in slices of any size.
+    /// Passes the entire contents to `on_bytes`, in order, in slices of any size.
     ///
     /// # Errors
     ///
-    /// If they cannot all be read.
+    /// If a read fails.
     fn read_again(&mut self, on_bytes: &mut dyn FnMut(&[u8])) -> Result<(), Self::Error>;
 
-    /// As [`read_again`](Self::read_again), but the sink may call `on_bytes` on another thread while it reads ahead.
-    /// The encoder calls this method, which by default does not read ahead.
+    /// Like [`read_again`](Self::read_again), but the sink may call `on_bytes` on another thread while it reads ahead.
+    /// The encoder calls this method. The default implementation does not read ahead.
     ///
     /// # Errors
     ///
-    /// As [`read_again`](Self::read_again).
+    /// See [`read_again`](Self::read_again).
     fn read_again_ahead(
         &mut self,
         on_bytes: &mut (dyn FnMut(&[u8]) + Send),
@@ -47,12 +47,12 @@ pub trait AmendableSink: Sink {
     }
 }
 
-/// The places of the counts, and the function that fills them in.
+/// The offsets of the counts, and the function that fills them in.
 pub(super) struct LaterCounts<S: Sink> {
     /// The offset and the value of each section's count, in file order.
     counts: Vec<(u64, u64)>,
-    /// A checksum of the bytes written so far, by which they are recognised when they are read again. It is no part of the
-    /// format, so it can be XXH3, which is twice as fast as the digest.
+    /// A checksum of the bytes written so far, to verify the read-back. It is not part of the format, so it uses XXH3,
+    /// which is twice as fast as the digest.
     written: Box<XxHash3_64>,
     /// A function pointer, because [`Encoder`](super::Encoder) also accepts sinks that cannot be amended.
     fill: Fill<S>,

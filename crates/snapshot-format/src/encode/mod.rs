@@ -1,7 +1,7 @@
-//! The encoder takes entries in order, and writes bytes to a sink, in constant memory.
+//! The streaming encoder: it takes entries in order and writes them to a sink in constant memory.
 //!
-//! Only [`EntryBlock`] frames the entries of tables. Several threads may fill blocks at the same time; the bytes depend on the
-//! entries alone.
+//! Only [`EntryBlock`] frames table entries. Threads may fill blocks concurrently; the output depends only on the
+//! entries.
 
 mod block;
 mod later;
@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use crate::digest::{Digest, RunningDigest};
 use crate::error::EncodeError;
-use crate::framing::{Framing, sealed};
+use crate::framing::{Framing, counted, sealed};
 use crate::header::{CountedHeader, Header, SealedHeader};
 use crate::id::{BlobId, ObjectId};
 use crate::limits::{ENCODE_BUFFER, MAGIC};
@@ -28,7 +28,7 @@ use later::LaterCounts;
 /// A finished snapshot.
 #[derive(Clone, Debug)]
 pub struct Encoded<S> {
-    /// The sink, which holds all bytes now.
+    /// The sink, which has received the entire snapshot.
     pub sink: S,
     /// The snapshot's digest.
     pub digest: Digest,
@@ -70,17 +70,17 @@ pub struct Encoder<S: Sink> {
     order: OrderGuard,
     /// The version, and the entries of each section so far.
     counts: Versioned<PerTable<u64>>,
-    count_place: CountPlace<S>,
+    count_position: CountPosition<S>,
     poisoned: bool,
 }
 
-/// The place of a section's entry count.
+/// The position of a section's entry count.
 #[derive(Debug)]
-enum CountPlace<S: Sink> {
+enum CountPosition<S: Sink> {
     /// The count follows the entries, as in the sealed framing.
-    Behind,
+    After,
     /// The count precedes the entries, as in the counted framing, and is known from the beginning.
-    Ahead(Versioned<PerTable<u64>>),
+    Before(Versioned<PerTable<u64>>),
     /// The count precedes the entries, and is filled in at the end.
     Later(LaterCounts<S>),
 }
@@ -89,30 +89,30 @@ enum CountPlace<S: Sink> {
 const MARKS: usize = Table::ALL.len();
 
 impl<S: Sink> Encoder<S> {
-    /// Begins a sealed snapshot of version 1.
+    /// Starts a sealed snapshot of version 1.
     ///
     /// # Errors
     ///
-    /// If the header contradicts itself or the sink fails.
+    /// If the header's chunk index is out of range or the sink fails.
     pub fn sealed(sink: S, header: &SealedHeader) -> Result<Self, EncodeError<S::Error>> {
         Self::sealed_versioned(sink, header, FormatVersion::V1)
     }
 
-    /// Begins a sealed snapshot of `version`.
+    /// Starts a sealed snapshot of `version`.
     ///
     /// # Errors
     ///
-    /// As [`Self::sealed`].
+    /// See [`Self::sealed`].
     pub fn sealed_versioned(
         sink: S,
         header: &SealedHeader,
         version: FormatVersion,
     ) -> Result<Self, EncodeError<S::Error>> {
         header.check().map_err(EncodeError::InvalidHeader)?;
-        Self::begin(sink, Header::Sealed(*header), version, CountPlace::Behind)
+        Self::begin(sink, Header::Sealed(*header), version, CountPosition::After)
     }
 
-    /// Begins a counted snapshot of version 1, whose tables will have exactly `counts` entries.
+    /// Starts a counted snapshot of version 1, whose tables will have exactly `counts` entries.
     ///
     /// # Errors
     ///
@@ -125,11 +125,11 @@ impl<S: Sink> Encoder<S> {
         Self::counted_versioned(sink, header, Versioned::v1(counts))
     }
 
-    /// Begins a counted snapshot that will have exactly the version, the entries and the marks that `counts` gives.
+    /// Starts a counted snapshot with the version, entry counts and mark count declared in `counts`.
     ///
     /// # Errors
     ///
-    /// If the sink fails, or marks are announced for version 1.
+    /// If the sink fails, or marks are declared for version 1.
     pub fn counted_versioned(
         sink: S,
         header: &CountedHeader,
@@ -142,12 +142,12 @@ impl<S: Sink> Encoder<S> {
             sink,
             Header::Counted(*header),
             counts.version,
-            CountPlace::Ahead(counts),
+            CountPosition::Before(counts),
         )
     }
 
-    /// Begins a counted snapshot of version 1, whose counts are filled in when it is [finished](Self::finish). All
-    /// bytes are then read once more, as the digest covers the counts.
+    /// Starts a counted snapshot of version 1, whose counts are filled in by [`finish`](Self::finish). The digest
+    /// covers the counts, so `finish` reads the entire output back.
     ///
     /// # Errors
     ///
@@ -159,7 +159,7 @@ impl<S: Sink> Encoder<S> {
         Self::counted_later_versioned(sink, header, FormatVersion::V1)
     }
 
-    /// As [`Self::counted_later`], for a snapshot of `version`.
+    /// Like [`Self::counted_later`], for a snapshot of `version`.
     ///
     /// # Errors
     ///
@@ -172,7 +172,7 @@ impl<S: Sink> Encoder<S> {
     where
         S: AmendableSink,
     {
-        let later = CountPlace::Later(LaterCounts::new());
+        let later = CountPosition::Later(LaterCounts::new());
         Self::begin(sink, Header::Counted(*header), version, later)
     }
 
@@ -180,7 +180,7 @@ impl<S: Sink> Encoder<S> {
         sink: S,
         header: Header,
         version: FormatVersion,
-        count_place: CountPlace<S>,
+        count_position: CountPosition<S>,
     ) -> Result<Self, EncodeError<S::Error>> {
         let framing = header.framing();
         let [first, ..] = framing.tables();
@@ -193,7 +193,7 @@ impl<S: Sink> Encoder<S> {
             pending_marks: Vec::new(),
             order: OrderGuard::default(),
             counts: Versioned::new(PerTable::default(), version, 0),
-            count_place,
+            count_position,
             poisoned: false,
         };
         let header = header.encode();
@@ -201,7 +201,10 @@ impl<S: Sink> Encoder<S> {
         let mut bytes = Vec::with_capacity(header.len() + 16);
         bytes.extend_from_slice(&MAGIC.to_be_bytes());
         bytes.extend_from_slice(&version.number().to_be_bytes());
-        framing.put_header_len(&mut bytes, header_len);
+        match framing {
+            Framing::Sealed => bytes.extend_from_slice(&header_len.to_be_bytes()),
+            Framing::Counted => counted::put_uleb128(&mut bytes, header_len),
+        }
         bytes.extend_from_slice(&header);
         encoder.put(&bytes)?;
         encoder.open_section()?;
@@ -218,8 +221,8 @@ impl<S: Sink> Encoder<S> {
     ///
     /// # Errors
     ///
-    /// If the key is not 32 bytes or not above the last one, the value is not canonical, the table's
-    /// section is closed already, or the sink fails.
+    /// If the key is not 32 bytes or is out of order, the value is not canonical, the table's section is already
+    /// closed, or the sink fails.
     pub fn entry(
         &mut self,
         table: Table,
@@ -240,17 +243,17 @@ impl<S: Sink> Encoder<S> {
     ///
     /// # Errors
     ///
-    /// As [`Self::entry`].
+    /// See [`Self::entry`].
     pub fn record(&mut self, key: &ObjectId, record: &Record) -> Result<(), EncodeError<S::Error>> {
         self.entry(record.table(), key.as_bytes(), &record.encode())
     }
 
-    /// Appends a block of entries, which are framed and validated already.
+    /// Appends a block of entries that are already framed and validated.
     ///
     /// # Errors
     ///
-    /// If the block is of another framing, its table's section is closed already, its first key is
-    /// not above the last one, or the sink fails.
+    /// If the block has the wrong framing, its table's section is already closed, its first key is out of order, or the
+    /// sink fails.
     pub fn append(&mut self, block: &EntryBlock) -> Result<(), EncodeError<S::Error>> {
         self.guarded(|encoder| {
             if block.framing() != encoder.framing() {
@@ -273,7 +276,7 @@ impl<S: Sink> Encoder<S> {
     ///
     /// # Errors
     ///
-    /// If the version is 1, the blob ID is not above the last one, or the sink fails.
+    /// If the version is 1, the blob ID is out of order, or the sink fails.
     pub fn mark(&mut self, mark: &InvalidBlob) -> Result<(), EncodeError<S::Error>> {
         self.guarded(|encoder| {
             if !encoder.counts.version.has_marks() {
@@ -299,20 +302,20 @@ impl<S: Sink> Encoder<S> {
         })
     }
 
-    /// Ends the snapshot: closes its sections and seals it.
+    /// Closes the remaining sections and completes the snapshot.
     ///
     /// # Errors
     ///
-    /// If a section does not have the announced number of entries, or the sink fails.
+    /// If a section does not have the declared number of entries, or the sink fails.
     pub fn finish(self) -> Result<Encoded<S>, EncodeError<S::Error>> {
         self.finish_versioned().map(|encoded| encoded.base)
     }
 
-    /// As [`Self::finish`], and also returns the version and the number of marks.
+    /// Like [`Self::finish`], and also returns the version and the number of marks.
     ///
     /// # Errors
     ///
-    /// As [`Self::finish`].
+    /// See [`Self::finish`].
     pub fn finish_versioned(mut self) -> Result<Versioned<Encoded<S>>, EncodeError<S::Error>> {
         if self.poisoned {
             return Err(EncodeError::Poisoned);
@@ -320,13 +323,10 @@ impl<S: Sink> Encoder<S> {
         self.advance_to(MARKS - usize::from(!self.counts.version.has_marks()))?;
         self.close_section()?;
         let mut digest = self.digest.current();
-        match &self.count_place {
-            CountPlace::Behind => {
-                let trailer: [u8; sealed::TRAILER_LEN] = digest.0.to_be_bytes();
-                self.put(&trailer)?;
-            }
-            CountPlace::Ahead(_) => {}
-            CountPlace::Later(later) => digest = later.fill(&mut self.sink)?,
+        match &self.count_position {
+            CountPosition::After => self.put(&digest.0.to_be_bytes())?,
+            CountPosition::Before(_) => {}
+            CountPosition::Later(later) => digest = later.fill(&mut self.sink)?,
         }
         Ok(self.counts.map(|counts| Encoded {
             sink: self.sink,
@@ -352,10 +352,10 @@ impl<S: Sink> Encoder<S> {
     /// Writes bytes to the sink, and adds them to the digest.
     fn put(&mut self, bytes: &[u8]) -> Result<(), EncodeError<S::Error>> {
         self.sink.write(bytes).map_err(EncodeError::Sink)?;
-        match &mut self.count_place {
+        match &mut self.count_position {
             // The digest covers the counts, so it is computed when they are known.
-            CountPlace::Later(later) => later.update(bytes),
-            CountPlace::Behind | CountPlace::Ahead(_) => self.digest.update(bytes),
+            CountPosition::Later(later) => later.update(bytes),
+            CountPosition::After | CountPosition::Before(_) => self.digest.update(bytes),
         }
         self.size += bytes.len() as u64;
         Ok(())
@@ -397,10 +397,10 @@ impl<S: Sink> Encoder<S> {
     fn open_section(&mut self) -> Result<(), EncodeError<S::Error>> {
         let table = self.open_table();
         self.put(&[table.map_or(MARKS_TAG, |table| self.framing().tag(table))])?;
-        let count: u64 = match &mut self.count_place {
-            CountPlace::Behind => return Ok(()),
-            CountPlace::Ahead(counts) => count_of(counts, table),
-            CountPlace::Later(later) => {
+        let count: u64 = match &mut self.count_position {
+            CountPosition::After => return Ok(()),
+            CountPosition::Before(counts) => count_of(counts, table),
+            CountPosition::Later(later) => {
                 later.open(self.size);
                 0
             }
@@ -413,8 +413,8 @@ impl<S: Sink> Encoder<S> {
         self.flush_marks()?;
         let table = self.open_table();
         let got = count_of(&self.counts, table);
-        match &mut self.count_place {
-            CountPlace::Ahead(counts) => match (count_of(counts, table), table) {
+        match &mut self.count_position {
+            CountPosition::Before(counts) => match (count_of(counts, table), table) {
                 (expected, _) if expected == got => Ok(()),
                 (expected, Some(table)) => Err(EncodeError::CountMismatch {
                     table,
@@ -423,11 +423,11 @@ impl<S: Sink> Encoder<S> {
                 }),
                 (expected, None) => Err(EncodeError::MarkCountMismatch { expected, got }),
             },
-            CountPlace::Later(later) => {
+            CountPosition::Later(later) => {
                 later.close(got);
                 Ok(())
             }
-            CountPlace::Behind => {
+            CountPosition::After => {
                 let mut end = Vec::with_capacity(9);
                 sealed::put_section_end(&mut end, got);
                 self.put(&end)
@@ -464,14 +464,8 @@ impl<S: Sink> Encoder<S> {
         // The keys within a block increase already, so only the first one can be out of order.
         self.order
             .admit(first.as_bytes())
-            .and_then(|()| {
-                if first == last {
-                    Ok(())
-                } else {
-                    self.order.admit(last.as_bytes())
-                }
-            })
             .map_err(|previous| block.order_error(previous, first))?;
+        self.order.restart(last);
         self.put(block.as_bytes())?;
         self.counts.base[block.table()] += block.count();
         Ok(())

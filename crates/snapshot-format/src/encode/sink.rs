@@ -3,16 +3,16 @@
 use alloc::vec::Vec;
 use core::convert::Infallible;
 
-/// An output that takes bytes in order. There are no short writes: a call takes all bytes, or fails.
+/// The output of an encoder. There are no short writes: a call writes all bytes or fails.
 pub trait Sink {
     /// The error of a write.
     type Error;
 
-    /// Takes all of `bytes`.
+    /// Writes all of `bytes`.
     ///
     /// # Errors
     ///
-    /// If the sink could not take all bytes. The snapshot in it is incomplete then.
+    /// If not all bytes could be written. The snapshot is then incomplete.
     fn write(&mut self, bytes: &[u8]) -> Result<(), Self::Error>;
 }
 
@@ -36,7 +36,7 @@ impl<S: Sink + ?Sized> Sink for &mut S {
 /// A sink that only counts bytes, to estimate a size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CountingSink {
-    /// Bytes so far.
+    /// The number of bytes written.
     pub bytes: u64,
 }
 

@@ -15,11 +15,6 @@ pub(crate) const TABLES: [Table; 3] = [
 /// Key length (1), key (32) and value length (2 at most) of an entry.
 const MAX_ENTRY_PREFIX_LEN: usize = 35;
 
-/// Appends the length that stands before the header.
-pub(crate) fn put_header_len(out: &mut Vec<u8>, len: u32) {
-    put_uleb128(out, len);
-}
-
 /// Appends an entry; the value is at most [`crate::limits::MAX_FIELD_LEN`] bytes long.
 #[inline]
 pub(crate) fn put_entry(out: &mut Vec<u8>, key: &[u8; KEY_LEN], value: &[u8]) {
@@ -32,7 +27,7 @@ pub(crate) fn put_entry(out: &mut Vec<u8>, key: &[u8; KEY_LEN], value: &[u8]) {
 
 /// Appends `value` as minimal ULEB128.
 #[inline]
-fn put_uleb128(out: &mut Vec<u8>, mut value: u32) {
+pub(crate) fn put_uleb128(out: &mut Vec<u8>, mut value: u32) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;

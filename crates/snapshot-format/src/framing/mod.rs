@@ -1,4 +1,4 @@
-//! The two framings, and how to tell them apart. The modules `sealed` and `counted` have the differences.
+//! The two framings and their detection. `sealed` and `counted` implement what differs between them.
 
 pub(crate) mod counted;
 pub(crate) mod sealed;
@@ -24,10 +24,10 @@ pub enum Framing {
 }
 
 impl Framing {
-    /// Number of bytes from the start of a file that tell its framing.
+    /// The number of leading bytes needed to detect a file's framing.
     pub const DETECTION_LEN: usize = 9;
 
-    /// Tells the framing from byte 8 of a file.
+    /// Detects the framing from the byte at offset 8.
     #[must_use]
     pub const fn from_byte_8(byte: u8) -> Self {
         if byte == 0 {
@@ -41,12 +41,12 @@ impl Framing {
     #[must_use]
     pub const fn tables(self) -> [Table; 3] {
         match self {
-            Self::Sealed => sealed::TABLES,
+            Self::Sealed => Table::ALL,
             Self::Counted => counted::TABLES,
         }
     }
 
-    /// The tag that opens the section of `table`: its place in [`Self::tables`], from 1.
+    /// The section tag of `table`: its one-based index in [`Self::tables`].
     #[must_use]
     pub const fn tag(self, table: Table) -> u8 {
         match (self, table) {
@@ -55,14 +55,6 @@ impl Framing {
             | (Self::Counted, Table::StoragePoolInfo) => 2,
             (Self::Sealed, Table::StoragePoolInfo)
             | (Self::Counted, Table::PerObjectPooledBlobInfo) => 3,
-        }
-    }
-
-    /// Appends the length that stands before the header.
-    pub(crate) fn put_header_len(self, out: &mut Vec<u8>, len: u32) {
-        match self {
-            Self::Sealed => sealed::put_header_len(out, len),
-            Self::Counted => counted::put_header_len(out, len),
         }
     }
 

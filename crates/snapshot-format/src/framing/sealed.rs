@@ -3,10 +3,6 @@
 use alloc::vec::Vec;
 
 use crate::limits::KEY_LEN;
-use crate::table::Table;
-
-/// The tables in the order of their sections.
-pub(crate) const TABLES: [Table; 3] = Table::ALL;
 
 /// The byte before each entry.
 pub(crate) const ENTRY_MARKER: u8 = 0x01;
@@ -20,16 +16,8 @@ const ENTRY_START: [u8; 5] = {
 /// The byte that ends a section.
 pub(crate) const END_MARKER: u8 = 0x00;
 
-/// Length in bytes of the trailer: the checksum.
-pub(crate) const TRAILER_LEN: usize = 8;
-
 /// Marker (1), key length (4), key (32) and value length (4) of an entry.
 const ENTRY_PREFIX_LEN: usize = 41;
-
-/// Appends the length that stands before the header.
-pub(crate) fn put_header_len(out: &mut Vec<u8>, len: u32) {
-    out.extend_from_slice(&len.to_be_bytes());
-}
 
 /// Appends an entry; the value is at most [`crate::limits::MAX_FIELD_LEN`] bytes long.
 #[inline]

@@ -8,7 +8,7 @@ use crate::value::{Fields, ValueError, to_bcs};
 /// The tag of the section with the marks, in both framings.
 pub(crate) const MARKS_TAG: u8 = 4;
 
-/// A blob that the network found to be encoded wrongly.
+/// A blob that the network found to be incorrectly encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct InvalidBlob {
     /// The blob.
@@ -32,7 +32,7 @@ impl InvalidBlob {
     /// Length in bytes of a mark's value in a snapshot.
     pub const VALUE_LEN: usize = 46;
 
-    /// The key of the mark in a snapshot: the bytes of the blob ID, in the type that the keys of all tables have.
+    /// The mark's key in a snapshot: the bytes of the blob ID, in the key type that all tables share.
     #[must_use]
     pub const fn key(&self) -> ObjectId {
         ObjectId::new(*self.blob_id.as_bytes())

@@ -1,7 +1,6 @@
 //! The values of the three tables: typed, and validated in place (`docs/format.md`, "Values").
 //!
-//! Each record has a file of its own. `decode` is written by hand and `encode` is derived by serde, so that tests can
-//! compare the two.
+//! `decode` is written by hand and `encode` is derived by serde, so tests can check one against the other.
 
 mod mark;
 mod per_object;
@@ -32,11 +31,11 @@ pub enum Record {
 }
 
 impl Record {
-    /// Decodes the bytes of a value of `table`.
+    /// Decodes a value of `table`.
     ///
     /// # Errors
     ///
-    /// If they are not the canonical BCS of a known variant.
+    /// If `value` is not the canonical BCS of a known variant.
     pub fn decode(table: Table, value: &[u8]) -> Result<Self, ValueError> {
         Ok(match table {
             Table::PerObjectBlobInfo => Self::PerObjectBlobInfo(PerObjectBlobInfo::decode(value)?),
@@ -72,7 +71,7 @@ impl Record {
 ///
 /// # Errors
 ///
-/// The first error, with its offset from the first byte of the value.
+/// The first error, with its offset from the start of the value.
 #[inline]
 pub fn validate(table: Table, value: &[u8]) -> Result<(), ValueError> {
     if is_valid(table, value) {

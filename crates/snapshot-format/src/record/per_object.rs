@@ -17,7 +17,7 @@ pub enum PerObjectBlobInfo {
 /// Version 1 of [`PerObjectBlobInfo`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PerObjectBlobInfoV1 {
-    /// The blob of the object.
+    /// The ID of the object's blob.
     pub blob_id: BlobId,
     /// The epoch in which the object was registered.
     pub registered_epoch: Epoch,
@@ -25,7 +25,7 @@ pub struct PerObjectBlobInfoV1 {
     pub certified_epoch: Option<Epoch>,
     /// The first epoch in which the object is no longer stored.
     pub end_epoch: Epoch,
-    /// Whether the owner may delete the object earlier.
+    /// Whether the owner may delete the object before `end_epoch`.
     pub deletable: bool,
     /// The last event about the object.
     pub event: EventId,
@@ -47,7 +47,7 @@ impl PerObjectBlobInfo {
         Self::read(value)
     }
 
-    /// As [`Self::decode`]. This is always inlined, so that [`validate`](super::validate) does not build the value.
+    /// Like [`Self::decode`]. This is always inlined, so that [`validate`](super::validate) does not build the value.
     #[inline(always)]
     pub(super) fn read(value: &[u8]) -> Result<Self, ValueError> {
         let mut fields = Fields::new(value);

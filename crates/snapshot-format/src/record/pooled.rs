@@ -17,13 +17,13 @@ pub enum PerObjectPooledBlobInfo {
 /// Version 1 of [`PerObjectPooledBlobInfo`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PerObjectPooledBlobInfoV1 {
-    /// The blob of the object.
+    /// The ID of the object's blob.
     pub blob_id: BlobId,
     /// The epoch in which the object was registered.
     pub registered_epoch: Epoch,
     /// The epoch in which the object was certified; `None` if it is not certified.
     pub certified_epoch: Option<Epoch>,
-    /// The pool that stores the object. The object ends with its pool.
+    /// The pool that stores the object. The object expires with its pool.
     pub storage_pool_id: ObjectId,
     /// The last event about the object.
     pub event: EventId,
@@ -43,7 +43,7 @@ impl PerObjectPooledBlobInfo {
         Self::read(value)
     }
 
-    /// As [`Self::decode`]. This is always inlined, so that [`validate`](super::validate) does not build the value.
+    /// Like [`Self::decode`]. This is always inlined, so that [`validate`](super::validate) does not build the value.
     #[inline(always)]
     pub(super) fn read(value: &[u8]) -> Result<Self, ValueError> {
         let mut fields = Fields::new(value);

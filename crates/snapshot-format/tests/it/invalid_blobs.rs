@@ -266,6 +266,6 @@ fn a_digest_is_read_as_it_is_printed() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "`0123456789abcdef` is not a digest of invalid blobs: expected 64 hex digits, and a file digest has 16"
+        "`0123456789abcdef` is not a digest of invalid blobs: expected 64 hex digits; a file digest has 16"
     );
 }
