@@ -312,7 +312,7 @@ fn sections(page: &str) -> BTreeMap<String, Vec<Row>> {
         let ["", names, kinds, _, ""] = cells.as_slice() else {
             continue;
         };
-        if *names == "member" || names.starts_with("---") {
+        if *names == "field" || names.starts_with("---") {
             continue;
         }
         let target = [names, kinds].into_iter().find_map(|cell| {
