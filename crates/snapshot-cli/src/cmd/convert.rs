@@ -3,23 +3,24 @@
 use std::slice;
 
 use clap::Args;
-use snapshot_format::{BlobId, FormatVersion, Framing, Header};
+use snapshot_format::{BlobId, Framing, Header};
 use snapshot_tools::header::Origin;
 
+use crate::cmd::diff::count;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ExpectArgs, Input, InputArgs, Source, require_whole};
 use crate::output::{Content, Escaped, Output, OutputArgs};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The input is verified before anything is written. Without --framing, the output has the other format. ",
-    "Header options add what the header lacks; they cannot change it. The counted format requires the event ",
-    "cursor, which a snapshot created from a checkpoint may lack. A counted file has no checksum: before you ",
-    "convert it to the sealed format, have it compared with the content digest that other nodes have, or with the ",
-    "file digest that the node logged.\n",
+    "The input is verified before anything is written. Without --framing, a sealed file becomes counted and a counted file ",
+    "becomes sealed. Header options fill in missing header fields; they cannot change existing ones. A counted file needs ",
+    "an event cursor, which is missing if the snapshot was created from a database without a BOUNDARY file.\n",
     "\n",
-    "The output has the format version of the input. --format-version 1 drops the marks of invalid blobs from a ",
-    "version 2 file, and keeps the framing unless --framing is given. A version 1 file cannot become version 2, because ",
-    "it does not have the marks.\n",
+    "A counted file has no checksum. When you convert it, verify it with --expect-content (the content digest of other ",
+    "nodes) or --expect-digest (the file digest in the node's log).\n",
+    "\n",
+    "The output has the format version of the input. --format-version 1 drops the table invalid_blobs from a version 2 ",
+    "file, and keeps the framing unless --framing is given. A version 1 file cannot be converted to version 2.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot convert snapshot_epoch_11.bin --output sealed.bin \\\n",
@@ -71,12 +72,18 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     let mut options = read.header;
     let version = options.format_version.unwrap_or(summary.version);
     if version != summary.version {
-        require_marks(version, &source.name())?;
+        if version.has_marks() {
+            return Err(CliError::usage(format!(
+                "cannot convert {} to format version {version}: a version 1 file does not have the marks of invalid \
+                 blobs; run `blob-snapshot create --format-version {version}` on a checkpoint of that epoch",
+                source.name()
+            )));
+        }
         options.framing.get_or_insert(input.framing);
         out.warn(format_args!(
-            "format version {version} cannot hold the marks of invalid blobs, so the {} marks of {} are dropped; a restore \
-             of the output needs a list of invalid blobs",
-            summary.marks,
+            "dropping {} of invalid blobs from {}: format version {version} cannot hold marks; to restore the output, you \
+             will need a list of invalid blobs",
+            count(summary.marks, "mark"),
             Escaped(source.name())
         ));
     }
@@ -84,8 +91,7 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
         let remark = if args.expect.expect_content.is_some() {
             "its rows have the expected digest, but corruption of its epoch or event cursor would go unnoticed"
         } else {
-            "as no expected digest was given, the checksum of the new file does not detect corruption that was there \
-             before"
+            "existing corruption would go unnoticed; pass --expect-content or --expect-digest to verify it"
         };
         let name = Escaped(source.name());
         out.warn(format_args!("{name} has no checksum: {remark}"));
@@ -107,15 +113,4 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     args.output.write_and_print(out, |sink, progress| {
         input.write_as(&header, version, &summary, sink, progress)
     })
-}
-
-/// Rejects the conversion of the file `name`, which has another version, to a `version` with marks.
-fn require_marks(version: FormatVersion, name: &str) -> Result<()> {
-    if !version.has_marks() {
-        return Ok(());
-    }
-    Err(CliError::usage(format!(
-        "cannot convert {name} to format version {version}: a version 1 file does not have the marks of invalid blobs; \
-         run `blob-snapshot create --format-version {version}` on a checkpoint of that epoch"
-    )))
 }

@@ -23,11 +23,12 @@ use crate::output::{Escaped, Output, SnapshotReport, cells, joined};
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one line per differing row: - for rows only in A, + for rows only in B, and M with the fields ",
     "that differ. A summary by table and field follows, with likely causes. Both inputs are verified. ",
-    "Header fields are compared if both sides know them; a checkpoint has no event cursor. With --json, ",
-    "each difference is one JSON line, and the last line is the summary.\n",
+    "A header field is compared only if both sides have it. The event cursor of a checkpoint comes from its BOUNDARY file; ",
+    "a database without that file has none unless you set it with the header options. With --json, each difference is ",
+    "one line, and the last line is the summary.\n",
     "\n",
-    "The marks of format version 2 are the table invalid_blobs. A database is read in the version of the other input. ",
-    "If the versions differ, only the three tables are compared, and the exit code is 1.\n",
+    "Format version 2 adds the table invalid_blobs. A database is read in the format version of the other input. If the ",
+    "versions differ, invalid_blobs is not compared, and the exit code is 1.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot diff node-a.bin node-b.bin\n",
@@ -43,7 +44,7 @@ pub(crate) struct DiffArgs {
     /// Snapshot file, checkpoint, or database to compare it with
     #[arg(value_name = "B", value_hint = ValueHint::AnyPath)]
     b: Source,
-    /// Maximum number of rows to print, or all; the summary covers all rows [default: 100, all with --json]
+    /// Maximum number of rows to print, or `all`; the summary covers all rows [default: 100, all with --json]
     #[arg(long, value_name = "N", value_parser = row_limit)]
     limit: Option<u64>,
     /// Print only rows of this table; the summary covers all tables
@@ -64,7 +65,7 @@ fn row_limit(text: &str) -> Result<u64, ParseIdError> {
         "all" => Ok(u64::MAX),
         _ => text.parse().map_err(|_| ParseIdError {
             input: text.chars().take(100).collect(),
-            expected: "a number of rows, or all",
+            expected: "a number or `all`",
         }),
     }
 }
@@ -205,8 +206,8 @@ impl SummaryReport {
 impl Display for SummaryReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.left_out > 0 {
-            let more = self.left_out;
-            writeln!(f, "... {more} more rows differ; --limit all prints them")?;
+            let more = count(self.left_out, "more differing row");
+            writeln!(f, "... {more}; use --limit all to print every row")?;
         }
         if self.printed + self.left_out > 0 {
             writeln!(f)?;
@@ -214,10 +215,13 @@ impl Display for SummaryReport {
         writeln!(f, "A: {}", self.a.snapshot.one_line())?;
         writeln!(f, "B: {}", self.b.snapshot.one_line())?;
         if self.same {
-            let rows = self.a.snapshot.rows;
+            let rows = match self.a.snapshot.rows {
+                1 => "the only row agrees".to_owned(),
+                rows => format!("all {rows} rows agree"),
+            };
             return write!(
                 f,
-                "same: all {rows} rows agree, and so do the header fields that both have"
+                "same: {rows}, and so do the header fields that both have"
             );
         }
         let head = ["rows in A", "rows in B", "only in A", "only in B", "differ"];
@@ -238,21 +242,25 @@ impl Display for SummaryReport {
                 rows => writeln!(f, "likely cause of {}: {text}", differences(rows))?,
             }
         }
-        if unexplained > 0 {
-            write!(f, "no likely cause of {}", differences(unexplained))?;
-            if causes.is_empty() {
-                f.write_str(": compare with a third node to find out which side is correct")?;
-            }
+        match (unexplained, causes.iter().any(|it| it.cause.rows() > 0)) {
+            (0, _) => Ok(()),
+            (rows, true) => write!(f, "unexplained: {}", count(rows, "other difference")),
+            (rows, false) => write!(
+                f,
+                "unexplained: {}; compare with a third node to find out which side is correct",
+                differences(rows)
+            ),
         }
-        Ok(())
     }
 }
 
 pub(crate) fn differences(rows: u64) -> String {
-    match rows {
-        1 => "1 difference".to_owned(),
-        rows => format!("{rows} differences"),
-    }
+    count(rows, "difference")
+}
+
+/// A number with its noun: `1 row`, `2 rows`.
+pub(crate) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 impl<'a> RowReport<'a> {

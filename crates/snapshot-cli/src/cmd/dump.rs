@@ -14,6 +14,7 @@ use snapshot_tools::columns::NAMES;
 use snapshot_tools::row::Row;
 
 use crate::args::OpenArgs;
+use crate::cmd::diff::count;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
 use crate::input::{Input, Source, note_unproven, warn_of_chunk};
@@ -24,13 +25,13 @@ use crate::output::{Content, Destination, Escaped, ForceArg, Output, extension, 
 pub(crate) const HELP: &str = with_exit_codes!(
     "All tables share one set of columns: table, key, blob_id, registered_epoch, certified_epoch, ",
     "start_epoch, end_epoch, deletable, deleted, storage_pool_id, event_tx_digest, event_seq. Columns that a ",
-    "table does not have are empty or null. A mark in invalid_blobs (format version 2) has its blob ID as key and ",
-    "blob_id, and the epoch in which the blob was declared invalid as start_epoch.\n",
+    "table does not have are empty or null. In invalid_blobs (format version 2), key and blob_id are the blob ID, and ",
+    "start_epoch is the epoch in which the blob was declared invalid.\n",
     "\n",
-    "The format is taken from --format or the file extension: .jsonl, ",
-    ".csv or .parquet, and .jsonl.zst or .csv.zst for compressed output. In CSV, a blob ID that begins with - has an ",
-    "apostrophe before it, so that spreadsheets keep it as text. Rows are printed while the input is ",
-    "still being verified: discard them if the exit code is 3. An output file only appears on success.\n",
+    "The format comes from --format or the file extension: .jsonl, .csv, .parquet, or .jsonl.zst and .csv.zst for ",
+    "compressed output. In CSV, a blob ID that starts with - is prefixed with an apostrophe, so that spreadsheets treat ",
+    "it as text. Rows are printed before the input is fully verified: discard them if the exit code is 3. An output file ",
+    "is created only on success.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot dump snapshot_epoch_11.bin --certified no | jq .blob_id\n",
@@ -52,7 +53,7 @@ pub(crate) struct DumpArgs {
     format: Option<Format>,
     #[command(flatten)]
     force: ForceArg,
-    /// Only this storage pool and the blobs in it; can be repeated
+    /// Export only this storage pool and the blobs in it; can be repeated
     #[arg(long = "pool-id", alias = "pool", value_name = "0xHEX")]
     pools: Vec<ObjectId>,
     /// Do not warn that the input is a single chunk of a split snapshot
@@ -91,7 +92,8 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
     let (file, rows) = write(args, &mut input, format, file, out)?;
     file.commit()?;
     let output = args.output.path.display().to_string();
-    out.line(format_args!("wrote {}: {rows} rows", Escaped(&output)))?;
+    let written = count(rows, "row");
+    out.line(format_args!("wrote {}: {written}", Escaped(&output)))?;
     out.json_result(&json!({ "output": output, "format": format.name(), "rows": rows }))
 }
 
@@ -118,10 +120,10 @@ fn write<W: Write + Send>(
         }
     };
     let mut writer = Writer::new(format, sink).map_err(failed)?;
-    let mut count = 0;
+    let mut written = 0;
     let mut rows = FallibleCallback::of_items(|item| match Row::of(&item) {
         Some(row) if admits(&row) => {
-            count += 1;
+            written += 1;
             writer.row(&row)
         }
         _ => Ok(()),
@@ -135,7 +137,7 @@ fn write<W: Write + Send>(
     if !args.chunk {
         warn_of_chunk(&summary.header, &args.source.name(), out);
     }
-    Ok((writer.finish().map_err(failed)?, count))
+    Ok((writer.finish().map_err(failed)?, written))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -167,17 +169,16 @@ impl Format {
         let path = path.display();
         let message = match (named.or(asked), asked) {
             (Some(named), Some(asked)) if named != asked => format!(
-                "{path} has the extension of {}, but --format is {}: change one of them",
+                "the extension of {path} implies {}, but --format is {}: change the name or the option",
                 named.name(),
                 asked.name()
             ),
             (Some(Self::Parquet), _) if is_compressed => format!(
-                "Parquet files are compressed internally, and cannot be read as {path}: use the extension .parquet"
+                "cannot write {path}: Parquet has built-in compression, and its readers do not support .zst; use the extension .parquet"
             ),
             (Some(format), _) => return Ok(format),
             (None, _) if FOREIGN.contains(&end.as_str()) => format!(
-                "{path} has the extension of an unsupported format, {end}: use .jsonl, .csv or .parquet, or choose one \
-                 with --format"
+                "cannot write {path}: unsupported format {end}; use .jsonl, .csv or .parquet, or set --format"
             ),
             (None, _) => return Ok(Self::Jsonl),
         };
@@ -216,7 +217,7 @@ impl<W: Write + Send> Writer<W> {
             Format::Parquet => Ok(Self::Parquet(Box::new(ParquetWriter::new(sink)?))),
             #[cfg(not(feature = "parquet"))]
             Format::Parquet => Err(io::Error::other(
-                "this build of blob-snapshot does not support Parquet; the complete one is built by \
+                "this build of blob-snapshot does not support Parquet; install a complete build with \
                  `cargo install --path crates/snapshot-cli`",
             )),
         }

@@ -16,9 +16,9 @@ use crate::input::{Input, Source, note_unproven, parse_blob_id, warn_of_chunk};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Prints one row per line: table, key and fields; with --json, one JSON object per line. Object IDs are ",
-    "looked up directly in a database, and so are blob IDs with --table invalid_blobs; all other searches read and ",
-    "verify the whole input. The exit code is 1 if no row is found.\n",
+    "Prints each matching row on one line: table, key and fields, or a JSON object with --json. In a database, ",
+    "--object-id is a direct lookup, as is --blob-id with --table invalid_blobs. All other searches read and verify the ",
+    "entire input. The exit code is 1 if no row is found.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot get snapshot_epoch_11.bin --object-id 0x<64 hex digits>\n",
@@ -46,10 +46,10 @@ pub(crate) struct GetArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 struct Ids {
-    /// Object ID of a blob object or storage pool; can be repeated
+    /// Find the blob object or storage pool with this object ID; can be repeated
     #[arg(long = "object-id", value_name = "0xHEX")]
     objects: Vec<ObjectId>,
-    /// Blob ID: all objects that reference this blob, and its mark if it is invalid; can be repeated
+    /// Find all objects of this blob, and its row in invalid_blobs if there is one; can be repeated
     // URL-safe base64 may begin with a hyphen.
     #[arg(
         long = "blob-id",
@@ -58,7 +58,7 @@ struct Ids {
         value_parser = |id: &str| parse_blob_id("--blob-id", id),
     )]
     blobs: Vec<BlobId>,
-    /// Storage pool ID: the pool itself and the blobs in it; can be repeated
+    /// Find this storage pool and the blobs in it; can be repeated
     #[arg(long = "pool-id", value_name = "0xHEX")]
     pools: Vec<ObjectId>,
 }

@@ -12,6 +12,7 @@ use snapshot_tools::statistics::{EpochRange, Statistics, TableStatistics};
 use snapshot_tools::table::Tables;
 use snapshot_trust::ShardCount;
 
+use crate::cmd::diff::count;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
     InputArgs, LIST_DIGEST, Proof, Source, blob_id, note_unproven, read_if_list, shards,
@@ -19,9 +20,8 @@ use crate::input::{
 use crate::output::{Escaped, Output, SnapshotReport, bytes, cells};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The whole input is read and verified. A single chunk of a split snapshot is accepted, and so is a list of invalid ",
-    "blobs. The marks of format version 2 are the table invalid_blobs; a mark's start epoch is the epoch in which the ",
-    "blob was declared invalid.\n",
+    "The entire input is read and verified. It can also be one chunk of a split snapshot, or a list of invalid blobs. ",
+    "Format version 2 adds the table invalid_blobs, whose start epoch is the epoch in which the blob was declared invalid.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot inspect snapshot_epoch_11.bin\n",
@@ -32,10 +32,10 @@ pub(crate) const HELP: &str = with_exit_codes!(
 
 #[derive(Debug, Args)]
 pub(crate) struct InspectArgs {
-    /// Also show the file's Walrus blob ID, which takes longer and temporary space (see `blob-id`)
+    /// Also compute the file's Walrus blob ID; this is slower and needs temporary disk space (see `blob-id`)
     #[arg(long)]
     blob_id: bool,
-    /// Number of shards that the blob ID is for
+    /// Number of shards in the network, which the blob ID depends on
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), requires = "blob_id")]
     n_shards: ShardCount,
     #[command(flatten)]
@@ -60,12 +60,12 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     let InputArgs { source, read } = &args.input;
     if args.blob_id && matches!(source, Source::Database(_)) {
         return Err(CliError::usage(
-            "a database has no blob ID: create a snapshot of it, and ask for the ID of that",
+            "a database has no blob ID: run `blob-snapshot create`, then inspect the snapshot file",
         ));
     }
     if let Some(list) = read_if_list(source)? {
         if args.blob_id {
-            out.warn("a list of invalid blobs is known by its digest, not by a blob ID");
+            out.warn("--blob-id is ignored: a list of invalid blobs is identified by its digest");
         }
         return print_list(&source.name(), &list, out);
     }
@@ -87,11 +87,12 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     note_unproven(source, framing, out);
     for (table, statistics) in tables.iter() {
         let (expired, deleted) = (statistics.expired, statistics.deleted);
-        for (kind, rows) in [("expired by then", expired), ("deleted", deleted)] {
+        for (kind, rows) in [("expired row", expired), ("deleted row", deleted)] {
             if let Some(rows @ 1..) = rows {
                 let epoch = summary.header.epoch();
                 out.warn(format_args!(
-                    "{rows} rows of {table} are {kind}: garbage collection had not run for epoch {epoch}"
+                    "{table} has {}: garbage collection had not run for epoch {epoch}",
+                    count(rows, kind)
                 ));
             }
         }
@@ -185,7 +186,7 @@ impl InspectReport {
         writeln!(f, "{table:27} {rows:>10} {bytes:>12}{head}")?;
         for (table, of) in self.tables.iter() {
             let (table, rows, bytes) = (table.name(), of.rows, of.bytes);
-            let counts = cells(11, kinds.map(|(_, count)| or_dash(count(of))));
+            let counts = cells(11, kinds.map(|(_, number)| or_dash(number(of))));
             writeln!(f, "{table:27} {rows:>10} {bytes:>12}{counts}")?;
         }
         let overhead = self.overhead;

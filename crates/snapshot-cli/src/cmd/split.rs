@@ -16,6 +16,7 @@ use snapshot_format::{
 };
 
 use crate::args::ByteSize;
+use crate::cmd::diff;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Input, InputArgs, Source, Summary, require_whole};
 use crate::interrupt;
@@ -26,7 +27,7 @@ use crate::output::{
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "For --output NAME.bin, the chunks are named NAME.chunk-0-of-3.bin and so on. Each chunk is a valid ",
-    "sealed file, and nodes that use the same size write the same chunks. A snapshot that fits in one chunk ",
+    "sealed file, and the same input and size always give the same chunks. A snapshot that fits in one chunk ",
     "is written as NAME.bin.\n",
     "\n",
     "Examples:\n",
@@ -89,8 +90,8 @@ pub(crate) fn run(args: &SplitArgs, out: &mut Output) -> Result<()> {
 pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output) {
     if let Some(first) = others.first() {
         out.warn(format_args!(
-            "{} existing chunks of {} are kept, the first is {}: they may belong to another snapshot",
-            others.len(),
+            "keeping {} of {} (first: {}), possibly from another snapshot",
+            diff::count(others.len() as u64, "existing chunk"),
             output.display(),
             first.display()
         ));
@@ -107,10 +108,10 @@ impl ChunkOutput<'_> {
         };
         match check_output(self.output, Content::Snapshot, inputs)? {
             Kind::Stdout => Err(CliError::usage(
-                "chunks cannot be written to standard output: name a file with --output",
+                "chunks cannot be written to standard output: pass a file name to --output",
             )),
             Kind::Special => Err(CliError::usage(format!(
-                "chunks cannot be written to {}, a device or pipe: name a file with --output",
+                "chunks cannot be written to {}, a device or pipe: pass a file name to --output",
                 self.output.display()
             ))),
             _ => Ok(()),
@@ -162,10 +163,10 @@ impl ChunkOutput<'_> {
             let snapshot =
                 SnapshotReport::from(&Summary::new(chunk.summary, chunk.version, chunk.marks));
             let size = written_size(chunk.written, snapshot.size);
-            let (rows, digest) = (snapshot.rows, snapshot.digest);
+            let (rows, digest) = (diff::count(snapshot.rows, "row"), snapshot.digest);
             let name = Escaped(&output);
             out.line(format_args!(
-                "wrote {name}: {size}, {rows} rows, file digest {digest}"
+                "wrote {name}: {size}, {rows}, file digest {digest}"
             ))?;
             chunks.push(ChunkReport {
                 output,
@@ -202,7 +203,7 @@ impl ChunkOutput<'_> {
         let whole = self.output;
         if count > 1 && whole.exists() && !is_same_file(whole, source.path()) {
             out.warn(format_args!(
-                "{} is kept beside the chunks: it may belong to another snapshot",
+                "keeping {} next to the chunks: it may belong to another snapshot",
                 whole.display()
             ));
         }
@@ -242,7 +243,7 @@ impl ChunkOutput<'_> {
 
 pub(crate) fn not_sealed(name: &str) -> CliError {
     CliError::usage(format!(
-        "{name} is in the counted format, and only sealed snapshots can be split: convert it first, with \
+        "cannot split {name}: it is in the counted format, and only sealed snapshots can be split; convert it first with \
          `blob-snapshot convert`"
     ))
 }

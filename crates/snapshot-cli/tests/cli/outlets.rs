@@ -127,7 +127,9 @@ fn a_counted_file_is_sealed_by_its_digest_or_with_a_warning() {
         let warned = seal(former).exits(0);
         assert!(
             warned.stderr.contains("warning: ")
-                && warned.stderr.contains("no expected digest was given"),
+                && warned
+                    .stderr
+                    .contains("existing corruption would go unnoticed"),
             "{}",
             warned.stderr
         );

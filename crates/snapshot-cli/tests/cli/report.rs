@@ -247,7 +247,7 @@ fn epochs_are_a_series_and_a_gap_is_named() {
     assert_eq!(json["series"]["members"], json!([1, 2, 0]));
     assert_eq!(json["verdict"], "doubt");
     let texts = json["series"]["checks"].to_string();
-    assert!(texts.contains("epoch 13 is not among these"), "{texts}");
+    assert!(texts.contains("no snapshot of epoch 13"), "{texts}");
     let page = page(dir.path());
     well_formed(&page);
     assert!(
@@ -293,7 +293,7 @@ fn what_cannot_happen_between_epochs_is_a_problem() {
     };
     says(
         without_two,
-        "next.bin lacks 2 rows that had not ended",
+        "next.bin is missing 2 rows that had not expired",
         "only in <b>sealed.bin</b>",
     );
     says(other_ids, "(blob_id in ", "blob_id");

@@ -34,9 +34,8 @@ pub struct Reading {
     pub unexplained: u64,
 }
 
-/// A likely cause of differences. `rows` is the number of differing rows that it explains, and `table` and `key` are
-/// those of the first such row. `side` is the one that the description is about, and `epoch` the one that begins at the
-/// boundary, unless a field says otherwise.
+/// A likely cause of differences. `rows` counts the differing rows that it explains, and `table` and `key` identify the
+/// first of them. `side` is the affected snapshot, and `epoch` is the snapshot's epoch unless documented otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "cause", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -44,7 +43,7 @@ pub struct Reading {
 pub enum Cause {
     /// The snapshots have different epochs, and events between them explain the differences.
     DifferentEpochs { rows: u64 },
-    /// The snapshots have different epochs, and seem to be of different networks.
+    /// The snapshots have different epochs, and seem to be from different networks.
     Unrelated {
         rows: u64,
         /// The number of rows whose difference no event explains.
@@ -52,14 +51,14 @@ pub enum Cause {
         /// The number of rows that both snapshots have.
         kept: u64,
     },
-    /// The later snapshot, `side`, lacks rows that had not ended.
+    /// The later snapshot, `side`, is missing rows that had not expired.
     LostRows {
         side: Side,
         rows: u64,
         table: Table,
         key: ObjectId,
     },
-    /// The earlier snapshot, `side`, lacks rows that were made before it.
+    /// The earlier snapshot, `side`, is missing rows that were created before it.
     UnknownBefore {
         side: Side,
         /// The epoch of this side.
@@ -68,10 +67,10 @@ pub enum Cause {
         table: Table,
         key: ObjectId,
     },
-    /// The snapshots have different epochs, and rows changed as no event changes them.
+    /// The snapshots have different epochs, and rows changed in a way that no event can cause.
     ImmutableChanged {
         rows: u64,
-        /// The number of rows for each field that changed so.
+        /// The number of rows for each such field.
         by_field: BTreeMap<FieldName, u64>,
         table: Table,
         key: ObjectId,
@@ -89,7 +88,7 @@ pub enum Cause {
         rows: u64,
     },
     /// A side has rows that garbage collection at earlier boundaries should have deleted, so its node does not collect.
-    // Released JSON has one name for both kinds of garbage. The member `ended_earlier` tells them apart.
+    // Released JSON has one name for both kinds of garbage. The field `ended_earlier` distinguishes them.
     #[serde(rename = "garbage_not_collected")]
     CollectionDisabled {
         side: Side,
@@ -113,16 +112,16 @@ pub enum Cause {
     OtherEventOrder { rows: u64 },
     /// A side has no rows in a table.
     TableEmpty { side: Side, table: Table, rows: u64 },
-    /// A side lacks all rows of a range of keys.
+    /// A side is missing all rows of a range of keys.
     RangeMissing {
         side: Side,
         table: Table,
         #[serde(flatten)]
         run: KeyRun,
     },
-    /// A side lacks storage pools and the objects in them. Both count as `rows`.
+    /// A side is missing storage pools and the objects in them. Both count as `rows`.
     PoolsMissing { side: Side, pools: u64, rows: u64 },
-    /// A side lacks events.
+    /// A side is missing events.
     EventsMissing {
         side: Side,
         /// The number of rows that events changed on the other side only.
@@ -162,7 +161,7 @@ pub enum Cause {
         /// The epoch of the newest missing mark, if it is known.
         epoch: Option<Epoch>,
     },
-    /// Only this side has some marks, and it takes a third node to decide which side is correct.
+    /// Only this side has some marks, and a third node is needed to decide which side is correct.
     MarksOnOneSide {
         side: Side,
         rows: u64,
@@ -200,6 +199,30 @@ impl Cause {
                 side: lacks, rows, ..
             } if lacks == majority => Self::WrongMarks { side, rows },
             cause => cause,
+        }
+    }
+
+    /// The snapshot that the cause is about, if it names one.
+    const fn side(&self) -> Option<Side> {
+        match *self {
+            Self::LostRows { side, .. }
+            | Self::UnknownBefore { side, .. }
+            | Self::GarbageNotCollected { side, .. }
+            | Self::CollectionDisabled { side, .. }
+            | Self::RegistrationsMissing { side, .. }
+            | Self::TakenAfterBoundary { side, .. }
+            | Self::TableEmpty { side, .. }
+            | Self::RangeMissing { side, .. }
+            | Self::PoolsMissing { side, .. }
+            | Self::EventsMissing { side, .. }
+            | Self::DifferentVersions { side }
+            | Self::TableEndsEarly { side, .. }
+            | Self::IncompleteHistory { side, .. }
+            | Self::MarksMissing { side, .. }
+            | Self::MarksOnOneSide { side, .. }
+            | Self::WrongMarks { side, .. } => Some(side),
+            Self::FirstMarkMissed { side, .. } => side,
+            _ => None,
         }
     }
 
@@ -549,205 +572,177 @@ struct Named<'a> {
 
 impl fmt::Display for Named<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self.names;
-        let Sides { a, b } = names;
+        let Sides { a, b } = self.names;
+        // The name of the side that the cause is about, and the name of the other side.
+        let (this, other) = match self.cause.side() {
+            Some(Side::B) => (b, a),
+            _ => (a, b),
+        };
         let rows = Count(self.cause.rows(), "row");
         let marks = Count(self.cause.rows(), "mark");
-        match self.cause {
+        let text = match self.cause {
             Cause::DifferentEpochs { rows: 0 } => {
-                f.write_str("all rows are equal; only the epochs in the headers differ")
+                "all rows are equal; only the epochs in the headers differ".to_owned()
             }
-            Cause::DifferentEpochs { .. } => f.write_str(
-                "the snapshots are of different epochs, so differences are expected: blobs and pools were added, \
-                 certified, extended or deleted in between, or ended",
+            Cause::DifferentEpochs { .. } => {
+                "the snapshots are from different epochs, so differences are expected: \
+                 blobs and pools were added, certified, extended, deleted or expired in between"
+                    .to_owned()
+            }
+            Cause::Unrelated {
+                irregular, kept, ..
+            } => format!(
+                "{a} and {b} are unrelated: they share {}, and no event explains {}; they are from different networks, \
+                 or one has the wrong epoch",
+                Count(*kept, "row"),
+                Count(*irregular, "difference")
             ),
-            Cause::Unrelated { irregular, kept, .. } => {
-                let kept = match kept {
-                    0 => "no row carries over".to_owned(),
-                    1 => "1 row carries over".to_owned(),
-                    kept => format!("{kept} rows carry over"),
-                };
-                let irregular = Count(*irregular, "difference");
-                write!(
-                    f,
-                    "{a} and {b} are unrelated: {kept} from one epoch to the next, and no event explains {irregular}; \
-                     they are of different networks, or one has the wrong epoch"
+            Cause::LostRows { table, key, .. } => format!(
+                "{this} is missing {rows} that had not expired and cannot be deleted (first: {key} in {table}); compare \
+                 it with another node's snapshot"
+            ),
+            Cause::UnknownBefore {
+                epoch, table, key, ..
+            } => format!(
+                "{this} is missing {rows} from before epoch {epoch} that {other} has (first: {key} in {table}); compare \
+                 {this} with another node's snapshot"
+            ),
+            Cause::ImmutableChanged {
+                by_field,
+                table,
+                key,
+                ..
+            } => format!(
+                "impossible changes between {a} and {b} in {rows} ({}; first: {key} in {table}): one snapshot is \
+                 probably corrupt or from another network",
+                Vec::from_iter(
+                    by_field
+                        .iter()
+                        .map(|(field, rows)| format!("{field} in {rows}"))
                 )
-            }
-            Cause::LostRows { side, table, key, .. } => write!(
-                f,
-                "{} lacks {rows} that had not ended and cannot be deleted, {}: compare it with another node's",
-                names[*side],
-                first(table, key)
+                .join(", ")
             ),
-            Cause::UnknownBefore { side, epoch, table, key, .. } => write!(
-                f,
-                "{} has {rows} from before epoch {epoch} that {} lacks, {}: compare that one with another node's",
-                names[side.other()],
-                names[*side],
-                first(table, key)
+            Cause::NothingInCommon { .. } => format!(
+                "{a} and {b} have no key in common: they are from different networks, or one is the wrong file"
             ),
-            Cause::ImmutableChanged { by_field, table, key, .. } => {
-                let fields = by_field.iter();
-                let fields: Vec<String> = fields
-                    .map(|(field, rows)| format!("{field} in {rows}"))
-                    .collect();
-                write!(
-                    f,
-                    "impossible changes between {a} and {b} in {rows} ({}), {}: likely corruption, or one is of another \
-                     network",
-                    fields.join(", "),
-                    first(table, key)
-                )
-            }
-            Cause::NothingInCommon { .. } => f.write_str(
-                "they have no key in common: they are of different networks, or one is the wrong file",
-            ),
-            Cause::HeaderOnly { fields } => write!(
-                f,
+            Cause::HeaderOnly { fields } => format!(
                 "all rows agree, but the headers differ ({}): the snapshots were created with different cursors or \
                  options",
                 Vec::from_iter(fields.iter().map(|field| field.as_str())).join(", ")
             ),
-            Cause::DifferentCursors => f.write_str(
-                "the event cursors differ: the snapshots were taken at different events, or one was created with a wrong \
-                 cursor",
-            ),
-            Cause::GarbageNotCollected { side, epoch, .. } => write!(
-                f,
-                "{rows} that only {side} has ended at the boundary{}: garbage collection had not finished when {side} \
-                 was taken",
-                of_epoch(*epoch),
-                side = names[*side]
-            ),
-            Cause::CollectionDisabled { side, epoch, ended_earlier, .. } => write!(
-                f,
-                "{rows} that only {side} has ended by the boundary{}, {ended_earlier} of them earlier: the node of \
-                 {side} does not remove such rows; set `garbage_collection.enable_blob_info_cleanup` to true in its \
-                 configuration and restart it, and the next boundary removes them",
-                of_epoch(*epoch),
-                side = names[*side]
-            ),
-            Cause::RegistrationsMissing { side, .. } => write!(
-                f,
-                "{rows} of extended blobs with a later `registered_epoch` in {side}: the node of {side} began with an \
-                 empty database when the events that registered them had expired; this does no harm and ends with the \
-                 blobs, or when its tables are replaced by those of {}",
-                names[side.other()],
-                side = names[*side]
-            ),
-            Cause::TakenAfterBoundary { side, epoch, evidence, .. } => write!(
-                f,
-                "{} in {side} from events after the boundary{}: {side} was taken too late, and may lack rows that were \
-                 deleted in the meantime",
-                Count(*evidence, "row"),
-                of_epoch(*epoch),
-                side = names[*side]
-            ),
-            Cause::OtherEventOrder { .. } => write!(
-                f,
-                "{rows} with the same state but a different last `event`: the events were applied in a different order"
-            ),
-            Cause::TableEmpty { side, table, .. } => write!(
-                f,
-                "{} has no row of {table}: the table was lost or never filled, or this is the wrong database",
-                names[*side]
-            ),
-            Cause::RangeMissing { side, table, run } => write!(
-                f,
-                "{} lacks a range of {rows} in {table}, from {} to {}: probably a file of the database (SST) was lost",
-                names[*side], run.first, run.last
-            ),
-            Cause::PoolsMissing { side, pools, rows } => write!(
-                f,
-                "{} lacks {} that had not ended, and {} in them: it missed the events that created them, or deleted them \
-                 too early",
-                names[*side],
-                Count(*pools, "storage pool"),
-                Count(rows.saturating_sub(*pools), "row")
-            ),
-            Cause::EventsMissing { side, evidence, .. } => write!(
-                f,
-                "{} certified, extended or deleted only in {}: {} lacks events, because the end of its write-ahead log \
-                 was lost, or it was taken before all events were applied",
-                Count(*evidence, "row"),
-                names[side.other()],
-                names[*side]
-            ),
-            Cause::Damaged { one_bit, table, key, .. } => {
-                let how = if *one_bit == self.cause.rows() {
-                    "changed by a single bit, which suggests faulty memory or disk"
-                } else {
-                    "probably caused by corruption or other software"
-                };
-                write!(
-                    f,
-                    "{rows} in an impossible state, {how}; the first is {key} of {table}: compare with a third node to \
-                     find out which side is correct"
-                )
+            Cause::DifferentCursors => {
+                "the event cursors differ: the snapshots were taken at different events, or one \
+                 was created with a wrong cursor"
+                    .to_owned()
             }
-            Cause::DifferentVersions { side } => write!(
-                f,
-                "the format versions differ (version 1: {}; version 2: {}), so only the three tables are compared: a node \
-                 runs an old binary or has another activation epoch; check its release and \
-                 `blob_info_snapshot.include_invalid_blobs_from_epoch`",
-                names[*side],
-                names[side.other()]
+            Cause::GarbageNotCollected { epoch, .. } => format!(
+                "only {this} has {rows} that expired at the boundary{}: garbage collection had not finished when {this} \
+                 was taken",
+                of_epoch(*epoch)
             ),
-            Cause::TableEndsEarly { side, table, run } => write!(
-                f,
-                "{table} ends early in {}, without the last {rows}: before v1.55, a node silently ended its scan at a row \
-                 that it could not decode, probably {}; run `check` on its database, and replace its tables if that row \
-                 is corrupt or missing",
-                names[*side], run.first
+            Cause::CollectionDisabled {
+                epoch,
+                ended_earlier,
+                ..
+            } => format!(
+                "only {this} has {rows} that expired by the boundary{} ({ended_earlier} in earlier epochs): its node does \
+                 not remove expired rows; set `garbage_collection.enable_blob_info_cleanup` to true and restart the node, \
+                 which then removes them at the next boundary",
+                of_epoch(*epoch)
             ),
-            Cause::IncompleteHistory { side, pools, rows, epoch } => write!(
-                f,
-                "{} is missing {} and {}, and has none from before epoch {epoch}: its node started with incomplete \
-                 history; replace its tables with a snapshot of a node that has all events",
-                names[*side],
+            Cause::RegistrationsMissing { .. } => format!(
+                "{this} has a later `registered_epoch` in {rows} of extended blobs: its node started with an empty \
+                 database after their registration events had expired; this is harmless, and lasts until the blobs expire \
+                 or you replace its tables with a snapshot of {other}"
+            ),
+            Cause::TakenAfterBoundary {
+                epoch, evidence, ..
+            } => format!(
+                "{this} has {} from events after the boundary{}: it was taken too late, and may also be missing rows \
+                 that those events deleted",
+                Count(*evidence, "row"),
+                of_epoch(*epoch)
+            ),
+            Cause::OtherEventOrder { .. } => format!(
+                "only the last `event` differs in {rows}: the nodes applied the events in a different order"
+            ),
+            Cause::TableEmpty { table, .. } => format!(
+                "{table} is empty in {this}: the table was lost or never filled, or this is the wrong database"
+            ),
+            Cause::RangeMissing { table, run, .. } => format!(
+                "{this} is missing a range of {rows} in {table}, from {} to {}: its database probably lost an SST file",
+                run.first, run.last
+            ),
+            Cause::PoolsMissing { pools, rows, .. } => format!(
+                "{this} is missing {} that had not expired, including {}: its node missed the events that created \
+                 them, or deleted them too early",
                 Count(*pools, "storage pool"),
                 Count(rows.saturating_sub(*pools), "pooled blob")
             ),
-            Cause::MarksMissing { side, epoch, .. } => write!(
-                f,
-                "{} is missing {marks}{}: its node started with incomplete history, or was restored without all marks; \
-                 {REPLACE}",
-                names[*side],
+            Cause::EventsMissing { evidence, .. } => format!(
+                "{this} is missing events that certified, extended or deleted {} in {other}: the end of its write-ahead \
+                 log was lost, or it was taken before all events were applied",
+                Count(*evidence, "row")
+            ),
+            Cause::Damaged {
+                one_bit,
+                table,
+                key,
+                rows: all,
+            } => format!(
+                "no event can explain the difference in {rows} (first: {key} in {table}): {}; compare with a third node \
+                 to find out which side is correct",
+                if one_bit == all {
+                    "a single bit is flipped, which suggests faulty memory or a faulty disk"
+                } else {
+                    "the data is probably corrupt, or other software wrote it"
+                }
+            ),
+            Cause::DifferentVersions { .. } => format!(
+                "the format versions differ (version 1: {this}; version 2: {other}), so only the three tables are \
+                 compared: a node runs an old binary or has a different activation epoch; check its release and \
+                 `blob_info_snapshot.include_invalid_blobs_from_epoch`"
+            ),
+            Cause::TableEndsEarly { table, run, .. } => format!(
+                "{table} ends early in {this}, without the last {rows}: before v1.55, a node silently ended its scan at \
+                 a row that it could not decode, probably {}; run `check` on its database, and replace its tables if \
+                 that row is corrupt or missing",
+                run.first
+            ),
+            Cause::IncompleteHistory {
+                pools, rows, epoch, ..
+            } => format!(
+                "{this} is missing {} and {}, and has none from before epoch {epoch}: its node started with incomplete \
+                 history; replace its tables with a snapshot of a node that has all events",
+                Count(*pools, "storage pool"),
+                Count(rows.saturating_sub(*pools), "pooled blob")
+            ),
+            Cause::MarksMissing { epoch, .. } => format!(
+                "{this} is missing {marks}{}: its node started with incomplete history, or was restored without all \
+                 marks; {REPLACE}",
                 epoch.map_or_else(String::new, |epoch| format!(" of epoch {epoch} or earlier"))
             ),
-            Cause::MarksOnOneSide { side, epoch, .. } => write!(
-                f,
-                "only {has} has {marks} of epoch {epoch} or earlier: compare with a third node. If that node agrees with \
-                 {other}, {has} was restored with a wrong list of invalid blobs; otherwise {other} started with incomplete \
-                 history, or was restored without all marks. Replace the tables of the node that differs",
-                has = names[*side],
-                other = names[side.other()]
+            Cause::MarksOnOneSide { epoch, .. } => format!(
+                "only {this} has {marks} of epoch {epoch} or earlier: compare with a third node. If that node agrees with \
+                 {other}, {this} was restored with a wrong list of invalid blobs; otherwise {other} started with \
+                 incomplete history, or was restored without all marks. Replace the tables of the node that differs"
             ),
-            Cause::WrongMarks { side, .. } => write!(
-                f,
-                "{} has {marks} that the majority does not have: its node was restored with a wrong list of invalid \
-                 blobs; {REPLACE}",
-                names[*side]
+            Cause::WrongMarks { .. } => format!(
+                "{this} has {marks} that the majority does not have: its node was restored with a wrong list of invalid \
+                 blobs; {REPLACE}"
             ),
-            Cause::FirstMarkMissed { side: Some(side), .. } => write!(
-                f,
-                "{} has {marks} by a later event than {}: its node missed the first event that declared the blob invalid; \
-                 {REPLACE}",
-                names[*side],
-                names[side.other()]
+            Cause::FirstMarkMissed { side: Some(_), .. } => format!(
+                "{this} has {marks} from a later event than {other}: its node missed the first event that declared the \
+                 blob invalid; {REPLACE}"
             ),
-            Cause::FirstMarkMissed { side: None, .. } => write!(
-                f,
-                "{a} and {b} differ in {marks}, by events of unknown order: one node missed the first event that declared \
-                 the blob invalid, or is corrupt; compare with a third node, and replace the tables of the node that differs"
+            Cause::FirstMarkMissed { side: None, .. } => format!(
+                "{a} and {b} differ in {marks}, and the order of the events is unknown: one node missed the first event \
+                 that declared the blob invalid, or its data is corrupt; compare with a third node, and replace the \
+                 tables of the node that differs"
             ),
-        }
+        };
+        f.write_str(&text)
     }
-}
-
-fn first(table: &Table, key: &ObjectId) -> String {
-    format!("the first {key} of {table}")
 }
 
 fn of_epoch(epoch: Option<Epoch>) -> String {

@@ -30,17 +30,17 @@ use crate::table::AnyTable;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum DiffError<E, F = Infallible> {
-    #[error("the rows of {side} cannot be read")]
+    #[error("cannot read the rows of {side}")]
     Rows { side: Side, source: E },
     /// The value of a row is not canonical.
-    #[error("{side}: the value of {key} in {table} cannot be read")]
+    #[error("{side}: cannot decode the value of {key} in {table}")]
     Value {
         side: Side,
         table: Table,
         key: ObjectId,
         source: ValueError,
     },
-    #[error("a difference cannot be handed on")]
+    #[error("cannot report a difference")]
     Consumer(F),
     #[error("{side} has marks of invalid blobs, but is compared as version 1")]
     Marks { side: Side },

@@ -72,14 +72,12 @@ pub struct Digests {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum DocumentError {
-    #[error("it has more than {MAX_DOCUMENT} bytes, which no fingerprint has")]
+    #[error("it is too large to be a fingerprint (more than {MAX_DOCUMENT} bytes)")]
     TooLong,
     /// The document has another form, or contradicts itself.
     #[error("it is not a fingerprint")]
     Json(#[from] serde_json::Error),
-    #[error(
-        "it is a fingerprint of version {got}, which this reader does not know: use newer software"
-    )]
+    #[error("fingerprint version {got} is not supported: use a newer version of this program")]
     Version { got: u64 },
 }
 
@@ -203,12 +201,12 @@ impl VersionedFingerprint {
         if sum != Some(rows) {
             let sum = sum.map_or("too many".to_owned(), |sum| sum.to_string());
             return Err(format!(
-                "rows: the tables have {sum}, the document says {rows}"
+                "rows: the total is {rows}, but the tables add up to {sum}"
             ));
         }
         ensure(
             tree::content_of(&self.tables.objects, self.tables.marks.as_ref()) == self.content,
-            "content: it is not the digest of the tables",
+            "content: the digest does not match the tables",
         )?;
         let focus = self.focus();
         let as_examined = |(table, print): (_, &TablePrint)| {
@@ -216,7 +214,7 @@ impl VersionedFingerprint {
         };
         ensure(
             self.tables.iter().all(as_examined),
-            "only one range of one table, or all keys of all tables, are looked at closely",
+            "`range` must cover either one prefix of one table, or all keys of all tables",
         )
     }
 }
@@ -356,7 +354,10 @@ fn check_range(table: AnyTable, whole: &TablePrint, range: &RangePrint) -> Resul
     } else {
         range.rows <= whole.rows
     };
-    ensure(is_part, "the range is not a part of the table")?;
+    ensure(
+        is_part,
+        "the range does not match the table's row count or digest",
+    )?;
     match &range.part {
         Part::Ranges(parts) => {
             let sum = sum(parts.iter().map(|part| part.rows));
@@ -369,19 +370,19 @@ fn check_range(table: AnyTable, whole: &TablePrint, range: &RangePrint) -> Resul
             let are_within = keys.iter().all(|row| range.prefix.contains(&row.key));
             ensure(
                 are_within && keys.is_sorted_by(|a, b| a.key < b.key),
-                "keys ascend and begin with the prefix",
+                "the keys must be sorted and start with the prefix",
             )?;
             ensure(keys.len() as u64 == range.rows, SUM)
         }
         Part::Row(value) => {
             const RULE: &str =
-                "a value belongs to one row whose whole key is the prefix, and has its digest";
+                "`value` requires a complete key as the prefix, one row, and a matching digest";
             let key = range.prefix.as_key().ok_or(RULE)?;
             let mut hasher = tree::range_hasher(table, key.as_bytes());
             hasher.row(&key, value);
             ensure(range.rows == 1 && hasher.finalize() == range.digest.0, RULE)?;
             (Row::decode(table, key, value).map(drop))
-                .map_err(|error| format!("the value of a row: {error}"))
+                .map_err(|error| format!("`value` is invalid: {error}"))
         }
     }
 }

@@ -22,9 +22,7 @@ pub struct Prefix {
 
 /// The error for a text that is not a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "`{input}` is not the beginning of a key: expected an even number of hex digits, at most 64"
-)]
+#[error("`{input}` is not a key prefix: expected an even number of hex digits, at most 64")]
 pub struct ParsePrefixError {
     /// The beginning of the text.
     pub input: String,
@@ -179,7 +177,7 @@ impl<'de> Deserialize<'de> for RangeDigest {
         let text = String::deserialize(deserializer)?;
         let mut bytes = [0; 32];
         hex::decode_to_slice(&text, &mut bytes)
-            .map_err(|_| D::Error::custom("a digest of rows has 64 hex digits"))?;
+            .map_err(|_| D::Error::custom("a range digest must have 64 hex digits"))?;
         Ok(Self(bytes))
     }
 }
@@ -242,19 +240,12 @@ pub(super) struct MarksMembers {
 }
 
 impl MarksMembers {
-    pub(super) fn new(
-        TablePrint {
-            rows,
-            digest,
-            range,
-        }: TablePrint,
-    ) -> Self {
+    pub(super) fn new(print: TablePrint) -> Self {
         let key_text = |key: ObjectId| BlobId::new(*key.as_bytes()).to_string();
-        let range = range.map(|range| RangeMembers::new(range, key_text));
         Self {
-            rows,
-            digest,
-            range,
+            rows: print.rows,
+            digest: print.digest,
+            range: print.range.map(|range| RangeMembers::new(range, key_text)),
         }
     }
 
@@ -335,14 +326,11 @@ impl RangeMembers {
     }
 
     fn parse(self, parse_key: fn(&str) -> Option<ObjectId>) -> Result<RangePrint, String> {
+        const COUNTS: &str =
+            "a range needs 256 `counts`, and 4 bytes of `digests` per nonzero count";
         let part = match (self.counts, self.digests, self.keys, self.value) {
             (Some(counts), Some(digests), None, None) => {
-                let parts = sub_ranges(&counts, &digests);
-                Part::Ranges(
-                    parts.ok_or(
-                        "there are 256 counts, and 4 bytes of digests for each that is not 0",
-                    )?,
-                )
+                Part::Ranges(sub_ranges(&counts, &digests).ok_or(COUNTS)?)
             }
             (None, None, Some(keys), None) => {
                 let row = |text: String| {
@@ -356,7 +344,7 @@ impl RangeMembers {
             }
             _ => {
                 return Err(
-                    "exactly one of counts with digests, keys, and value describes a range".into(),
+                    "a range needs one of `counts` with `digests`, `keys` or `value`".into(),
                 );
             }
         };

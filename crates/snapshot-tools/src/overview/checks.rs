@@ -98,12 +98,12 @@ fn whole(overview: &Overview) -> Check {
     let chunk = overview.header.chunk();
     if !chunk.is_whole() {
         return bad(format_args!(
-            "chunk {chunk}, counting from 0, of a split snapshot: join all chunks and run this again"
+            "only chunk {chunk} (counting from 0) of a split snapshot: join all chunks and run this again"
         ));
     }
     match (overview.origin, overview.header.framing()) {
         (Origin::Found, Framing::Counted) => {
-            good("complete, and follows the rules of the format; a counted file has no checksum")
+            good("complete and well-formed; a counted file has no checksum")
         }
         _ => good("complete and valid"),
     }
@@ -118,7 +118,7 @@ fn epoch(overview: &Overview) -> Check {
 
 fn rows(overview: &Overview) -> Check {
     match overview.rows() {
-        0 => bad("no rows: a running node has some; check that this is the right database"),
+        0 => bad("no rows: check that this is the right database"),
         _ if overview.tables[Table::PerObjectBlobInfo].rows == 0 => {
             doubt("per_object_blob_info has no rows: compare with another node")
         }
@@ -136,7 +136,7 @@ fn expired_or_deleted(overview: &Overview) -> Check {
         (_, 0) if overview.epoch().is_none() => good("no deleted rows"),
         (0, 0) => good("no expired and no deleted rows"),
         _ => bad(format_args!(
-            "{expired} expired and {deleted} deleted rows: garbage collection had not run, so this was not taken at the \
+            "{expired} expired and {deleted} deleted rows: garbage collection had not run, so the snapshot was not taken at the \
              epoch boundary"
         )),
     }
@@ -146,7 +146,8 @@ fn later(later: &Suspect) -> Check {
     match later.rows {
         0 => good("no rows from after the epoch boundary"),
         rows => bad(format_args!(
-            "{rows} rows are from after the epoch boundary{}: the snapshot was taken too late",
+            "{} from after the epoch boundary{}: the snapshot was taken too late",
+            Count(rows, "row"),
             first(later)
         )),
     }
@@ -155,14 +156,14 @@ fn later(later: &Suspect) -> Check {
 fn pools(pools: &Pools) -> Check {
     match (pools.blobs_without_pool, pools.first_missing) {
         (None, _) => doubt(format_args!(
-            "more than {MOST_POOLS} pools: not checked whether the pool of each blob exists"
+            "more than {MOST_POOLS} pools: the check for missing pools was skipped"
         )),
         (Some(0), _) => good("the pool of every pooled blob exists"),
         (Some(blobs), pool) => {
-            let pool = pool.map_or_else(String::new, |pool| format!(", the first {pool}"));
+            let pool = pool.map_or_else(String::new, |pool| format!(" (first: {pool})"));
             bad(format_args!(
-                "{blobs} pooled blobs are in pools that do not exist{pool}: rows are missing, or garbage collection did \
-                 not finish"
+                "{} in pools that do not exist{pool}: rows are missing, or garbage collection did not finish",
+                Count(blobs, "pooled blob")
             ))
         }
     }
@@ -186,7 +187,8 @@ fn impossible(suspects: &Suspects) -> Check {
     match (contradictory.rows, no_event.rows) {
         (0, 0) => good("no suspicious epochs or events"),
         (0, rows) => doubt(format_args!(
-            "{rows} rows name an event of zeros{}",
+            "{} with an all-zero event ID{}",
+            Count(rows, "row"),
             first(no_event)
         )),
         (rows, _) => bad(format_args!(
@@ -200,6 +202,6 @@ fn impossible(suspects: &Suspects) -> Check {
 
 fn first(suspect: &Suspect) -> String {
     suspect.first.map_or_else(String::new, |(table, key)| {
-        format!(", the first {key} of {table}")
+        format!(" (first: {key} in {table})")
     })
 }

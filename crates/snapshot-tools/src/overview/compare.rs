@@ -55,28 +55,24 @@ impl Divergence {
                 good(format_args!("{all} have the same rows"))
             }
             ([] | [_], fields) => doubt(format_args!(
-                "the rows are the same, but the headers contradict each other in {}: find out which is right before a \
-                 node resumes from one",
+                "the rows are the same, but the headers differ in {}: find out which header is correct before you \
+                 restore a node",
                 fields.join(", ")
             )),
             ([most, others @ ..], _) if self.has_majority() => {
                 let others: Vec<&str> = others.iter().flat_map(of).collect();
+                let ending = if others.len() == 1 { "s" } else { "" };
                 bad(format_args!(
-                    "{} {} from the other {}, which have the same rows",
+                    "{} differ{ending} from the other {}, which have the same rows",
                     listed(&others),
-                    if others.len() == 1 {
-                        "differs"
-                    } else {
-                        "differ"
-                    },
                     most.len()
                 ))
             }
             (groups, _) => {
                 let groups: Vec<String> = groups.iter().map(|group| listed(&of(group))).collect();
                 bad(format_args!(
-                    "the rows differ, with no majority: {}; compare with another node to learn which are right",
-                    groups.join(" against ")
+                    "the rows differ, with no majority: {}; compare with another node to find out which is correct",
+                    groups.join(" versus ")
                 ))
             }
         }

@@ -23,10 +23,10 @@ pub fn growth(series: &[&Overview]) -> Vec<Check> {
         let mut missing = from.0 + 1..to.0;
         match (missing.next(), missing.next_back()) {
             (Some(first), Some(last)) => checks.push(doubt(format_args!(
-                "epochs {first} to {last} are not among these"
+                "there are no snapshots of epochs {first} to {last}"
             ))),
             (Some(only), None) => {
-                checks.push(doubt(format_args!("epoch {only} is not among these")));
+                checks.push(doubt(format_args!("there is no snapshot of epoch {only}")));
             }
             _ => {}
         }

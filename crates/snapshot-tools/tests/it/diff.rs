@@ -173,7 +173,7 @@ fn a_side_that_breaks_off_is_no_side_that_ends() {
     drop(sender);
     let result = compare(&mut no_rows(), &mut broken, |_| Ok::<(), Infallible>(()));
     let error = result.expect_err("one side broke off").to_string();
-    assert_eq!(error, "the rows of B cannot be read");
+    assert_eq!(error, "cannot read the rows of B");
     assert_eq!(broken.header(), Err(Interrupted));
 }
 

@@ -105,9 +105,9 @@ fn contradictions_are_refused() {
     };
     type Edit<'a> = (&'a str, &'a dyn Fn(&mut Value));
     let edits: [Edit<'_>; 13] = [
-        ("rows: the tables have", &|it| it["rows"] = json!(1)),
+        ("the tables add up to", &|it| it["rows"] = json!(1)),
         // The sum over all tables exceeds a u64.
-        ("rows: the tables have", &|it| {
+        ("the tables add up to", &|it| {
             it["rows"] = json!(u64::MAX);
             it["tables"][objects] = json!({
                 "rows": u64::MAX,
@@ -116,7 +116,7 @@ fn contradictions_are_refused() {
         }),
         ("content", &|it| it["content"] = json!("00".repeat(32))),
         ("64 hex digits", &|it| it["content"] = json!("00")),
-        ("not a part of the table", &|it| {
+        ("does not match the table", &|it| {
             it["tables"][objects]["range"]["rows"] = json!(5);
         }),
         ("unknown field", &|it| it["extra"] = json!(1)),
@@ -126,20 +126,20 @@ fn contradictions_are_refused() {
                 .expect("an object")
                 .remove(objects);
         }),
-        ("256 counts", &|it| {
+        ("256 `counts`", &|it| {
             it["tables"][objects]["range"]["counts"] = json!([1, 2]);
         }),
-        ("256 counts", &|it| {
+        ("256 `counts`", &|it| {
             it["tables"][objects]["range"]["digests"] = json!("AAAA");
         }),
-        ("exactly one of", &|it| {
+        ("needs one of", &|it| {
             it["tables"][objects]["range"]["keys"] = json!([]);
         }),
         ("do not add up", &|it| {
             let counts = &mut it["tables"][objects]["range"]["counts"];
             counts[0] = json!(counts[0].as_u64().expect("a count") + 1);
         }),
-        ("looked at closely", &|it| {
+        ("`range` must cover", &|it| {
             it["tables"][objects]
                 .as_object_mut()
                 .expect("an object")
@@ -166,7 +166,7 @@ fn contradictions_of_keys_and_rows_are_refused() {
     ));
     type Edit = fn(&mut Vec<Value>);
     let edits: [(&str, Edit); 3] = [
-        ("keys ascend", |keys| keys.swap(0, 1)),
+        ("keys must be sorted", |keys| keys.swap(0, 1)),
         ("do not add up", |keys| drop(keys.pop())),
         ("0xab 12", |keys| keys[0] = json!("0xab 12")),
     ];
@@ -184,7 +184,7 @@ fn contradictions_of_keys_and_rows_are_refused() {
     let value = range["value"].as_str().expect("a value").to_owned();
     let mut other = sound.clone();
     other["tables"][table.name()]["range"]["value"] = json!(value.replacen('0', "1", 1));
-    assert!(refused(&other).contains("has its digest"), "{other}");
+    assert!(refused(&other).contains("a matching digest"), "{other}");
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn a_blob_in_no_pool_is_bad_and_the_others_end_with_theirs() {
     let texts: Vec<String> = bad.map(|check| check.text).collect();
     assert_eq!(texts.len(), 1, "{texts:?}");
     assert!(
-        texts[0].contains("1 pooled blobs are in pools that do not exist"),
+        texts[0].contains("1 pooled blob in pools that do not exist"),
         "{texts:?}"
     );
 }
@@ -105,7 +105,7 @@ fn two_that_agree_are_a_group_and_the_range_that_differs_is_named() {
         .check(&["1", "2", "3", "4"])
         .text;
     assert!(
-        text.contains("no majority: 1 and 3 against 2 and 4;"),
+        text.contains("no majority: 1 and 3 versus 2 and 4;"),
         "{text}"
     );
 }

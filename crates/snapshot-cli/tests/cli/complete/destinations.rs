@@ -215,11 +215,11 @@ fn a_set_takes_the_place_of_one_of_another_count() {
     // What is whole stays, and is told.
     fs::write(dir.path().join("c.bin"), "whole").expect("write");
     let said = split("9KiB").stderr;
-    assert!(said.contains("c.bin is kept beside the chunks"), "{said}");
+    assert!(said.contains("keeping c.bin next to the chunks"), "{said}");
     let said = run(&mut tool(dir.path(), WRITERS[0], "c.bin"))
         .exits(0)
         .stderr;
-    assert!(said.contains("existing chunks of c.bin are kept"), "{said}");
+    assert!(said.contains("existing chunks of c.bin (first: "), "{said}");
 }
 
 #[test]

@@ -1,10 +1,39 @@
 //! `diff`: both framings, databases, standard input; what is printed, and what is refused.
 
+use std::fs;
+
+use snapshot_format::{BlobId, PerObjectBlobInfo, Record};
+
 use crate::common::{
     blob_snapshot, checkpoint, fixture, fixture_bytes, run_with_input, temp_dir, unpack,
 };
 use crate::complete::support::{database_with_wal, make_large_database};
 use crate::diff::{diff_in, lines, snapshots};
+use crate::report::{altered, variant};
+
+#[test]
+fn diff_tells_unexplained_rows_from_explained_ones() {
+    let dir = temp_dir();
+    snapshots(dir.path());
+    let corrupt_and_short = altered(11, |index, row| {
+        let mut row = *row;
+        if let (0, Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row))) = (index, &mut row) {
+            row.blob_id = BlobId::ZERO;
+        }
+        (index != 100).then_some(row)
+    });
+    for (file, ending) in [
+        (corrupt_and_short, "\nunexplained: 1 other difference\n"),
+        (
+            variant(11, Some(100)),
+            "\n\nunexplained: 1 difference; compare with a third node to find out which side is correct\n",
+        ),
+    ] {
+        fs::write(dir.path().join("b.bin"), file).expect("written");
+        let text = diff_in(dir.path(), &["s.bin", "b.bin"]).exits(1).text();
+        assert!(text.ends_with(ending), "{text}");
+    }
+}
 
 #[test]
 fn the_same_rows_are_the_same_wherever_they_are() {
@@ -47,7 +76,7 @@ fn a_flipped_bit_is_named_with_its_field() {
             "{row}"
         );
         assert!(
-            text.contains("likely cause of 1 difference: 1 row in an impossible state"),
+            text.contains("likely cause of 1 difference: no event can explain"),
             "{text}"
         );
         assert!(text.contains("a single bit"), "{text}");
@@ -75,7 +104,7 @@ fn the_limit_is_for_rows_and_never_for_the_summary() {
     let (printed, text) = rows(&[]);
     assert_eq!(printed, 100);
     assert!(
-        text.contains("... 418 more rows differ; --limit all"),
+        text.contains("... 418 more differing rows; use --limit all"),
         "{text}"
     );
     assert_eq!(rows(&["--limit", "0"]).0, 0);

@@ -28,6 +28,6 @@ fn rows_that_should_be_gone_are_pointed_out() {
     let db = dir.path().join("checkpoint_epoch_60");
     make_large_database(&db, 5);
     let outcome = inspect(&[db.to_str().expect("UTF-8")]).exits(0);
-    let warning = "warning: 5 rows of per_object_blob_info are expired by then";
+    let warning = "warning: per_object_blob_info has 5 expired rows";
     assert!(outcome.stderr.contains(warning), "{}", outcome.stderr);
 }

@@ -102,7 +102,7 @@ fn what_a_sound_node_does_not_have_is_bad() {
         .exits(1)
         .text();
     assert!(
-        text.contains("5 rows are from after the epoch boundary, the first 0x"),
+        text.contains("5 rows from after the epoch boundary (first: 0x"),
         "{text}"
     );
     write_chunk(&dir.path().join("chunk.bin"));
@@ -115,7 +115,6 @@ fn what_a_sound_node_does_not_have_is_bad() {
         fs::write(dir.path().join("orphan.bin"), variant(11, Some(index))).expect("written");
         report(dir.path(), &["orphan.bin", "--force"]).text()
     });
-    let named =
-        |text: &String| text.contains("pooled blobs are in pools that do not exist, the first 0x");
+    let named = |text: &String| text.contains("pooled blobs in pools that do not exist (first: 0x");
     assert!(orphans.iter().any(named), "{orphans:?}");
 }

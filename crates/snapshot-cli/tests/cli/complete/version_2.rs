@@ -161,7 +161,7 @@ fn convert_drops_the_marks_only_on_request() {
     assert!(
         outcome
             .stderr
-            .contains("the 6 marks of sealed-v2.bin are dropped"),
+            .contains("dropping 6 marks of invalid blobs from sealed-v2.bin"),
         "{}",
         outcome.stderr
     );
