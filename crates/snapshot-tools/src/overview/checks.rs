@@ -98,7 +98,7 @@ fn whole(overview: &Overview) -> Check {
     let chunk = overview.header.chunk();
     if !chunk.is_whole() {
         return bad(format_args!(
-            "only chunk {chunk} (counting from 0) of a split snapshot: join all chunks and run this again"
+            "chunk {chunk} (counting from 0) of a split snapshot: join all chunks and run this again"
         ));
     }
     match (overview.origin, overview.header.framing()) {
