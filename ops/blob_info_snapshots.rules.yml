@@ -1,13 +1,12 @@
-# Alerts on the metrics of `blob-snapshot status`, of the node and of the hook.
-# For another namespace than `walrus`, see README.md.
-# Nodes are told apart by `instance`, networks by `job`; adapt both to your labels.
-# A range as long as a few scrapes stands for the latest value, so that a scrape that is lost, or a node that
-# restarts, neither ends an alert nor begins its `for` again.
-# Each `runbook_url` names a section of this repository's docs/operations.md: see README.md.
+# Alerts for `blob-snapshot status`, the storage node and the hook.
+# `instance` identifies a node and `job` a network; adapt both to your labels.
+# The rules use 15-minute ranges instead of instant values, so that a missed scrape or a restart does not
+# resolve an alert or reset its `for` timer.
+# README.md explains how to change the metric prefix and the `runbook_url` links.
 groups:
   - name: blob_info_snapshots
     rules:
-      # Nodes export the metrics with the namespace `walrus`, as released nodes do, or without; the alerts see both.
+      # Accept each metric with or without the prefix `walrus_`.
       - record: blob_info_snapshot:last_epoch
         expr: blob_info_snapshot_last_epoch or walrus_blob_info_snapshot_last_epoch
       - record: blob_info_snapshot:last_success_timestamp_seconds
@@ -30,69 +29,69 @@ groups:
         expr: blob_info_snapshot_uncertified_total or walrus_blob_info_snapshot_uncertified_total
 
       - alert: BlobInfoSnapshotMissed
-        # Other nodes have an epoch that this one does not.
+        # Other nodes have a snapshot of a later epoch.
         expr: |
           max_over_time(blob_info_snapshot:last_epoch[15m])
             < on (job) group_left () max by (job) (max_over_time(blob_info_snapshot:last_epoch[15m]))
         for: 2h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has no blob info snapshot of this epoch"
-          description: "Its latest is of epoch {{ $value }}, and other nodes have a later one. Until the next boundary, its old checkpoint prevents disk space from being freed. Look for `blob info snapshot failed` in its log."
+          summary: "{{ $labels.instance }} has no blob info snapshot of the current epoch"
+          description: "Its latest snapshot is from epoch {{ $value }}, and other nodes have a newer one. Its old checkpoint holds disk space until the next boundary. Search its log for `blob info snapshot failed`."
           runbook_url: docs/operations.md#blobinfosnapshotmissed
 
       - alert: BlobInfoSnapshotStale
-        # No node at all: nothing to compare with. 15 days are an epoch of two weeks and a day.
+        # Fires even if all nodes stop taking snapshots. 15 days is one Mainnet epoch plus a day.
         expr: |
           time() - max_over_time(blob_info_snapshot:last_success_timestamp_seconds[15m]) > 15 * 86400
             and max_over_time(blob_info_snapshot:last_success_timestamp_seconds[15m]) > 0
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} made its last blob info snapshot {{ $value | humanizeDuration }} ago"
-          description: "Either epochs do not change, or snapshots fail. A checkpoint that old prevents the space of every file that the database deleted since from being freed."
+          summary: "{{ $labels.instance }} took its last blob info snapshot {{ $value | humanizeDuration }} ago"
+          description: "Snapshots are failing, or the epoch has not changed. The old checkpoint holds the space of every file that the database has deleted since. Check the node's log."
           runbook_url: docs/operations.md#blobinfosnapshotstale
 
       - alert: BlobInfoSnapshotNever
-        # Over 15 days, and not `for` them: a gap would begin that again. The second part is that it was
-        # watched 15 days ago.
+        # Uses a range because a gap in the data would reset `for: 15d`. The second condition requires
+        # that the node was already scraped 15 days ago.
         expr: |
           max_over_time(blob_info_snapshot:last_success_timestamp_seconds[15d]) == 0
             and max_over_time(blob_info_snapshot:last_success_timestamp_seconds[1d] offset 14d) == 0
         labels: { severity: info }
         annotations:
-          summary: "{{ $labels.instance }} is configured to take blob info snapshots and has taken none"
-          description: "Look for `blob info snapshot` in its log. Nodes that are catching up or reprocessing events skip boundaries."
+          summary: "{{ $labels.instance }} has blob info snapshots enabled but has taken none in 15 days"
+          description: "A node skips boundaries while it is catching up or reprocessing events. Search its log for `blob info snapshot`."
           runbook_url: docs/operations.md#blobinfosnapshotnever
 
       - alert: BlobInfoSnapshotDigestDiffers
-        # Compares the rows, whatever a node keeps of a boundary, and within an epoch, so that one that is late
-        # does not count.
+        # The content digest covers only the rows, so the hook's mode does not matter. Grouping by epoch
+        # keeps a late node from firing the alert.
         expr: |
           max by (job, epoch_bucket) (last_over_time(blob_info_snapshot:content_digest[15m]))
             != min by (job, epoch_bucket) (last_over_time(blob_info_snapshot:content_digest[15m]))
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "nodes of {{ $labels.job }} have different blob info at one boundary (epoch modulo 100: {{ $labels.epoch_bucket }})"
-          description: "The tables of at least one node are wrong. Keep the checkpoints and snapshots of that epoch, and find out which nodes differ from the majority."
+          summary: "nodes of {{ $labels.job }} have different blob info tables at the same boundary (epoch modulo 100: {{ $labels.epoch_bucket }})"
+          description: "At least one node has wrong tables. Keep that epoch's checkpoints and snapshots, and use `blob-snapshot compare` to find the majority."
           runbook_url: docs/operations.md#blobinfosnapshotdigestdiffers
 
       - alert: BlobInfoSnapshotBlobIdDiffers
-        # Compares the files, also with nodes that export nothing else about them. The label is theirs.
+        # The blob ID covers the whole file. Nodes without the hook export it too, with the label `epoch`.
         expr: |
           max by (job, epoch) (last_over_time(blob_info_snapshot:blob_id[15m]))
             != min by (job, epoch) (last_over_time(blob_info_snapshot:blob_id[15m]))
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "nodes of {{ $labels.job }} have different snapshot files of one boundary (epoch modulo 100: {{ $labels.epoch }})"
-          description: "Either the tables of at least one node are wrong, or the nodes write different format versions or, with the hook, have different settings of `framing` or `n_shards`. Keep the snapshots of that epoch, and run `blob-snapshot status` on each node."
+          summary: "nodes of {{ $labels.job }} have different snapshot files for the same boundary (epoch modulo 100: {{ $labels.epoch }})"
+          description: "A node has wrong tables, or the nodes use different format versions or hook settings (`framing`, `n_shards`). Keep that epoch's snapshots, and run `blob-snapshot status` on each node."
           runbook_url: docs/operations.md#blobinfosnapshotblobiddiffers
 
       - alert: BlobInfoSnapshotErrors
-        # A node that fails and is restarted counts 1 each time, and `increase` sees no rise from 1 to 1, nor
-        # one of a counter that is there with 1 from the beginning.
+        # `increase` misses two cases: a counter that is 1 both before and after a restart, and a counter
+        # that first appears with the value 1.
         expr: |
           increase(blob_info_snapshot:error_total[1h]) > 0
             or (max_over_time(blob_info_snapshot:error_total[1h]) > 0
@@ -101,12 +100,12 @@ groups:
                 unless max_over_time(blob_info_snapshot:error_total[45m] offset 15m))
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: blob info snapshots fail{{ with $labels.stage }} at stage {{ . }}{{ end }}"
-          description: "The cause is in its log, at `failed to serialize the blob info snapshot` or, with the hook, at `blob info snapshot failed`. The node itself is not affected."
+          summary: "{{ $labels.instance }}: blob info snapshot failed{{ with $labels.stage }} at stage {{ . }}{{ end }}"
+          description: "The node keeps running. Search its log for `failed to serialize the blob info snapshot` or, with the hook, `blob info snapshot failed`."
           runbook_url: docs/operations.md#blobinfosnapshoterrors
 
       - alert: BlobInfoSnapshotPinsDisk
-        # What should have been removed was not, or a snapshot failed and its checkpoint stays.
+        # An old checkpoint could not be deleted, or a snapshot failed and its checkpoint was kept.
         expr: |
           increase(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[1d]) > 0
             or (max_over_time(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[1d]) > 0
@@ -116,12 +115,12 @@ groups:
         for: 6h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} keeps an outdated checkpoint, which prevents disk space from being freed"
-          description: "Files that the database deletes take up space until blob_info_snapshots/ below its storage path is cleaned up. Fix the cause given in its log, then restart the node."
+          summary: "{{ $labels.instance }} has an old checkpoint that holds disk space"
+          description: "The checkpoint in blob_info_snapshots/ holds the space of files that the database has deleted. Fix the error in the node's log, then restart the node."
           runbook_url: docs/operations.md#blobinfosnapshotpinsdisk
 
       - alert: BlobInfoSnapshotPauseGrows
-        # Event processing is blocked meanwhile. 60 s is the default of checkpoint_timeout_secs.
+        # The checkpoint blocks event processing. checkpoint_timeout_secs defaults to 60 s.
         expr: |
           blob_info_snapshot:checkpoint_duration_seconds > 30
             or (blob_info_snapshot:checkpoint_duration_seconds
@@ -130,7 +129,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the checkpoint at the boundary took {{ $value | humanizeDuration }}"
-          description: "Event processing was blocked for that long. Check the disk's latency, and what else writes at the boundary."
+          description: "Event processing was blocked for that long. Check the disk's latency and other writers."
           runbook_url: docs/operations.md#blobinfosnapshotpausegrows
 
       - alert: BlobInfoSnapshotSerializeGrows
@@ -142,7 +141,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }}: writing the snapshot took {{ $value | humanizeDuration }}"
-          description: "A node without the hook processes no events during this time; with the hook, it continues. Compare blob_info_snapshot_size_bytes with previous epochs, and check the disk."
+          description: "Without the hook, event processing waits for this write. Compare blob_info_snapshot_size_bytes with previous epochs, and check the disk."
           runbook_url: docs/operations.md#blobinfosnapshotserializegrows
 
       - alert: BlobInfoSnapshotVoteFails
@@ -154,7 +153,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} could not vote for its blob info snapshot"
-          description: "The cause is in its log, at `failed to attest the blob info snapshot`. Check its wallet and its full node."
+          description: "Search its log for `failed to attest the blob info snapshot`. Check its wallet balance and its full node."
           runbook_url: docs/operations.md#blobinfosnapshotvotefails
 
       - alert: BlobInfoSnapshotUncertified
@@ -174,8 +173,8 @@ groups:
             == min_over_time(blob_info_snapshot:last_certified_epoch[1d] offset 14d)
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has seen no snapshot certified since epoch {{ $value }}"
-          description: "Nothing was certified for 15 days. Run `blob-snapshot status` to see the state of the chain."
+          summary: "{{ $labels.instance }} has seen no new certified snapshot since epoch {{ $value }}"
+          description: "The last certified epoch has not changed for 15 days. `blob-snapshot status` shows whether the node is behind or the network has no quorum."
           runbook_url: docs/operations.md#blobinfosnapshotcertificationstalls
 
   # The metrics of `blob-snapshot status --textfile`. They have the labels of node_exporter.
@@ -186,7 +185,7 @@ groups:
           last_over_time(blob_snapshot_status{status="differs"}[15m]) == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not have the network's blob info snapshot"
+          summary: "{{ $labels.instance }}'s blob info snapshot differs from the network's"
           description: "`journalctl -u blob-snapshot-status` shows the rows, the likely cause and the repair command."
           runbook_url: docs/operations.md#blobsnapshotstatusdiffers
 
@@ -197,22 +196,22 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has no blob info snapshot of the latest epoch"
-          description: "The node is catching up, skipped the boundary, or has stopped writing snapshots. Look for `blob info snapshot` in its log."
+          description: "The node is catching up, skipped the boundary, or has stopped writing snapshots. Search its log for `blob info snapshot`."
           runbook_url: docs/operations.md#blobsnapshotstatusbehind
 
       - alert: BlobSnapshotStatusUnchecked
-        # One run that fails is not an alert.
+        # `for` tolerates a single failed run.
         expr: |
           last_over_time(blob_snapshot_status{status="unchecked"}[15m]) == 1
         for: 3h
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}'s blob info snapshot cannot be checked"
-          description: "There is nothing to compare with, or something cannot be read. `journalctl -u blob-snapshot-status` shows the cause."
+          description: "There is nothing to compare with, or an input is unreadable. `journalctl -u blob-snapshot-status` shows the cause."
           runbook_url: docs/operations.md#blobsnapshotstatusunchecked
 
       - alert: BlobSnapshotStatusNotRun
-        # The range also finds a textfile that has disappeared.
+        # The 7-day range also catches a textfile that has disappeared.
         expr: time() - max_over_time(blob_snapshot_last_run_timestamp_seconds[7d]) > 3 * 3600
         labels: { severity: warning }
         annotations:
@@ -221,7 +220,7 @@ groups:
           runbook_url: docs/operations.md#blobsnapshotstatusnotrun
 
       - alert: BlobSnapshotStatusAbsent
-        # Nodes are scraped, and `status` has never run or its textfile is not collected.
+        # Nodes are scraped, but `status` has never run or its textfile is not collected.
         expr: |
           absent(blob_snapshot_last_run_timestamp_seconds)
             and on () count(blob_info_snapshot:serialize_duration_seconds)

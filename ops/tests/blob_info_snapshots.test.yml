@@ -7,14 +7,14 @@ tests:
     input_series:
       - { series: 'blob_info_snapshot_last_epoch{job="walrus",instance="a"}', values: '11x300' }
       - { series: 'blob_info_snapshot_last_epoch{job="walrus",instance="b"}', values: '11x300' }
-      # The files differ, as one has a cursor and the other has none; the rows do not.
+      # The rows are equal. The files differ because only one has an event cursor.
       - { series: 'blob_info_snapshot_digest{job="walrus",instance="a",epoch_bucket="11"}', values: '1x300' }
       - { series: 'blob_info_snapshot_digest{job="walrus",instance="b",epoch_bucket="11"}', values: '2x300' }
       - { series: 'blob_info_snapshot_content_digest{job="walrus",instance="a",epoch_bucket="11"}', values: '42x300' }
       - { series: 'blob_info_snapshot_content_digest{job="walrus",instance="b",epoch_bucket="11"}', values: '42x300' }
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="a",stage="serialize"}', values: '3x300' }
       - { series: 'blob_info_snapshot_checkpoint_duration_seconds{job="walrus",instance="a"}', values: '1x300' }
-      # A minute apart at the boundary, as one takes longer to compute it.
+      # One node reports its value a minute later than the other.
       - { series: 'blob_info_snapshot_blob_id{job="walrus",instance="a",epoch="10"}', values: '-5x100 _x200' }
       - { series: 'blob_info_snapshot_blob_id{job="walrus",instance="a",epoch="11"}', values: '_x100 -7x200' }
       - { series: 'blob_info_snapshot_blob_id{job="walrus",instance="b",epoch="10"}', values: '-5x101 _x199' }
@@ -103,10 +103,10 @@ tests:
       - { series: 'up{job="walrus",instance="b"}', values: '1x660' }
       - { series: 'process_start_time_seconds{job="walrus",instance="b"}', values: '0+60x660' }
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="b",stage="serialize"}', values: '1x660' }
-      # Failed once, long ago, and runs ever since.
+      # One failure long ago, and no restart since.
       - { series: 'up{job="walrus",instance="c"}', values: '1x660' }
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="c",stage="serialize"}', values: '1x660' }
-      # Begins with a failure.
+      # The counter first appears with the value 1.
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="d",stage="start"}', values: '_x90 1x10' }
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="BlobInfoSnapshotErrors",alertstate="firing"})
@@ -136,7 +136,7 @@ tests:
       - { series: 'walrus_blob_info_snapshot_last_epoch{job="walrus",instance="b"}', values: '10x300' }
       - { series: 'blob_info_snapshot_blob_id{job="walrus",instance="a",epoch="11"}', values: '1x300' }
       - { series: 'walrus_blob_info_snapshot_blob_id{job="walrus",instance="b",epoch="11"}', values: '2x300' }
-      # The counter of released nodes has no stage.
+      # Without the hook, the counter has no `stage` label.
       - { series: 'walrus_blob_info_snapshot_error_total{job="walrus",instance="b"}', values: '0x100 1x200' }
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="BlobInfoSnapshotMissed",alertstate="firing"})
@@ -220,6 +220,6 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a, severity: warning }
             exp_annotations:
-              summary: "a: blob info snapshots fail"
-              description: "The cause is in its log, at `failed to serialize the blob info snapshot` or, with the hook, at `blob info snapshot failed`. The node itself is not affected."
+              summary: "a: blob info snapshot failed"
+              description: "The node keeps running. Search its log for `failed to serialize the blob info snapshot` or, with the hook, `blob info snapshot failed`."
               runbook_url: docs/operations.md#blobinfosnapshoterrors

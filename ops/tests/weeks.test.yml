@@ -1,4 +1,4 @@
-# Alerts over weeks. Evaluating them every minute would take minutes.
+# Alerts that span weeks. A coarse evaluation interval keeps these tests fast.
 rule_files: [../blob_info_snapshots.rules.yml]
 evaluation_interval: 4h
 tests:
