@@ -20,6 +20,8 @@ mod json;
 mod limits;
 mod locked;
 mod look;
+#[cfg(feature = "transport")]
+mod manual;
 mod marks_table;
 mod opening;
 mod operations;

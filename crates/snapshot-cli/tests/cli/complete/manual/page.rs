@@ -1,0 +1,158 @@
+//! The command blocks of one page: running them, and comparing the output that the page shows.
+
+use std::fs;
+use std::ops::Range;
+
+use super::host::{Host, Layout};
+use super::repository;
+
+/// Fenced blocks in these languages contain no commands.
+const NOT_COMMANDS: [&str; 3] = ["text", "yaml", "json"];
+
+/// A line of console output that stands for any number of lines.
+const OMITTED: &str = "...";
+
+struct Block {
+    heading: String,
+    /// The commands, without a prompt. A `console` block has exactly one.
+    script: String,
+    /// The lines of the page with a `console` block's output.
+    output: Option<Range<usize>>,
+    is_covered: bool,
+}
+
+pub(super) struct Page {
+    name: &'static str,
+    lines: Vec<String>,
+    blocks: Vec<Block>,
+    outdated: Vec<(Range<usize>, String)>,
+}
+
+impl Page {
+    pub(super) fn read(name: &'static str) -> Self {
+        let text = fs::read_to_string(repository().join(name)).expect("a page");
+        let lines: Vec<String> = text.lines().map(str::to_owned).collect();
+        let (mut blocks, mut heading) = (Vec::new(), "");
+        let mut numbered = lines.iter().enumerate();
+        while let Some((start, line)) = numbered.next() {
+            if line.starts_with('#') {
+                heading = line.trim_start_matches(['#', ' ']);
+            }
+            let Some(language) = line.trim_start().strip_prefix("```") else {
+                continue;
+            };
+            let fence = numbered.find(|(_, line)| line.trim() == "```");
+            let (end, _) = fence.expect("a closing fence");
+            let (script, output) = match language {
+                "console" => {
+                    let command = lines[start + 1].strip_prefix("$ ").expect("a prompt");
+                    (command.to_owned(), Some(start + 2..end))
+                }
+                _ if NOT_COMMANDS.contains(&language) => continue,
+                _ => (lines[start + 1..end].join("\n"), None),
+            };
+            blocks.push(Block {
+                heading: heading.to_owned(),
+                script,
+                output,
+                is_covered: false,
+            });
+        }
+        Self {
+            name,
+            lines,
+            blocks,
+            outdated: Vec::new(),
+        }
+    }
+
+    /// Marks the `index`th block under `heading` as covered.
+    #[track_caller]
+    fn cover(&mut self, heading: &str, index: usize) -> &Block {
+        let mut blocks = self.blocks.iter_mut().filter(|it| it.heading == heading);
+        let block = blocks.nth(index).expect("the page has this block");
+        block.is_covered = true;
+        block
+    }
+
+    /// Exempts a block from running. It must contain `command`, which cannot run in a test for the given reason.
+    #[track_caller]
+    pub(super) fn skip(&mut self, heading: &str, index: usize, command: &str, reason: &str) {
+        let script = &self.cover(heading, index).script;
+        assert!(script.contains(command), "{script}");
+        assert!(!script.contains("blob-snapshot "), "{script}");
+        println!("not run: `{command}` {reason}");
+    }
+
+    /// Runs a block that must succeed, and returns its output.
+    #[track_caller]
+    pub(super) fn run(&mut self, host: &Host, heading: &str, index: usize) -> String {
+        self.exits(0, host, heading, index)
+    }
+
+    /// Runs a block that must exit with `code`, and returns its output.
+    #[track_caller]
+    pub(super) fn exits(&mut self, code: i32, host: &Host, heading: &str, index: usize) -> String {
+        let block = self.cover(heading, index);
+        let output = host.exits(code, &block.script);
+        if let (Some(range), Layout::Directory) = (block.output.clone(), host.layout) {
+            let shown = self.lines[range.clone()].iter().map(|line| stable(line));
+            let printed: Vec<String> = output.lines().map(stable).collect();
+            if !matches(&shown.collect::<Vec<_>>(), &printed) {
+                self.outdated.push((range, output.clone()));
+            }
+        }
+        output
+    }
+
+    /// Fails if a block was neither run nor skipped, or if its output is outdated.
+    pub(super) fn finish(mut self) {
+        let name = self.name;
+        if let Some(block) = self.blocks.iter().find(|block| !block.is_covered) {
+            panic!("{name}: no test runs this block:\n{}", block.script);
+        }
+        if std::env::var_os("REWRITE_DOCS").is_none() {
+            if let Some((range, output)) = self.outdated.first() {
+                let line = range.start;
+                panic!("{name}:{line} is outdated; REWRITE_DOCS=1 writes this output:\n{output}");
+            }
+        } else if !self.outdated.is_empty() {
+            self.outdated.sort_by_key(|(range, _)| range.start);
+            self.outdated.dedup_by_key(|(range, _)| range.start);
+            for (range, output) in self.outdated.into_iter().rev() {
+                let lines = output.lines().map(|line| line.trim_end().to_owned());
+                self.lines.splice(range, lines);
+            }
+            fs::write(repository().join(name), self.lines.join("\n") + "\n").expect("written");
+        }
+    }
+}
+
+/// Whether `shown` is `printed`, apart from omitted lines.
+fn matches(shown: &[String], printed: &[String]) -> bool {
+    match shown.split_first() {
+        None => printed.is_empty(),
+        Some((first, rest)) if first == OMITTED => {
+            (0..=printed.len()).any(|skipped| matches(rest, &printed[skipped..]))
+        }
+        Some((first, rest)) => printed.first() == Some(first) && matches(rest, &printed[1..]),
+    }
+}
+
+/// `line` without padding, times, rates and free space, which change from run to run.
+fn stable(line: &str) -> String {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let word = |index: usize| {
+        words
+            .get(index)
+            .map_or("", |it| it.trim_end_matches([';', ',', ':']))
+    };
+    let is_rate = |index: usize| word(index).ends_with("B/s");
+    let varies = |index: usize| {
+        word(index + 1) == "s"
+            || (index.saturating_sub(1)..=index + 1).any(is_rate)
+            || (index + 1..=index + 2).any(|next| word(next) == "free")
+    };
+    let kept = (0..words.len()).map(|index| if varies(index) { "#" } else { words[index] });
+    kept.collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,70 @@
+# shellcheck shell=bash
+# Replaces the parts of a storage node's host that a test cannot use: other users, systemd, apt and public servers.
+# Everything else is the real program. host.rs sets the variables, and sources this file before each command.
+set -euo pipefail
+exec 2>&1
+
+# The test's user plays both root and walrus.
+sudo() {
+    while [[ $1 == -* ]]; do
+        case $1 in
+            -u) [ "$2" = walrus ] || return 1; shift 2 ;;
+            --preserve-env=*) shift ;;
+            *) return 1 ;;
+        esac
+    done
+    "$@"
+}
+chown() { command chown "${@/#walrus:walrus/$(id -u):$(id -g)}"; }
+install() { command install "${@/#walrus/$(id -u)}"; }
+apt() { [ "$1" = install ]; }
+
+# Records what happens to the node. Enabling a timer runs its service's command once.
+systemctl() {
+    case $* in
+        "stop walrus-node" | "start walrus-node") echo "$1" >> "$ROOT/walrus-node.log" ;;
+        "enable --now "*.timer)
+            local line
+            line=$(sed -n "s|^ExecStart=/usr/bin/||p" "$REPOSITORY/ops/${3%.timer}.service")
+            mkdir -p "$ROOT/var/lib/blob-snapshot"
+            BLOB_SNAPSHOT_OPTIONS='' eval "${line//\/var\/lib/$ROOT/var/lib}"
+            ;;
+        *) return 1 ;;
+    esac
+}
+
+# Redirects the three built-in defaults: the node's configuration, the public full node and the public aggregator.
+blob-snapshot() {
+    local line=" $* " defaults=()
+    if [[ $line == " status "* || $line == *" --certified "* || $line == *" --config "* ]]; then
+        if [[ $line == *" --network "* || $line == *" --system-object "* ]]; then
+            [[ $line == *" --sui-rpc "* ]] || defaults+=(--sui-rpc "$FULL_NODE")
+        elif [[ $line != *" --config "* ]]; then
+            defaults+=(--config "$ROOT/opt/walrus/config/walrus-node.yaml")
+        fi
+        if [[ $1 =~ ^(status|fetch|bootstrap)$ && $line != *" --from "* ]]; then
+            defaults+=(--from "$AGGREGATOR")
+        fi
+    fi
+    "$PROGRAM" "$@" "${defaults[@]}"
+}
+
+# The remaining functions arrange and check scenarios.
+
+empty_disk() { find db/ -mindepth 1 -delete; }
+
+# Publishes a snapshot as node-b.
+mirror() { blob-snapshot -q publish "$@" --to "$ROOT/node-b"; }
+
+# Succeeds if the database has the rows of a snapshot and a complete set of files.
+has_rows_of() {
+    blob-snapshot check db --files
+    blob-snapshot digest db "$1"
+}
+
+# The names and hashes of the files directly in a directory.
+files_in() { (cd "$1" && find . -maxdepth 1 -type f ! -name LOCK -exec sha256sum {} + | sort); }
+
+has_events() { test -s db/events/CURRENT && test -s db/event_blob_writer/CURRENT; }
+
+node_was() { test "$(xargs < "$ROOT/walrus-node.log")" = "$*"; }

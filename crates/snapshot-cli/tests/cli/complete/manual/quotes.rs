@@ -1,0 +1,56 @@
+//! The messages, commands and options that the manual mentions exist.
+
+use std::fs;
+
+use super::{PAGES, code_spans, repository, source};
+
+/// Options of other programs: node_exporter and sudo.
+const FOREIGN_OPTIONS: [&str; 2] = ["--collector.textfile.directory", "--preserve-env"];
+
+fn read(name: &str) -> String {
+    fs::read_to_string(repository().join(name)).expect("a file")
+}
+
+#[test]
+fn manual_quotes_only_messages_that_exist() {
+    let (page, files) = (read("docs/troubleshooting.md"), source::files());
+    let first_cells = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
+    let quotes: Vec<&str> = first_cells.flat_map(code_spans).collect();
+    assert!(quotes.len() > 50, "{quotes:?}");
+    let is_missing = |quote: &&&str| !files.iter().any(|(_, code)| code.contains(**quote));
+    let missing: Vec<_> = quotes.iter().filter(is_missing).collect();
+    assert!(missing.is_empty(), "no message contains {missing:#?}");
+}
+
+#[test]
+fn manual_mentions_only_options_that_exist() {
+    let listing = read("api/blob-snapshot.txt");
+    let exists = |command: Option<&str>, option: &str| {
+        listing.lines().any(|line| {
+            let mut words = line.split(' ');
+            let name = words.next();
+            let applies = command.is_none() || command == name || name == Some("blob-snapshot");
+            applies && words.next() == Some(option)
+        })
+    };
+    let is_command = |word: &str| listing.contains(&format!("\n{word}: exits with 0\n"));
+    for name in PAGES {
+        for span in read(name).lines().flat_map(code_spans) {
+            let words: Vec<&str> = span.split([' ', '=']).collect();
+            let command = match words[..] {
+                ["blob-snapshot", command, ..] => Some(command),
+                [first, ..] if first.starts_with("--") => None,
+                [first, ..] if is_command(first) => Some(first),
+                _ => continue,
+            };
+            let is_known = command.is_none_or(|it| it == "help" || is_command(it));
+            assert!(is_known, "{name}: `{span}`");
+            for option in words.iter().filter(|word| word.starts_with("--")) {
+                let is_known = FOREIGN_OPTIONS.contains(option) || exists(command, option);
+                assert!(is_known, "{name}: `{span}`");
+            }
+        }
+    }
+}
