@@ -14,7 +14,7 @@ use std::iter;
 ///
 /// let (path, source) = ("/x".into(), io::Error::other("why"));
 /// let error = SpaceError::Io { path, source };
-/// assert_eq!(with_causes(&error), "cannot tell the free space at /x: why");
+/// assert_eq!(with_causes(&error), "cannot determine the free space at /x: why");
 /// ```
 #[must_use]
 pub fn with_causes(error: &(dyn Error + 'static)) -> String {

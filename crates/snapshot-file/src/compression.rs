@@ -41,8 +41,8 @@ pub enum ZstdError {
     #[error("the Zstandard data is damaged after {offset} bytes of content; copy the file again")]
     Damaged { offset: u64, source: io::Error },
     #[error(
-        "the Zstandard data needs a window of more than {} MiB, as zstd's long and ultra modes make it: give \
-         it decompressed, as a file or through a pipe",
+        "the Zstandard data needs a window of more than {} MiB, because it was compressed with \
+         zstd's long or ultra mode; decompress it first",
         (1_u64 << MAX_WINDOW_LOG) >> 20
     )]
     Window { source: io::Error },

@@ -12,7 +12,9 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 pub use crate::owner::Owner;
-pub(crate) use crate::owner::give_attributes;
+pub(crate) use crate::owner::{create_dir, give_attributes};
+#[doc(hidden)]
+pub use crate::owner::{create_dirs, inherit_owner};
 
 /// Checks that `path` is a directory in which this process may create files.
 ///

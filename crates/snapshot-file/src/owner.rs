@@ -1,12 +1,15 @@
-//! Gives a new file the owner, group, mode and extended attributes of the file that it replaces.
+//! Gives a new file the owner, group, mode and extended attributes of the file that it replaces, or the owner of its
+//! directory.
 
-use std::fs::{File, Metadata, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use rustix::buffer::{SpareCapacity, spare_capacity};
-use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr, getxattr, listxattr};
+use rustix::fs::{
+    OFlags, XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr, getxattr, listxattr,
+};
 use rustix::io::Errno;
 
 /// Owner, group and mode for a new file or directory.
@@ -77,6 +80,45 @@ impl Owner {
             given => given.map(|()| true),
         }
     }
+}
+
+/// If root has created `file` in another user's directory `dir`, gives it the owner and group of `dir`. Otherwise one run
+/// with sudo could leave files that block the service user. A failure is ignored, because the file is still usable.
+#[doc(hidden)]
+pub fn inherit_owner(file: &File, dir: &Path) {
+    if rustix::process::geteuid().is_root()
+        && let Ok(dir) = fs::metadata(dir)
+        && dir.uid() != 0
+        // A file with another name is not new, and must not be given away.
+        && file.metadata().is_ok_and(|it| it.is_dir() || it.nlink() <= 1)
+    {
+        let _ = fchown(file, Some(dir.uid()), Some(dir.gid()));
+    }
+}
+
+/// As [`fs::create_dir`], with [`inherit_owner`].
+pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
+    fs::create_dir(path)?;
+    let flags = (OFlags::DIRECTORY | OFlags::NOFOLLOW).bits().cast_signed();
+    if let Ok(dir) = File::options().read(true).custom_flags(flags).open(path) {
+        inherit_owner(&dir, &path.join(".."));
+    }
+    Ok(())
+}
+
+/// As [`fs::create_dir_all`], with [`inherit_owner`] for each new directory.
+///
+/// # Errors
+///
+/// If a directory cannot be created.
+#[doc(hidden)]
+pub fn create_dirs(path: &Path) -> io::Result<()> {
+    if path.as_os_str().is_empty() || path.is_dir() {
+        return Ok(());
+    }
+    path.parent().map_or(Ok(()), create_dirs)?;
+    // Another process may have created it concurrently.
+    create_dir(path).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
 }
 
 /// Gives `file` the extended attributes of the file at `path`, which include its ACL and SELinux label, and removes all

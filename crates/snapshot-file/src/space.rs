@@ -11,8 +11,8 @@ use crate::filesystem::parent;
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum SpaceError {
     #[error(
-        "{path} needs {needed} bytes, but its file system has {available} free; free some, or choose a path on \
-         another file system"
+        "{path} needs {needed} bytes, but its file system has {available} free; free some space, or choose a path \
+         on another file system"
     )]
     TooLittle {
         path: PathBuf,
@@ -20,7 +20,7 @@ pub enum SpaceError {
         available: u64,
     },
 
-    #[error("cannot tell the free space at {path}")]
+    #[error("cannot determine the free space at {path}")]
     Io { path: PathBuf, source: io::Error },
 }
 

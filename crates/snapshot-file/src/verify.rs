@@ -152,9 +152,7 @@ impl SnapshotReader {
         let mut counted = 0;
         let read = |buffer: &mut [u8]| {
             if !is_wanted.get() {
-                return Err(io::Error::other(
-                    "reading was stopped, since what was read could not be used",
-                ));
+                return Err(io::Error::other("reading was stopped by the caller"));
             }
             let mut read = self.beginning.read(buffer)?;
             if read == 0 {

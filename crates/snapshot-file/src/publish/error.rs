@@ -16,8 +16,7 @@ pub enum PublishError {
     #[error("{path} names a directory; name a file inside it")]
     IsDirectory { path: PathBuf },
     #[error(
-        "{path} is an open descriptor, and a file behind it cannot be replaced: name the file itself, or \
-         redirect standard output"
+        "{path} is an open file descriptor, which cannot be replaced: name the file itself, or redirect standard output"
     )]
     Descriptor { path: PathBuf },
     #[error("{path} is a descriptor that is not open: name a file, or redirect standard output")]
@@ -25,15 +24,13 @@ pub enum PublishError {
     #[error("cannot write {path}: there is no directory {dir}; create it first")]
     NoDirectory { path: PathBuf, dir: PathBuf },
     #[error(
-        "another run is writing {path}, as it holds {tmp}; wait until it is done, or choose \
-         another path"
+        "another run is writing {path} and has locked {tmp}; wait until it is done, or choose another path"
     )]
     Busy { path: PathBuf, tmp: PathBuf },
-    #[error("cannot write {path}: {tmp} is in the way and is no regular file; move it away")]
+    #[error("cannot write {path}: {tmp} is in the way and is not a regular file; move it away")]
     Occupied { path: PathBuf, tmp: PathBuf },
     #[error(
-        "cannot write the chunks of {path}: {stage} is in the way, which no run made to hold them: look at what it \
-         is, and move it away"
+        "cannot write the chunks of {path}: {stage} is in the way and was not created by this tool; move it away"
     )]
     NotStage { path: PathBuf, stage: PathBuf },
     /// There is not enough space. This was found before anything was written.
@@ -41,8 +38,8 @@ pub enum PublishError {
     Space(#[from] SpaceError),
     /// The file system or the user's quota is full.
     #[error(
-        "no space left for {path} after {written} bytes, with {free} free on its file system; free \
-         some, or choose a path on another file system"
+        "no space left for {path} after {written} bytes, with {free} bytes free on its file system; free \
+         some space, or choose a path on another file system"
     )]
     DiskFull {
         path: PathBuf,
@@ -51,11 +48,10 @@ pub enum PublishError {
         source: io::Error,
     },
     #[error(
-        "cannot write {path}: it is larger than {limit} bytes, the most that a file of this process may have \
-         (ulimit -f); raise that"
+        "cannot write {path}: it is larger than {limit} bytes, the file size limit of this process; raise the limit (ulimit -f)"
     )]
     FileSizeLimit { path: PathBuf, limit: u64 },
-    #[error("no permission to write {path}; change it, or choose another path")]
+    #[error("no permission to write {path}")]
     Permission { path: PathBuf, source: io::Error },
     #[error("cannot {action} {path}")]
     Io {
@@ -71,11 +67,11 @@ pub enum PublishError {
         "{path} is in place, but its name could not be made durable; check the disk and write it again"
     )]
     SyncDirectory { path: PathBuf, source: io::Error },
-    #[error("{tmp} was taken away while it was written; {path} is not written, so run again")]
+    #[error("cannot write {path}: another process removed its temporary file {tmp}; run again")]
     Lost { path: PathBuf, tmp: PathBuf },
     #[error(
-        "{path} is not of the run that was interrupted and left its files in {stage}; move it away and run \
-         again, or take the previous files from {stage}/old and remove {stage}"
+        "{path} was not written by the interrupted run that left {stage}; move it away and run again, or take the \
+         previous files from {stage}/old and remove {stage}"
     )]
     Foreign { path: PathBuf, stage: PathBuf },
     #[error(
@@ -85,7 +81,7 @@ pub enum PublishError {
         stage: PathBuf,
         source: Box<PublishError>,
     },
-    #[error("{path} is not complete, since writing to it failed before")]
+    #[error("{path} is incomplete, because an earlier write to it failed")]
     Incomplete { path: PathBuf },
 }
 
@@ -100,8 +96,7 @@ pub enum PublishWarning {
     )]
     Owner { path: PathBuf, source: io::Error },
     #[error(
-        "the file system of {path} cannot sync directories: after a crash of the machine the name may be \
-         missing"
+        "the file system of {path} cannot sync directories: the file may be missing after a power failure"
     )]
     Directory { path: PathBuf },
 }

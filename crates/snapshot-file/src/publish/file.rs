@@ -15,7 +15,9 @@ use super::early_sync::EarlySync;
 use super::error::{PublishError, PublishWarning};
 use super::moves::PublishStep;
 use super::unfinished::{self, is_name_of};
-use crate::filesystem::{Owner, give_attributes, is_special, is_synced, open_parent};
+use crate::filesystem::{
+    Owner, give_attributes, inherit_owner, is_special, is_synced, open_parent, parent,
+};
 use crate::space::{self, SpaceError};
 
 /// The kernel is told to start writing after each of this many bytes. On the 2-core machine of the measurements,
@@ -28,7 +30,8 @@ const WRITEBACK_STRIDE: u64 = 8 << 20;
 ///
 /// Until then the file has no name, so that a killed run leaves nothing. If the file system cannot do that, it has a
 /// hidden name in the same directory, and the next run removes what is left. If it replaces a file, it gets that file's
-/// mode and, if permitted, its owner, ACL and other extended attributes. A device or pipe is written directly.
+/// mode and, if permitted, its owner, ACL and other extended attributes. A new file of root gets the owner of its
+/// directory. A device or pipe is written directly.
 #[derive(Debug)]
 pub struct AtomicFile {
     file: File,
@@ -73,7 +76,10 @@ impl AtomicFile {
     pub fn create(path: &Path, replace: Replace) -> Result<Self, PublishError> {
         Self::start(path, replace, |path, dir| {
             unfinished::remove_leftovers(path);
-            unfinished::create(path, dir).map_err(PublishError::creating(path))
+            let (file, tmp) =
+                unfinished::create(path, dir).map_err(PublishError::creating(path))?;
+            inherit_owner(&file, parent(path));
+            Ok((file, tmp))
         })
     }
 

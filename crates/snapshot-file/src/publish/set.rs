@@ -34,7 +34,9 @@ use super::error::{PublishError, PublishWarning};
 use super::file::{AtomicFile, Place};
 use super::moves::PublishStep;
 use super::unfinished::{is_name_of, try_lock};
-use crate::filesystem::{if_exists, is_synced, open_parent, parent, rename_new, sync_dir};
+use crate::filesystem::{
+    create_dir, if_exists, inherit_owner, is_synced, open_parent, parent, rename_new, sync_dir,
+};
 
 /// The files and directories in the stage.
 const RECORD: &str = "set";
@@ -64,7 +66,7 @@ impl FileSet {
     pub fn begin(whole: &Path, replace: Replace) -> Result<Self, PublishError> {
         let stage = Stage::enter(whole)?;
         let new = stage.path.join(NEW);
-        fs::create_dir(&new).map_err(PublishError::creating(&new))?;
+        create_dir(&new).map_err(PublishError::creating(&new))?;
         Ok(Self {
             stage,
             replace,
@@ -110,6 +112,7 @@ impl FileSet {
         }
         let tmp = self.stage.path.join(NEW).join(file_name(path)?);
         let file = File::create_new(tmp).map_err(fail)?;
+        inherit_owner(&file, &self.stage.path);
         Ok(AtomicFile::new(file, path, Place::Member, self.replace))
     }
 
@@ -192,7 +195,7 @@ impl FileSet {
 
         if self.replace == Replace::Allow {
             let old = stage.path.join(OLD);
-            fs::create_dir(&old).map_err(PublishError::io("create", &old))?;
+            create_dir(&old).map_err(PublishError::io("create", &old))?;
             let members = self.members.iter().map(|member| &member.name);
             for name in members.chain(&self.others) {
                 let path = whole.with_file_name(name);
@@ -248,7 +251,7 @@ impl Stage {
         let fail = PublishError::creating(whole);
         for _ in 0..ROUNDS {
             let dir = open_parent(whole).map_err(&fail)?;
-            match fs::create_dir(&path) {
+            match create_dir(&path) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 other => other.map_err(&fail)?,
             }
@@ -257,10 +260,12 @@ impl Stage {
             let opened = if_exists(open_record(&file)).map_err(|source| {
                 // This removes the stage only if it is empty.
                 let _ = fs::remove_dir(&path);
-                fail(source)
+                let is_denied = source.kind() == io::ErrorKind::PermissionDenied;
+                PublishError::creating(if is_denied { &file } else { whole })(source)
             });
             // Another run has just removed the stage.
             let Some(record) = opened? else { continue };
+            inherit_owner(&record, &path);
             if !try_lock(&record).map_err(&fail)? {
                 break;
             }
@@ -377,7 +382,7 @@ impl Stage {
     }
 
     fn mark_done(&self) -> io::Result<()> {
-        fs::create_dir(self.path.join(DONE))?;
+        create_dir(&self.path.join(DONE))?;
         sync_dir(&self.path)
     }
 

@@ -24,7 +24,7 @@ use rustix::io::Errno;
 
 use super::destination::Replace;
 use super::error::PublishError;
-use crate::filesystem::{if_exists, is_same, parent, rename_new};
+use crate::filesystem::{if_exists, inherit_owner, is_same, parent, rename_new};
 
 /// The number of attempts, if other processes take the same name or remove the file at the same moment.
 const ROUNDS: u32 = 8;
@@ -203,7 +203,10 @@ pub(super) fn create_named(path: &Path, tmp: &Path) -> Result<File, PublishError
         match File::create_new(tmp) {
             // Before the file was locked here, another run may have taken it for a leftover.
             Ok(file) if !try_lock(&file).map_err(&fail)? => break,
-            Ok(file) if is_name_of(tmp, &file) => return Ok(file),
+            Ok(file) if is_name_of(tmp, &file) => {
+                inherit_owner(&file, parent(tmp));
+                return Ok(file);
+            }
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 remove_leftover(path, tmp)?;

@@ -91,8 +91,8 @@ fn a_file_longer_than_the_process_may_make_is_an_error_and_leaves_nothing() {
     assert_eq!(
         running.said().unwrap(),
         format!(
-            "cannot write {}: it is larger than 102400 bytes, the most that a file of this process may \
-             have (ulimit -f); raise that",
+            "cannot write {}: it is larger than 102400 bytes, the file size limit of this process; \
+             raise the limit (ulimit -f)",
             path.display()
         )
     );
@@ -190,18 +190,18 @@ fn a_full_disk_is_reported_with_what_is_free() {
     assert_eq!(
         said(),
         format!(
-            "{name} needs 3145728 bytes, but its file system has 1048576 free; free some, or \
+            "{name} needs 3145728 bytes, but its file system has 1048576 free; free some space, or \
              choose a path on another file system"
         )
     );
     assert_eq!(
         said(),
         format!(
-            "no space left for {name} after 1048576 bytes, with 0 free on its file system; free \
-             some, or choose a path on another file system: No space left on device (os error 28)"
+            "no space left for {name} after 1048576 bytes, with 0 bytes free on its file system; free \
+             some space, or choose a path on another file system: No space left on device (os error 28)"
         )
     );
-    let incomplete = format!("{name} is not complete, since writing to it failed before");
+    let incomplete = format!("{name} is incomplete, because an earlier write to it failed");
     assert_eq!((said(), said()), (incomplete.clone(), incomplete));
     assert_eq!(said(), "0 files left");
     running.finish();
@@ -249,7 +249,7 @@ fn a_directory_without_permission_is_reported() {
     }
     let mut running = Running::start(command);
     let expected = format!(
-        "no permission to write {}; change it, or choose another path: Permission denied (os error 13)",
+        "no permission to write {}: Permission denied (os error 13)",
         path.display()
     );
     assert_eq!(running.said(), Some(expected));
