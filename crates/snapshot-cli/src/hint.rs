@@ -3,12 +3,15 @@
 //! Errors of the libraries do not mention options of commands, so the advice here does. Advice about options that the
 //! running command lacks is left out of its hint.
 
-use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{self, Path, PathBuf};
+use std::{fs, io};
 
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use rustix::process::geteuid;
 use snapshot_file::compression::ZstdError;
 use snapshot_file::publish::PublishError;
 use snapshot_file::{ReadError, VerifyError};
-use snapshot_format::{DecodeError, InvalidBlobs};
 
 /// The long options of a command, without their hyphens.
 #[derive(Debug, Default)]
@@ -35,18 +38,24 @@ impl CommandOptions {
     /// Whether the command has all options that `text` mentions. Text in backticks is about other commands.
     fn have_all(&self, text: &str) -> bool {
         let own = text.split('`').step_by(2);
-        own.flat_map(|text| text.split("--").skip(1)).all(|rest| {
-            let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '-');
-            let name = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
-            self.0.iter().any(|option| option == name)
-        })
+        let words = own.flat_map(|text| text.split([' ', '(']));
+        words
+            .filter_map(|word| word.strip_prefix("--"))
+            .all(|rest| {
+                let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '-');
+                let name = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
+                self.0.iter().any(|option| option == name)
+            })
     }
 }
 
-pub(crate) fn advice_on_publishing(error: &PublishError) -> &'static str {
+pub(crate) fn advice_on_publishing(error: &PublishError) -> String {
     match error {
-        PublishError::Exists { .. } => "--force overwrites it",
-        _ => "",
+        PublishError::Exists { .. } => "--force overwrites it".to_owned(),
+        PublishError::Permission { path, source } | PublishError::Io { path, source, .. } => {
+            advice_on_access(path, source.kind())
+        }
+        _ => String::new(),
     }
 }
 
@@ -55,21 +64,137 @@ pub(crate) fn advice_on_verifying(error: &VerifyError) -> String {
         VerifyError::Open { source, .. } if source.kind() == io::ErrorKind::NotFound => {
             "check the path; - reads standard input".to_owned()
         }
-        VerifyError::Read { source, .. } => advice_on_reading(source),
+        VerifyError::Open { path, source } => advice_on_access(path, source.kind()),
+        VerifyError::Read { path, source } => advice_on_reading(path, source),
         _ => String::new(),
     }
 }
 
-pub(crate) fn advice_on_reading(error: &ReadError) -> String {
-    let decompressor = match error {
-        ReadError::Zstd(ZstdError::Window { .. }) => "zstd -dc -M2048MB",
-        ReadError::Foreign(foreign) => foreign.decompressor(),
-        ReadError::Decode(DecodeError::WrongMagic { got, .. }) if *got == InvalidBlobs::MAGIC => {
-            return "this is a list of invalid blobs: `digest`, `verify`, `inspect` and `attest` take its file".to_owned();
-        }
-        _ => return String::new(),
+pub(crate) fn advice_on_reading(path: &Path, error: &ReadError) -> String {
+    match error {
+        ReadError::Zstd(ZstdError::Window { .. }) => decompress("zstd -dc -M2048MB", path),
+        _ => String::new(),
+    }
+}
+
+/// The advice to decompress `path`. The command never overwrites a file.
+pub(crate) fn decompress(decompressor: &str, path: &Path) -> String {
+    if !path.is_file() {
+        return format!("pipe it through `{decompressor}`");
+    }
+    let mut target = PathBuf::from(path.file_stem().unwrap_or_default());
+    while target.symlink_metadata().is_ok() {
+        target.as_mut_os_string().push(".out");
+    }
+    let (path, target) = (quoted_path(path), quoted_path(&target));
+    format!("decompress it first: `{decompressor} {path} > {target}`")
+}
+
+/// The advice for a `path` that this process may not read or write. It is empty for other errors.
+pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
+    match (error, nearest_existing(path)) {
+        (io::ErrorKind::ReadOnlyFilesystem, Some(path)) => advice_on_read_only(&path),
+        (io::ErrorKind::PermissionDenied, Some(path)) => advice_on_owner(&path).unwrap_or_default(),
+        _ => String::new(),
+    }
+}
+
+/// The canonical path of `path`, or of its nearest ancestor that this process can see.
+pub(crate) fn nearest_existing(path: &Path) -> Option<PathBuf> {
+    let path = path::absolute(path).ok()?;
+    path.ancestors().find_map(|path| path.canonicalize().ok())
+}
+
+/// Suggests `chown` only for another user's files in this user's directory, as a run with sudo leaves them.
+fn advice_on_owner(path: &Path) -> Option<String> {
+    let user = geteuid().as_raw();
+    let owner_of = |path: &Path| fs::metadata(path).map_or(user, |it| it.uid());
+    // Replacing a file requires access to its directory.
+    let path = path
+        .ancestors()
+        .take(2)
+        .find(|it| it.is_dir() || owner_of(it) != user)?;
+    let foreign = path
+        .ancestors()
+        .take_while(|it| owner_of(it) != user)
+        .last()?;
+    let (owner, name) = (user_name(owner_of(path)), user_name(user));
+    let fix = if foreign.parent().is_some() && user != 0 {
+        format!("run {}", chown(foreign))
+    } else {
+        "run it as a user who has access, or choose another path".to_owned()
     };
-    format!("{decompressor} FILE | blob-snapshot ... -")
+    Some(format!(
+        "{} belongs to {owner}, but this command runs as {name}: {fix}",
+        path.display()
+    ))
+}
+
+/// The command that gives `path` and everything in it to this user.
+pub(crate) fn chown(path: &Path) -> String {
+    format!(
+        "`sudo chown -R {} {}`",
+        user_name(geteuid().as_raw()),
+        quoted_path(path)
+    )
+}
+
+fn advice_on_read_only(path: &Path) -> String {
+    let mount = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID);
+    let id = format!("{} ", mount.map_or(0, |it| it.stx_mnt_id));
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let line = mounts.lines().find(|line| line.starts_with(&id));
+    // Field 6 has the options of this mount, and the last field has the options of the file system.
+    let fields = Vec::from_iter(line.unwrap_or_default().split(' '));
+    let is_read_only = |options: Option<&&str>| options.is_some_and(|it| it.starts_with("ro"));
+    let path = quoted_path(path);
+    if is_read_only(fields.get(5)) && !is_read_only(fields.last()) {
+        return format!(
+            "the file system is writable, but this process has it mounted read-only: in a systemd unit with ProtectSystem= \
+             or ProtectHome=, add ReadWritePaths={path}; in a container, mount the volume without :ro"
+        );
+    }
+    format!(
+        "the whole file system is read-only: `sudo dmesg` shows whether a disk error is the cause; \
+         when the disk is healthy, run `sudo mount -o remount,rw \"$(findmnt -no TARGET -T {path})\"`"
+    )
+}
+
+/// Field `index` of the user's line in /etc/passwd.
+pub(crate) fn passwd_field(uid: u32, index: usize) -> Option<String> {
+    let users = fs::read_to_string("/etc/passwd").ok()?;
+    let line = users
+        .lines()
+        .find(|line| line.split(':').nth(2) == Some(&uid.to_string()))?;
+    line.split(':').nth(index).map(str::to_owned)
+}
+
+fn user_name(uid: u32) -> String {
+    passwd_field(uid, 0).unwrap_or_else(|| uid.to_string())
+}
+
+/// A path, quoted for a shell if necessary, and never taken for an option.
+pub(crate) fn quoted(path: &str) -> String {
+    if path.starts_with('-') && path != "-" {
+        return quoted(&format!("./{path}"));
+    }
+    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@,%".contains(c);
+    if !path.is_empty() && path.chars().all(plain) {
+        return path.to_owned();
+    }
+    let mut text = String::from("'");
+    for character in path.chars() {
+        match character {
+            '\'' => text.push_str(r"'\''"),
+            _ if character.is_control() => text.extend(character.escape_default()),
+            _ => text.push(character),
+        }
+    }
+    text + "'"
+}
+
+pub(crate) fn quoted_path(path: &Path) -> String {
+    quoted(&path.to_string_lossy())
 }
 
 #[cfg(test)]

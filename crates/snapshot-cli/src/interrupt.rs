@@ -1,68 +1,122 @@
-//! Ctrl-C and SIGTERM while an output is written. The first signal cancels the job, which removes unfinished files, and then
-//! ends the process as usual. A second signal ends the process at once.
+//! SIGINT and SIGTERM. Both end every command within two seconds, with exit code 130 or 143.
 //!
-//! Commands that write no files do not use this module, so that signals end them at once.
+//! A signal ends the process at once, until [`clean_up_on_signals`] is called. From then on the first signal cancels the job,
+//! which removes its temporary files. A second signal, or the end of the grace period, ends the process wherever it is
+//! blocked. That is as safe as SIGKILL, which every command must survive.
 
-use std::fs;
-use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Once, OnceLock};
+use std::time::Duration;
+use std::{fs, process, thread};
 
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::{flag, low_level};
 use snapshot_file::{Cancelled, Progress};
 
-use crate::error::{CliError, Exit};
+use crate::error::CliError;
 
-/// Whether a signal has cancelled all jobs, and which signal.
-static CANCELLED: AtomicBool = AtomicBool::new(false);
+/// How long a cancelled job may take to stop. With two ticks, this leaves 0.4 s of the two seconds to the kernel.
+const GRACE: Duration = Duration::from_millis(1400);
+const TICK: Duration = Duration::from_millis(100);
+
+/// Whether the next signal ends the process.
+static ENDS_AT_ONCE: AtomicBool = AtomicBool::new(true);
+/// The signal that has cancelled all jobs, or 0.
 static SIGNAL: AtomicUsize = AtomicUsize::new(0);
+static REPORT_TIMEOUT: OnceLock<fn(i32)> = OnceLock::new();
 
-/// Has writes beyond the limit on the size of files fail and be reported. By default, SIGXFSZ ends the process.
-pub(crate) fn report_size_limit() {
-    static LIMIT_MET: AtomicBool = AtomicBool::new(false);
-    let _ = flag::register(SIGXFSZ, &LIMIT_MET);
+/// Sets up signals. `report_timeout` is called with the signal if a cancelled job does not stop in time.
+pub(crate) fn init(report_timeout: fn(i32)) {
+    static SIZE_LIMIT_HIT: AtomicBool = AtomicBool::new(false);
+    // With a handler, a write beyond `ulimit -f` returns an error instead of ending the process.
+    let _ = flag::register(SIGXFSZ, &SIZE_LIMIT_HIT);
+    REPORT_TIMEOUT.get_or_init(|| report_timeout);
+    if is_init_process() {
+        install_handlers();
+    }
 }
 
-/// From now on, signals wait until what is unfinished is removed.
+/// Process 1 of a container receives only the signals that it handles, and cannot kill itself.
+fn is_init_process() -> bool {
+    process::id() == 1
+}
+
+/// From now on, a signal cancels the job, so that it can remove its temporary files.
 pub(crate) fn clean_up_on_signals() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        let ignored = ignored();
-        for signal in [SIGINT, SIGTERM] {
-            // A shell ignores signals for commands in the background, and so does the command.
-            if ignored >> (signal - 1) & 1 == 1 {
-                continue;
-            }
-            // The handlers run in this order, so that only the second signal finds `CANCELLED` set, and ends the process.
-            // If registering fails for lack of memory, signals keep their usual effect.
-            let _ = flag::register_conditional_default(signal, &CANCELLED)
-                .and_then(|_| flag::register_usize(signal, &SIGNAL, signal as usize))
-                .and_then(|_| flag::register(signal, &CANCELLED));
+        // If no thread can be spawned, a blocked job needs a second signal.
+        let _ = thread::Builder::new().spawn(watchdog);
+        ENDS_AT_ONCE.store(false, Ordering::SeqCst);
+        if !is_init_process() {
+            install_handlers();
         }
     });
 }
 
-/// The signals that the process was started to ignore, as bits: the lowest is signal 1.
-fn ignored() -> u64 {
+fn install_handlers() {
+    // A shell starts background commands with SIGINT ignored, and it must stay ignored.
+    let ignored = ignored_signals();
+    for signal in [SIGINT, SIGTERM] {
+        if ignored >> (signal - 1) & 1 == 1 {
+            continue;
+        }
+        let registered = if is_init_process() {
+            flag::register_conditional_shutdown(signal, 128 + signal, &ENDS_AT_ONCE)
+        } else {
+            flag::register_conditional_default(signal, &ENDS_AT_ONCE)
+        };
+        // Handlers run in the order of registration. If registering fails, signals keep their default action.
+        let _ = registered
+            .and_then(|_| flag::register_usize(signal, &SIGNAL, signal as usize))
+            .and_then(|_| flag::register(signal, &ENDS_AT_ONCE));
+    }
+}
+
+/// The mask of ignored signals. The lowest bit is signal 1.
+fn ignored_signals() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mut lines = status.lines();
-    let mask = lines.find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
         .unwrap_or_default()
 }
 
-pub(crate) fn cancellable_progress() -> Progress {
-    Progress::cancelled_when(|| CANCELLED.load(Ordering::Relaxed))
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a signal handler can only set a flag, and the grace period is a time"
+)]
+fn watchdog() {
+    loop {
+        thread::sleep(TICK);
+        let Some(signal) = received() else { continue };
+        thread::sleep(GRACE);
+        // Another thread prints, because standard error may be blocked too.
+        let _ = thread::Builder::new().spawn(move || REPORT_TIMEOUT.get().map(|it| it(signal)));
+        thread::sleep(TICK);
+        end_by(signal);
+    }
 }
 
-pub(crate) fn signal_behind(error: &CliError) -> Option<i32> {
+/// The signal that has cancelled all jobs.
+pub(crate) fn received() -> Option<i32> {
     let signal = i32::try_from(SIGNAL.load(Ordering::Relaxed)).ok()?;
-    Cancelled::is_cause_of(error).then_some(signal)
+    (signal != 0).then_some(signal)
 }
 
-/// Ends the process as `signal` does without a handler, so that a shell knows the reason.
-pub(crate) fn end_by(signal: i32) -> Exit {
-    // This call returns only if it fails.
-    let _ = low_level::emulate_default_handler(signal);
-    Exit::Unusable
+pub(crate) fn cancellable_progress() -> Progress {
+    Progress::cancelled_when(|| received().is_some())
+}
+
+/// The signal that caused `error`, if one did.
+pub(crate) fn signal_behind(error: &CliError) -> Option<i32> {
+    received().filter(|_| Cancelled::is_cause_of(error))
+}
+
+/// Ends the process by the default action of `signal`, so that a shell or service manager sees the reason.
+pub(crate) fn end_by(signal: i32) -> ! {
+    if !is_init_process() {
+        let _ = low_level::emulate_default_handler(signal);
+    }
+    // This skips the destructors of RocksDB's statics, which other threads may still use.
+    low_level::exit(128 + signal)
 }

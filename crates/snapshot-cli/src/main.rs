@@ -22,6 +22,7 @@ mod args;
 mod cmd;
 mod decimal;
 mod error;
+mod file_kind;
 mod hint;
 mod input;
 mod interrupt;
@@ -40,7 +41,7 @@ use crate::hint::CommandOptions;
 use crate::output::Output;
 
 fn main() -> ExitCode {
-    interrupt::report_size_limit();
+    interrupt::init(|signal| Output::unparsed().timed_out(signal));
     let exit = match parse() {
         Ok((cli, options)) => run(cli, options),
         Err(error) => explain(&cmd::with_tip(error, env::args_os())),
@@ -59,15 +60,15 @@ fn parse() -> Result<(Cli, CommandOptions), clap::Error> {
 
 fn run(cli: Cli, options: CommandOptions) -> Exit {
     let mut out = Output::new(&cli.global, options);
-    let Err(error) = cli.command.run(&mut out) else {
-        return out.exit;
-    };
-    if let Some(signal) = interrupt::signal_behind(&error) {
-        out.interrupted(signal);
-        return interrupt::end_by(signal);
+    let result = cli.command.run(&mut out);
+    if let Err(error) = &result {
+        out.error(error);
     }
-    out.error(&error);
-    error.exit
+    if let Some(signal) = interrupt::received() {
+        out.interrupted(signal, result.is_ok() && out.exit == Exit::Ok);
+        interrupt::end_by(signal);
+    }
+    result.map_or_else(|error| error.exit, |()| out.exit)
 }
 
 /// Prints the help or version that clap made, or what is wrong with the command line.

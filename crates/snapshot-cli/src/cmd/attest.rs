@@ -18,6 +18,7 @@ use snapshot_trust::{
 use zeroize::Zeroizing;
 
 use crate::error::{CliError, Result, with_exit_codes};
+use crate::file_kind::{FileKind, WrongKind};
 use crate::input::{
     Blob, ExpectArgs, Source, note_unproven, read_if_list, require_whole, shards, unusable,
 };
@@ -134,6 +135,10 @@ const NODE_MODE: u32 = 0o644;
 /// cannot be changed here. The text of the file is erased from memory.
 fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
     let file = File::open(path).map_err(|error| unusable(path, error))?;
+    // This comes first, so that `chmod` is never advised for a file that is not a key.
+    if let Some(wrong) = WrongKind::new(path, FileKind::of(path), FileKind::Key) {
+        return Err(unusable(path, "").or_wrong_kind(Some(wrong)));
+    }
     let metadata = file.metadata().map_err(|error| unusable(path, error))?;
     if metadata.mode() & 0o077 != 0 {
         let is_of_node = path.extension().is_some_and(|extension| extension == "key")

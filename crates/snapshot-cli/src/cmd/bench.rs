@@ -20,7 +20,6 @@ use tempfile::TempDir;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{HeaderArgs, Source, open_database};
-use crate::interrupt;
 use crate::output::{
     Content, CountingWriter, Destination, Escaped, ForceArg, Output, SnapshotReport, WriteArgs,
     bytes, check_output, rate, require_outside, seconds,
@@ -29,7 +28,7 @@ use crate::output::{
 pub(crate) const HELP: &str = with_exit_codes!(
     "Temporary files are created next to the output, next to the database or in $TMPDIR, whichever has ",
     "enough space first, and are deleted at the end. The database may be read from the page cache: run twice ",
-    "for steady figures.\n",
+    "for stable results.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot bench /data/checkpoint_epoch_11\n",
@@ -177,7 +176,6 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     }
     let database = open_database(db, args.header.version(db, None), &args.open, out)?;
     let header = args.header.resolve(db, out)?;
-    interrupt::clean_up_on_signals();
     // At the same time there are the loaded tables, one compressed file, and the snapshot itself if it is not kept in an
     // output file. None of them is larger than the snapshot.
     let files: u64 = if output.is_some() { 2 } else { 3 };
@@ -196,6 +194,9 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     let written = file.write(options, Unit::Rows, out, |sink, _, progress| {
         database.write(&header, sink, None, Hashing::FileAndContent, progress)
     })?;
+    if output.is_none() {
+        out.if_interrupted("interrupted: unfinished output was removed");
+    }
     let verify_time = written.read_back.unwrap_or_default();
     let create_time = start.elapsed().saturating_sub(verify_time);
     drop(database);
@@ -267,7 +268,7 @@ impl FurtherSteps<'_> {
                 if got == size {
                     return Ok(());
                 }
-                let message = format!("{got} bytes came back, expected {size}");
+                let message = format!("decompressed {got} bytes, expected {size}");
                 Err(io::Error::other(message))
             })?;
             fs::remove_file(&path)?;
@@ -341,8 +342,9 @@ impl Scratch {
             }
         }
         let tried = tried.join(", ");
-        let message =
-            format!("no directory has the {needed} bytes that the benchmark needs: {tried}");
+        let message = format!(
+            "the benchmark needs a writable directory with {needed} bytes free, and found none: {tried}"
+        );
         Err(CliError::new("scratch", message).advise("choose another directory with --scratch-dir"))
     }
 
@@ -353,9 +355,11 @@ impl Scratch {
             return Err(io::Error::other(format!("{free} bytes free")));
         }
         let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
+        filesystem::inherit_owner(&File::open(&dir)?, parent);
         // The lock file is locked before it gets its name: other runs delete directories whose lock file is unlocked.
         let unnamed = dir.path().join("new-lock");
         let lock = File::create_new(&unnamed)?;
+        filesystem::inherit_owner(&lock, parent);
         lock.try_lock()?;
         fs::rename(unnamed, dir.path().join(LOCK))?;
         Ok(Self { dir, _lock: lock })

@@ -20,12 +20,14 @@ use snapshot_tools::table::AnyTable;
 
 use crate::cmd::fingerprint::fingerprint_of;
 use crate::error::{CliError, Exit, Result, with_exit_codes};
+use crate::file_kind::FileKind;
 use crate::input::{Input, ReadArgs, Source, note_not_compared, open_each, require_whole};
-use crate::output::{Escaped, Output, UnreadableInput, joined, quoted};
+use crate::output::{Escaped, Output, UnreadableInput, counted, joined, quoted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, and ",
-    "header fields that both sides know. If fingerprints cover only a range of keys, other inputs are ",
+    "so are the header fields that both sides have. A file that is named twice, or through a link, counts as one node. ",
+    "If fingerprints cover only a range of keys, other inputs are ",
     "compared in that range. Run the suggested commands and repeat until one key remains; if you have both ",
     "snapshots, `diff` shows all differing rows at once.\n",
     "\n",
@@ -101,18 +103,19 @@ enum OpenedInput {
 
 pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     args.read.check(&args.sources, out)?;
+    let sources = Source::distinct(&args.sources, out);
     let version = |opened: &OpenedInput| match opened {
         OpenedInput::Fingerprint(fingerprint) => fingerprint.version(),
         OpenedInput::Snapshot(input) => input.version,
     };
     let opened = open_each(
-        &args.sources,
+        &sources,
         |source, like| open(args.read.open_like(source, like, out)?),
         version,
     );
     let focus = common_focus(&opened);
     let (mut inputs, mut fingerprints, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
-    for (source, opened) in args.sources.iter().zip(opened) {
+    for (source, opened) in sources.iter().zip(opened) {
         let is_document = matches!(opened, Ok(OpenedInput::Fingerprint(_)));
         let fingerprint = opened.and_then(|opened| match opened {
             OpenedInput::Fingerprint(fingerprint) => Ok(*fingerprint),
@@ -161,11 +164,15 @@ fn open(input: Input) -> Result<OpenedInput> {
     if !input.is_json {
         return Ok(OpenedInput::Snapshot(input));
     }
-    let name = input.source.name();
-    // One byte more than the limit, so that a document that is too long is detected.
-    let text = input.text(MAX_DOCUMENT as u64 + 1)?;
-    let fingerprint = VersionedFingerprint::parse(&text)
-        .map_err(|error| CliError::new("fingerprint", error).context(name))?;
+    let (name, path) = (input.source.name(), input.source.path().to_path_buf());
+    let text = input.text(MAX_DOCUMENT, FileKind::Fingerprint);
+    let fingerprint = text
+        .map_err(Box::from)
+        .and_then(|text| VersionedFingerprint::parse(&text).map_err(Box::from))
+        .map_err(|error: crate::error::Cause| {
+            (CliError::new("fingerprint", error).context(name))
+                .expecting(&path, FileKind::Fingerprint)
+        })?;
     Ok(OpenedInput::Fingerprint(Box::new(fingerprint)))
 }
 
@@ -265,7 +272,7 @@ impl Display for CompareReport {
         if self.epochs.len() > 1 {
             writeln!(
                 f,
-                "the inputs are of different epochs, whose rows are expected to differ; only inputs of the same \
+                "the inputs are from different epochs, so their rows are expected to differ; only inputs of the same \
                  epoch are compared"
             )?;
         }
@@ -398,8 +405,8 @@ fn causes_of_marks(table: &VersionedDifference) -> impl Iterator<Item = Cause> {
 /// Writes where a table differs between two groups, and the keys or fields if they are known.
 fn write_table(table: &VersionedDifference, f: &mut Formatter<'_>) -> fmt::Result {
     let rows = match table.rows {
-        Sides { a, b } if a == b => format!("{a} rows each"),
-        Sides { a, b } => format!("{b} rows, not {a}"),
+        Sides { a, b } if a == b => format!("{} each", counted(a, "row")),
+        Sides { a, b } => format!("{}, not {a}", counted(b, "row")),
     };
     writeln!(f, "  {} differs ({rows}){}", table.table, place(table))?;
     match &table.located {
@@ -437,13 +444,13 @@ fn place(table: &VersionedDifference) -> String {
         Located::Ranges { differing, .. } => {
             let listed = differing.iter().take(MAX_RANGES);
             let ranges = listed.map(|range| match range.rows {
-                Sides { a, b } if a == b => format!("{} ({a} rows)", range.prefix),
-                Sides { a, b } => format!("{} ({b} rows, not {a})", range.prefix),
+                Sides { a, b } if a == b => format!("{} ({})", range.prefix, counted(a, "row")),
+                Sides { a, b } => format!("{} ({}, not {a})", range.prefix, counted(b, "row")),
             });
             let ranges = joined(ranges, ", ");
             let more = match differing.len().saturating_sub(MAX_RANGES) {
                 0 => String::new(),
-                more => format!(" and {more} more ranges"),
+                more => format!(" and {}", counted(more as u64, "more range")),
             };
             format!(", in {keys} begin with {ranges}{more}")
         }

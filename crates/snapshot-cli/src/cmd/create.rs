@@ -22,10 +22,12 @@ use crate::output::{
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The file is read back and compared with what was written before it appears under its name. An interrupted ",
-    "run leaves no partial file. Compare the first line of the result with other nodes. A checkpoint that a node ",
-    "took at an epoch boundary contains the event cursor, in the file BOUNDARY, so the result is identical to ",
-    "the node's own snapshot. BOUNDARY also has the format version. Options override BOUNDARY.\n",
+    "The file is read back and verified before it is renamed into place, so an interrupted run leaves no partial file. ",
+    "Compare the first line of the result with other nodes.\n",
+    "\n",
+    "A checkpoint that the node's snapshot hook took has the event cursor and the format version in its file BOUNDARY. ",
+    "The result is then identical to the node's own snapshot. Options override BOUNDARY. Any other checkpoint or database ",
+    "has no event cursor: unless you pass the cursor options, you can compare the snapshot, but a node cannot resume from it.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot create /data/blob_info_snapshots/checkpoint_epoch_11\n",

@@ -15,8 +15,8 @@ use snapshot_tools::table::{AnyTable, Tables};
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table};
 use crate::input::{
-    CauseReport, Causes, ComparedRows, DiffEvent, ReadArgs, Source, diff_rows, note_not_compared,
-    note_unproven, open_each, require_whole,
+    CauseReport, Causes, ComparedRows, DiffEvent, Others, ReadArgs, Source, diff_rows,
+    note_not_compared, note_unproven, open_each, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport, cells, joined};
 
@@ -187,7 +187,7 @@ impl SummaryReport {
             snapshot: (&compared.snapshots[side]).into(),
         };
         let (a, b) = (side(Side::A), side(Side::B));
-        let causes = compared.causes(&Sides { a: "A", b: "B" }, None);
+        let causes = compared.causes(&Sides { a: "A", b: "B" }, Others::Unknown);
         let differences = compared.differences;
         Self {
             same: differences.is_same(),

@@ -28,7 +28,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "With --files, each line is a file digest and the path, and only files of the same format and epoch are ",
     "compared. For a database, that is the file that `create` would write with the same options.\n",
     "\n",
-    "A list of invalid blobs, which `invalid-blobs` and nodes write, has one digest, in place of the content digest.\n",
+    "For a list of invalid blobs, the digest of the list is printed in place of the content digest.\n",
     "\n",
     "The content digest of a chunk covers only the rows in that chunk. For the complete snapshot, join the chunks.\n",
     "\n",
@@ -103,7 +103,12 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
             inputs.push(input);
         }
     }
-    differences.extend(args.compare(&inputs, out));
+    let mut nodes = Source::distinct(sources, out).into_iter().peekable();
+    let distinct = sources
+        .iter()
+        .zip(&inputs)
+        .filter(|(source, _)| nodes.next_if_eq(*source).is_some());
+    differences.extend(args.compare(&Vec::from_iter(distinct.map(|(_, input)| input)), out));
     out.unexpected(&differences);
     let agree = out.exit == Exit::Ok;
     out.json_result(&json!({ "agree": agree, "inputs": inputs }))
@@ -216,15 +221,21 @@ impl DigestArgs {
         format!("{digest}  {file}  {epoch}  {name}")
     }
 
-    fn compare(&self, inputs: &[InputReport], out: &mut Output) -> Vec<CliError> {
-        let lists = inputs.iter().filter(|it| it.invalid_blobs.is_some());
+    fn compare(&self, inputs: &[&InputReport], out: &mut Output) -> Vec<CliError> {
+        let lists = inputs
+            .iter()
+            .copied()
+            .filter(|it| it.invalid_blobs.is_some());
         let epochs = by_epoch(lists, |list| list.epoch).into_iter();
         let lists_differ = epochs.filter_map(|epoch| {
             let what = format!("the lists of invalid blobs{} differ", of_epoch(epoch.key));
             disagreement(epoch.members, |list| list.digest.clone(), &what)
         });
-        let snapshots: Vec<&InputReport> =
-            inputs.iter().filter(|it| it.snapshot.is_some()).collect();
+        let snapshots: Vec<&InputReport> = inputs
+            .iter()
+            .copied()
+            .filter(|it| it.snapshot.is_some())
+            .collect();
         let rows_differ = if self.files {
             compare_files(&snapshots, out)
         } else {

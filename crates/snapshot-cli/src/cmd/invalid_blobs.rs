@@ -17,6 +17,7 @@ use snapshot_tools::filter::blob_id;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Input, ListReport, Source, epoch_of_checkpoint, open_families};
+use crate::interrupt::clean_up_on_signals;
 use crate::output::{Content, Destination, DocumentReport, Escaped, ForceArg, OUTPUT_DISK, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -75,17 +76,16 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
         && is_foreign(view, snapshot, out)?
     {
         out.warn(format_args!(
-            "the database {} has no blob of {}, so they are probably of different networks, and the list is of no use: \
-             make it from the database of a node of the snapshot's network",
+            "the database {} has none of the blobs in {}, so they are probably from different networks, and the list is useless: \
+             use the database of a node on the snapshot's network",
             Escaped(path.display()),
             Escaped(snapshot.display())
         ));
     }
     if retry_while_running(path, || node_status(path))? == Some(NodeStatus::RecoveryCatchUp) {
         out.warn(format_args!(
-            "the node of {} has not caught up since its database was restored, or it fell behind: the database knows only \
-             the invalid blobs that the restore was given, so the list can lack some; make it from the database of a node \
-             that is Active",
+            "the node of {} has not caught up after a restore or an outage, so the list may be incomplete: use the \
+             database of a node that is Active",
             Escaped(path.display())
         ));
     }
@@ -152,6 +152,7 @@ impl InvalidBlobsArgs {
         let path = self.db.path();
         let open = || {
             let (families, spare) = ([ColumnFamily::AggregateBlobInfo], OUTPUT_DISK.get());
+            clean_up_on_signals();
             let recovery = self.open.wal_recovery.into();
             Database::open_running(
                 path,
@@ -231,11 +232,11 @@ impl InvalidBlobsArgs {
         let epoch = retry_while_running(path, || collection_epoch(path))?.ok_or_else(|| {
             let path = path.display();
             CliError::usage(format!(
-                "{path} does not say of which epoch it is: pass --epoch, or the snapshot with --snapshot"
+                "{path} does not record its epoch: pass --epoch, or the snapshot with --snapshot"
             ))
         })?;
         out.note(format_args!(
-            "the list is for epoch {epoch}, in which the node was; to compare it with other nodes, pass the snapshot of \
+            "the list is for epoch {epoch}, the node's current epoch; to compare it with other nodes, pass the snapshot of \
              that epoch with --snapshot"
         ));
         Ok(epoch)

@@ -50,11 +50,12 @@ use crate::output::Output;
 
 const HELP: &str = with_exit_codes!(
     "Examples:\n",
+    "  blob-snapshot status\n",
     "  blob-snapshot create /data/checkpoint_epoch_11\n",
     "  blob-snapshot verify snapshot_epoch_11.bin --expect-digest 0123456789abcdef\n",
     "  blob-snapshot digest node-*/checkpoint_epoch_11\n",
     "\n",
-    "Each command has examples of its own: blob-snapshot <COMMAND> --help"
+    "For the options and examples of a command, run: blob-snapshot <COMMAND> --help"
 );
 
 /// Create, verify, compare and restore snapshots of a Walrus storage node's blob info tables.
@@ -79,12 +80,9 @@ const GROUPS: [(&str, &str); 7] = [
         "create verify restore bootstrap check invalid-blobs",
     ),
     ("Compare nodes", "status digest compare fingerprint diff"),
-    (
-        "Prove which snapshot is the right one",
-        "blob-id attest certify",
-    ),
+    ("Sign and certify", "blob-id attest certify"),
     ("Publish and fetch", "publish prune fetch"),
-    ("Look inside", "inspect report get dump"),
+    ("Inspect and export", "inspect report get dump"),
     ("Convert", "convert split join"),
     ("Other", "bench completions man"),
 ];
@@ -129,7 +127,7 @@ pub(crate) fn require_expanded(args: impl Iterator<Item = OsString>) -> Result<(
         };
         if let Some(rest) = value.strip_prefix("~/") {
             let what =
-                format!("the shell left ~ as it is in {arg}: write {option}\"$HOME/{rest}\"\n");
+                format!("the shell did not expand ~ in {arg}: write {option}\"$HOME/{rest}\"\n");
             return Err(clap::Error::raw(ErrorKind::ValueValidation, what));
         }
     }
@@ -208,27 +206,27 @@ pub(crate) enum Command {
     #[cfg(feature = "database")]
     #[command(after_help = check::HELP)]
     Check(check::CheckArgs),
-    /// Write the list of invalid blobs that a restored node needs beside its snapshot
+    /// Write the list of invalid blobs that a restore from format version 1 needs
     #[cfg(feature = "database")]
     #[command(after_help = invalid_blobs::HELP)]
     InvalidBlobs(invalid_blobs::InvalidBlobsArgs),
-    /// Measure creating, verifying, loading and compressing a snapshot
+    /// Measure how fast this machine creates, verifies, loads and compresses a snapshot
     #[cfg(feature = "database")]
     #[command(after_help = bench::HELP, alias = "bench-blob-info-snapshot")]
     Bench(bench::BenchArgs),
-    /// Publish a snapshot where others can fetch it
+    /// Upload a snapshot to a store from which others can fetch it
     #[cfg(feature = "transport")]
     #[command(after_help = publish::HELP)]
     Publish(publish::PublishArgs),
-    /// Remove old snapshots from where they were published
+    /// Remove old snapshots from a store
     #[cfg(feature = "transport")]
     #[command(after_help = prune::HELP)]
     Prune(prune::PruneArgs),
-    /// Download a snapshot from mirrors, and check that it is the right one
+    /// Download a snapshot from mirrors and verify it
     #[cfg(feature = "transport")]
     #[command(after_help = fetch::HELP)]
     Fetch(fetch::FetchArgs),
-    /// Make a node's database from mirrors: fetch, restore and check
+    /// Create a node's database from mirrors: fetch, restore and check
     #[cfg(all(feature = "database", feature = "transport"))]
     #[command(after_help = bootstrap::HELP)]
     Bootstrap(bootstrap::BootstrapArgs),
@@ -254,13 +252,13 @@ pub(crate) enum Command {
     /// Show the rows that differ between two snapshots, and likely causes
     #[command(after_help = diff::HELP)]
     Diff(diff::DiffArgs),
-    /// Print the IDs that files have as blobs on Walrus
+    /// Compute the Walrus blob ID of a file
     #[command(after_help = blob_id::HELP)]
     BlobId(blob_id::BlobIdArgs),
     /// Sign a statement about a snapshot with your node's key
     #[command(after_help = attest::HELP)]
     Attest(attest::AttestArgs),
-    /// Combine nodes' statements into a certificate, if enough agree
+    /// Combine nodes' signed statements into a certificate, if a quorum agrees
     #[command(after_help = certify::HELP)]
     Certify(certify::CertifyArgs),
     /// Write an HTML health report about one or more snapshots

@@ -21,7 +21,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "format has no checksum: to detect corrupt values, pass the content digest that other nodes have with ",
     "--expect-content, or the file digest that the node logged with --expect-digest.\n",
     "\n",
-    "A list of invalid blobs has its digest in itself; --expect-invalid-blobs and a certificate show whose it is.\n",
+    "A list of invalid blobs has a built-in checksum. To verify its origin, pass --expect-invalid-blobs or a certificate.\n",
     "\n",
     "A file digest detects corruption, not forgery. To verify a file from another operator, pass --certified, which ",
     "asks the chain. On a network that certifies no snapshots, pass a blob ID or a certificate from sources you trust ",
@@ -40,7 +40,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// Snapshot files; use - for standard input
+    /// Snapshot files or lists of invalid blobs; use - for standard input
     #[arg(required = true, value_name = "FILE", value_hint = ValueHint::AnyPath)]
     files: Vec<Source>,
     #[command(flatten)]

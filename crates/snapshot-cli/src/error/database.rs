@@ -4,19 +4,35 @@ use std::fmt::Display;
 use std::path::Path;
 use std::{fs, io};
 
+use snapshot_file::chunks::ChunkFileError;
+use snapshot_file::filesystem::parent;
+use snapshot_file::lock::LockError;
 use snapshot_store::check::CheckError;
 use snapshot_store::restore::{CursorError, Finding, Obstacle, RestoreError};
 use snapshot_store::wal::{LogKind, WalError};
 use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError};
 
 use super::{CliError, Exit};
-use crate::hint::{advice_on_publishing, advice_on_verifying};
+use crate::file_kind::{FileKind, WrongKind};
+use crate::hint::{
+    advice_on_access, advice_on_publishing, advice_on_verifying, nearest_existing, quoted_path,
+};
 use crate::output::joined;
 
 impl From<OpenError> for CliError {
     fn from(error: OpenError) -> Self {
         let advice = advice_on_opening(&error);
-        Self::new("database", error).advise(advice)
+        let wrong = match &error {
+            OpenError::Unreadable { path, source }
+                if source.kind() == io::ErrorKind::NotADirectory =>
+            {
+                WrongKind::new(path, FileKind::of(path), FileKind::Database)
+            }
+            _ => None,
+        };
+        Self::new("database", error)
+            .advise(advice)
+            .or_wrong_kind(wrong)
     }
 }
 
@@ -31,11 +47,13 @@ impl From<CheckError> for CliError {
 
 impl From<InvalidBlobsScanError> for CliError {
     fn from(error: InvalidBlobsScanError) -> Self {
-        let advice = match &error {
-            InvalidBlobsScanError::Snapshot(error) => advice_on_verifying(error),
-            _ => String::new(),
-        };
-        Self::new("database", error).advise(advice)
+        match error {
+            InvalidBlobsScanError::Snapshot(error) => Self {
+                kind: "database",
+                ..error.into()
+            },
+            error => Self::new("database", error),
+        }
     }
 }
 
@@ -54,9 +72,18 @@ impl From<RestoreError> for CliError {
         let advice = advice_on_restoring(&error);
         let is_verdict = error.is_verdict();
         let kind = if is_verdict { "snapshot" } else { "restore" };
+        let wrong = match &error {
+            RestoreError::Snapshot(error) => WrongKind::of_snapshot(error),
+            RestoreError::Chunks(error) => match &**error {
+                ChunkFileError::Read(error) => WrongKind::of_snapshot(error),
+                _ => None,
+            },
+            _ => None,
+        };
         Self::new(kind, error)
             .exiting(Exit::of_error(is_verdict))
             .advise(advice)
+            .or_wrong_kind(wrong)
     }
 }
 
@@ -86,38 +113,65 @@ fn advice_on_restoring(error: &RestoreError) -> String {
         RestoreError::Refused { findings } => joined(findings.iter().map(advice_on_finding), "; "),
         RestoreError::Open(error) => advice_on_replacing(error),
         RestoreError::Snapshot(error) => advice_on_verifying(error),
-        RestoreError::Publish(error) => advice_on_publishing(error).to_owned(),
+        RestoreError::Publish(error) => advice_on_publishing(error),
         RestoreError::NotDurable { source, .. } => advice_on_restoring(source),
-        RestoreError::Io { source, .. } => advice_on_limits(source).to_owned(),
+        RestoreError::Io { path, source, .. } => advice_on_limits(path, source),
         _ => String::new(),
     }
 }
 
-const AS_NODE: &str = "run it as the user that the node runs as, in the official installation with `sudo -u walrus`, and give that \
-     user all files of the database, with `sudo chown -R walrus:walrus`";
+/// The advice for a `path` in or of a database that this user may not access.
+fn as_node(path: &Path) -> String {
+    const RUN: &str =
+        "run it as the node's user, in the official installation with `sudo -u walrus`";
+    // The path is canonical, because `chown -R` does not follow a symlink. It must never be a directory above the database.
+    let found = nearest_existing(path).unwrap_or_default();
+    let is_database = |dir: &&Path| {
+        let is_closed = dir.join("CURRENT").try_exists().is_err() && dir.is_dir();
+        let given = if path.ends_with("CURRENT") {
+            path.parent()
+        } else {
+            Some(path)
+        };
+        dir.join("CURRENT").exists() || is_closed && given.is_some_and(Path::exists)
+    };
+    match found.ancestors().find(is_database) {
+        Some(db) => format!(
+            "{RUN}; give that user the database with `sudo chown -R walrus:walrus {}`",
+            quoted_path(db)
+        ),
+        None => format!(
+            "{RUN}; {}",
+            advice_on_access(path, io::ErrorKind::PermissionDenied)
+        ),
+    }
+}
 
 /// The advice about limits of the system, which RocksDB reports as text only.
-fn advice_on_limits(error: &impl Display) -> &'static str {
+fn advice_on_limits(path: &Path, error: &impl Display) -> String {
     let error = error.to_string();
     if error.contains("Too many open files") {
-        "raise the limit on open files (`ulimit -n`)"
+        "raise the limit on open files (`ulimit -n`)".to_owned()
     } else if error.contains("File too large") {
-        "raise the limit on the size of a file (`ulimit -f`)"
+        "raise the limit on the size of a file (`ulimit -f`)".to_owned()
     } else if error.contains("Permission denied") {
-        AS_NODE
+        as_node(path)
+    } else if error.contains("Read-only file system") {
+        advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem)
     } else {
-        ""
+        String::new()
     }
 }
 
 fn advice_on_finding(finding: &Finding) -> String {
     let advice = match finding {
-        Finding::Path { what, .. } => match what {
+        Finding::Path { path, what } => match what {
             Obstacle::Exists => {
                 "to replace its blob info tables, stop the node and use --replace-tables"
             }
-            Obstacle::NoPermission => AS_NODE,
-            Obstacle::NoCurrent => CURRENT,
+            Obstacle::NoPermission => &as_node(path),
+            Obstacle::ReadOnly => &advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem),
+            Obstacle::NoCurrent => &rewrite_current(parent(path)),
             Obstacle::NothingToReplace => "omit --replace-tables to create a new database",
             _ => "",
         },
@@ -167,21 +221,24 @@ fn advice_on_replacing(error: &OpenError) -> String {
     format!("{}; {further}", advice_on_opening(error))
 }
 
-fn advice_on_opening(error: &OpenError) -> &'static str {
-    match error {
+fn advice_on_opening(error: &OpenError) -> String {
+    let advice = match error {
         OpenError::InUse { .. } => {
             "--allow-live opens it anyway, but results from a running node's database may be inconsistent"
         }
-        OpenError::Unfinished { .. } => {
-            "finish it with `blob-snapshot restore SNAPSHOT --db DB --replace-tables`"
-        }
+        OpenError::Unfinished { path, .. } => &format!(
+            "finish it with `blob-snapshot restore SNAPSHOT --db {} --replace-tables`",
+            quoted_path(path)
+        ),
         OpenError::Unrestored { .. } => {
             "if none is running, run the same `blob-snapshot restore` or `blob-snapshot bootstrap` again"
         }
-        OpenError::Unreadable { source, .. } | OpenError::Log(WalError::Io { source, .. })
+        OpenError::Unreadable { path, source }
+        | OpenError::Log(WalError::Io { path, source })
+        | OpenError::Lock(LockError { path, source, .. })
             if source.kind() == io::ErrorKind::PermissionDenied =>
         {
-            AS_NODE
+            &as_node(path)
         }
         OpenError::Unreadable { path, source }
             if source.kind() == io::ErrorKind::NotFound && path.ends_with("CURRENT") =>
@@ -189,20 +246,23 @@ fn advice_on_opening(error: &OpenError) -> &'static str {
             MISSING
         }
         OpenError::Log(error) if is_missing(error) => MISSING,
-        OpenError::Log(WalError::Current { .. }) => CURRENT,
-        OpenError::NotADatabase { path, found: None } if has_manifest(path) => CURRENT,
+        OpenError::Log(WalError::Current { path, .. }) => &rewrite_current(parent(path)),
+        OpenError::NotADatabase { path, found: None } if has_manifest(path) => {
+            &rewrite_current(path)
+        }
         OpenError::Log(WalError::TornTail { .. }) => {
             "--wal-recovery tolerate-torn-tail drops that record, with a warning"
         }
         OpenError::Log(error) if is_about_logs(error) => {
             "--wal-recovery point-in-time drops every write from there on, if RocksDB can recover the rest, with a warning"
         }
-        OpenError::RocksDb { source, .. } => advice_on_limits(source),
+        OpenError::RocksDb { path, source } => &advice_on_limits(path, source),
         OpenError::AheadOfLogs { torn: true, .. } => {
             "--wal-recovery tolerate-torn-tail drops only the incomplete last record"
         }
         _ => "",
-    }
+    };
+    advice.to_owned()
 }
 
 /// Whether a file is missing that `CURRENT` or the directory names.
@@ -210,8 +270,13 @@ fn is_missing(error: &WalError) -> bool {
     matches!(error, WalError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
 }
 
-const CURRENT: &str = "if the directory has one file MANIFEST-*, write its name to CURRENT, with a line end, and see whether \
-    `blob-snapshot check DB --files` finds the rest complete; else take CURRENT from a backup";
+fn rewrite_current(database: &Path) -> String {
+    format!(
+        "if the directory has one MANIFEST-* file, write its name and a newline to CURRENT, and run `blob-snapshot check {} \
+         --files`; otherwise take CURRENT from a backup",
+        quoted_path(database)
+    )
+}
 
 fn has_manifest(database: &Path) -> bool {
     let mut entries = fs::read_dir(database).into_iter().flatten().flatten();

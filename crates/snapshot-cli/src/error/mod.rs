@@ -17,7 +17,8 @@ use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::publish::PublishError;
 use snapshot_file::{OutputError, ReadBackError, VerifyError};
 
-use crate::hint::{advice_on_publishing, advice_on_verifying};
+use crate::file_kind::{FileKind, WrongKind};
+use crate::hint::{advice_on_access, advice_on_publishing, advice_on_verifying};
 
 /// How a command ended, which scripts rely on. When a command has several inputs, the highest code wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,7 +112,7 @@ impl CliError {
     /// The command line, or an input, takes a feature that this build was made without: it does not `do_this`.
     pub(crate) fn not_built(kind: &'static str, do_this: impl Display) -> Self {
         let message = format!(
-            "this build of blob-snapshot does not {do_this}; the complete one is built by \
+            "this build of blob-snapshot does not {do_this}; install the complete build with \
              `cargo install --path crates/snapshot-cli`"
         );
         Self::new(kind, message)
@@ -122,7 +123,10 @@ impl CliError {
     }
 
     pub(crate) fn scratch(action: &str, path: &Path, cause: io::Error) -> Self {
-        Self::new("scratch", cause).context(format_args!("cannot {action} {}", path.display()))
+        let advice = advice_on_access(path, cause.kind());
+        Self::new("scratch", cause)
+            .context(format_args!("cannot {action} {}", path.display()))
+            .advise(advice)
     }
 
     pub(crate) fn not_a_file(name: impl Display) -> Self {
@@ -145,8 +149,21 @@ impl CliError {
         };
         let path = path.display();
         Self::new("output", cause)
-            .context(format_args!("{path} {what}, so it was not put in place"))
+            .context(format_args!("{path} {what}, so it was discarded"))
             .advise(advice)
+    }
+
+    /// For the error of an input that should be a `needed` file: if it is another kind of file, reports that instead.
+    pub(crate) fn expecting(self, path: &Path, needed: FileKind) -> Self {
+        self.or_wrong_kind(WrongKind::new(path, FileKind::of(path), needed))
+    }
+
+    pub(crate) fn or_wrong_kind(mut self, wrong: Option<WrongKind>) -> Self {
+        if let Some(wrong) = wrong {
+            (self.context, self.advice) = (None, wrong.advice());
+            self.cause = wrong.into();
+        }
+        self
     }
 
     pub(crate) fn context(mut self, context: impl Display) -> Self {
@@ -192,6 +209,10 @@ impl From<ChunkFileError> for CliError {
         match error {
             ChunkFileError::ReadBack { path, source } => Self::read_back(&path, source),
             ChunkFileError::Write(error) => error.into(),
+            ChunkFileError::Read(error) => {
+                let exit = Exit::of_error(error.is_verdict());
+                Self::from(error).exiting(exit)
+            }
             error => {
                 let exit = Exit::of_error(error.is_verdict());
                 Self::new("snapshot", error).exiting(exit)
@@ -203,9 +224,12 @@ impl From<ChunkFileError> for CliError {
 impl From<VerifyError> for CliError {
     fn from(error: VerifyError) -> Self {
         let (is_unsound, advice) = (error.is_verdict(), advice_on_verifying(&error));
+        let wrong = WrongKind::of_snapshot(&error);
         Self {
             is_unsound,
-            ..Self::new("snapshot", error).advise(advice)
+            ..Self::new("snapshot", error)
+                .advise(advice)
+                .or_wrong_kind(wrong)
         }
     }
 }

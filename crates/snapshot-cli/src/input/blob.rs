@@ -13,6 +13,7 @@ use clap::builder::TypedValueParser;
 use snapshot_file::compression::Transport;
 use snapshot_file::{Hashing, ReadError, Unit, VerifyError, chunks, decode_versioned, encode_blob};
 use snapshot_format::BlobId;
+use snapshot_format::limits::MAGIC;
 use snapshot_trust::{BlobMetadata, BlobTooLarge, EncodeError, ShardCount};
 
 use crate::error::{CliError, Result};
@@ -63,9 +64,9 @@ pub(crate) struct Blob {
 }
 
 impl Blob {
-    /// Opens `source`, to be encoded for `shards`. A compressed file is decompressed.
+    /// Opens the snapshot `source`, to be encoded for `shards`. A compressed file is decompressed.
     pub(crate) fn open(source: &Source, shards: ShardCount, out: &Output) -> Result<Self> {
-        Self::open_as(source, false, shards, out)
+        Self::open_with(source, false, true, shards, out)
     }
 
     /// As [`Self::open`], but a compressed file can stay `as_is`.
@@ -75,8 +76,18 @@ impl Blob {
         shards: ShardCount,
         out: &Output,
     ) -> Result<Self> {
+        Self::open_with(source, as_is, false, shards, out)
+    }
+
+    fn open_with(
+        source: &Source,
+        as_is: bool,
+        is_snapshot: bool,
+        shards: ShardCount,
+        out: &Output,
+    ) -> Result<Self> {
         if matches!(source, Source::Stdin) {
-            return Self::copy(source, io::stdin(), as_is, shards, out);
+            return Self::copy(source, io::stdin(), as_is, is_snapshot, shards, out);
         }
         let path = source.path().to_path_buf();
         let failed = |source| {
@@ -95,7 +106,7 @@ impl Blob {
                 return Ok(Self::of(source, file));
             }
         }
-        Self::copy(source, file, as_is, shards, out)
+        Self::copy(source, file, as_is, is_snapshot, shards, out)
     }
 
     fn of(source: &Source, file: File) -> Self {
@@ -112,6 +123,7 @@ impl Blob {
         source: &Source,
         reader: impl Read,
         as_is: bool,
+        is_snapshot: bool,
         shards: ShardCount,
         out: &Output,
     ) -> Result<Self> {
@@ -119,14 +131,22 @@ impl Blob {
         let max = shards.max_length();
         let mut is_decompressed = false;
         let copied = out.meter().during("copying", Unit::Bytes, |progress| {
-            let reader: Box<dyn Read> = if as_is {
+            let mut reader: Box<dyn Read> = if as_is {
                 Box::new(reader)
             } else {
                 let reader = Transport::new(reader)?;
                 is_decompressed = reader.is_compressed();
                 Box::new(reader)
             };
-            let sink = io::sink();
+            let mut magic = Vec::new();
+            reader.by_ref().take(4).read_to_end(&mut magic)?;
+            // The first bytes are enough to reject a stream that is not a snapshot.
+            let max = if is_snapshot && magic != MAGIC.to_be_bytes() {
+                4096
+            } else {
+                max
+            };
+            let (reader, sink) = (magic.as_slice().chain(reader), io::sink());
             io::copy(
                 &mut Tee(reader.take(max.saturating_add(1)), &mut file),
                 &mut CountingWriter { sink, progress },

@@ -14,6 +14,7 @@ use snapshot_store::{CreateOptions, OpenOptions, WalRecovery, create_versioned};
 use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
 use crate::input::Summary;
+use crate::interrupt::clean_up_on_signals;
 use crate::output::{OUTPUT_DISK, Output};
 
 pub(crate) struct Database {
@@ -49,6 +50,8 @@ pub(crate) fn open_families(
     args: &OpenArgs,
     out: &mut Output,
 ) -> Result<Database> {
+    // Opening may create a temporary directory of links.
+    clean_up_on_signals();
     let options = OpenOptions {
         wal_recovery: args.wal_recovery.into(),
         allow_live: args.allow_live,

@@ -29,7 +29,7 @@ struct ExpectOptions {
     /// Expected content digest, which covers only the rows, 64 hex digits
     #[arg(long, value_name = "HEX")]
     expect_content: Option<AnyDigest>,
-    /// Expected digest: of the file, 16 hex digits, or a content digest
+    /// Expected file digest (16 hex digits) or content digest (64 hex digits)
     #[arg(long, value_name = "HEX", alias = "expect")]
     expect_digest: Option<AnyDigest>,
     /// Expected digest of the list of invalid blobs, 64 hex digits
@@ -85,7 +85,7 @@ impl FromArgMatches for ExpectArgs {
                 AnyDigest::File(digest) => expected.expect_digest.replace(digest).is_some(),
             };
             if is_second {
-                let what = "--expect-content and --expect-digest have a digest of the same kind: omit one\n";
+                let what = "--expect-content and --expect-digest were given the same kind of digest: omit one\n";
                 return Err(clap::Error::raw(ErrorKind::ArgumentConflict, what));
             }
         }
@@ -107,7 +107,7 @@ impl ExpectArgs {
             .map(|error| match summary.version {
                 FormatVersion::V1 => error,
                 version => CliError::unexpected(format!(
-                    "{error}; this snapshot has format version {version}, and the same tables have another content \
+                    "{error}; this snapshot has format version {version}, and the same tables have a different content \
                      digest in version 1"
                 )),
             });
@@ -168,8 +168,8 @@ impl ExpectArgs {
         let matching = without_cursor.filter(|summary| summary.digest == expected);
         if matching.is_some() {
             out.warn(format_args!(
-                "the expected file digest {expected} is that of the same rows without an event cursor; of a \
-                 checkpoint, --next-event-index 0 gives that file"
+                "the expected file digest {expected} matches the same rows without an event cursor; to get that file from a \
+                 checkpoint, pass --next-event-index 0"
             ));
         }
         Ok(matching)
@@ -201,7 +201,7 @@ pub(crate) fn mismatch<T: Copy + PartialEq + Display>(
 
 pub(crate) fn list_for_snapshot(name: &str) -> CliError {
     CliError::unexpected(format!(
-        "{name} is a list of invalid blobs, not a snapshot: its expected digest is given with --expect-invalid-blobs"
+        "{name} is a list of invalid blobs, not a snapshot: pass its expected digest with --expect-invalid-blobs"
     ))
 }
 

@@ -121,7 +121,7 @@ impl HeaderArgs {
                 fields.cursor = CursorArgs::new(Some(record.event_id), Some(index));
             }
             Some(record) => out.warn(format_args!(
-                "{file} is of epoch {}, so its event cursor is not used for epoch {epoch}",
+                "{file} is for epoch {}, so its event cursor is not used for epoch {epoch}",
                 record.epoch
             )),
             None => {}

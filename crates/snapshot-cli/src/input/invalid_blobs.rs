@@ -1,21 +1,22 @@
 //! Lists of invalid blobs among the files that commands are given. Their first bytes tell them from snapshots.
 
 use std::fmt::{self, Display, Formatter};
-use std::io::{self, Read as _};
+use std::io;
 use std::path::Path;
 
 use serde::Serialize;
 use snapshot_file::naming::invalid_blobs_path;
-use snapshot_file::{ReadError, VerifyError, compression};
+use snapshot_file::{ReadError, VerifyError};
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 
 use crate::error::{CliError, Result};
+use crate::file_kind::{FileKind, read_limited};
 use crate::input::{LIST_DIGEST, Source, open};
-use crate::output::quoted;
+use crate::output::{counted, quoted};
 
 /// The longest list that is read, in bytes. It has more than three million blobs, where a network has a few. Without a limit,
 /// a small compressed file could take all memory.
-const MAX_LEN: u64 = 256 << 20;
+const MAX_LEN: usize = 256 << 20;
 
 /// The properties of a list, as every command prints them.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -40,12 +41,10 @@ impl From<&InvalidBlobs> for ListReport {
 
 impl Display for ListReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (digest, epoch, blobs) = (self.digest, self.epoch, self.blobs);
+        let (digest, epoch) = (self.digest, self.epoch);
+        let blobs = counted(self.blobs as u64, "blob");
         let kind = if self.complete { ", complete" } else { "" };
-        write!(
-            f,
-            "{LIST_DIGEST} {digest} (epoch {epoch}, {blobs} blobs{kind})"
-        )
+        write!(f, "{LIST_DIGEST} {digest} (epoch {epoch}, {blobs}{kind})")
     }
 }
 
@@ -63,32 +62,24 @@ pub(crate) fn writing_command_of(epoch: Epoch) -> String {
 
 /// Reads the list in `source`, if that is a file that begins as one. Streams are taken for snapshots.
 pub(crate) fn read_if_list(source: &Source) -> Result<Option<InvalidBlobs>> {
-    let Source::File(path) = source else {
-        return Ok(None);
-    };
-    // An unreadable file is no list: reading it as a snapshot reports the error.
-    match begins_as_list(path) {
-        Ok(true) => read_list(path).map(Some),
+    match source {
+        Source::File(path) if FileKind::of(path) == Some(FileKind::InvalidBlobs) => {
+            read_list(path).map(Some)
+        }
         _ => Ok(None),
     }
 }
 
-fn begins_as_list(path: &Path) -> io::Result<bool> {
-    let mut magic = [0; 4];
-    compression::open(path)?.read_exact(&mut magic)?;
-    Ok(magic == InvalidBlobs::MAGIC.to_be_bytes())
-}
-
 pub(crate) fn read_list(path: &Path) -> Result<InvalidBlobs> {
-    let mut bytes = Vec::new();
-    (open(path)?.take(MAX_LEN + 1).read_to_end(&mut bytes))
-        .map_err(|source| VerifyError::reading(path)(ReadError::new(0, source)))?;
-    let path = path.display();
-    if bytes.len() as u64 > MAX_LEN {
-        return Err(CliError::unsound(format!(
-            "{path} is too long for a list of invalid blobs: get it from another node"
-        )));
-    }
-    InvalidBlobs::decode(&bytes)
-        .map_err(|error| CliError::unsound(error).context(format_args!("cannot read {path}")))
+    let context = format!("cannot read {}", path.display());
+    let list = match read_limited(open(path)?, MAX_LEN, FileKind::InvalidBlobs) {
+        Ok(bytes) => {
+            InvalidBlobs::decode(&bytes).map_err(|error| CliError::unsound(error).context(context))
+        }
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            Err(CliError::unsound(error).context(context))
+        }
+        Err(error) => Err(VerifyError::reading(path)(ReadError::new(0, error)).into()),
+    };
+    list.map_err(|error| error.expecting(path, FileKind::InvalidBlobs))
 }

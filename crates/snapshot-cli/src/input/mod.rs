@@ -51,7 +51,7 @@ pub(crate) use self::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
 };
 pub(crate) use self::row_diff::{
-    CauseReport, Causes, ComparedRows, DiffEvent, diff_rows, not_comparable, open_each,
+    CauseReport, Causes, ComparedRows, DiffEvent, Others, diff_rows, not_comparable, open_each,
 };
 pub(crate) use self::source::{
     Proof, Source, Summary, note_not_compared, note_unproven, require_files, require_whole,
@@ -66,6 +66,7 @@ pub(crate) use self::trust::{
 };
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result};
+use crate::file_kind::{FileKind, read_limited};
 use crate::output::{OUTPUT_DISK, Output};
 
 /// One input. Flatten this last: clap puts the options that follow under the headings of these.
@@ -236,7 +237,8 @@ impl Input {
             medium,
             framing: framing_of(begin),
             version: version_of(begin).unwrap_or_default(),
-            is_json: is_json(begin),
+            // An even number of bytes, as the text may be UTF-16.
+            is_json: FileKind::of_bytes(begin.get(..8).unwrap_or(begin)) == Some(FileKind::Json),
         }
     }
 
@@ -423,16 +425,12 @@ impl Input {
         Ok(None)
     }
 
-    /// The text of a document, of which at most `limit` bytes are read.
-    pub(crate) fn text(self, limit: u64) -> Result<Vec<u8>> {
-        let reader: Box<dyn Read> = match self.medium {
-            Medium::File => Box::new(open(self.source.path())?),
-            Medium::Stream(reader) => reader,
-            _ => Box::new(io::empty()),
-        };
-        let mut bytes = Vec::new();
-        (reader.take(limit).read_to_end(&mut bytes))
-            .map_err(|error| self.source.unreadable(ReadError::new(0, error)))?;
+    /// The text of a document of `kind`, which may have `limit` bytes.
+    pub(crate) fn text(self, limit: usize, kind: FileKind) -> io::Result<Vec<u8>> {
+        let bytes = match self.medium {
+            Medium::Stream(reader) => read_limited(reader, limit, kind),
+            _ => read_limited(compression::open(self.source.path())?, limit, kind),
+        }?;
         Ok(plain_text(&bytes).into_owned())
     }
 
@@ -448,7 +446,7 @@ impl Input {
         if before.is_same(again) {
             return Ok(());
         }
-        Err(self.source.changed("another digest"))
+        Err(self.source.changed("its digest changed"))
     }
 }
 
@@ -493,18 +491,10 @@ fn version_of(begin: &[u8]) -> Option<FormatVersion> {
     version
 }
 
-fn is_json(begin: &[u8]) -> bool {
-    // Editors on Windows put a mark before the text, or write it in UTF-16.
-    let text = begin.strip_prefix(b"\xef\xbb\xbf").unwrap_or(begin);
-    text.trim_ascii_start().starts_with(b"{")
-        || begin.starts_with(b"\xff\xfe{\0")
-        || begin.starts_with(b"\xfe\xff\0{")
-}
-
 /// A temporary file without a name, which the system removes when the process ends, and the directory that took it.
 pub(crate) fn temporary_file() -> Result<(File, PathBuf)> {
     let made = in_temporary_dir(OUTPUT_DISK.get().cloned(), |dir| tempfile::tempfile_in(dir));
-    let context = "cannot create a temporary file: set TMPDIR to a directory that can be written";
+    let context = "cannot create a temporary file: set TMPDIR to a writable directory";
     made.map_err(|error| CliError::new("scratch", error).context(context))
 }
 

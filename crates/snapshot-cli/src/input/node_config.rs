@@ -2,8 +2,7 @@
 //!
 //! The file can hold private keys and tokens, so no error quotes it, not even through the parser's message.
 
-use std::fs::{self, File};
-use std::io::Read as _;
+use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -11,9 +10,13 @@ use serde::Deserialize;
 use snapshot_trust::{Network, plain_text};
 
 use crate::error::{CliError, Result};
+use crate::file_kind::{FileKind, read_limited};
+use crate::hint::passwd_field;
 
 /// The longest file that is read, in bytes. A real one has about 10 KiB.
-const MAX_LEN: u64 = 1 << 20;
+const MAX_LEN: usize = 1 << 20;
+/// The time that the parser needs grows with the square of the nesting depth. A real file has about ten brackets.
+const MAX_BRACKETS: usize = 1000;
 
 pub(crate) struct NodeConfig {
     pub(crate) storage_path: PathBuf,
@@ -39,22 +42,20 @@ struct SuiKeys {
 impl NodeConfig {
     pub(super) fn read(path: &Path) -> Result<Self> {
         let unusable = |cause: String| {
-            CliError::new("config", cause).context(format_args!(
-                "cannot use the node's configuration {}",
-                path.display()
-            ))
+            let context = format!("cannot use the node's configuration {}", path.display());
+            (CliError::new("config", cause).context(context)).expecting(path, FileKind::NodeConfig)
         };
-        let mut bytes = Vec::new();
-        let owner = File::open(path)
-            .and_then(|file| {
-                (&file).take(MAX_LEN + 1).read_to_end(&mut bytes)?;
-                Ok(file.metadata()?.uid())
-            })
-            .map_err(|error| {
-                unusable(error.to_string()).advise("run this as the node's user, or name the node's walrus-node.yaml with --config")
-            })?;
-        if bytes.len() as u64 > MAX_LEN {
-            return Err(unusable("it exceeds the limit of 1 MiB".to_owned()));
+        let file = File::open(path).map_err(|error| {
+            unusable(error.to_string()).advise(
+                "run this as the node's user, or pass the node's walrus-node.yaml with --config",
+            )
+        })?;
+        let bytes = read_limited(&file, MAX_LEN, FileKind::NodeConfig)
+            .map_err(|error| unusable(error.to_string()))?;
+        if bytes.iter().filter(|byte| b"[{".contains(byte)).count() > MAX_BRACKETS {
+            return Err(unusable(format!(
+                "it has more than {MAX_BRACKETS} opening brackets, the limit for a node's configuration"
+            )));
         }
         let keys: Keys = serde_yaml_ng::from_slice(&plain_text(&bytes)).map_err(|error| {
             let line = error.location().map_or(1, |location| location.line());
@@ -68,7 +69,7 @@ impl NodeConfig {
         let mut storage_path =
             storage_path.ok_or_else(|| unusable("it has no storage_path".to_owned()))?;
         if let Ok(below) = storage_path.strip_prefix("~") {
-            let home = home_of(owner).ok_or_else(|| {
+            let home = home_of(file.metadata().map_or(0, |it| it.uid())).ok_or_else(|| {
                 unusable("storage_path begins with ~, and the home directory of the node's user is unknown: write the full path".to_owned())
             })?;
             storage_path = home.join(below);
@@ -94,13 +95,5 @@ fn home_of(owner: u32) -> Option<PathBuf> {
     if owner == 0 || !rustix::process::geteuid().is_root() {
         return std::env::home_dir();
     }
-    fs::read_to_string("/etc/passwd")
-        .ok()?
-        .lines()
-        .find_map(|line| {
-            let mut columns = line.split(':');
-            (columns.nth(2)?.parse() == Ok(owner))
-                .then(|| columns.nth(2))?
-                .map(PathBuf::from)
-        })
+    passwd_field(owner, 5).map(PathBuf::from)
 }

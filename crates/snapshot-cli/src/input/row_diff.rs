@@ -47,25 +47,71 @@ pub(crate) struct CauseReport {
     pub(crate) text: String,
 }
 
+/// What is known about other nodes. It decides the advice if two inputs cannot show which of them is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Others {
+    Unknown,
+    /// More than two nodes were compared, and no group has the majority.
+    Split,
+    Majority(Side),
+    /// The format versions differ, so the majority does not decide about the marks.
+    MajorityOfTables(Side),
+    /// `status` gives its own advice. Side B is correct if it is `certified`.
+    Status {
+        certified: bool,
+    },
+}
+
 impl ComparedRows {
-    /// Describes the causes. `majority` is the side that most nodes agree with, if that is known.
-    pub(crate) fn causes(&self, names: &Sides<&str>, majority: Option<Side>) -> Causes {
+    /// Describes the likely causes, with advice.
+    pub(crate) fn causes(&self, names: &Sides<&str>, others: Others) -> Causes {
         let reading = self.differences.reading();
+        let (majority, advice) = match others {
+            Others::Unknown => (
+                None,
+                "; compare with a third node to find out which side is correct".to_owned(),
+            ),
+            Others::Split => (
+                None,
+                "; there is no majority, so compare with more nodes".to_owned(),
+            ),
+            Others::Majority(side) => (
+                Some(side),
+                format!(
+                    "; the majority agrees with {}, so replace the tables of {}",
+                    names[side],
+                    names[side.other()]
+                ),
+            ),
+            Others::MajorityOfTables(side) => (
+                None,
+                format!("; the majority has the three tables of {}", names[side]),
+            ),
+            Others::Status { certified } => (certified.then_some(Side::B), String::new()),
+        };
         let describe = |cause: Cause| {
             let cause = majority.into_iter().fold(cause, Cause::with_majority);
-            let outdated = match cause {
-                Cause::CollectionDisabled { side, .. } => {
-                    Some(names[side]).zip(self.outdated[side])
+            let text = match cause {
+                Cause::CollectionDisabled { side, .. } if self.outdated[side].is_some() => {
+                    let (name, last) = (names[side], self.outdated[side].unwrap_or_default());
+                    let advice = match others {
+                        Others::Status { .. } => "its node has missed the events since then",
+                        _ => {
+                            "compare it with a snapshot of its own epoch, which --epoch sets for a database"
+                        }
+                    };
+                    format!(
+                        "no row of {name} was registered after epoch {last}, so its rows are from epoch {last} or {}, and some \
+                         have ended since: {advice}",
+                        last.0 + 1
+                    )
                 }
-                _ => None,
-            };
-            let text = match outdated {
-                Some((name, last)) => format!(
-                    "no row of {name} was registered after epoch {last}, so it is of epoch {last} or {}, and has rows that \
-                     ended since: compare it with a snapshot of its own epoch, which --epoch sets for a database",
-                    last.0 + 1
-                ),
-                None => cause.named(names).to_string(),
+                Cause::Damaged { .. }
+                | Cause::MarksOnOneSide { .. }
+                | Cause::FirstMarkMissed { side: None, .. } => {
+                    format!("{}{advice}", cause.named(names))
+                }
+                _ => cause.named(names).to_string(),
             };
             CauseReport { cause, text }
         };
@@ -148,7 +194,7 @@ pub(crate) fn diff_rows(
     )
     .map_err(|error| {
         CliError::new("limit", error).context(
-            "cannot begin 2 threads: raise the limit on processes (`ulimit -u`, TasksMax of a service, or pids.max of \
+            "cannot spawn 2 threads: raise the limit on processes (`ulimit -u`, TasksMax of a service, or pids.max of \
              a container)",
         )
     })?;

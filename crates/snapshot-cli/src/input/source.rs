@@ -15,6 +15,7 @@ use snapshot_file::{ReadError, SnapshotSummary, VerifyError};
 use snapshot_format::{Framing, Header, Versioned};
 
 use crate::error::{CliError, Result};
+use crate::file_kind::WrongKind;
 use crate::hint::advice_on_reading;
 use crate::output::{Escaped, Output, one_line};
 
@@ -64,6 +65,25 @@ impl Source {
         Ok(())
     }
 
+    /// The sources that count as nodes: a file or directory with several names counts once, with a warning.
+    pub(crate) fn distinct(sources: &[Self], out: &mut Output) -> Vec<Self> {
+        let mut distinct: Vec<Self> = Vec::new();
+        for source in sources {
+            match distinct
+                .iter()
+                .find(|it| is_same_file(it.path(), source.path()))
+            {
+                Some(first) => out.warn(format_args!(
+                    "{} is the same file as {}, so it counts as one node",
+                    Escaped(source.name()),
+                    Escaped(first.name())
+                )),
+                None => distinct.push(source.clone()),
+            }
+        }
+        distinct
+    }
+
     /// Whether the source can be read only once.
     pub(crate) const fn is_stream(&self) -> bool {
         matches!(self, Self::Stdin | Self::Special(_))
@@ -96,11 +116,16 @@ impl Source {
     /// The error of bytes that cannot be read, or are not sound.
     pub(crate) fn unreadable(&self, source: ReadError) -> CliError {
         match self {
-            Self::Stdin => CliError {
-                is_unsound: source.is_verdict(),
-                advice: advice_on_reading(&source),
-                ..CliError::new("snapshot", source).context("standard input")
-            },
+            Self::Stdin => {
+                let name = Path::new("standard input");
+                let wrong = WrongKind::of_read(name, &source);
+                CliError {
+                    is_unsound: source.is_verdict(),
+                    advice: advice_on_reading(name, &source),
+                    ..CliError::new("snapshot", source).context(name.display())
+                }
+                .or_wrong_kind(wrong)
+            }
             _ => VerifyError::reading(self.path())(source).into(),
         }
     }
@@ -108,7 +133,7 @@ impl Source {
     /// The error of an input that is read twice, and was not the same each time.
     pub(crate) fn changed(&self, what: impl Display) -> CliError {
         let name = self.name();
-        let remedy = "run again when nothing writes to it";
+        let remedy = "run again when no process is writing to it";
         let message = format!("{name} changed while it was read ({what}): {remedy}");
         CliError::new("snapshot", message)
     }

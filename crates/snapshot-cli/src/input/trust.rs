@@ -2,9 +2,9 @@
 //!
 //! `snapshot-trust` decides what signatures prove. Only committees that the command line names are trusted.
 
+use std::any::TypeId;
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::slice;
 
@@ -20,6 +20,7 @@ use snapshot_trust::{
 
 use crate::decimal;
 use crate::error::{Cause, CliError, Exit, Result};
+use crate::file_kind::{FileKind, read_limited};
 use crate::input::{
     LIST_DIGEST, Proof, Summary, list_for_snapshot, mismatch, shards, snapshot_for_list,
 };
@@ -348,7 +349,7 @@ pub(crate) fn judge_list(
     judge_files(paths, committee, threshold, parse, judge_invalid_blobs)
 }
 
-fn judge_files<C, T>(
+fn judge_files<C: 'static, T>(
     paths: &[PathBuf],
     committee: &Path,
     threshold: Option<u16>,
@@ -452,7 +453,7 @@ impl Signers<'_> {
 }
 
 pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
-    let document = read_document(path)?;
+    let document = read_document(path, FileKind::Committee)?;
     Committee::from_json(&document).map_err(|error| {
         // The network and epoch do not matter here: the question is whether Walrus's client printed the document.
         match Committee::from_walrus_info(&document, Network::MAINNET, Epoch(0)) {
@@ -461,7 +462,7 @@ pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
                 "`walrus info committee --json` does not say of which network and epoch it is: add them with the command \
                  that docs/trust.md has under \"Committee\"",
             ),
-            Err(_) => unusable(path, error),
+            Err(_) => unusable(path, error).expecting(path, FileKind::Committee),
         }
     })
 }
@@ -492,20 +493,23 @@ pub(crate) fn is_about_list(path: &Path) -> bool {
     read_certificate(path, InvalidBlobsCertificate::from_json).is_ok()
 }
 
-fn read_certificate<C>(path: &Path, parse: fn(&[u8]) -> Result<C, CertificateError>) -> Result<C> {
-    parse(&read_document(path)?).map_err(|error| unusable(path, error))
+fn read_certificate<C: 'static>(
+    path: &Path,
+    parse: fn(&[u8]) -> Result<C, CertificateError>,
+) -> Result<C> {
+    let is_of_list = TypeId::of::<C>() == TypeId::of::<InvalidBlobsCertificate>();
+    let kind = if is_of_list {
+        FileKind::ListCertificate
+    } else {
+        FileKind::Certificate
+    };
+    parse(&read_document(path, kind)?).map_err(|error| unusable(path, error).expecting(path, kind))
 }
 
-fn read_document(path: &Path) -> Result<Vec<u8>> {
-    let mut document = Vec::new();
-    // One byte more than the limit, so that a document that is too long is detected.
+fn read_document(path: &Path, kind: FileKind) -> Result<Vec<u8>> {
     File::open(path)
-        .and_then(|file| {
-            file.take(MAX_DOCUMENT as u64 + 1)
-                .read_to_end(&mut document)
-        })
-        .map_err(|error| unusable(path, error))?;
-    Ok(document)
+        .and_then(|file| read_limited(file, MAX_DOCUMENT, kind))
+        .map_err(|error| unusable(path, error).expecting(path, kind))
 }
 
 pub(crate) fn unusable(path: &Path, cause: impl Into<Cause>) -> CliError {

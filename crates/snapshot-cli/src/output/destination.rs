@@ -287,7 +287,7 @@ impl Content {
     const fn what(self) -> &'static str {
         match self {
             Self::Snapshot => "a snapshot",
-            Self::Text | Self::Parquet => "a file of rows",
+            Self::Text | Self::Parquet => "an export of rows",
             Self::Page => "an HTML page",
             Self::Document => "a JSON document",
             Self::Metadata => "the metadata of a blob",
@@ -340,14 +340,9 @@ pub(crate) fn check_output(output: &Path, content: Content, inputs: &[Source]) -
     }
     content.require_extension(output)?;
     let kind = Kind::of(output).map_err(|error| match error {
-        // The file would be replaced under the name of its descriptor, and lost to the process that has it open.
-        PublishError::Descriptor { .. } => CliError::usage(format!(
-            "{shown} is an open file descriptor, which cannot be replaced: name the file itself, or redirect standard \
-             output and use --output -"
-        )),
-        PublishError::NotOpen { .. } => CliError::usage(format!(
-            "{shown}: this file descriptor is not open: name a file, or redirect standard output and use --output -"
-        )),
+        PublishError::Descriptor { .. } | PublishError::NotOpen { .. } => {
+            CliError::usage(format!("{error} and use --output -"))
+        }
         error => error.into(),
     })?;
     let to_stdout = kind == Kind::Stdout;

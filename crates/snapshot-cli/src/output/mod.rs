@@ -41,6 +41,8 @@ pub(crate) use self::report::{
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, Result};
 use crate::hint::CommandOptions;
+pub(crate) use crate::hint::quoted;
+use crate::interrupt::signal_behind;
 
 const ERROR: Style = AnsiColor::Red.on_default().bold();
 const WARNING: Style = AnsiColor::Yellow.on_default().bold();
@@ -117,6 +119,7 @@ impl Output {
     /// Records that an output is complete. If the result cannot be printed afterwards, the error says so.
     pub(crate) fn completed(&mut self, what: impl Display) {
         self.completed = Some(what.to_string());
+        self.if_interrupted("interrupted after the output was complete");
     }
 
     /// Prints the result of a command: as text, or with `--json` as one object that includes all warnings.
@@ -171,6 +174,12 @@ impl Output {
         self.warnings.push(message);
     }
 
+    /// Prints an error that does not decide the result as a warning, with its hint.
+    pub(crate) fn warn_with_hint(&mut self, message: &str, error: &CliError) {
+        let hint = self.options.hint(&error.advice);
+        self.warn(hint.map_or_else(|| message.to_owned(), |hint| format!("{message}; {hint}")));
+    }
+
     /// Prints a note that helps to interpret the result, unless `--quiet` or `--json` is given.
     pub(crate) fn note(&self, message: impl Display) {
         if !self.quiet && !self.is_json {
@@ -179,7 +188,10 @@ impl Output {
     }
 
     pub(crate) fn error(&self, error: &CliError) {
-        self.failure(error, error.exit as i32);
+        // A cancelled job is reported once, by `interrupted`.
+        if signal_behind(error).is_none() {
+            self.failure(error, error.exit as i32);
+        }
     }
 
     /// Prints why one of several inputs or outputs failed, and returns that on one line.
@@ -213,12 +225,23 @@ impl Output {
         last.map_or(Ok(()), Err)
     }
 
-    pub(crate) fn interrupted(&self, signal: i32) {
-        let message = self.interrupted.as_deref().unwrap_or(
-            "interrupted: unfinished output was removed, and existing files are unchanged",
-        );
-        // A shell reports the same code for a process that a signal ended.
+    /// Reports that `signal` ends the command. If it `succeeded`, the signal came too late to cancel it.
+    pub(crate) fn interrupted(&self, signal: i32, succeeded: bool) {
+        let message = match &self.interrupted {
+            _ if succeeded => "interrupted after the output was complete",
+            Some(message) => message,
+            None => "interrupted: unfinished output was removed, and existing files are unchanged",
+        };
         self.failure(&CliError::new("interrupted", message), 128 + signal);
+    }
+
+    /// Reports that `signal` ends a command that is blocked.
+    pub(crate) fn timed_out(&self, signal: i32) {
+        let message =
+            "interrupted in a step that cannot be cancelled, so temporary files may remain";
+        let error = CliError::new("interrupted", message)
+            .advise("it is safe to run the same command again");
+        self.failure(&error, 128 + signal);
     }
 
     fn failure(&self, error: &CliError, exit_code: i32) {
@@ -347,18 +370,9 @@ pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>, separator: &
     texts.join(separator)
 }
 
-/// A path, quoted for a shell if necessary, and never taken for an option.
-pub(crate) fn quoted(path: &str) -> String {
-    if path.starts_with('-') && path != "-" {
-        return quoted(&format!("./{path}"));
-    }
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@,%".contains(c);
-    if !path.is_empty() && path.chars().all(plain) {
-        path.to_owned()
-    } else {
-        let path = Escaped(path).to_string();
-        format!("'{}'", path.replace('\'', r"'\''"))
-    }
+/// A number with its noun, such as `1 row` or `2 rows`.
+pub(crate) fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::input::{Proof, Summary};
-use crate::output::Escaped;
+use crate::output::{Escaped, counted};
 use indicatif::HumanCount;
 use serde::Serialize;
 use snapshot_format::{
@@ -74,7 +74,7 @@ impl SnapshotReport {
     /// The digests, joined by `separator`. The first is the one to compare with other nodes.
     fn digests(&self, separator: &str) -> String {
         let (digest, framing) = (self.digest, self.framing);
-        let mut covered = format!("epoch {}, {} rows", self.epoch, self.rows);
+        let mut covered = format!("epoch {}, {}", self.epoch, counted(self.rows, "row"));
         if self.version != FormatVersion::V1 {
             covered.push_str(&format!(", format version {}", self.version));
         }
@@ -111,7 +111,10 @@ impl SnapshotReport {
     }
 
     pub(crate) fn rows_by_table(&self) -> String {
-        let line = |(table, count)| format!("  {table:27} {count:>12} rows\n");
+        let line = |(table, count)| {
+            let noun = if count == 1 { "row" } else { "rows" };
+            format!("  {table:27} {count:>12} {noun}\n")
+        };
         self.counts.named().map(line).collect()
     }
 }

@@ -174,7 +174,7 @@ fn what_cannot_be_used_is_refused_and_the_rest_compared() {
         [b"{", &[b' '; 70_000][..]].concat(),
     )
     .expect("write");
-    compare_in(dir.path(), &["x.json", "s.bin"]).refused(3, &["more than 65536 bytes"]);
+    compare_in(dir.path(), &["x.json", "s.bin"]).refused(3, &["larger than 64 KiB"]);
     let json = compare_in(dir.path(), &["x.json", "bad.bin", "s.bin", "--json"])
         .exits(3)
         .json();

@@ -27,11 +27,8 @@ fn damage_is_named_with_its_section_and_offset() {
         bytes
     };
     let cases: [(Vec<u8>, &[&str]); 12] = [
-        (Vec::new(), &["ends early", "byte 0"]),
-        (
-            b"not a snapshot at all".to_vec(),
-            &["not a blob info snapshot", "magic"],
-        ),
+        (Vec::new(), &["is empty, not a snapshot"]),
+        (with(&sealed, 0, 0), &["not a blob info snapshot", "magic"]),
         (with(&sealed, 7, 3), &["unknown format version 3", "newer"]),
         (with(&counted, 7, 3), &["unknown format version 3"]),
         // The other framing's length of the header.
@@ -139,7 +136,7 @@ fn errors_are_json_lines_if_asked_for() {
             "{json}"
         );
         assert!(
-            error["causes"].is_array() && error["hint"].is_null(),
+            error["causes"].is_array() && error["hint"].is_string(),
             "{json}"
         );
     }

@@ -109,7 +109,8 @@ fn the_blob_id_is_shown_on_request() {
 
 #[test]
 fn what_is_no_snapshot_is_not_shown() {
-    let outcome = inspect(&["info.txt"]).refused(3, &["info.txt", "magic"]);
+    let outcome =
+        inspect(&["info.txt"]).refused(3, &["info.txt", "is a text file, not a snapshot"]);
     assert_eq!(outcome.text(), "");
     inspect(&["nothing"]).refused(3, &["nothing", "No such file"]);
 }

@@ -58,7 +58,7 @@ fn a_list_is_told_from_a_snapshot_by_its_first_bytes() {
         "dump list",
         "convert list -o x.bin --without-digest",
     ] {
-        command(dir, line).refused(3, &["this is a list of invalid blobs"]);
+        command(dir, line).refused(3, &["list is a list of invalid blobs, not a snapshot"]);
     }
 }
 
@@ -143,7 +143,7 @@ fn a_quorum_certifies_a_list_and_neither_kind_passes_for_the_other() {
     // Signatures of both kinds do not add up.
     for files in ["a0.json l1.json", "l0.json a1.json"] {
         let line = format!("certify {files} --committee committee.json -o no.json");
-        command(dir, &line).refused(3, &["cannot use"]);
+        command(dir, &line).refused(3, &[", not a certificate of"]);
     }
     assert!(!dir.join("no.json").exists());
 }

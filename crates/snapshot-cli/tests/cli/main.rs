@@ -26,6 +26,7 @@ mod outlets;
 mod publish;
 mod replace;
 mod report;
+mod same_node;
 #[cfg(feature = "transport")]
 #[allow(dead_code, reason = "the tests of the library use all of it")]
 #[path = "../../../snapshot-transport/tests/it/server.rs"]

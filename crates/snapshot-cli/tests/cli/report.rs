@@ -210,9 +210,12 @@ fn many_rows_are_cut_off_with_the_command_for_the_rest() {
 fn nobody_is_called_wrong_without_a_majority() {
     let dir = with_fixture();
     fs::write(dir.path().join("less.bin"), variant(11, Some(100))).expect("written");
+    for (name, copy) in [("sealed.bin", "sealed.2"), ("less.bin", "less.2")] {
+        fs::copy(dir.path().join(name), dir.path().join(copy)).expect("copied");
+    }
     for args in [
         &["sealed.bin", "less.bin"][..],
-        &["sealed.bin", "less.bin", "less.bin", "sealed.bin"],
+        &["sealed.bin", "less.bin", "less.2", "sealed.2"],
     ] {
         let text = report(dir.path(), &[args, &["--force"]].concat())
             .exits(1)
@@ -308,7 +311,8 @@ fn what_cannot_happen_between_epochs_is_a_problem() {
 fn an_input_that_cannot_be_read_is_on_the_page_and_names_are_escaped() {
     let dir = with_fixture();
     fs::write(dir.path().join("<b>&.bin"), b"no snapshot").expect("written");
-    let args = ["sealed.bin", "<b>&.bin", "sealed.bin"];
+    fs::copy(fixture("sealed.bin"), dir.path().join("copy.bin")).expect("copied");
+    let args = ["sealed.bin", "<b>&.bin", "copy.bin"];
     report(dir.path(), &args).refused_late(3, "<b>&.bin");
     let page = page(dir.path());
     well_formed(&page);
@@ -318,7 +322,7 @@ fn an_input_that_cannot_be_read_is_on_the_page_and_names_are_escaped() {
     );
     // The others are compared all the same.
     assert!(
-        page.matches("sealed.bin and sealed.bin have the same rows")
+        page.matches("sealed.bin and copy.bin have the same rows")
             .count()
             == 1,
         "not compared"

@@ -69,7 +69,7 @@ fn json_has_an_object_for_each_file() {
     assert!(
         files[1]["problems"][0]
             .as_str()
-            .is_some_and(|it| it.contains("magic")),
+            .is_some_and(|it| it.contains("is a text file, not a snapshot")),
         "{json}"
     );
     assert_eq!(files[2]["sound"], serde_json::Value::Null);
@@ -180,5 +180,5 @@ fn a_chunk_is_no_whole_snapshot() {
 fn a_directory_is_no_file() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
-    verify(&[db.to_str().expect("UTF-8")]).refused(3, &["is a directory", "digest"]);
+    verify(&[db.to_str().expect("UTF-8")]).refused(3, &["is a database directory", "digest"]);
 }

@@ -129,7 +129,7 @@ fn damage_is_named_and_never_a_shorter_snapshot() {
         &compressed(&fixture_bytes("counted.bin")[..5000]),
         &["ends early"],
     );
-    refused(&compressed(b"hello, world"), &["magic"]);
+    refused(&compressed(b"hello, world"), &["is a text file"]);
     let outcome = run_with_input(blob_snapshot().args(["verify", "-"]), whole[..900].to_vec());
     outcome.refused(1, &["standard input", "truncated"]);
 }

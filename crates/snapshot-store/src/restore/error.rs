@@ -169,8 +169,7 @@ obstacles! {
     Temporary: "is in the temporary directory of a restore, which is removed: move it away",
     NoParent: "is not a directory: create it first, or check the path",
     NoPermission: "may not be written to by this user: run as the user that the node runs as",
-    ReadOnly: "is on a file system that is mounted read-only: see why (`dmesg`), and remount it \
-        (`mount -o remount,rw /mount/point`; `df` shows the mount point)",
+    ReadOnly: "is on a file system that is mounted read-only",
     Dangling: "is a link that leads nowhere: mount the disk that it leads to, or remove the link",
     IsDatabase: "is a database, and no other belongs inside of it: choose a path outside of it",
     Exists: "already holds a database: name a directory without one",

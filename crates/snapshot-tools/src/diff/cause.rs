@@ -690,8 +690,7 @@ impl fmt::Display for Named<'_> {
                 key,
                 rows: all,
             } => format!(
-                "no event can explain the difference in {rows} (first: {key} in {table}): {}; compare with a third node \
-                 to find out which side is correct",
+                "no event can explain the difference in {rows} (first: {key} in {table}): {}",
                 if one_bit == all {
                     "a single bit is flipped, which suggests faulty memory or a faulty disk"
                 } else {
@@ -723,9 +722,8 @@ impl fmt::Display for Named<'_> {
                 epoch.map_or_else(String::new, |epoch| format!(" of epoch {epoch} or earlier"))
             ),
             Cause::MarksOnOneSide { epoch, .. } => format!(
-                "only {this} has {marks} of epoch {epoch} or earlier: compare with a third node. If that node agrees with \
-                 {other}, {this} was restored with a wrong list of invalid blobs; otherwise {other} started with \
-                 incomplete history, or was restored without all marks. Replace the tables of the node that differs"
+                "only {this} has {marks} of epoch {epoch} or earlier: either {this} was restored with a wrong list of \
+                 invalid blobs, or {other} started with incomplete history or was restored without all marks"
             ),
             Cause::WrongMarks { .. } => format!(
                 "{this} has {marks} that the majority does not have: its node was restored with a wrong list of invalid \
@@ -737,8 +735,7 @@ impl fmt::Display for Named<'_> {
             ),
             Cause::FirstMarkMissed { side: None, .. } => format!(
                 "{a} and {b} differ in {marks}, and the order of the events is unknown: one node missed the first event \
-                 that declared the blob invalid, or its data is corrupt; compare with a third node, and replace the \
-                 tables of the node that differs"
+                 that declared the blob invalid, or its data is corrupt"
             ),
         };
         f.write_str(&text)

@@ -14,7 +14,7 @@ use snapshot_tools::table::Tables;
 
 use crate::cmd::diff::RowReport;
 use crate::error::Result;
-use crate::input::{CauseReport, Causes};
+use crate::input::{CauseReport, Causes, Others};
 use crate::output::{SnapshotReport, UnreadableInput, joined};
 
 const MAX_LISTED: u64 = 20;
@@ -105,21 +105,20 @@ impl SuspiciousRows {
 }
 
 impl Findings {
-    /// Compares related inputs, and determines the verdict. `compare` compares two inputs row by row, given
-    /// the side that the majority agrees with.
+    /// Compares related inputs, and determines the verdict. `compare` compares two inputs row by row.
     pub(super) fn new(
         inputs: Vec<InputFindings>,
         unusable: Vec<UnreadableInput>,
-        mut compare: impl FnMut(Sides<usize>, Option<Side>, &[InputFindings]) -> Result<PairComparison>,
+        mut compare: impl FnMut(Sides<usize>, Others, &[InputFindings]) -> Result<PairComparison>,
     ) -> Result<Self> {
         let overview = |index: &usize| &inputs[*index].overview.base;
         // A chunk has only a part of the rows, so it is not compared row by row.
         let is_whole = |index| overview(&index).header.chunk().is_whole();
-        let mut compare_all = |pairs: Vec<Sides<usize>>, majority| -> Result<Vec<_>, _> {
+        let mut compare_all = |pairs: Vec<Sides<usize>>, others| -> Result<Vec<_>, _> {
             let whole = pairs
                 .into_iter()
                 .filter(|of| is_whole(of.a) && is_whole(of.b));
-            whole.map(|pair| compare(pair, majority, &inputs)).collect()
+            whole.map(|pair| compare(pair, others, &inputs)).collect()
         };
         let (mut comparisons, mut one_per_epoch) = (Vec::new(), Vec::new());
         let mut epochs = by_epoch(0..inputs.len(), |index| overview(index).epoch());
@@ -152,9 +151,16 @@ impl Findings {
                     a: first(0),
                     b: first(b),
                 });
-                let majority =
-                    (compared.majority && compared.versions.is_none()).then_some(Side::A);
-                compared.differences = compare_all(pairs.collect(), majority)?;
+                let others = if compared.majority && compared.versions.is_some() {
+                    Others::MajorityOfTables(Side::A)
+                } else if compared.majority {
+                    Others::Majority(Side::A)
+                } else if compared.members.len() > 2 {
+                    Others::Split
+                } else {
+                    Others::Unknown
+                };
+                compared.differences = compare_all(pairs.collect(), others)?;
                 comparisons.push(compared);
             }
         }
@@ -162,7 +168,7 @@ impl Findings {
             a: pair[0],
             b: pair[1],
         });
-        let steps = compare_all(successive.collect(), None)?;
+        let steps = compare_all(successive.collect(), Others::Unknown)?;
         let mut findings = Self {
             verdict: Level::Bad,
             comparisons,

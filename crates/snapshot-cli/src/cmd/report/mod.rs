@@ -16,15 +16,15 @@ use snapshot_file::publish::{Destination as Kind, PublishError, Replace};
 use snapshot_format::FormatVersion;
 use snapshot_tools::overview::Collector;
 use snapshot_tools::overview::checks::{Level, checks_versioned};
-use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::side::Sides;
 use snapshot_trust::ShardCount;
 
 use self::findings::{Findings, InputFindings, PairComparison, SuspiciousRows};
 use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
-    DiffEvent, Input, InputsArgs, Source, blob_id, diff_rows, not_comparable, note_unproven,
-    open_each, shards,
+    DiffEvent, Input, InputsArgs, Others, Source, blob_id, diff_rows, not_comparable,
+    note_unproven, open_each, shards,
 };
 use crate::output::{
     Content, Destination, Escaped, ForceArg, Output, SnapshotReport, UnreadableInput,
@@ -32,14 +32,14 @@ use crate::output::{
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch are compared: ",
-    "who differs, which rows, and the likely cause. Inputs of several epochs are checked for changes that ",
-    "cannot have happened in between. The exit code is 1 if a problem is found. Inputs that cannot be read ",
+    "the page shows which nodes and rows differ, and the likely cause. Inputs of different epochs are checked for ",
+    "impossible changes. The exit code is 1 if a problem is found. Inputs that cannot be read ",
     "are listed on the page, and the others are compared. If the format versions differ, the page has a warning, and ",
     "the three tables decide which inputs agree.\n",
     "\n",
-    "The page has the Walrus blob ID of each file. Computing it takes temporary files of half the size of a snapshot, ",
-    "and of one and a half times the size if it is compressed or a stream, in TMPDIR or /tmp. ",
-    "Without that space the page lacks the ID, and the exit code is 3.\n",
+    "The page has the Walrus blob ID of each file. Computing it needs temporary space in TMPDIR or /tmp: ",
+    "50% of the snapshot's size, or 150% if the input is compressed or a stream. ",
+    "Without that space the ID is missing from the page, and the exit code is 3.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot report snapshot_epoch_11.bin --output report.html\n",
@@ -54,7 +54,7 @@ pub(crate) struct ReportArgs {
     output: Destination,
     #[command(flatten)]
     force: ForceArg,
-    /// Number of shards that blob IDs are for
+    /// Number of shards to compute blob IDs for
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards())]
     n_shards: ShardCount,
     #[command(flatten)]
@@ -110,6 +110,7 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         let path = args.output.path.clone();
         return Err(PublishError::Exists { path }.into());
     }
+    let sources = &Source::distinct(sources, out);
     let (mut inputs, mut found, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
     let inspected = open_each(
         sources,
@@ -133,8 +134,8 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
     if found.is_empty() {
         return Ok(());
     }
-    let findings = Findings::new(found, unusable, |pair, majority, found| {
-        compare(&mut inputs, pair, majority, found, out)
+    let findings = Findings::new(found, unusable, |pair, others, found| {
+        compare(&mut inputs, pair, others, found, out)
     })?;
     let made = now();
     let page = page::render(&findings, made);
@@ -185,7 +186,7 @@ fn inspect(
 fn compare(
     inputs: &mut [Input],
     pair: Sides<usize>,
-    majority: Option<Side>,
+    others: Others,
     found: &[InputFindings],
     out: &Output,
 ) -> Result<PairComparison> {
@@ -217,7 +218,7 @@ fn compare(
         of: pair,
         differences: compared.differences.differences(),
         tables: compared.differences.tables(),
-        causes: compared.causes(&names, majority),
+        causes: compared.causes(&names, others),
         suspicious,
     })
 }

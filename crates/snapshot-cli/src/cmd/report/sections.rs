@@ -196,7 +196,11 @@ fn key_cells(overview: &VersionedOverview, table: AnyTable, color: &'static str)
     let cell = |(byte, rows): (u8, u64)| Cell {
         class: if rows == 0 { "none" } else { color },
         strength: 0.15 + 0.85 * rows as f64 / most as f64,
-        title: format!("{byte:02x}: {} rows", grouped(rows)),
+        title: format!(
+            "{byte:02x}: {} row{}",
+            grouped(rows),
+            if rows == 1 { "" } else { "s" }
+        ),
     };
     let ranges = ranges.iter().map(|(byte, range)| (byte, range.rows));
     ranges.map(cell).collect()
@@ -205,7 +209,7 @@ fn key_cells(overview: &VersionedOverview, table: AnyTable, color: &'static str)
 fn header(input: &InputFindings) -> Markup {
     let report = &input.snapshot;
     let checksum = match (report.framing, input.kind) {
-        (Framing::Counted, "file" | "stdin") => ", without a checksum of its own",
+        (Framing::Counted, "file" | "stdin") => ", without a checksum",
         _ => "",
     };
     let framing = format!("{}, version {}{checksum}", report.framing, report.version);

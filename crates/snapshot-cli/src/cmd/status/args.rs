@@ -1,6 +1,8 @@
 //! The options and help of `status`.
 
 use std::env;
+use std::fs::DirBuilder;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
@@ -10,8 +12,8 @@ use crate::error::{CliError, Result};
 use crate::input::{ChainArgs, location};
 
 pub(crate) const HELP: &str = "\
-The node can keep running: its directories are only read. The chain decides if it has certified the epoch; otherwise \
-the peers and the reference do. If the snapshot differs, the other snapshot is downloaded and verified, and the first \
+The node can keep running: its directories are only read. The snapshot is compared with the certified snapshot on chain, or, \
+if the epoch is not certified, with the peers and the reference file. If the snapshot differs, the other snapshot is downloaded and verified, and the first \
 rows, the likely cause and the repair command are printed.
 
 Examples:
@@ -39,13 +41,13 @@ pub(crate) struct StatusArgs {
     /// File with an epoch and other nodes' digests or blob IDs on each line, at most 16 MiB
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(super) reference: Option<PathBuf>,
-    /// Mirror to download the other snapshot from, besides the peers; can be repeated [default: the network's public aggregator]
+    /// Mirror to download the other snapshot from, in addition to the peers; can be repeated [default: the network's public aggregator]
     #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url)]
     pub(super) from: Vec<Location>,
     /// Do not download the other snapshot
     #[arg(long)]
     pub(super) no_diff: bool,
-    /// Directory for the node's IDs of recent epochs and the download [default: $STATE_DIRECTORY, or ~/.local/state/blob-snapshot]
+    /// Directory for the node's IDs of recent epochs and the download [default: $STATE_DIRECTORY, ~/.local/state/blob-snapshot, or /var/tmp/blob-snapshot-<UID>]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(super) state: Option<PathBuf>,
     /// Write metrics to this file, for node_exporter's textfile collector
@@ -71,11 +73,31 @@ impl StatusArgs {
 
     pub(super) fn state_dir(&self) -> Result<PathBuf> {
         let variable = |name| env::split_paths(&env::var_os(name)?).find(|it| it.is_absolute());
-        let user =
-            variable("XDG_STATE_HOME").or_else(|| Some(env::home_dir()?.join(".local/state")));
-        (self.state.clone())
-            .or_else(|| variable("STATE_DIRECTORY"))
-            .or_else(|| Some(user?.join("blob-snapshot")))
-            .ok_or_else(|| CliError::usage("this user has no home directory: add --state"))
+        if let Some(dir) = self.state.clone().or_else(|| variable("STATE_DIRECTORY")) {
+            return Ok(dir);
+        }
+        let base = variable("XDG_STATE_HOME").or_else(|| {
+            Some(
+                env::home_dir()
+                    .filter(|it| it.is_dir())?
+                    .join(".local/state"),
+            )
+        });
+        base.map_or_else(homeless_state_dir, |base| Ok(base.join("blob-snapshot")))
+    }
+}
+
+/// The state directory of a user without a home directory, such as the node's user in the official installation.
+fn homeless_state_dir() -> Result<PathBuf> {
+    let user = rustix::process::geteuid().as_raw();
+    let dir = PathBuf::from(format!("/var/tmp/blob-snapshot-{user}"));
+    let _ = DirBuilder::new().mode(0o700).create(&dir);
+    // Any user can create a file with this name.
+    match dir.symlink_metadata() {
+        Ok(found) if !found.is_dir() || found.uid() != user => Err(CliError::usage(format!(
+            "this user has no home directory, and {} is not a directory of this user: add --state",
+            dir.display()
+        ))),
+        _ => Ok(dir),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use snapshot_file::publish::Replace;
 use snapshot_format::{BlobId, Epoch};
-use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::side::Sides;
 use snapshot_transport::{Chain, FetchOptions, Location, Proof, fetch};
 
 use super::args::{SNAPSHOTS, StatusArgs};
@@ -16,7 +16,7 @@ use super::record::{self, Diff, Record};
 use super::report::Report;
 use crate::cmd::diff::{RowReport, differences};
 use crate::error::{CliError, Result};
-use crate::input::{DiffEvent, HEADER_VARIABLE, Input, diff_rows};
+use crate::input::{DiffEvent, HEADER_VARIABLE, Input, Others, diff_rows};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Output, one_line, quoted};
 
@@ -29,11 +29,11 @@ const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const OTHER_VERSION: &str = "the three tables are equal, and the format versions are not: upgrade the node with \
                              version 1, or check the activation epochs; no repair is needed";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
-const REPAIR_IF_ROWS: &str = "the rows were not compared; unless only the format version differs, repair the node and keep its slivers:";
+const REPAIR_IF_ROWS: &str = "the rows were not compared; unless only the format version differs, run these commands to repair the node and keep its slivers:";
 const REPAIR_IF_WRONG: &str =
     "no certified snapshot is known, so ask more operators; if this node is the wrong one, run:";
 const DIGEST_ONLY: &str = "a digest does not show whether the rows or the format versions differ: see \
-                           docs/operations.md, My digest differs";
+                           docs/divergence.md";
 
 pub(super) struct Explanation<'a> {
     pub(super) args: &'a StatusArgs,
@@ -87,8 +87,8 @@ impl Explanation<'_> {
                 let fetched =
                     (out.meter()).stages(|it| fetch(&options, &other, Replace::Allow, it, &|_| {}));
                 let fetched = fetched.map_err(|error| CliError::new("transport", error));
-                let majority = claim.source.is_none().then_some(Side::B);
-                match fetched.and_then(|_| diff(own, &other, blob_id, majority, out)) {
+                let certified = claim.source.is_none();
+                match fetched.and_then(|_| diff(own, &other, blob_id, certified, out)) {
                     Ok(diff) => record.diffs.push(diff),
                     Err(error) if signal_behind(&error).is_some() => return Err(error),
                     Err(error) => out.warn(format!("cannot compare rows: {}", one_line(&error))),
@@ -174,7 +174,7 @@ fn diff(
     own: &Path,
     other: &Path,
     blob_id: BlobId,
-    majority: Option<Side>,
+    certified: bool,
     out: &mut Output,
 ) -> Result<Diff> {
     let b = &mut Input::file(other);
@@ -200,9 +200,9 @@ fn diff(
         let line = format!("{table}: {a} only in A, {b} only in B, {differ} differ");
         lines.extend((it.differences() > 0).then_some(line));
     }
-    let found = compared.causes(&Sides { a: "A", b: "B" }, majority);
+    let found = compared.causes(&Sides { a: "A", b: "B" }, Others::Status { certified });
     lines.extend((found.causes.iter()).map(|it| format!("likely cause: {}", it.text)));
-    let unexplained = format!("no likely cause of {}", differences(found.unexplained));
+    let unexplained = format!("unexplained: {}", differences(found.unexplained));
     lines.extend((found.unexplained > 0).then_some(unexplained));
     Ok(Diff {
         blob_id,

@@ -53,7 +53,7 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
         } else if report.status == Status::Unchecked {
             out.error(&error.exiting(Exit::Unusable));
         } else {
-            out.warn(problem);
+            out.warn_with_hint(&problem, &error);
         }
     }
     let written = write_metrics(&args, &report, out);

@@ -1,13 +1,14 @@
 //! The node's snapshots and checkpoints, and the state that keeps their records after the node has removed them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io::{self, ErrorKind};
+use std::fs::{self, File};
+use std::io::{self, BufReader, ErrorKind, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
+use snapshot_file::filesystem::{create_dirs, require_writable_dir};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
@@ -17,12 +18,16 @@ use super::args::SNAPSHOTS;
 use super::record::Record;
 use super::sources::Sources;
 use crate::error::{CliError, Result};
+use crate::file_kind::FileKind;
+use crate::hint::chown;
 use crate::input::Source;
 use crate::output::{Destination, ForceArg, Output};
 
 /// The number of epochs whose records are kept. A certified snapshot is stored for 53.
 const KEPT_EPOCHS: u32 = 60;
 const STATE_FILE: &str = "status.json";
+/// The maximum size of the state file in bytes. One node needs less than 1 MiB.
+const MAX_STATE: u64 = 64 << 20;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Kept {
@@ -47,11 +52,11 @@ impl Node {
         let mut present = list(dir).map_err(|error| {
             let context = format!("cannot read the snapshots in {}", dir.display());
             let advice = if error.kind() == ErrorKind::NotFound {
-                "check the path and that the disk is mounted; on a new disk, run `blob-snapshot bootstrap --config FILE`"
+                "check the path and that the disk is mounted; for a new disk, see docs/recovery.md, \"A lost database\""
             } else {
-                "name blob_info_snapshots in the storage path, and run as the node's user"
+                "pass the directory blob_info_snapshots in the node's storage path, and run as the node's user"
             };
-            (CliError::new("snapshot", error).context(context)).advise(advice)
+            (CliError::new("snapshot", error).context(context)).advise(advice).expecting(dir, FileKind::Directory)
         })?;
         let last = sources.last_possible_epoch();
         if let Some(first) = present.keys().next().filter(|first| **first > last) {
@@ -142,12 +147,23 @@ impl Node {
 
     /// The path of a file in the state directory, which is created if necessary.
     pub(super) fn state_file(&self, name: &str) -> Result<PathBuf> {
-        let failed = |error| {
-            CliError::scratch("create the state directory", &self.state_dir, error)
-                .advise("name another one with --state")
-        };
-        fs::create_dir_all(&self.state_dir).map_err(failed)?;
-        Ok(self.state_dir.join(name))
+        let dir = &self.state_dir;
+        create_dirs(dir)
+            .and_then(|()| require_writable_dir(dir))
+            .map_err(|error| {
+                // The tool's own state directory holds nothing else, so its owner can be changed.
+                let is_ours =
+                    dir.ends_with("blob-snapshot") && dir.exists() || dir.join(STATE_FILE).exists();
+                let is_denied = error.kind() == ErrorKind::PermissionDenied;
+                let mut error = CliError::scratch("write to the state directory", dir, error);
+                if is_ours && is_denied {
+                    let dir = dir.canonicalize().unwrap_or_else(|_| dir.clone());
+                    error.advice = format!("give it to this user with {}", chown(&dir));
+                }
+                error.advice += "; --state selects another directory";
+                error
+            })?;
+        Ok(dir.join(name))
     }
 
     pub(super) fn save(self, out: &mut Output) -> Result<()> {
@@ -166,7 +182,11 @@ pub(super) fn write_atomically(path: PathBuf, text: &str, out: &mut Output) -> R
 
 /// The records of all nodes. A missing or corrupt file counts as empty.
 fn read_state(dir: &Path) -> BTreeMap<String, BTreeMap<Epoch, Kept>> {
-    serde_json::from_slice(&fs::read(dir.join(STATE_FILE)).unwrap_or_default()).unwrap_or_default()
+    let state = |file: File| serde_json::from_reader(BufReader::new(file.take(MAX_STATE))).ok();
+    File::open(dir.join(STATE_FILE))
+        .ok()
+        .and_then(state)
+        .unwrap_or_default()
 }
 
 fn stamp_of(path: &Path) -> Result<String> {
@@ -197,7 +217,7 @@ fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
         }
     }
     if found.is_empty() && is_too_high {
-        return Err(io::Error::other("this directory is above them"));
+        return Err(io::Error::other("they are in a subdirectory of it"));
     }
     Ok(found)
 }

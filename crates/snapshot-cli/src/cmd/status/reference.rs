@@ -1,7 +1,7 @@
 //! Reads the reference file (`docs/operations.md`, "The reference file"). A line that cannot be understood is an error.
 
 use std::fs::File;
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use snapshot_file::naming::ArtifactName;
@@ -11,10 +11,12 @@ use snapshot_trust::{ShardCount, plain_text};
 use super::claim::{Claim, Id};
 use crate::decimal;
 use crate::error::{CliError, Result};
+use crate::file_kind::{FileKind, WrongKind, read_limited};
+use crate::hint::advice_on_access;
 use crate::output::Escaped;
 
 /// The maximum size in bytes: enough for 100 nodes and 2,000 epochs.
-const MAX_SIZE: u64 = 16 << 20;
+const MAX_SIZE: usize = 16 << 20;
 /// The maximum number of invalid lines that are reported.
 const MAX_ERRORS: usize = 10;
 
@@ -28,7 +30,11 @@ pub(super) fn read(
     shards: ShardCount,
 ) -> Result<(Vec<Claim>, Vec<CliError>)> {
     let (mut claims, mut errors, mut column) = (Vec::new(), Vec::new(), None);
-    for (line, number) in text(path, setting)?.split(['\r', '\n']).zip(1_u32..) {
+    let bytes = bytes(path, setting)?;
+    // UTF-16 may have no byte order mark, and files that were concatenated have several.
+    let text =
+        String::from_utf8_lossy(&plain_text(&bytes)).replace(['\0', '\u{feff}', '\u{fffd}'], "");
+    for (line, number) in text.replace("\r\n", "\n").split(['\r', '\n']).zip(1_u32..) {
         let source = format!("{}, line {number}", Escaped(path.display()));
         let words = words(line);
         let ids = ids(&words, shards);
@@ -59,28 +65,35 @@ pub(super) fn read(
             errors.push(CliError::usage(message));
         }
     }
-    Ok((claims, errors))
+    // The lines of another kind of file are not quoted, because they can hold a secret key.
+    let wrong = WrongKind::new(path, FileKind::of_bytes(&bytes), FileKind::Reference);
+    match wrong.filter(|_| claims.is_empty()) {
+        Some(wrong) => Err(CliError::usage("").or_wrong_kind(Some(wrong))),
+        None => Ok((claims, errors)),
+    }
 }
 
-fn text(path: &Path, setting: &str) -> Result<String> {
-    let (name, mut bytes) = (path.display(), Vec::new());
-    let read = File::open(path).and_then(|file| file.take(MAX_SIZE + 1).read_to_end(&mut bytes));
-    let message = match read {
-        Ok(size) if size as u64 <= MAX_SIZE => {
-            // UTF-16 may have no byte order mark, and files that were concatenated have several.
-            let text = String::from_utf8_lossy(&plain_text(&bytes))
-                .replace(['\0', '\u{feff}', '\u{fffd}'], "");
-            return Ok(text.replace("\r\n", "\n"));
+fn bytes(path: &Path, setting: &str) -> Result<Vec<u8>> {
+    let read = File::open(path).and_then(|file| read_limited(file, MAX_SIZE, FileKind::Reference));
+    read.map_err(|error| {
+        let name = path.display();
+        let message = match error.kind() {
+            ErrorKind::NotFound | ErrorKind::IsADirectory => {
+                format!("there is no file {name}, so nothing is compared: check {setting}")
+            }
+            _ => format!("{name} cannot be read, so nothing is compared: {error}"),
+        };
+        let advice = match error.kind() {
+            ErrorKind::FileTooLarge => "remove old epochs from it".to_owned(),
+            kind => advice_on_access(path, kind),
+        };
+        let failure = CliError::new("trust", message).advise(advice);
+        if path.is_file() {
+            failure.expecting(path, FileKind::Reference)
+        } else {
+            failure
         }
-        Ok(_) => format!("{name} is larger than 16 MiB, so nothing is compared: remove old epochs"),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => {
-            format!("there is no file {name}, so nothing is compared: check {setting}")
-        }
-        Err(error) => format!(
-            "{name} cannot be read, so nothing is compared: let this user read it ({error})"
-        ),
-    };
-    Err(CliError::new("trust", message))
+    })
 }
 
 /// The words before a comment. `#N/A` and the other errors of spreadsheets do not start one.

@@ -211,7 +211,8 @@ impl Display for Report {
         if let Some(node) = self.node.as_ref().filter(|_| shown == self.epoch) {
             let id = own.map_or("unknown".to_owned(), |id| id.to_string());
             let (version, rows) = (node.version, grouped(node.rows));
-            writeln!(f, "blob ID {id}, format version {version}, {rows} rows")?;
+            let noun = if node.rows == 1 { "row" } else { "rows" };
+            writeln!(f, "blob ID {id}, format version {version}, {rows} {noun}")?;
         }
         if let Some((chain, vote)) = self.chain.as_ref().zip(self.vote()) {
             let (epoch, quorum, all) = (chain.epoch, vote.quorum, chain.n_shards);

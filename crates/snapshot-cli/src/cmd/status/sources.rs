@@ -1,5 +1,6 @@
 //! The snapshots that other nodes have, according to the chain, the peers' catalogs and the reference file.
 
+use snapshot_file::filesystem::is_same_file;
 use snapshot_format::Epoch;
 use snapshot_transport::{Chain, ChainState, Location, read_catalog};
 use snapshot_trust::ShardCount;
@@ -37,7 +38,19 @@ impl Sources {
             let id = Id::Blob(certified.blob_id, shards);
             all.claims.push(Claim::new(certified.epoch, id, None));
         }
-        for peer in &args.peer {
+        for (index, peer) in args.peer.iter().enumerate() {
+            let is_same = |other: &Location| match (peer, other) {
+                (Location::Directory(peer), Location::Directory(other)) => {
+                    is_same_file(peer, other)
+                }
+                _ => peer == other,
+            };
+            if args.peer.iter().take(index).any(is_same) {
+                out.warn(format_args!(
+                    "the peer {peer} is named twice, and counts as one node"
+                ));
+                continue;
+            }
             if let Err(cause) = all.read_peer(peer, out) {
                 let error = CliError::new("transport", cause);
                 all.minor_errors.push(error.context("cannot read a peer"));

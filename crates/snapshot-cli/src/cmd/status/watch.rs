@@ -101,6 +101,6 @@ fn digest_file(node: &Node, epoch: Epoch) -> Option<ContentDigest> {
 fn mismatch(name: impl Display, kind: &str, own: Option<String>, other: impl Display) -> CliError {
     let own = own.unwrap_or_default();
     CliError::unexpected(format!(
-        "{name} has the {kind} {own}, expected {other}: docs/operations.md, My digest differs"
+        "{name} has the {kind} {own}, expected {other}: see docs/divergence.md"
     ))
 }

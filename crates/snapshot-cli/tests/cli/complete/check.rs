@@ -88,7 +88,7 @@ fn a_table_that_this_user_may_not_read_is_named() {
         set_mode(&db.join(&table), mode);
         run(as_nobody(dir.path()).args(["check", "--files"]).arg(&db))
     };
-    check_files(0o000).refused(3, &[&table, "Permission denied", "the node runs as"]);
+    check_files(0o000).refused(3, &[&table, "Permission denied", "the node's user"]);
     check_files(0o644).exits(0);
 }
 

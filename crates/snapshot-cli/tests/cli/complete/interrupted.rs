@@ -2,6 +2,7 @@
 //! interrupted removes what it began.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -188,7 +189,7 @@ fn a_signal_removes_what_is_unfinished_and_a_second_one_ends_at_once() {
 }
 
 #[test]
-fn a_signal_that_was_to_be_ignored_is() {
+fn create_keeps_ignoring_inherited_sigint() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
     make_large_database(&db, 200_000);
@@ -219,7 +220,129 @@ fn has_open(pid: u32, dir: &Path) -> bool {
 }
 
 #[test]
-fn an_existing_file_survives_a_killed_replacement() {
+fn create_force_killed_while_writing_keeps_existing_file() {
+    let dir = temp_dir();
+    let db = dir.path().join("checkpoint_epoch_2");
+    make_large_database(&db, 200_000);
+    let out = dir.path().join("out");
+    fs::create_dir(&out).expect("mkdir");
+    let output = out.join("o.bin");
+    let killed_in_time = (0..20).any(|_| {
+        fs::write(&output, "precious").expect("write");
+        let mut child = create(&db, &output)
+            .arg("--force")
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("the binary starts");
+        while !has_written(child.id(), &out) && child.try_wait().expect("a child").is_none() {
+            std::thread::yield_now();
+        }
+        child.kill().expect("a child");
+        let status = child.wait().expect("a child");
+        let is_unchanged = fs::read(&output).expect("read") == b"precious";
+        if !is_unchanged {
+            run(blob_snapshot().arg("verify").arg(&output)).exits(0);
+        }
+        is_unchanged && status.signal() == Some(9)
+    });
+    assert!(killed_in_time, "the file was always replaced");
+}
+
+/// Whether the process has written to a file without a name in `dir`.
+fn has_written(pid: u32, dir: &Path) -> bool {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
+        .into_iter()
+        .flatten();
+    descriptors.flatten().any(|entry| {
+        fs::read_link(entry.path()).is_ok_and(|target| target.parent() == Some(dir))
+            && fs::metadata(entry.path()).is_ok_and(|file| file.len() > 0)
+    })
+}
+
+/// Sends each signal to a command that is blocked on the named pipe `pipe`, which delivers the start of a snapshot.
+fn assert_signals_end_blocked_command(wrapper: &[&str], lines: &[&str]) {
+    let dir = temp_dir();
+    let pipe = dir.path().join("pipe");
+    run(cleaned(Command::new("mkfifo")).arg(&pipe)).exits(0);
+    for (line, (name, signal)) in lines
+        .iter()
+        .flat_map(|it| [(it, ("-INT", INT)), (it, ("-TERM", TERM))])
+    {
+        let mut command = cleaned(Command::new("env"));
+        command
+            .arg("--default-signal")
+            .args(wrapper)
+            .arg(env!("CARGO_BIN_EXE_blob-snapshot"));
+        command.args(line.split(' ')).current_dir(dir.path());
+        let child = command.stderr(Stdio::piped()).spawn().expect("it starts");
+        // Opening returns when the command has opened the pipe too.
+        let mut writer = fs::File::create(&pipe).expect("a pipe");
+        writer
+            .write_all(&fixture_bytes("counted.bin")[..5000])
+            .expect("written");
+        let parent = child.id().to_string();
+        let children =
+            fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).expect("/proc");
+        let pid = children.split_whitespace().next().unwrap_or(&parent);
+        run(cleaned(Command::new("kill")).args([name, pid])).exits(0);
+        let output = child.wait_with_output().expect("a child");
+        let code = output
+            .status
+            .code()
+            .or(output.status.signal().map(|it| 128 + it));
+        assert_eq!(
+            code,
+            Some(128 + signal),
+            "{line}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        assert_eq!(names(dir.path()), ["pipe"], "{line}");
+    }
+}
+
+#[test]
+fn signal_ends_process_1_with_its_exit_code() {
+    let unshare = [
+        "unshare",
+        "--map-root-user",
+        "--pid",
+        "--fork",
+        "--mount-proc",
+    ];
+    if !Command::new("env")
+        .args(unshare)
+        .arg("true")
+        .status()
+        .expect("env")
+        .success()
+    {
+        return eprintln!("skipped: no permission to create a PID namespace");
+    }
+    let lines = [
+        "verify pipe",
+        "digest pipe",
+        "blob-id pipe",
+        "restore pipe --db db --dry-run",
+        "dump pipe --output rows.csv",
+        "report pipe --output page.html",
+        "status --config pipe",
+    ];
+    assert_signals_end_blocked_command(&unshare, &lines);
+}
+
+#[test]
+fn signal_ends_command_in_step_that_cannot_be_cancelled() {
+    let dir = temp_dir();
+    let db = checkpoint(dir.path());
+    let pipe = dir.path().join("pipe");
+    run(cleaned(Command::new("mkfifo")).arg(&pipe)).exits(0);
+    // The output has no reader, so opening it blocks forever.
+    let (ended_by, _) = interrupted(&mut create(&db, &pipe), &["-TERM"]);
+    assert_eq!(ended_by, Some(TERM));
+}
+
+#[test]
+fn create_force_over_file_size_limit_keeps_existing_file() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let output = dir.path().join("o.bin");

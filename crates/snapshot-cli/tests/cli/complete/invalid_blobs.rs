@@ -183,7 +183,7 @@ fn a_proven_snapshot_takes_a_proven_list_only() {
 fn a_database_that_was_restored_and_never_started_gives_its_list_with_a_warning() {
     let dir = prepared();
     let dir = dir.path();
-    let warning = "has not caught up since its database was restored";
+    let warning = "has not caught up after a restore";
     let healthy = command(dir, "invalid-blobs healthy --snapshot snapshot.bin -o list").exits(0);
     assert!(!healthy.stderr.contains(warning), "{}", healthy.stderr);
     command(dir, "restore snapshot.bin --db new").exits(0);

@@ -68,10 +68,7 @@ fn an_empty_current_is_refused_with_advice_that_mends_it() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     fs::write(db.join("CURRENT"), "").expect("write");
-    create(&db, &[]).refused(
-        3,
-        &["CURRENT", "write its name to CURRENT, with a line end"],
-    );
+    create(&db, &[]).refused(3, &["CURRENT", "write its name and a newline to CURRENT"]);
     let mut files = names(&db).into_iter();
     let manifest = files.find(|name| name.starts_with("MANIFEST-"));
     let line = manifest.expect("a manifest") + "\n";
@@ -85,7 +82,7 @@ fn a_directory_that_is_missing_or_a_file_is_refused() {
     create(&dir.path().join("none"), &[]).refused(3, &["none", "No such file"]);
     let file = dir.path().join("file");
     fs::write(&file, "x").expect("write");
-    create(&file, &[]).refused(3, &["file", "Not a directory"]);
+    create(&file, &[]).refused(3, &["file", "is a text file, not a database"]);
 }
 
 #[test]
@@ -136,7 +133,7 @@ fn other_column_families_are_no_hindrance() {
             .expect("put");
     }
     let outcome = create(&db, &[]).exits(0);
-    assert!(outcome.stderr.contains("1 rows"), "{}", outcome.stderr);
+    assert!(outcome.stderr.contains("1 row)"), "{}", outcome.stderr);
 }
 
 #[test]

@@ -164,7 +164,8 @@ fn compressed_inputs_are_called_what_they_are() {
     ];
     for (bytes, name) in inputs {
         fs::write(dir.path().join("x"), bytes).expect("write");
-        run_in(dir.path(), &["verify", "x"]).refused(1, &["x: ", name, "FILE | blob-snapshot"]);
+        run_in(dir.path(), &["verify", "x"])
+            .refused(1, &["x is compressed with ", name, " x > x.out`"]);
         for args in [
             &["digest", "x"][..],
             &["dump", "x"],

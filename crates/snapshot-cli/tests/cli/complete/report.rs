@@ -32,7 +32,8 @@ fn a_checkpoint_s_page_has_the_numbers_of_its_snapshot_s() {
 fn who_differs_is_named_with_the_rows_and_the_cause() {
     let dir = with_fixture();
     fs::write(dir.path().join("less.bin"), variant(11, Some(100))).expect("written");
-    let args = ["sealed.bin", "less.bin", "sealed.bin"];
+    fs::copy(dir.path().join("sealed.bin"), dir.path().join("copy.bin")).expect("copied");
+    let args = ["sealed.bin", "less.bin", "copy.bin"];
     let json = report(dir.path(), &[&args[..], &["--json"]].concat())
         .exits(1)
         .json();

@@ -1,0 +1,153 @@
+//! A service user after a run with sudo, and in a sandbox. These tests need root.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
+use std::path::Path;
+use std::process::Command;
+
+use crate::common::{
+    Outcome, TempDir, checkpoint, cleaned, content_digest, fixture, run, temp_dir,
+};
+use crate::complete::output::as_nobody;
+
+const NOBODY: u32 = 65534;
+
+/// A directory of the service user with the snapshot `s.bin`; `None` unless the test runs as root and may mount.
+fn home() -> Option<TempDir> {
+    let dir = temp_dir();
+    let probe = Command::new("unshare").args(["--mount", "true"]).output();
+    if chown(&dir, Some(NOBODY), Some(NOBODY)).is_err()
+        || !probe.is_ok_and(|it| it.status.success())
+    {
+        eprintln!("skipped: this test needs root");
+        return None;
+    }
+    fs::copy(fixture("sealed.bin"), dir.path().join("s.bin")).expect("copied");
+    Some(dir)
+}
+
+/// Runs `script` as root. `$0` is the binary.
+fn as_root(dir: &Path, script: &str) -> Outcome {
+    let mut command = cleaned(Command::new("unshare"));
+    command.args([
+        "--mount",
+        "sh",
+        "-ec",
+        script,
+        env!("CARGO_BIN_EXE_blob-snapshot"),
+    ]);
+    run(command.current_dir(dir))
+}
+
+fn as_service(dir: &Path, line: &str) -> Outcome {
+    run(as_nobody(dir).current_dir(dir).args(line.split(' ')))
+}
+
+/// Runs the `chown` that the error suggests, with this test's service user.
+fn follow_chown(dir: &Path, outcome: &Outcome) {
+    let mut commands = outcome.stderr.split('`');
+    let command = commands.find_map(|it| it.strip_prefix("sudo chown "));
+    let arguments = command
+        .expect(&outcome.stderr)
+        .replace("walrus:walrus", "65534:65534");
+    as_root(dir, &format!("chown {arguments}")).exits(0);
+}
+
+#[test]
+fn outputs_of_root_get_owner_of_their_directory() {
+    let Some(dir) = home() else { return };
+    let script =
+        "umask 077; $0 dump s.bin -o out.csv; $0 convert s.bin --framing sealed -o out.bin.zst
+        $0 split s.bin --max-chunk-size 20KiB -o out.bin; $0 report s.bin -o out.html";
+    as_root(dir.path(), script).exits(0);
+    let outputs = fs::read_dir(&dir)
+        .expect("a directory")
+        .flatten()
+        .filter(|it| it.file_name() != "s.bin");
+    let owners = outputs.map(|it| {
+        it.metadata()
+            .map(|it| (it.uid(), it.gid(), it.mode() & 0o777))
+            .expect("a file")
+    });
+    let owners = Vec::from_iter(owners);
+    assert!(
+        owners.len() >= 5 && owners.iter().all(|it| *it == (NOBODY, NOBODY, 0o600)),
+        "{owners:?}"
+    );
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn status_state_of_root_does_not_block_service_user() {
+    let Some(dir) = home() else { return };
+    let dir = dir.path();
+    fs::write(dir.join("ids"), format!("11 {}", content_digest())).expect("written");
+    as_root(dir, "mkdir node; cp s.bin node/snapshot_epoch_11.bin").exits(0);
+    let line =
+        "status --snapshot-dir node --reference ids --state var/state --textfile status.prom";
+    as_root(dir, &format!("umask 077; $0 {line}")).exits(0);
+    assert_eq!(as_service(dir, line).exits(0).stderr, "");
+
+    as_root(dir, "chown -R root var/state; chmod 755 var/state").exits(0);
+    follow_chown(dir, &as_service(dir, line));
+    assert_eq!(as_service(dir, line).exits(0).stderr, "");
+}
+
+#[test]
+fn chown_hint_works_for_leftovers_of_root() {
+    let Some(dir) = home() else { return };
+    let dir = dir.path();
+    as_root(
+        dir,
+        "mkdir out .out.bin.chunks.tmp; touch .out.bin.chunks.tmp/set; install -m 600 s.bin secret.bin",
+    )
+    .exits(0);
+    for line in [
+        "dump s.bin -o out/rows.csv",
+        "split s.bin --max-chunk-size 20KiB -o out.bin",
+        "verify secret.bin",
+    ] {
+        follow_chown(dir, &as_service(dir, line).exits(3));
+        as_service(dir, line).exits(0);
+    }
+    let outcome =
+        as_service(dir, "dump s.bin -o /usr/rows.csv").refused(3, &["/usr belongs to root"]);
+    assert!(!outcome.stderr.contains("chown"), "{}", outcome.stderr);
+}
+
+#[test]
+fn chown_hint_works_for_symlinked_database() {
+    let Some(dir) = home() else { return };
+    let dir = dir.path();
+    let db = checkpoint(dir);
+    symlink(&db, dir.join("db")).expect("linked");
+    fs::write(db.join("LOCK"), "").expect("written");
+    for closed in ["LOCK", "CURRENT", ""] {
+        as_root(dir, "chown -R root db/").exits(0);
+        fs::set_permissions(db.join(closed), Permissions::from_mode(0o700)).expect("changed");
+        follow_chown(dir, &as_service(dir, "digest db").exits(3));
+        as_service(dir, "digest db").exits(0);
+    }
+}
+
+#[test]
+fn read_only_hint_distinguishes_sandbox_from_disk() {
+    let Some(dir) = home() else { return };
+    let dir = dir.path();
+    fs::create_dir(dir.join("ro")).expect("created");
+    for line in ["restore s.bin --db ro/db", "dump s.bin -o ro/rows.csv"] {
+        let sandbox = as_root(dir, &format!("mount --bind -o ro ro ro; $0 {line}"));
+        let sandbox = sandbox.refused(
+            3,
+            &[
+                "ProtectSystem",
+                &format!("ReadWritePaths={}/ro", dir.display()),
+                ":ro",
+            ],
+        );
+        assert!(!sandbox.stderr.contains("dmesg"), "{}", sandbox.stderr);
+        let disk = as_root(dir, &format!("mount -t tmpfs -o ro tmpfs ro; $0 {line}"))
+            .refused(3, &["dmesg"]);
+        assert!(!disk.stderr.contains("ProtectSystem"), "{}", disk.stderr);
+    }
+}
