@@ -1,19 +1,33 @@
-//! The configuration of blob IDs and attestations. `identify` makes them.
+//! Computes the Walrus blob ID of a snapshot, and has the node sign an attestation (`docs/lifecycle.md`, "The blob ID").
+//!
+//! Both run on separate threads that are abandoned on cancellation, so a signer that hangs delays nothing.
 
 use std::error::Error;
+use std::fs::File;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::time::Duration;
 
-use snapshot_trust::{Attestation, Network, ShardCount, Signer, Statement};
+use snapshot_file::{Hashing, Progress, encode_blob, space, statement_versioned};
+use snapshot_trust::{Attestation, BlobMetadata, Network, ShardCount, Signer, Statement};
 
+use crate::artifacts::{
+    Artifacts, ROOM_FOR_THE_NODE, Summary, at_lowest_priority, if_exists, read, snapshot_name,
+};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
-use crate::error::BuildError;
+use crate::error::{BlobIdError, BuildError, HookError, Result};
+use crate::probe::Step;
+use crate::scheduler::Token;
+
+/// How long a signer may take. A key in a device or on a network answers within seconds or never.
+const SIGNER_LIMIT: Duration = Duration::from_secs(60);
 
 type Sign = dyn Fn(Statement) -> Result<Attestation, Box<dyn Error + Send + Sync>> + Send + Sync;
 
-/// The signer of attestations, and the node's network.
+/// The node's signer and network.
 pub(crate) struct Attester {
-    pub(crate) network: Network,
-    pub(crate) sign: Arc<Sign>,
+    network: Network,
+    sign: Arc<Sign>,
 }
 
 impl Attester {
@@ -21,22 +35,26 @@ impl Attester {
     where
         S: Signer<Error: Into<Box<dyn Error + Send + Sync>>> + Send + Sync + 'static,
     {
-        Self {
-            network,
-            sign: Arc::new(move |statement| {
-                Attestation::sign(statement, &signer).map_err(Into::into)
-            }),
-        }
+        let sign = move |statement| Attestation::sign(statement, &signer).map_err(Into::into);
+        let sign = Arc::new(sign);
+        Self { network, sign }
+    }
+
+    fn sign(&self, statement: Statement, limit: Duration, token: &Token) -> Result<Attestation> {
+        let sign = Arc::clone(&self.sign);
+        let sign = move || Ok(sign(statement).map_err(BlobIdError::Sign)?);
+        let signed = token.run_detached(limit, sign)?;
+        signed.ok_or_else(|| token.or(BlobIdError::SignerHangs { limit }))
     }
 }
 
 pub(crate) struct BlobIds {
-    pub(crate) shards: ShardCount,
-    pub(crate) attester: Option<Attester>,
+    shards: ShardCount,
+    attester: Option<Attester>,
 }
 
 impl BlobIds {
-    /// `None` if the configuration asks for no blob IDs.
+    /// Returns `None` if the configuration disables blob IDs.
     pub(crate) fn new(
         config: &BlobInfoSnapshotConfig,
         attester: Option<Attester>,
@@ -53,5 +71,107 @@ impl BlobIds {
             source: source.into(),
         })?;
         Ok(Some(Self { shards, attester }))
+    }
+
+    pub(crate) fn encode(
+        &self,
+        artifacts: &Arc<Artifacts>,
+        snapshot: Summary,
+        token: &Token,
+    ) -> Result<BlobMetadata> {
+        let (artifacts, shards, progress) = (Arc::clone(artifacts), self.shards, token.progress());
+        let encode =
+            move || at_lowest_priority(|| encode(&artifacts, &snapshot, shards, &progress));
+        let encoded = token.run_detached(Duration::MAX, encode)?;
+        encoded.ok_or(HookError::Stopped)
+    }
+
+    /// Returns `None` if the node has no signer.
+    pub(crate) fn sign(
+        &self,
+        snapshot: &Summary,
+        metadata: &BlobMetadata,
+        token: &Token,
+    ) -> Result<Option<Attestation>> {
+        let sign = |attester: &Attester| {
+            let statement = statement_versioned(attester.network, snapshot, metadata);
+            attester.sign(statement, SIGNER_LIMIT, token)
+        };
+        self.attester.as_ref().map(sign).transpose()
+    }
+}
+
+/// Encodes a snapshot as a Walrus blob, which needs temporary disk space for half the file. The file must still match
+/// `snapshot`, because the node may sign the result.
+fn encode(
+    artifacts: &Artifacts,
+    snapshot: &Summary,
+    shards: ShardCount,
+    progress: &Progress,
+) -> Result<BlobMetadata> {
+    let path = artifacts.path_of(snapshot_name(snapshot.header.epoch()));
+    artifacts.step(Step::ReadRows, "read", &path)?;
+    // If the file is gone, a newer snapshot has replaced it.
+    let file = if_exists(File::open(&path))
+        .map_err(HookError::io("open", &path))?
+        .ok_or(HookError::Stopped)?;
+    space::require(&path, (snapshot.size / 2).saturating_add(ROOM_FOR_THE_NODE))?;
+    let found = read(&path, &file, Hashing::File, progress)?;
+    if found.is_same(snapshot) {
+        encode_blob(&file, shards, &artifacts.path, NonZeroUsize::MIN, progress)
+            .map_err(|source| BlobIdError::Encode { path, source }.into())
+    } else if artifacts.foreign_snapshot().as_ref() == Some(&path) {
+        Err(HookError::OtherWriter { path })
+    } else {
+        Err(HookError::BlobId(BlobIdError::Changed {
+            path,
+            expected: snapshot.digest,
+            got: found.digest,
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Mutex, mpsc};
+
+    use snapshot_format::{Digest, Epoch, Framing};
+    use snapshot_trust::{EncodingType, RootHash};
+
+    use super::*;
+    use crate::probe::NoProbe;
+    use crate::scheduler::Scheduler;
+
+    #[test]
+    fn signer_that_hangs_is_abandoned() {
+        let (_hold, held) = mpsc::channel::<()>();
+        let held = Mutex::new(held);
+        let attester = Attester {
+            network: Network::MAINNET,
+            sign: Arc::new(move |_| {
+                let _ = held.lock().expect("no panic").recv();
+                Err("released".into())
+            }),
+        };
+        let statement = Statement {
+            network: Network::MAINNET,
+            epoch: Epoch(7),
+            framing: Framing::Counted,
+            version: 1,
+            size: 1,
+            digest: Digest(1),
+            encoding_type: EncodingType::Rs2,
+            n_shards: 4,
+            root_hash: RootHash::new([1; 32]),
+        };
+        let scheduler = Scheduler::new(Arc::new(NoProbe));
+        let late = attester.sign(statement, Duration::from_millis(1), &scheduler.token());
+        assert!(matches!(
+            late,
+            Err(HookError::BlobId(BlobIdError::SignerHangs { .. }))
+        ));
+        scheduler.stop();
+        let stopped = attester.sign(statement, SIGNER_LIMIT, &scheduler.token());
+        assert!(matches!(stopped, Err(HookError::Stopped)), "{stopped:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Epoch boundaries, and the decision whether to act at one.
+//! An epoch boundary, and its outcome.
 
 use snapshot_file::BoundaryRecord;
 use snapshot_format::{Epoch, EventId};
@@ -62,37 +62,4 @@ pub enum Outcome {
     Taken,
     /// There is no checkpoint or snapshot; the cause was logged and counted.
     Failed(Stage),
-}
-
-impl Outcome {
-    pub(crate) fn skipped(epoch: Epoch, reason: SkipReason) -> Self {
-        tracing::debug!(%epoch, %reason, "no blob info snapshot at this boundary");
-        Self::Skipped(reason)
-    }
-}
-
-/// Decides whether to act at `boundary`. `latest_handled` is the index of the latest event that
-/// changed the tables, read before the epoch change is executed.
-pub(crate) fn decide(
-    enabled: bool,
-    boundary: &EpochBoundary,
-    latest_handled: Option<u64>,
-) -> Result<(), SkipReason> {
-    let skip = if !enabled {
-        SkipReason::Disabled
-    } else if boundary.epoch == Epoch(0) {
-        SkipReason::Genesis
-    } else if boundary.catching_up {
-        SkipReason::CatchingUp
-    } else if let Some(latest_handled) = latest_handled
-        && latest_handled >= boundary.event_index
-    {
-        SkipReason::Reprocessing {
-            latest_handled,
-            boundary: boundary.event_index,
-        }
-    } else {
-        return Ok(());
-    };
-    Err(skip)
 }

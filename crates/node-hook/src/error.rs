@@ -168,7 +168,7 @@ pub(crate) enum HookError {
         source: Box<ReadBackError>,
     },
     #[error("{path} is ignored, and no older file is removed for it: {doubt}; move it away")]
-    Doubtful { path: PathBuf, doubt: Doubt },
+    Suspect { path: PathBuf, doubt: Doubt },
     #[error(transparent)]
     Misconfigured(Box<BuildError>),
     #[error(
@@ -176,11 +176,12 @@ pub(crate) enum HookError {
          writer, which the hook replaces, and remove its call at the epoch boundary"
     )]
     OtherWriter { path: PathBuf },
-    #[error("{path} is in the way and is no {expected}; move it away")]
-    InTheWay {
-        path: PathBuf,
-        expected: &'static str,
-    },
+    #[error("cannot write {0}: the path exists and is not a regular file; move it away")]
+    NotAFile(PathBuf),
+    #[error(
+        "cannot create the checkpoint {0}: the path exists and is not a directory; move it away"
+    )]
+    NotADirectory(PathBuf),
     #[error(
         "{path} is damaged, and cannot be renamed as {taken} such files are there already; look at them and remove them"
     )]
@@ -209,8 +210,8 @@ pub(crate) enum HookError {
     BlobId(#[from] BlobIdError),
     #[error("panicked: {0}; this is a bug, please report it")]
     Panicked(String),
-    #[error("there is no tokio runtime to work on: {0}; call the hook on the node's")]
-    NoRuntime(String),
+    #[error("there is no tokio runtime to work on; call the hook on the node's")]
+    NoRuntime,
     #[error("cannot begin a thread")]
     NoThread(#[source] io::Error),
     /// The hook was dropped, or its runtime shut down. This is no failure, as the next start continues.
@@ -229,7 +230,7 @@ impl HookError {
     }
 
     /// Whether an artifact was read and is not what its name says. An artifact that cannot be read may be intact.
-    pub(crate) fn is_verdict(&self) -> bool {
+    pub(crate) fn is_corruption(&self) -> bool {
         match self {
             Self::Verify(error) => error.is_verdict(),
             Self::Open(error) => error.is_verdict(),

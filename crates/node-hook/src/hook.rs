@@ -1,16 +1,11 @@
-//! The interface that the node calls.
-//!
-//! [`SnapshotHook::on_epoch_boundary`] returns no error, does not panic, and waits for a limited time. Blocking threads
-//! do the work on disk, which is in `checkpoint`, `live` and `work`.
+//! The interface that the node calls. It hands each boundary to `pipeline` on a blocking thread, and waits for a limited
+//! time. No error or panic reaches the node.
 
 #[cfg(feature = "blob-id")]
 use std::error::Error;
-use std::future::{Future, poll_fn};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::pin::pin;
-use std::sync::Arc;
-use std::task::Poll;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use prometheus::Registry;
@@ -19,20 +14,23 @@ use snapshot_format::FormatVersion;
 use snapshot_store::node::NodeStore;
 #[cfg(feature = "blob-id")]
 use snapshot_trust::{Network, Signer};
-use tokio::runtime::Handle;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::time::Instant;
+use tokio::sync::mpsc::unbounded_channel;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::artifacts::Artifacts;
+#[cfg(feature = "blob-id")]
 use crate::blob_id::{Attester, BlobIds};
-use crate::boundary::{EpochBoundary, Outcome, decide};
+use crate::boundary::{EpochBoundary, Outcome};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
-use crate::coordination::{Claim, Waiting};
 use crate::error::{BuildError, HookError, Stage};
-use crate::metrics::Metrics;
+use crate::locks::{ArtifactLocks, Claim, Waiting};
+use crate::metrics::{Group, Metrics};
 use crate::panics;
+use crate::pipeline::{Pipeline, Request};
 use crate::probe::{NoProbe, Probe};
-use crate::work::Work;
+use crate::report::{self, Report};
+use crate::scheduler::{self, Queue, Scheduler};
+use crate::startup::{self, Interrupted};
 
 /// Registers the hook's metrics, which are one collector.
 type Register<'a> = Box<dyn Fn(Box<dyn Collector>) -> Result<(), prometheus::Error> + 'a>;
@@ -48,6 +46,7 @@ pub struct SnapshotHookBuilder<'a> {
     namespace: &'a str,
     store: Arc<dyn NodeStore>,
     probe: Arc<dyn Probe>,
+    #[cfg(feature = "blob-id")]
     attester: Option<Attester>,
 }
 
@@ -128,12 +127,23 @@ impl SnapshotHookBuilder<'_> {
     /// If the storage path is no directory to write in, the store cannot do what the mode needs, or blob IDs cannot be
     /// computed as configured.
     pub fn check(&self) -> Result<(), BuildError> {
-        if !self.config.enabled {
-            return Ok(());
+        self.misconfigurations()
+            .into_iter()
+            .next()
+            .map_or(Ok(()), Err)
+    }
+
+    fn misconfigurations(&self) -> Vec<BuildError> {
+        let config = &self.config;
+        if !config.enabled {
+            return Vec::new();
         }
-        let artifacts = Artifacts::new(self.storage_path, Arc::clone(&self.probe));
-        artifacts.check(self.config.mode, &*self.store)?;
-        BlobIds::new(&self.config, None).map(drop)
+        let storage = Artifacts::check(self.storage_path, config.mode, &*self.store).err();
+        #[cfg(feature = "blob-id")]
+        let blob_ids = BlobIds::new(config, None).err();
+        #[cfg(not(feature = "blob-id"))]
+        let blob_ids = config.blob_id.then_some(BuildError::BlobIdNotBuilt);
+        storage.into_iter().chain(blob_ids).collect()
     }
 
     /// Makes the hook. Errors of [`check`](Self::check) are logged and counted, and do not keep the node from starting.
@@ -143,26 +153,35 @@ impl SnapshotHookBuilder<'_> {
     ///
     /// If the metrics are registered already.
     pub fn build(self) -> Result<SnapshotHook, BuildError> {
-        let artifacts = Artifacts::new(self.storage_path, self.probe);
-        let metrics = Metrics::new(&self.config, self.namespace)?;
-        let (mut registry, mut blob_ids, mut misconfigured) = (None, None, Vec::new());
-        if self.config.enabled {
-            (self.register)(Box::new(metrics.exported.clone()))?;
-            registry = self.registry.cloned();
-            misconfigured.extend(artifacts.check(self.config.mode, &*self.store).err());
-            match BlobIds::new(&self.config, self.attester) {
-                Ok(configured) => blob_ids = configured,
-                Err(error) => misconfigured.push(error),
-            }
+        let config = self.config;
+        let (metrics, group) = Metrics::new(&config, self.namespace)?;
+        let mut registered = None;
+        if config.enabled {
+            (self.register)(Box::new(group.clone()))?;
+            registered = self.registry.map(|registry| (registry.clone(), group));
         }
-        let work = Work::new(self.config, artifacts, metrics, blob_ids);
-        for error in misconfigured {
-            work.failed(Stage::Start, &HookError::Misconfigured(Box::new(error)));
+        let report = Report { metrics, config };
+        for error in self.misconfigurations() {
+            report.failed(Stage::Start, &HookError::Misconfigured(Box::new(error)));
         }
+        let pipeline = Pipeline {
+            config,
+            artifacts: Arc::new(Artifacts::new(self.storage_path, Arc::clone(&self.probe))),
+            report,
+            scheduler: Scheduler::new(self.probe),
+            #[cfg(feature = "blob-id")]
+            blob_ids: BlobIds::new(&config, self.attester).unwrap_or_default(),
+            locks: ArtifactLocks::default(),
+            writing: Mutex::default(),
+            exported: Mutex::default(),
+            has_reported_other_writer: AtomicBool::default(),
+        };
         Ok(SnapshotHook {
-            work: Arc::new(work),
+            pipeline: Arc::new(pipeline),
             store: self.store,
-            registry,
+            registered,
+            interrupted: Arc::default(),
+            is_flushing: Arc::default(),
         })
     }
 }
@@ -175,10 +194,13 @@ impl SnapshotHookBuilder<'_> {
 /// Dropping it takes its metrics out of the registry. A node that starts again within its process awaits
 /// [`shutdown`](Self::shutdown) before it drops the hook, and then builds another.
 pub struct SnapshotHook {
-    work: Arc<Work>,
+    pipeline: Arc<Pipeline>,
     store: Arc<dyn NodeStore>,
-    /// The registry with the hook's metrics, if it has any there.
-    registry: Option<Registry>,
+    /// The metrics to unregister when the hook is dropped.
+    registered: Option<(Registry, Group)>,
+    interrupted: Arc<Interrupted>,
+    /// Whether `prepare` is flushing. A store that hangs is not asked again.
+    is_flushing: Arc<AtomicBool>,
 }
 
 impl SnapshotHook {
@@ -216,6 +238,7 @@ impl SnapshotHook {
             namespace: "",
             store,
             probe: Arc::new(NoProbe),
+            #[cfg(feature = "blob-id")]
             attester: None,
         }
     }
@@ -225,26 +248,21 @@ impl SnapshotHook {
     ///
     /// If the feature is off, this only warns of files from the time when it was on.
     pub fn start(&self) {
-        let work = &self.work;
-        if !work.config.enabled {
-            work.push(&work.background, Stage::Start, |work| {
-                work.warn_of_leftovers();
+        let pipeline = &self.pipeline;
+        if !pipeline.config.enabled {
+            return pipeline.enqueue(Queue::Files, Stage::Start, |pipeline| {
+                startup::warn_of_leftovers(pipeline);
+                Ok(())
             });
-            return;
         }
-        // A runtime without a timer panics, which ends a node that is built to abort. That must happen now, and not at
-        // a boundary.
-        let timer = panics::caught(|| {
-            runtime()?;
-            drop(tokio::time::sleep(Duration::ZERO));
-            Ok(())
-        });
+        // A runtime without a timer panics. If that aborts the node, it should happen now and not at a boundary.
+        let timer = panics::caught(|| scheduler::runtime().map(|_| drop(sleep(Duration::ZERO))));
         if let Err(error) = timer {
-            return work.failed(Stage::Start, &error);
+            return pipeline.report.failed(Stage::Start, &error);
         }
-        let store = Arc::clone(&self.store);
-        work.push(&work.background, Stage::Start, |work| {
-            work.clean_and_resume(store);
+        let (store, interrupted) = (Arc::clone(&self.store), Arc::clone(&self.interrupted));
+        pipeline.enqueue(Queue::Files, Stage::Start, move |pipeline| {
+            startup::run(pipeline, store, &interrupted)
         });
     }
 
@@ -253,7 +271,20 @@ impl SnapshotHook {
     ///
     /// It returns at once and cannot fail. In mode `live`, and for a boundary that will be skipped, it does nothing.
     pub fn prepare(&self, boundary: EpochBoundary) {
-        self.work.prepare(&self.store, boundary);
+        let (pipeline, store) = (Arc::clone(&self.pipeline), Arc::clone(&self.store));
+        let is_flushing = Arc::clone(&self.is_flushing);
+        // If there is no runtime, the boundary reports that.
+        if pipeline.config.mode != Mode::Live
+            && pipeline.decide(&boundary, None).is_ok()
+            && let Ok(runtime) = scheduler::runtime()
+            && !is_flushing.swap(true, Ordering::AcqRel)
+        {
+            self.pipeline.scheduler.spawn(&runtime, move || {
+                let flushed = panics::caught(|| pipeline.flush(&*store, &boundary));
+                report::flushed(boundary.epoch, flushed);
+                is_flushing.store(false, Ordering::Release);
+            });
+        }
     }
 
     /// Acts at an epoch boundary: to be awaited in the handler of `EpochChangeStart`, after the first phase of garbage
@@ -273,129 +304,81 @@ impl SnapshotHook {
         boundary: EpochBoundary,
         version: FormatVersion,
     ) -> Outcome {
-        let mut work = pin!(self.boundary(boundary, version));
-        let outcome = poll_fn(|context| {
-            // Catches panics of the polled future itself; tokio panics if the runtime has no timer.
-            let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));
-            polled.unwrap_or_else(|panic| {
-                let error = panics::error_of(&*panic);
-                Poll::Ready(self.work.boundary_failed(Stage::Checkpoint, &error))
-            })
-        })
-        .await;
-        // A crash interrupted the snapshot of `epoch`, and no boundary can make it again.
-        if let Some(epoch) = self.work.views.came(boundary.epoch, outcome) {
-            let error = HookError::GivenUp { epoch };
-            self.work.failed(Stage::Serialize, &error);
+        let pipeline = &self.pipeline;
+        let started = Instant::now();
+        let request = Arc::new(Request {
+            boundary,
+            version,
+            claim: Claim::default(),
+        });
+        let outcome = match pipeline.decide(&boundary, None) {
+            Ok(()) => panics::caught_async(self.capture(&request))
+                .await
+                .unwrap_or_else(|error| pipeline.fail(Stage::Checkpoint, &error)),
+            Err(reason) => report::skipped(boundary.epoch, reason),
+        };
+        if !matches!(outcome, Outcome::Skipped(_)) {
+            pipeline.report.paused(started.elapsed());
+        }
+        if let Some(epoch) = self.interrupted.on_boundary(boundary.epoch, outcome) {
+            pipeline
+                .report
+                .failed(Stage::Serialize, &HookError::GivenUp { epoch });
         }
         outcome
     }
 
+    /// Starts the pipeline, and waits until the checkpoint or view is taken or the time limit expires.
+    async fn capture(&self, request: &Arc<Request>) -> Result<Outcome, HookError> {
+        let runtime = scheduler::runtime()?;
+        let config = &self.pipeline.config;
+        let limit = Duration::from_secs(config.checkpoint_timeout_secs.get());
+        let (answer, mut answers) = unbounded_channel();
+        // A runtime without a timer panics here, before any work starts.
+        let first_answer = timeout(limit, answers.recv());
+        let _waiting = Waiting(&request.claim);
+        let (pipeline, store) = (Arc::clone(&self.pipeline), Arc::clone(&self.store));
+        let job_request = Arc::clone(request);
+        // Sending fails if the handler no longer waits.
+        let job = move || {
+            let outcome = pipeline.run(&*store, &job_request, &|| _ = answer.send(Outcome::Taken));
+            // Drop the store before answering: the caller may close the database at once.
+            drop(store);
+            _ = answer.send(outcome);
+        };
+        match config.mode {
+            Mode::Live => self.pipeline.scheduler.spawn(&runtime, job),
+            // A checkpoint cannot be cancelled, so `shutdown` does not wait for it.
+            Mode::Checkpoint | Mode::Snapshot => drop(runtime.spawn_blocking(job)),
+        }
+        let epoch = request.boundary.epoch;
+        match first_answer.await {
+            // The job always answers, unless the runtime shuts down before it starts.
+            Ok(outcome) => outcome.ok_or(HookError::NoRuntime),
+            Err(_) if request.claim.leave() => Ok(Outcome::Taken),
+            Err(_) => Err(HookError::Timeout { epoch, limit }),
+        }
+    }
+
     /// Waits until all background work asked for so far is done. For an orderly shutdown, and tests.
     pub async fn idle(&self) {
-        self.work.background.idle().await;
-        self.work.blob_id_jobs.idle().await;
-        self.work.digest_jobs.idle().await;
+        self.pipeline.scheduler.idle().await;
     }
 
     /// Ends all work early and waits for its end, which takes milliseconds. To be awaited before the node closes its
     /// database: in mode `live`, a snapshot that is being written keeps the database open.
     pub async fn shutdown(&self) {
-        self.work.background.stop.set();
+        self.pipeline.scheduler.stop();
         self.idle().await;
     }
-
-    /// Acts at a boundary, and counts for how long event processing waited.
-    async fn boundary(&self, boundary: EpochBoundary, version: FormatVersion) -> Outcome {
-        let work = &self.work;
-        // If the boundary is skipped without asking the store, no thread is needed.
-        if let Err(reason) = decide(work.config.enabled, &boundary, None) {
-            return Outcome::skipped(boundary.epoch, reason);
-        }
-        let started = Instant::now();
-        let outcome = self.wait_until_taken(boundary, version).await;
-        let outcome =
-            outcome.unwrap_or_else(|error| work.boundary_failed(Stage::Checkpoint, &error));
-        if !matches!(outcome, Outcome::Skipped(_)) {
-            work.metrics.paused(started.elapsed(), work.config.mode);
-        }
-        outcome
-    }
-
-    /// Waits until the checkpoint or view is taken, or the time limit is over.
-    async fn wait_until_taken(
-        &self,
-        boundary: EpochBoundary,
-        version: FormatVersion,
-    ) -> Result<Outcome, HookError> {
-        let runtime = runtime()?;
-        let limit = Duration::from_secs(self.work.config.checkpoint_timeout_secs.get());
-        // A runtime without a timer panics here, before the checkpoint is begun. `start` has reported that.
-        drop(tokio::time::sleep(limit));
-        let claim = Arc::new(Claim::default());
-        let _waiting = Waiting(&claim);
-        let mut answers = self.take(boundary, version, Arc::clone(&claim), &runtime);
-        match tokio::time::timeout(limit, answers.recv()).await {
-            Ok(Some(outcome)) => Ok(outcome),
-            // The thread always answers, even after a panic. So it was never begun.
-            Ok(None) => Err(HookError::NoRuntime("it shuts down".to_owned())),
-            Err(_) if claim.leave() => Ok(Outcome::Taken),
-            Err(_) => Err(HookError::Timeout {
-                epoch: boundary.epoch,
-                limit,
-            }),
-        }
-    }
-
-    /// Takes the checkpoint or view on a thread that may block. The first value from the returned channel is the
-    /// outcome of the boundary. Others may follow.
-    fn take(
-        &self,
-        boundary: EpochBoundary,
-        version: FormatVersion,
-        claim: Arc<Claim>,
-        runtime: &Handle,
-    ) -> UnboundedReceiver<Outcome> {
-        let (answer, answers) = unbounded_channel();
-        let (work, store) = (Arc::clone(&self.work), Arc::clone(&self.store));
-        let mode = work.config.mode;
-        // In mode `live`, the thread continues after the boundary, so it counts as a background job.
-        let running = (mode == Mode::Live).then(|| work.background.running(runtime));
-        runtime.spawn_blocking(move || {
-            let answer = |outcome| {
-                // Sending fails if the boundary no longer waits.
-                let _ = answer.send(outcome);
-            };
-            let outcome = panics::caught(|| {
-                Ok(match mode {
-                    Mode::Live => work.live(&*store, &boundary, version, &claim, &answer),
-                    Mode::Checkpoint | Mode::Snapshot => {
-                        work.take_checkpoint(&*store, &boundary, version, &claim)
-                    }
-                })
-            });
-            let outcome =
-                outcome.unwrap_or_else(|error| work.boundary_failed(Stage::Checkpoint, &error));
-            // Drop the store before answering: the caller may close the database at once.
-            drop(store);
-            drop(running);
-            answer(outcome);
-        });
-        answers
-    }
-}
-
-/// The tokio runtime that the hook was called on.
-fn runtime() -> Result<Handle, HookError> {
-    Handle::try_current().map_err(|error| HookError::NoRuntime(error.to_string()))
 }
 
 impl Drop for SnapshotHook {
     fn drop(&mut self) {
-        self.work.background.stop.set();
-        if let Some(registry) = &self.registry {
-            // Jobs that still run may continue to set the metrics. Unregistering fails only if they are not registered.
-            let _ = registry.unregister(Box::new(self.work.metrics.exported.clone()));
+        self.pipeline.scheduler.stop();
+        if let Some((registry, group)) = self.registered.take() {
+            // This fails only if the metrics are not registered.
+            let _ = registry.unregister(Box::new(group));
         }
     }
 }
@@ -403,8 +386,8 @@ impl Drop for SnapshotHook {
 impl std::fmt::Debug for SnapshotHook {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SnapshotHook")
-            .field("config", &self.work.config)
-            .field("directory", &self.work.artifacts.path)
+            .field("config", &self.pipeline.config)
+            .field("directory", &self.pipeline.artifacts.path)
             .finish_non_exhaustive()
     }
 }

@@ -50,25 +50,22 @@
 //! [`snapshot_store::node::RocksDbStore`] implements for RocksDB databases.
 
 mod artifacts;
-mod background;
-#[cfg_attr(not(feature = "blob-id"), path = "no_blob_id.rs")]
+#[cfg(feature = "blob-id")]
 mod blob_id;
 mod boundary;
-mod checkpoint;
 mod config;
-mod coordination;
 mod error;
 mod hook;
-#[cfg(feature = "blob-id")]
-mod identify;
-mod live;
+mod locks;
 mod metrics;
 mod panics;
+mod pipeline;
 mod probe;
+mod report;
 #[doc(hidden)]
 pub mod retention;
-mod start;
-mod work;
+mod scheduler;
+mod startup;
 
 pub use artifacts::DIRECTORY;
 pub use boundary::{EpochBoundary, Outcome, SkipReason};

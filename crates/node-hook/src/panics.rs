@@ -1,27 +1,35 @@
 //! Converts panics to errors, so that none reaches the node.
 //!
-//! A node that is built with `panic = "abort"` ends at a panic. Nothing may therefore depend on catching it: at any
-//! moment, the files on disk are such that the next start can continue.
+//! A node built with `panic = "abort"` exits on a panic. Nothing may therefore depend on catching one: the next start can
+//! continue from the files on disk at any moment.
 
-use std::any::Any;
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 
 use crate::error::{HookError, Result};
 
-/// Runs `work`, and converts a panic to an error. What `work` has changed before stays changed. That is safe, because
-/// its results are files, which are verified before they are used.
+/// Runs `work`, and converts a panic to an error. Partial results are harmless, because files are verified before use.
 pub(crate) fn caught<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(error_of(&*panic)))
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<&str>().copied();
+        let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+        Err(HookError::Panicked(text.unwrap_or("no message").to_owned()))
+    })
 }
 
-pub(crate) fn error_of(panic: &(dyn Any + Send)) -> HookError {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    HookError::Panicked(text.unwrap_or("without a message").to_owned())
+/// The same for a future. Tokio panics if the runtime has no timer.
+pub(crate) async fn caught_async<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        caught(|| Ok(future.as_mut().poll(context))).unwrap_or_else(|error| Poll::Ready(Err(error)))
+    })
+    .await
 }
 
-/// Locks `mutex`, also after a panic: no panic leaves the value in one of the hook's mutexes half changed.
+/// Locks `mutex` and ignores poisoning: no panic leaves a value in one of the hook's mutexes half changed.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

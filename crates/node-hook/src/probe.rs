@@ -79,6 +79,9 @@ pub trait Probe: Send + Sync + 'static {
     ///
     /// An error prevents the step, which then fails with it.
     fn step(&self, step: Step, path: &Path) -> io::Result<()>;
+
+    /// Called before a content digest or blob ID pauses for more urgent work.
+    fn paused(&self) {}
 }
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -3,27 +3,35 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
-use std::sync::PoisonError;
 use std::time::SystemTime;
 
-use snapshot_file::naming::ArtifactName;
+use snapshot_file::BoundaryRecord;
 use snapshot_file::publish::{self, PublishError, PublishStep};
-use snapshot_file::{BoundaryRecord, with_causes};
+use snapshot_file::space::{self, SpaceError};
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::NodeStore;
-use snapshot_store::{Database, OpenWarning, node};
+use snapshot_store::{Database, node};
 
-use super::{Artifacts, Place, checkpoint_name, if_exists};
-use crate::coordination::Claim;
+use super::{Artifacts, Paths, checkpoint_name, if_exists};
 use crate::error::{HookError, Result};
-use crate::panics;
+use crate::locks::Claim;
+use crate::panics::{self, lock};
 use crate::probe::Step;
+use crate::report;
 
 /// The checkpoint's name inside the directory with its unfinished name. RocksDB itself builds a checkpoint as
 /// `<path>.tmp`, so everything that a crash leaves is in that directory.
 const INNER: &str = "checkpoint";
 
+/// The free bytes that a checkpoint may need. It flushes the node's memtables, which are smaller than this.
+const ROOM_FOR_CHECKPOINT: u64 = 1 << 30;
+
 impl Artifacts {
+    pub(crate) fn has_room_for_checkpoint(&self) -> bool {
+        let room = space::require(&self.path, ROOM_FOR_CHECKPOINT);
+        !matches!(room, Err(SpaceError::TooLittle { .. }))
+    }
+
     /// Makes the checkpoint of `boundary`, which does not exist yet. If the boundary no longer waits once the content
     /// is fixed, the checkpoint is removed, and this returns `false`.
     pub(crate) fn checkpoint(
@@ -34,16 +42,16 @@ impl Artifacts {
         claim: &Claim,
     ) -> Result<bool> {
         self.make_directory()?;
-        let place = self.place(checkpoint_name(boundary.epoch));
-        let build = || self.build(&place, boundary, version, store, claim);
+        let paths = self.paths(checkpoint_name(boundary.epoch));
+        let build = || self.build(&paths, boundary, version, store, claim);
         // It is made again after a failed sync only if the boundary still waits. Otherwise the tables may have later
         // events.
-        self.make(&place, || claim.give_back(), build)
+        self.write_with_retry(&paths, || claim.give_back(), build)
     }
 
     fn build(
         &self,
-        Place { path, tmp }: &Place,
+        Paths { path, tmp }: &Paths,
         boundary: &BoundaryRecord,
         version: FormatVersion,
         store: &dyn NodeStore,
@@ -68,22 +76,15 @@ impl Artifacts {
         })?;
         // The blocks of a removed directory are freed when it is closed. On a disk that is told of freed blocks, that takes
         // as long as all syncs above, so the boundary leaves it to the background work.
-        self.hold_open(File::open(tmp).ok());
-        if let Err(error) = self.remove_all(tmp) {
-            tracing::warn!(path = %tmp.display(), error = with_causes(&error), "cannot be removed");
-        }
+        *lock(&self.build_directory) = File::open(tmp).ok();
+        report::cleanup(tmp, self.remove_all(tmp));
         self.step(Step::CheckpointDone, "publish", path)?;
         Ok(true)
     }
 
     /// Closes the removed directory in which the last checkpoint was built.
     pub(crate) fn close_build_directory(&self) {
-        self.hold_open(None);
-    }
-
-    fn hold_open(&self, directory: Option<File>) {
-        let held = self.build_directory.lock();
-        *held.unwrap_or_else(PoisonError::into_inner) = directory;
+        *lock(&self.build_directory) = None;
     }
 
     /// Writes the record of the boundary into a checkpoint, and syncs it.
@@ -112,12 +113,11 @@ impl Artifacts {
     ) -> Result<Option<FormatVersion>> {
         let path = self.path_of(checkpoint_name(boundary.epoch));
         let there = if_exists(fs::symlink_metadata(&path));
-        let Some(metadata) = there.map_err(HookError::io("look at", &path))? else {
+        let Some(metadata) = there.map_err(HookError::io("stat", &path))? else {
             return Ok(None);
         };
         if !metadata.is_dir() {
-            let expected = "checkpoint, which is a directory";
-            return Err(HookError::InTheWay { path, expected });
+            return Err(HookError::NotADirectory(path));
         }
         let (got, version) = self.valid_checkpoint(boundary.epoch)?;
         if got == *boundary {
@@ -133,17 +133,18 @@ impl Artifacts {
     /// Checks the files of the checkpoint of `epoch`, and returns its record.
     pub(crate) fn valid_checkpoint(&self, epoch: Epoch) -> Result<(BoundaryRecord, FormatVersion)> {
         let (name, record) = (checkpoint_name(epoch), self.record(epoch)?);
-        let checked = node::check_checkpoint(&self.path_of(name));
-        warn(name, &checked.map_err(Box::new)?);
+        let warnings = node::check_checkpoint(&self.path_of(name)).map_err(Box::new)?;
+        report::checkpoint_warnings(name, &warnings);
         Ok(record)
     }
 
     /// Opens the tables of the checkpoint of `epoch` that a snapshot of `version` reads.
     pub(super) fn open_checkpoint(&self, epoch: Epoch, version: FormatVersion) -> Result<Database> {
         let path = self.path_of(checkpoint_name(epoch));
-        let opened = match version.has_marks() {
-            true => node::open_checkpoint_for_invalid_blobs(&path),
-            false => node::open_checkpoint(&path),
+        let opened = if version.has_marks() {
+            node::open_checkpoint_for_invalid_blobs(&path)
+        } else {
+            node::open_checkpoint(&path)
         };
         Ok(opened.map_err(Box::new)?)
     }
@@ -166,11 +167,5 @@ impl Artifacts {
         let checkpoint = self.path_of(checkpoint_name(epoch));
         let record = fs::metadata(checkpoint.join(BoundaryRecord::FILE)).ok()?;
         record.modified().ok()
-    }
-}
-
-pub(super) fn warn(name: ArtifactName, warnings: &[OpenWarning]) {
-    for warning in warnings {
-        tracing::warn!(%name, %warning, "the checkpoint is read all the same");
     }
 }

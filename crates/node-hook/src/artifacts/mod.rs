@@ -1,12 +1,10 @@
 //! Lists and changes the directory of checkpoints, snapshots and attestations. All methods block, and report each
 //! change to the probe before they make it. The caller decides what is made and removed.
 
-mod beside;
-#[cfg(feature = "blob-id")]
-mod blob;
 mod checkpoint;
-mod content;
+mod derived;
 mod known;
+mod sidecar;
 mod snapshot;
 
 use std::path::{Path, PathBuf};
@@ -14,18 +12,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
+use snapshot_file::filesystem;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::{AtomicFile, PublishError, PublishStep, Replace};
-use snapshot_file::{filesystem, with_causes};
 use snapshot_format::Epoch;
 use snapshot_store::node::{Need, NodeStore};
 
 use self::known::KnownFiles;
 pub(crate) use self::known::Summary;
 pub(crate) use self::snapshot::{Rows, SnapshotFile};
+#[cfg(feature = "blob-id")]
+pub(crate) use self::{
+    derived::at_lowest_priority,
+    snapshot::{ROOM_FOR_THE_NODE, read},
+};
 use crate::config::Mode;
 use crate::error::{BuildError, HookError, Result};
 use crate::probe::{Probe, Step};
+use crate::report;
 
 /// The directory of checkpoints and snapshots, below the node's storage path.
 pub const DIRECTORY: &str = "blob_info_snapshots";
@@ -51,7 +55,7 @@ pub(crate) struct Artifacts {
 }
 
 /// The final path of an artifact, and the path that it has until it is complete.
-struct Place {
+struct Paths {
     path: PathBuf,
     tmp: PathBuf,
 }
@@ -73,35 +77,44 @@ impl Artifacts {
     ///
     /// The store may test whether it can make a checkpoint. If a crash leaves something of that in the directory, the
     /// next start removes it. In the storage directory, the next check does.
-    pub(crate) fn check(&self, mode: Mode, store: &dyn NodeStore) -> Result<(), BuildError> {
-        let beside = self.storage.join(format!("{DIRECTORY}.tmp"));
-        // A crash during an earlier check may have left it.
-        let _ = fs::remove_file(&beside);
-        let (dir, free) = match fs::symlink_metadata(&self.path) {
-            // No checkpoint is ever made for epoch 0, so its name is free.
-            Ok(_) => (&self.path, self.place(checkpoint_name(Epoch(0))).tmp),
-            Err(_) => (&self.storage, beside),
+    pub(crate) fn check(
+        storage: &Path,
+        mode: Mode,
+        store: &dyn NodeStore,
+    ) -> Result<(), BuildError> {
+        let directory = storage.join(DIRECTORY);
+        let sibling = directory.with_extension("tmp");
+        // A crash during an earlier check may have left this file.
+        let _ = fs::remove_file(&sibling);
+        let (dir, free) = match fs::symlink_metadata(&directory) {
+            // Epoch 0 never has a checkpoint, so this name is free.
+            Ok(_) => (
+                &*directory,
+                directory.join(file_name(unfinished(checkpoint_name(Epoch(0))))),
+            ),
+            Err(_) => (storage, sibling),
         };
         if let Err(source) = filesystem::require_writable_dir(dir)
             && filesystem::is_lasting(&source)
         {
-            let path = dir.clone();
+            let path = dir.to_path_buf();
             return Err(BuildError::Directory { path, source });
         }
         let need = match mode {
             Mode::Checkpoint | Mode::Snapshot => Need::Checkpoints(&free),
             Mode::Live => Need::Views,
         };
-        let checked = store.check(need);
-        checked.map_err(|source| BuildError::Store { mode, source })
+        store
+            .check(need)
+            .map_err(|source| BuildError::Store { mode, source })
     }
 
     pub(crate) fn path_of(&self, name: ArtifactName) -> PathBuf {
         self.path.join(file_name(name))
     }
 
-    fn place(&self, name: ArtifactName) -> Place {
-        Place {
+    fn paths(&self, name: ArtifactName) -> Paths {
+        Paths {
             path: self.path_of(name),
             tmp: self.path_of(unfinished(name)),
         }
@@ -146,7 +159,7 @@ impl Artifacts {
 
     /// Removes unfinished snapshots of the writer of released nodes, and of earlier versions of this hook. Must be
     /// called before such a writer can be active.
-    pub(crate) fn remove_unfinished_of_others(&self) -> Result<()> {
+    pub(crate) fn remove_foreign_temporary_files(&self) -> Result<()> {
         for entry in self.entries()? {
             let name = entry.file_name().to_str().and_then(ArtifactName::parse);
             if name.is_some_and(is_unfinished_snapshot) {
@@ -158,15 +171,18 @@ impl Artifacts {
 
     /// Removes an artifact, if it exists.
     pub(crate) fn remove(&self, name: ArtifactName) -> Result<()> {
-        match name.unfinished {
-            true => self.remove_all(&self.path_of(name)),
-            false => self.remove_finished(&self.place(name)),
+        if name.unfinished {
+            self.remove_all(&self.path_of(name))?;
+        } else {
+            self.remove_finished(&self.paths(name))?;
         }
+        report::removed(&file_name(name));
+        Ok(())
     }
 
     /// Removes a finished artifact. A checkpoint is renamed first, so that a crash half-way leaves nothing that looks
     /// finished.
-    fn remove_finished(&self, Place { path, tmp }: &Place) -> Result<()> {
+    fn remove_finished(&self, Paths { path, tmp }: &Paths) -> Result<()> {
         if !fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()) {
             return self.remove_all(path);
         }
@@ -182,11 +198,8 @@ impl Artifacts {
     /// damaged checkpoint is kept, because each keeps all files on disk that the database has deleted since.
     pub(crate) fn set_aside(&self, name: ArtifactName) -> Result<PathBuf> {
         let path = self.path_of(name);
-        if name.kind == ArtifactKind::Checkpoint
-            && let Err(error) = self.remove_checkpoints_aside()
-        {
-            // The new one gets another name.
-            tracing::warn!(%name, error = with_causes(&error), "an earlier one stays");
+        if name.kind == ArtifactKind::Checkpoint {
+            report::cleanup(&self.path, self.remove_checkpoints_aside());
         }
         let mut names = (1..=MAX_SET_ASIDE).map(|number| match number {
             1 => self.path.join(format!("{name}.{ASIDE}")),
@@ -224,10 +237,11 @@ impl Artifacts {
             return Ok(());
         };
         self.step(Step::Remove, "remove", path)?;
-        let removed = match metadata.is_dir() {
+        let removed = if metadata.is_dir() {
             // `remove_dir_all` would also empty file systems that are mounted below.
-            true => filesystem::remove_tree(path),
-            false => fs::remove_file(path),
+            filesystem::remove_tree(path)
+        } else {
+            fs::remove_file(path)
         };
         if_exists(removed).map_err(fail)?;
         self.step(Step::Removed, "remove", path)
@@ -261,17 +275,16 @@ impl Artifacts {
     ///
     /// After a failed sync, the artifact is made once more from the start if `is_wanted` allows it. A second sync of
     /// the same file could succeed without the lost pages.
-    fn make<T>(
+    fn write_with_retry<T>(
         &self,
-        place: &Place,
+        paths: &Paths,
         is_wanted: impl FnOnce() -> bool,
         make: impl Fn() -> Result<T>,
     ) -> Result<T> {
-        let make = || make().inspect_err(|error| self.discard(place, error));
+        let make = || make().inspect_err(|error| self.discard(paths, error));
         match make() {
             Err(error) if error.is_failed_sync() && is_wanted() => {
-                let (path, error) = (place.path.display(), with_causes(&error));
-                tracing::warn!(%path, error, "discarded, and made again");
+                report::retrying(&paths.path, &error);
                 make()
             }
             other => other,
@@ -279,58 +292,62 @@ impl Artifacts {
     }
 
     /// Removes an artifact that could not be completed because of `error`. A durable artifact is never removed.
-    fn discard(&self, place: &Place, error: &HookError) {
-        let removed = match error.is_unsynced_name() {
-            true => self.remove_finished(place),
-            false => Ok(()),
-        };
-        if let Err(error) = removed.and(self.remove_all(&place.tmp)) {
-            // The caller reports the first error. The remains are removed later.
-            let (path, error) = (place.path.display(), with_causes(&error));
-            tracing::warn!(%path, error, "cannot be discarded");
+    fn discard(&self, paths: &Paths, error: &HookError) {
+        if error.is_unsynced_name() {
+            report::cleanup(&paths.path, self.remove_finished(paths));
         }
+        report::cleanup(&paths.path, self.remove_all(&paths.tmp));
     }
 
-    /// Begins the file that belongs at `place`.
-    fn create(&self, place: &Place, replace: Replace) -> Result<AtomicFile> {
-        self.remove_all(&place.tmp)?;
-        self.step(Step::WriteSnapshot, "write", &place.path)?;
-        let mut file = AtomicFile::create_as(&place.path, &place.tmp, replace)?;
+    /// Begins the file that belongs at `paths`.
+    fn create(&self, paths: &Paths, replace: Replace) -> Result<AtomicFile> {
+        self.remove_all(&paths.tmp)?;
+        self.step(Step::WriteSnapshot, "write", &paths.path)?;
+        let mut file = AtomicFile::create_as(&paths.path, &paths.tmp, replace)?;
         // The hook removes an unfinished file itself, as a step that the probe sees.
         file.leave_unfinished();
         Ok(file)
     }
 
-    fn sync_file(&self, place: &Place, file: &mut AtomicFile) -> Result<()> {
-        let path = &place.path;
-        let probed = self.probe.step(Step::SyncSnapshot, path);
-        let path = path.clone();
-        probed.map_err(|source| PublishError::Sync { path, source })?;
+    fn sync_file(&self, paths: &Paths, file: &mut AtomicFile) -> Result<()> {
+        let path = paths.path.clone();
+        self.probe
+            .step(Step::SyncSnapshot, &path)
+            .map_err(|source| PublishError::Sync { path, source })?;
         Ok(file.sync()?)
     }
 
     /// Gives a durable file its final name.
-    fn commit(&self, place: &Place, file: AtomicFile) -> Result<()> {
+    fn commit(&self, paths: &Paths, file: AtomicFile) -> Result<()> {
         file.commit_watched(|step| match step {
             PublishStep::Sync => Ok(()),
-            PublishStep::Rename => self.probe.step(Step::RenameSnapshot, &place.path),
-            PublishStep::SyncDirectory => self.probe.step(Step::SyncSnapshotName, &place.path),
+            PublishStep::Rename => self.probe.step(Step::RenameSnapshot, &paths.path),
+            PublishStep::SyncDirectory => self.probe.step(Step::SyncSnapshotName, &paths.path),
         })?;
-        self.step(Step::SnapshotDone, "publish", &place.path)
+        self.step(Step::SnapshotDone, "publish", &paths.path)
     }
 
     fn sync(&self) -> Result<()> {
         filesystem::sync_dir(&self.path).map_err(HookError::io("sync", &self.path))
     }
 
-    fn step(&self, step: Step, action: &'static str, path: &Path) -> Result<()> {
-        let probed = self.probe.step(step, path);
-        probed.map_err(HookError::io(action, path))
+    pub(crate) fn step(&self, step: Step, action: &'static str, path: &Path) -> Result<()> {
+        self.probe
+            .step(step, path)
+            .map_err(HookError::io(action, path))
+    }
+}
+
+/// The metadata of the regular file at `path`, if it exists.
+fn existing_file(path: &Path) -> Result<Option<fs::Metadata>> {
+    match if_exists(fs::symlink_metadata(path)).map_err(HookError::io("stat", path))? {
+        Some(found) if !found.is_file() => Err(HookError::NotAFile(path.to_path_buf())),
+        other => Ok(other),
     }
 }
 
 /// Converts the error for a file that does not exist to `None`.
-fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

@@ -1,6 +1,6 @@
 //! Writes snapshots from a checkpoint or a view, and verifies those that exist.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -16,14 +16,14 @@ use snapshot_format::{Epoch, FormatVersion, Header, max_size};
 use snapshot_store::node::NodeView;
 use snapshot_store::{CreateOptions, TableView, create_versioned};
 
-use super::checkpoint::warn;
-use super::{Artifacts, Place, Summary, checkpoint_name, if_exists, snapshot_name, unfinished};
-use crate::background::Stop;
+use super::{Artifacts, Paths, Summary, checkpoint_name, existing_file, snapshot_name, unfinished};
 use crate::error::{HookError, Result};
 use crate::probe::Step;
+use crate::report;
+use crate::scheduler::Token;
 
 /// The bytes that a snapshot leaves free. A memtable of the node needs them: RocksDB stops if it cannot flush it.
-pub(super) const ROOM_FOR_THE_NODE: u64 = 64 << 20;
+pub(crate) const ROOM_FOR_THE_NODE: u64 = 64 << 20;
 
 /// Only one thread reads, because the node needs its processors and nobody waits for the snapshot.
 pub(super) const OPTIONS: CreateOptions = CreateOptions {
@@ -36,9 +36,9 @@ pub(super) const OPTIONS: CreateOptions = CreateOptions {
 #[derive(Clone, Copy)]
 pub(crate) enum Rows<'a> {
     /// In its checkpoint.
-    Checkpointed,
+    Checkpoint,
     /// In the node's own database, as it was then.
-    Viewed(&'a dyn NodeView),
+    View(&'a dyn NodeView),
 }
 
 #[derive(Clone, Copy)]
@@ -56,10 +56,10 @@ impl Artifacts {
     pub(crate) fn existing_snapshot(
         &self,
         boundary: &BoundaryRecord,
-        stop: &Stop,
+        token: &Token,
     ) -> Result<Option<SnapshotFile>> {
         let path = self.path_of(snapshot_name(boundary.epoch));
-        let Some(snapshot) = self.verify(&path, stop)? else {
+        let Some(snapshot) = self.verify(&path, token)? else {
             return Ok(None);
         };
         let got = snapshot.summary.header;
@@ -83,9 +83,13 @@ impl Artifacts {
 
     /// The snapshot of `epoch`, with the index of its boundary's event. It is an error if it is damaged or was not made
     /// at a boundary.
-    pub(crate) fn valid_snapshot(&self, epoch: Epoch, stop: &Stop) -> Result<(u64, SnapshotFile)> {
+    pub(crate) fn valid_snapshot(
+        &self,
+        epoch: Epoch,
+        token: &Token,
+    ) -> Result<(u64, SnapshotFile)> {
         let path = self.path_of(snapshot_name(epoch));
-        let snapshot = self.verify(&path, stop)?;
+        let snapshot = self.verify(&path, token)?;
         let missing = || HookError::io("read", &path)(io::ErrorKind::NotFound.into());
         let snapshot = snapshot.ok_or_else(missing)?;
         let header = &snapshot.summary.header;
@@ -108,24 +112,18 @@ impl Artifacts {
 
     /// Verifies the snapshot at `path`, if there is one. An unchanged file is not read again: after a restart, the
     /// boundary may come again and wait for a snapshot that the start has just read.
-    fn verify(&self, path: &Path, stop: &Stop) -> Result<Option<SnapshotFile>> {
+    fn verify(&self, path: &Path, token: &Token) -> Result<Option<SnapshotFile>> {
         let fail = HookError::io("read", path);
-        let Some(file) = if_exists(fs::symlink_metadata(path)).map_err(&fail)? else {
+        let Some(file) = existing_file(path)? else {
             return Ok(None);
         };
-        if !file.is_file() {
-            return Err(HookError::InTheWay {
-                path: path.to_path_buf(),
-                expected: "snapshot, which is a file",
-            });
-        }
         let summary = match self.known.summary(&file) {
             Some(summary) => summary,
             None => {
                 self.step(Step::ReadSnapshot, "read", path)?;
                 let opened = File::open(path).map_err(&fail)?;
-                let summary = read(path, opened, Hashing::File, &progress(stop));
-                let summary = summary.map_err(|error| stop.or(error))?;
+                let summary = read(path, opened, Hashing::File, &token.progress());
+                let summary = summary.map_err(|error| token.or(error))?;
                 self.known.set_summary(&file, summary);
                 summary
             }
@@ -143,14 +141,14 @@ impl Artifacts {
         header: &Header,
         version: FormatVersion,
         rows: Rows<'_>,
-        stop: &Stop,
+        token: &Token,
     ) -> Result<SnapshotFile> {
         let started = Instant::now();
-        let place = self.place(snapshot_name(header.epoch()));
-        let write = || self.write(&place, header, version, rows, stop);
-        let written = self.make(&place, || !stop.is_set(), write);
+        let paths = self.paths(snapshot_name(header.epoch()));
+        let write = || self.write(&paths, header, version, rows, token);
+        let written = self.write_with_retry(&paths, || !token.is_cancelled(), write);
         Ok(SnapshotFile {
-            summary: written.map_err(|error| stop.or(error))?,
+            summary: written.map_err(|error| token.or(error))?,
             time: SystemTime::now(),
             took: Some(started.elapsed()),
         })
@@ -158,65 +156,52 @@ impl Artifacts {
 
     fn write(
         &self,
-        place: &Place,
+        paths: &Paths,
         header: &Header,
         version: FormatVersion,
         rows: Rows<'_>,
-        stop: &Stop,
+        token: &Token,
     ) -> Result<Summary> {
         let database;
         let view: &dyn TableView = match rows {
-            Rows::Viewed(view) => view,
-            Rows::Checkpointed => {
+            Rows::View(view) => view,
+            Rows::Checkpoint => {
                 database = self.open_checkpoint(header.epoch(), version)?;
-                warn(checkpoint_name(header.epoch()), database.warnings());
+                report::checkpoint_warnings(checkpoint_name(header.epoch()), database.warnings());
                 &database
             }
         };
-        let path = &place.path;
+        let path = &paths.path;
         self.make_directory()?;
-        require_room(path, view, header, version, stop)?;
+        require_room(path, view, header, version, token)?;
 
-        let mut file = self.create(place, Replace::Refuse)?;
-        let written = file.file().try_clone();
-        let written = written.map_err(HookError::io("read back", path))?;
-        let metadata = written.metadata();
-        let metadata = metadata.map_err(HookError::io("look at", path))?;
+        let mut file = self.create(paths, Replace::Refuse)?;
+        let fail = HookError::io("read back", path);
+        let written = file.file().try_clone().map_err(&fail)?;
+        let metadata = written.metadata().map_err(fail)?;
         self.known.add(snapshot_name(header.epoch()), &metadata);
         let out = SnapshotWriter {
             file: &mut file,
             artifacts: self,
             path,
         };
-        let progress = progress(stop);
-        let summary = create_versioned(
-            view,
-            header,
-            version,
-            out,
-            Some(&written),
-            &OPTIONS,
-            &progress,
-        );
-        let summary = summary.map_err(Box::new)?;
-        self.sync_file(place, &mut file)?;
+        let progress = token.progress();
+        let patch = Some(&written as _);
+        let summary = create_versioned(view, header, version, out, patch, &OPTIONS, &progress)
+            .map_err(Box::new)?;
+        self.sync_file(paths, &mut file)?;
         // The durable file gets its final name only if the bytes on disk are those that were written.
         self.step(Step::ReadSnapshot, "read back", path)?;
         read_back(&mut file, &summary, &progress).map_err(|source| HookError::ReadBack {
             path: path.clone(),
             source: Box::new(source),
         })?;
-        self.commit(place, file)?;
+        self.commit(paths, file)?;
         Ok(summary)
     }
 }
 
-pub(super) fn progress(stop: &Stop) -> Progress {
-    let stop = stop.clone();
-    Progress::cancelled_when(move || stop.is_set())
-}
-
-pub(super) fn read(
+pub(crate) fn read(
     path: &Path,
     file: impl Read,
     hashing: Hashing,
@@ -235,13 +220,13 @@ fn require_room(
     view: &dyn TableView,
     header: &Header,
     version: FormatVersion,
-    stop: &Stop,
+    token: &Token,
 ) -> Result<()> {
     let require = |bytes: u64| space::require(path, bytes.saturating_add(ROOM_FOR_THE_NODE));
     let estimate = max_size(header.framing(), &view.estimated_counts());
     match require(estimate) {
         Err(SpaceError::TooLittle { .. }) => {
-            let (out, progress) = (io::sink(), progress(stop));
+            let (out, progress) = (io::sink(), token.progress());
             let summary = create_versioned(view, header, version, out, None, &OPTIONS, &progress);
             Ok(require(summary.map_err(Box::new)?.size)?)
         }

@@ -297,8 +297,8 @@ fn what_is_in_the_way_and_not_ours_is_left_and_told() {
         assert_eq!(hook.failures_in("serialize"), 1.0);
     });
     for told in [
-        "checkpoint_epoch_7 is in the way and is no checkpoint",
-        "snapshot_epoch_8.bin is in the way and is no snapshot",
+        "checkpoint_epoch_7: the path exists and is not a directory",
+        "snapshot_epoch_8.bin: the path exists and is not a regular file",
     ] {
         assert!(log.iter().any(|line| line.contains(told)), "{log:?}");
     }

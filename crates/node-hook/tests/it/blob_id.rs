@@ -3,18 +3,17 @@
 use std::fs;
 use std::path::Path;
 use std::pin::pin;
-use std::sync::Mutex;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, mpsc};
 
 use crate::common::probe::{Ask, Gate};
-use crate::common::signer::{SHARDS, only_blob_ids, with_blob_ids};
+use crate::common::signer::{Hand, SHARDS, only_blob_ids, with_blob_ids};
 use crate::common::store::{Act, Wilful};
 use crate::common::{
     Hook, Node, begin, boundary, build, config, metric, scraped, write_rows, written,
 };
 use crate::logs::logged;
 use crate::misconfigured::told;
-use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, SnapshotHook, Step};
+use node_hook::{BlobInfoSnapshotConfig, Mode, Network, Outcome, Probe, SnapshotHook, Stage, Step};
 use snapshot_format::{BlobId, Framing};
 use snapshot_trust::{BlobEncoder, ShardCount};
 
@@ -204,12 +203,35 @@ async fn neither_the_next_boundary_nor_the_end_waits_for_it() {
     }
 }
 
+/// Stops the blob ID job at its first step. Then reports its next action: a pause, or writing the attestation.
+struct PauseWatch(Arc<Gate>, mpsc::Sender<&'static str>);
+
+impl Probe for PauseWatch {
+    fn step(&self, step: Step, path: &Path) -> std::io::Result<()> {
+        if path.ends_with("snapshot_epoch_7.attestation.json") {
+            let _ = self.1.send("finished");
+        }
+        self.0.step(step, path)
+    }
+
+    fn paused(&self) {
+        let _ = self.1.send("paused");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn it_leaves_the_disk_to_a_boundary() {
+async fn blob_id_job_pauses_during_checkpoint() {
     let node = Node::new();
     let (store, hanging) = Wilful::new(node.store());
     let (gate, keeper) = Gate::at(Step::ReadRows);
-    let hook = node.hook_on(only_blob_ids(Mode::Snapshot), store.clone(), Some(gate));
+    let (action, actions) = mpsc::channel();
+    let (config, registry) = (only_blob_ids(Mode::Snapshot), prometheus::Registry::new());
+    let hook = SnapshotHook::builder(config, node.storage(), &registry, store.clone())
+        .signer(Network::MAINNET, Hand::Signs)
+        .probe(Arc::new(PauseWatch(gate, action)))
+        .build()
+        .expect("a new registry");
+    let hook = Hook { hook, registry };
     let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     keeper.wait();
@@ -218,13 +240,14 @@ async fn it_leaves_the_disk_to_a_boundary() {
     begin(at_boundary.as_mut()).await;
     hanging.wait();
     keeper.open();
-    // Several times what it takes.
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    assert!(shown(&hook).is_empty());
-    hanging.go_on(Act::Pass);
-    assert_eq!(at_boundary.await, Outcome::Taken);
+    let action = actions.recv();
+    let exported = shown(&hook);
+    // The checkpoint fails, so no newer file cancels the job, which resumes.
+    hanging.go_on(Act::Fail);
+    assert_eq!((action, exported), (Ok("paused"), vec![]));
+    assert_eq!(at_boundary.await, Outcome::Failed(Stage::Checkpoint));
     hook.hook.idle().await;
-    assert_eq!(shown(&hook).len(), 1);
+    assert!(hook.metric("blob_id{epoch=\"7\"}").is_some());
 }
 
 #[tokio::test]
@@ -248,7 +271,7 @@ async fn a_file_that_was_changed_since_gets_none() {
         (counted, "error_total"),
         (only_blob_ids(Mode::Live), "error_total{stage=\"blob_id\"}"),
     ] {
-        let probe = std::sync::Arc::new(Ask(change));
+        let probe = Arc::new(Ask(change));
         let hook = node.hook_on(config, node.store(), Some(probe));
         assert_eq!(hook.boundary(7).await, Outcome::Taken);
         assert_eq!(hook.metric("encode_error_total"), Some(1.0));

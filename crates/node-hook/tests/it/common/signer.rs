@@ -26,7 +26,7 @@ pub(crate) fn with_blob_ids(mode: Mode) -> BlobInfoSnapshotConfig {
     }
 }
 
-/// The same without the content digest, which is derived at the same time: a probe that fails or stops whatever comes
+/// The same without the content digest, which is derived first: a probe that fails or stops whatever comes
 /// next would meet its steps, too.
 pub(crate) fn only_blob_ids(mode: Mode) -> BlobInfoSnapshotConfig {
     BlobInfoSnapshotConfig {

@@ -21,7 +21,11 @@ const LOWEST: i32 = 19;
 
 impl Artifacts {
     /// Computes the content digest of a finished artifact from all its rows.
-    pub(crate) fn content(&self, name: ArtifactName, progress: &Progress) -> Result<ContentDigest> {
+    pub(crate) fn content_digest(
+        &self,
+        name: ArtifactName,
+        progress: &Progress,
+    ) -> Result<ContentDigest> {
         let path = self.path_of(name);
         self.step(Step::ReadRows, "read", &path)?;
         progress.check().map_err(HookError::io("read", &path))?;
@@ -52,7 +56,7 @@ impl Artifacts {
 
 /// Runs `work` on a new thread with the lowest priority, because a thread cannot raise its priority again. Threads that
 /// it begins inherit the priority.
-pub(super) fn at_lowest_priority<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+pub(crate) fn at_lowest_priority<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     thread::scope(|scope| {
         let worker = thread::Builder::new().spawn_scoped(scope, || {
             // On Linux, this changes only the calling thread. If it is not permitted, the priority stays.

@@ -4,24 +4,29 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactName, invalid_blobs_path};
 use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
 use snapshot_store::{TableView, all_invalid_blobs, node};
 
-use super::snapshot::{Rows, progress};
-use super::{Artifacts, Place, checkpoint_name, if_exists, snapshot_name, unfinished};
-use crate::background::Stop;
+use super::snapshot::Rows;
+use super::{
+    Artifacts, Paths, checkpoint_name, existing_file, if_exists, snapshot_name, unfinished,
+};
 use crate::error::{HookError, Result};
+use crate::scheduler::Token;
 
 impl Artifacts {
     fn list_path(&self, epoch: Epoch) -> PathBuf {
         invalid_blobs_path(&self.path_of(snapshot_name(epoch)))
     }
 
-    /// Whether anything has the name of the list for `epoch`.
-    pub(crate) fn has_invalid_blobs(&self, epoch: Epoch) -> bool {
-        !matches!(self.list_path(epoch).try_exists(), Ok(false))
+    /// Whether the snapshot of `boundary` exists, for version 1 with its list. An unreadable file counts as absent.
+    pub(crate) fn is_complete(&self, boundary: &BoundaryRecord, token: &Token) -> bool {
+        let has_list = || !matches!(self.list_path(boundary.epoch).try_exists(), Ok(false));
+        let existing = self.existing_snapshot(boundary, token);
+        matches!(existing, Ok(Some(found)) if found.summary.version.has_marks() || has_list())
     }
 
     /// Writes the complete list for the existing snapshot of `epoch`, from the same `rows`.
@@ -29,12 +34,12 @@ impl Artifacts {
         &self,
         epoch: Epoch,
         rows: Rows<'_>,
-        stop: &Stop,
+        token: &Token,
     ) -> Result<()> {
         let database;
         let view: &dyn TableView = match rows {
-            Rows::Viewed(view) => view,
-            Rows::Checkpointed => {
+            Rows::View(view) => view,
+            Rows::Checkpoint => {
                 let checkpoint = self.path_of(checkpoint_name(epoch));
                 if matches!(checkpoint.try_exists(), Ok(false)) {
                     // The boundary came again and made no checkpoint, as its snapshot existed already.
@@ -45,52 +50,40 @@ impl Artifacts {
                 &database
             }
         };
-        let list = all_invalid_blobs(view, epoch, &progress(stop));
-        let list = list.map_err(|error| stop.or(Box::new(error)))?;
-        let place = Place {
+        let list = all_invalid_blobs(view, epoch, &token.progress());
+        let list = list.map_err(|error| token.or(Box::new(error)))?;
+        let paths = Paths {
             path: self.list_path(epoch),
             // The unfinished name of the snapshot is free now, and a start after a crash removes files of that name.
             tmp: self.path_of(unfinished(snapshot_name(epoch))),
         };
-        self.put_beside(
-            &place,
-            &list.encode(),
-            "list of invalid blobs, which is a file",
-        )
+        self.write_sidecar(&paths, &list.encode())
     }
 
     #[cfg(feature = "blob-id")]
-    pub(crate) fn publish_attestation(&self, epoch: Epoch, document: &[u8]) -> Result<()> {
+    pub(crate) fn write_attestation(&self, epoch: Epoch, document: &[u8]) -> Result<()> {
         let kind = snapshot_file::naming::ArtifactKind::Attestation;
-        let place = self.place(ArtifactName::finished(kind, epoch));
-        self.put_beside(&place, document, "attestation, which is a file")
+        let paths = self.paths(ArtifactName::finished(kind, epoch));
+        self.write_sidecar(&paths, document)
     }
 
-    /// Makes a file with `content`, which appears complete and durable or not at all. An equal file stays. `expected`
-    /// describes the file in the message for anything else that has its name.
-    fn put_beside(&self, place: &Place, content: &[u8], expected: &'static str) -> Result<()> {
-        let path = &place.path;
-        let there = if_exists(fs::symlink_metadata(path));
-        if let Some(metadata) = there.map_err(HookError::io("look at", path))? {
-            if !metadata.is_file() {
-                let path = path.clone();
-                return Err(HookError::InTheWay { path, expected });
-            }
-            let is_as_long = metadata.len() == content.len() as u64;
-            if is_as_long && fs::read(path).is_ok_and(|there| there == content) {
-                return Ok(());
-            }
+    /// Writes a file atomically, unless it already has this content.
+    fn write_sidecar(&self, paths: &Paths, content: &[u8]) -> Result<()> {
+        if existing_file(&paths.path)?.is_some_and(|found| found.len() == content.len() as u64)
+            && fs::read(&paths.path).is_ok_and(|found| found == content)
+        {
+            return Ok(());
         }
         let write = || {
-            let mut file = self.create(place, Replace::Allow)?;
+            let mut file = self.create(paths, Replace::Allow)?;
             file.append(content)?;
-            self.sync_file(place, &mut file)?;
-            self.commit(place, file)
+            self.sync_file(paths, &mut file)?;
+            self.commit(paths, file)
         };
-        self.make(place, || true, write)
+        self.write_with_retry(paths, || true, write)
     }
 
-    pub(crate) fn remove_lists_without_snapshot(&self) -> Result<()> {
+    pub(crate) fn remove_orphaned_lists(&self) -> Result<()> {
         let fail = HookError::io("read", &self.path);
         for entry in self.entries()? {
             let name = entry.file_name();

@@ -1,0 +1,231 @@
+//! Everything that operators see. No other module logs or sets a metric. Operators search for these messages, so they
+//! must not change.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use prometheus::core::{Atomic, GenericGaugeVec};
+use snapshot_file::naming::ArtifactName;
+use snapshot_file::{SnapshotSummary, with_causes};
+use snapshot_format::{ContentDigest, Epoch, Framing, InvalidBlob, Versioned};
+use snapshot_store::OpenWarning;
+use tracing::{debug, error, info, warn};
+
+use crate::boundary::{Outcome, SkipReason};
+use crate::config::{BlobInfoSnapshotConfig, Mode};
+use crate::error::{HookError, Result, Stage};
+use crate::metrics::Metrics;
+
+/// Epoch labels are the epoch modulo this number, which bounds the number of series.
+const EPOCH_BUCKETS: u32 = 100;
+
+/// The modulus of the label of Walrus's own digest metric.
+const UPSTREAM_EPOCH_BUCKETS: u32 = 10;
+
+/// The events that have a metric. The other events are functions below.
+pub(crate) struct Report {
+    pub(crate) metrics: Metrics,
+    pub(crate) config: BlobInfoSnapshotConfig,
+}
+
+impl Report {
+    pub(crate) fn failed(&self, stage: Stage, error: &HookError) {
+        if matches!(error, HookError::Stopped) {
+            return info!("stopped; the next start goes on with the snapshot");
+        }
+        self.metrics.errors[stage as usize].inc();
+        if stage == Stage::BlobId {
+            self.metrics.encode_errors.inc();
+        }
+        let error = with_causes(error);
+        error!(error, stage = stage.name(), "blob info snapshot failed");
+    }
+
+    pub(crate) fn paused(&self, duration: Duration) {
+        self.metrics.boundary_pause.set(duration.as_secs_f64());
+        if self.config.mode != Mode::Live {
+            self.metrics.checkpoint_duration.set(duration.as_secs_f64());
+        }
+    }
+
+    pub(crate) fn view_held(&self, duration: Duration) {
+        self.metrics.view_held.set(duration.as_secs_f64());
+    }
+
+    pub(crate) fn succeeded(&self, epoch: Epoch, time: SystemTime) {
+        self.metrics.last_epoch.set(f64::from(epoch.0));
+        let time = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.metrics.last_success.set(time.as_secs_f64());
+    }
+
+    /// Sets the metrics of the latest snapshot, which was written at `time`.
+    pub(crate) fn export(
+        &self,
+        snapshot: &Versioned<SnapshotSummary>,
+        time: SystemTime,
+        took: Option<Duration>,
+    ) {
+        let metrics = &self.metrics;
+        if let Some(took) = took {
+            metrics.serialize_duration.set(took.as_secs_f64());
+        }
+        metrics.size.set(snapshot.size as f64);
+        let entries = |table, count: u64| {
+            metrics
+                .entries
+                .with_label_values(&[table])
+                .set(count as f64)
+        };
+        for (table, count) in snapshot.counts.iter() {
+            entries(table.name(), *count);
+        }
+        if snapshot.version.has_marks() {
+            entries(InvalidBlob::TABLE, snapshot.marks);
+        } else {
+            // This fails unless the previous snapshot had version 2.
+            let _ = metrics.entries.remove_label_values(&[InvalidBlob::TABLE]);
+        }
+        let epoch = snapshot.header.epoch();
+        // A float64 holds the top 53 bits exactly.
+        let digest = snapshot.digest.0 >> (64 - f64::MANTISSA_DIGITS);
+        set_latest(&metrics.digest, epoch, digest as f64);
+        // After a change of `framing` the file may still be sealed, and its digest would differ from Walrus's.
+        if snapshot.header.framing() == Framing::Counted {
+            let bucket = (epoch.0 % UPSTREAM_EPOCH_BUCKETS).to_string();
+            let gauge = metrics
+                .upstream_digest
+                .with_label_values(&[bucket.as_str()]);
+            gauge.set(snapshot.digest.0.cast_signed());
+        }
+        self.succeeded(epoch, time);
+    }
+
+    pub(crate) fn content_digest(&self, epoch: Epoch, content: &ContentDigest, took: Duration) {
+        info!(%epoch, %content, ?took, "content digest");
+        // A float64 holds the first 13 hex digits exactly.
+        let digits = u64::from_be_bytes(content.0.first_chunk().copied().unwrap_or_default()) >> 12;
+        set_latest(&self.metrics.content_digest, epoch, digits as f64);
+    }
+
+    #[cfg(feature = "blob-id")]
+    pub(crate) fn blob_id(
+        &self,
+        snapshot: &SnapshotSummary,
+        blob_id: &snapshot_format::BlobId,
+        file: &Path,
+        took: Duration,
+    ) {
+        let epoch = snapshot.header.epoch();
+        info!(%epoch, %blob_id, file = %file.display(), ?took, "blob ID");
+        // After a change of `framing`, the previous file's blob ID would differ from that of other nodes.
+        if snapshot.header.framing() == self.config.framing {
+            let first = blob_id
+                .as_bytes()
+                .first_chunk()
+                .copied()
+                .unwrap_or_default();
+            set_latest(&self.metrics.blob_id, epoch, i64::from_be_bytes(first));
+            self.metrics.encode_duration.set(took.as_secs_f64());
+        }
+    }
+}
+
+/// Replaces the values of other epochs, so that dashboards compare the same epoch across nodes.
+fn set_latest<N: Atomic>(gauge: &GenericGaugeVec<N>, epoch: Epoch, value: N::T) {
+    gauge.reset();
+    let bucket = (epoch.0 % EPOCH_BUCKETS).to_string();
+    gauge.with_label_values(&[bucket.as_str()]).set(value);
+}
+
+pub(crate) fn skipped(epoch: Epoch, reason: SkipReason) -> Outcome {
+    debug!(%epoch, %reason, "no blob info snapshot at this boundary");
+    Outcome::Skipped(reason)
+}
+
+pub(crate) fn flushed(epoch: Epoch, result: Result<()>) {
+    match result.map_err(|error| with_causes(&error)) {
+        Ok(()) => debug!(%epoch, "the database was told to flush before the boundary"),
+        Err(error) => warn!(%epoch, error, "no flush before the boundary, so that it takes longer"),
+    }
+}
+
+pub(crate) fn checkpoint_exists(epoch: Epoch) {
+    info!(%epoch, "the checkpoint is there already, valid and of this boundary");
+}
+
+pub(crate) fn snapshot_exists(epoch: Epoch) {
+    info!(%epoch, "the snapshot is there already, so no checkpoint is taken");
+}
+
+pub(crate) fn checkpoint_taken(epoch: Epoch, took: Duration) {
+    info!(%epoch, ?took, "checkpoint taken");
+}
+
+pub(crate) fn late_checkpoint_discarded(epoch: Epoch) {
+    warn!(%epoch, "a checkpoint that came too late was discarded");
+}
+
+pub(crate) fn late_checkpoint_failed(epoch: Epoch, error: &HookError) {
+    warn!(%epoch, error = with_causes(error), "the checkpoint that took too long failed");
+}
+
+pub(crate) fn checkpoint_warnings(name: ArtifactName, warnings: &[OpenWarning]) {
+    for warning in warnings {
+        warn!(%name, %warning, "the checkpoint is read all the same");
+    }
+}
+
+pub(crate) fn resuming(epoch: Epoch) {
+    info!(%epoch, "resuming a snapshot");
+}
+
+pub(crate) fn snapshot(snapshot: &Versioned<SnapshotSummary>, took: Option<Duration>) {
+    let SnapshotSummary { digest, size, .. } = **snapshot;
+    info!(epoch = %snapshot.header.epoch(), %digest, size, ?took, version = %snapshot.version, "snapshot");
+}
+
+pub(crate) fn content_digest_cancelled(epoch: Epoch) {
+    info!(%epoch, "the content digest gave way to other work");
+}
+
+#[cfg(feature = "blob-id")]
+pub(crate) fn blob_id_cancelled(epoch: Epoch) {
+    info!(%epoch, "the blob ID was given up for a newer snapshot, or as the node stops");
+}
+
+#[cfg(feature = "blob-id")]
+pub(crate) fn attestation(epoch: Epoch, public_key: &snapshot_trust::PublicKey) {
+    info!(%epoch, %public_key, "attestation");
+}
+
+pub(crate) fn retrying(path: &Path, error: &HookError) {
+    warn!(path = %path.display(), error = with_causes(error), "discarded, and made again");
+}
+
+pub(crate) fn set_aside(name: ArtifactName, to: &Path) {
+    warn!(%name, to = %to.display(), "moved out of the way; look at it and remove it");
+}
+
+pub(crate) fn removed(name: &str) {
+    info!(name, "removed");
+}
+
+/// Warns if cleaning up failed. The work itself is not affected, and the next retirement retries.
+pub(crate) fn cleanup(path: &Path, result: Result<()>) {
+    if let Err(error) = result {
+        warn!(path = %path.display(), error = with_causes(&error), "cannot be removed");
+    }
+}
+
+pub(crate) fn leftovers(directory: &Path, names: Result<Vec<String>>) {
+    match names.map_err(|error| with_causes(&error)) {
+        Ok(names) if names.is_empty() => {}
+        Ok(names) => warn!(
+            directory = %directory.display(),
+            names = names.join(" "),
+            "blob info snapshots are off, but these are left and take up disk space, a checkpoint more \
+             with each day; remove them, or set blob_info_snapshot.enabled"
+        ),
+        Err(error) => debug!(error, "cannot tell what is left of blob info snapshots"),
+    }
+}
