@@ -11,9 +11,9 @@ use std::time::Duration;
 use snapshot_file::{Hashing, Progress, encode_blob, space, statement_versioned};
 use snapshot_trust::{Attestation, BlobMetadata, Network, ShardCount, Signer, Statement};
 
-use crate::artifacts::{
-    Artifacts, ROOM_FOR_THE_NODE, Summary, at_lowest_priority, if_exists, read, snapshot_name,
-};
+use crate::artifacts::derived::at_lowest_priority;
+use crate::artifacts::snapshot::{ROOM_FOR_THE_NODE, read};
+use crate::artifacts::{Artifacts, Summary, if_exists, snapshot_name};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
 use crate::error::{BlobIdError, BuildError, HookError, Result};
 use crate::probe::Step;
@@ -116,18 +116,13 @@ fn encode(
         .map_err(HookError::io("open", &path))?
         .ok_or(HookError::Stopped)?;
     space::require(&path, (snapshot.size / 2).saturating_add(ROOM_FOR_THE_NODE))?;
-    let found = read(&path, &file, Hashing::File, progress)?;
-    if found.is_same(snapshot) {
+    if read(&path, &file, Hashing::File, progress)?.is_same(snapshot) {
         encode_blob(&file, shards, &artifacts.path, NonZeroUsize::MIN, progress)
             .map_err(|source| BlobIdError::Encode { path, source }.into())
     } else if artifacts.foreign_snapshot().as_ref() == Some(&path) {
-        Err(HookError::OtherWriter { path })
+        Err(HookError::OtherWriter(path))
     } else {
-        Err(HookError::BlobId(BlobIdError::Changed {
-            path,
-            expected: snapshot.digest,
-            got: found.digest,
-        }))
+        Err(BlobIdError::Changed(path).into())
     }
 }
 
@@ -139,7 +134,6 @@ mod tests {
     use snapshot_trust::{EncodingType, RootHash};
 
     use super::*;
-    use crate::probe::NoProbe;
     use crate::scheduler::Scheduler;
 
     #[test]
@@ -164,7 +158,7 @@ mod tests {
             n_shards: 4,
             root_hash: RootHash::new([1; 32]),
         };
-        let scheduler = Scheduler::new(Arc::new(NoProbe));
+        let scheduler = Arc::new(Scheduler::default());
         let late = attester.sign(statement, Duration::from_millis(1), &scheduler.token());
         assert!(matches!(
             late,

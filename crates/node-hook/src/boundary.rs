@@ -3,18 +3,16 @@
 use snapshot_file::BoundaryRecord;
 use snapshot_format::{Epoch, EventId};
 
-use crate::error::Stage;
-
 /// An epoch boundary: the event `EpochChangeStart`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochBoundary {
-    /// The epoch that begins.
+    /// The epoch that starts.
     pub epoch: Epoch,
     /// The event's ID.
     pub event_id: EventId,
     /// The event's index in the node's event stream.
     pub event_index: u64,
-    /// Whether the node processes events of the past to catch up with the network.
+    /// Whether the node is processing past events to catch up with the network.
     pub catching_up: bool,
 }
 
@@ -28,38 +26,82 @@ impl From<&EpochBoundary> for BoundaryRecord {
     }
 }
 
-/// Why nothing is done at a boundary.
+/// Why the hook does nothing at a boundary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[expect(
-    missing_docs,
-    reason = "the messages say what the variants and fields are"
-)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum SkipReason {
     #[error("blob_info_snapshot.enabled is false")]
     Disabled,
     #[error("epoch 0 has no boundary")]
     Genesis,
-    /// The node catches up, so its boundary is not the network's present one.
     #[error("the node is catching up")]
     CatchingUp,
-    /// Events after the boundary are applied already, so the tables are past it.
+    /// Later events were applied already, so the tables no longer match the boundary.
     #[error(
-        "the event is processed again: event {latest_handled} was handled already, which is not \
-         before the boundary's event {boundary}"
+        "event {boundary} is being replayed, and the node has already handled event {latest_handled}"
     )]
     Reprocessing { latest_handled: u64, boundary: u64 },
 }
 
-/// What happened at a boundary. For logs and tests; the node need not look at it.
+/// The result of a boundary. The node may ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// There was no reason to act.
+    /// The hook did nothing.
     Skipped(SkipReason),
-    /// The checkpoint is durable. In modes `snapshot` and `live`, the snapshot is being written. This is also the
-    /// outcome if the time limit ends while a checkpoint with the right content is being made durable, which then
-    /// continues in the background.
+    /// The checkpoint or view was taken in time. In modes `snapshot` and `live`, the file is being written. If the time
+    /// limit expired while the checkpoint was being synced, syncing continues in the background.
     Taken,
-    /// There is no checkpoint or snapshot; the cause was logged and counted.
+    /// The boundary has no checkpoint or snapshot. The hook has logged and counted the cause.
     Failed(Stage),
+}
+
+/// The part of the work that failed. It is the label `stage` of the error counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Stage {
+    /// Deciding whether to act.
+    Decide,
+    /// Taking the checkpoint or view.
+    Checkpoint,
+    /// Writing the snapshot.
+    Serialize,
+    /// Removing older checkpoints and snapshots.
+    Retention,
+    /// Checking the configuration, and recovering from a crash.
+    Start,
+    /// Computing the content digest.
+    Content,
+    /// Computing the blob ID.
+    BlobId,
+    /// Signing and writing the attestation.
+    Attest,
+}
+
+impl Stage {
+    /// All stages.
+    pub const ALL: [Self; 8] = [
+        Self::Decide,
+        Self::Checkpoint,
+        Self::Serialize,
+        Self::Retention,
+        Self::Start,
+        Self::Content,
+        Self::BlobId,
+        Self::Attest,
+    ];
+
+    /// The label's value.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Decide => "decide",
+            Self::Checkpoint => "checkpoint",
+            Self::Serialize => "serialize",
+            Self::Retention => "retention",
+            Self::Start => "start",
+            Self::Content => "content",
+            Self::BlobId => "blob_id",
+            Self::Attest => "attest",
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! The settings of the hook in the node's configuration file.
+//! The hook's settings in the node's configuration file (`docs/lifecycle.md`, "Configuration").
 
 use std::fmt;
 use std::num::NonZeroU64;
@@ -6,45 +6,96 @@ use std::num::NonZeroU64;
 use serde::{Deserialize, Serialize};
 use snapshot_format::Framing;
 
-/// The section `blob_info_snapshot` of the node's YAML configuration (`docs/lifecycle.md`,
-/// "Configuration"). Unknown keys are refused, and missing ones have their defaults.
+/// The section `blob_info_snapshot_hook`, for a node that keeps its own section `blob_info_snapshot`. The defaults suit
+/// a node that votes. Unknown keys are rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct SnapshotHookConfig {
+    /// How to capture each boundary: `snapshot` writes a file from a RocksDB checkpoint, `live` writes it
+    /// from the running database, and `checkpoint` keeps only the checkpoint. A voting node needs a file.
+    pub mode: Mode,
+    /// The file format: `counted` is identical to Walrus's own files, and `sealed` adds a checksum.
+    /// A voting node needs `counted`.
+    pub framing: Framing,
+    /// The number of seconds after which event processing continues without a snapshot of this epoch.
+    pub checkpoint_timeout_secs: NonZeroU64,
+    /// Whether to compute the content digest after each boundary, in the background.
+    pub content_digest: bool,
+    /// Whether the hook computes each file's blob ID, in the background. A node that encodes the file
+    /// itself needs this only to sign attestations.
+    pub blob_id: bool,
+}
+
+impl SnapshotHookConfig {
+    /// Adds the node's `blob_info_snapshot.enabled` and the network's number of shards.
+    #[must_use]
+    pub const fn for_node(self, enabled: bool, n_shards: u16) -> BlobInfoSnapshotConfig {
+        BlobInfoSnapshotConfig {
+            enabled,
+            mode: self.mode,
+            framing: self.framing,
+            checkpoint_timeout_secs: self.checkpoint_timeout_secs,
+            content_digest: self.content_digest,
+            blob_id: self.blob_id,
+            n_shards,
+        }
+    }
+}
+
+impl Default for SnapshotHookConfig {
+    fn default() -> Self {
+        Self {
+            mode: Mode::Snapshot,
+            framing: Framing::Counted,
+            // A checkpoint flushes all memtables, which was measured at 20 to 40 s under write load.
+            checkpoint_timeout_secs: const { NonZeroU64::new(60).expect("60 is not 0") },
+            content_digest: true,
+            blob_id: false,
+        }
+    }
+}
+
+/// All settings of the hook. By default the hook is disabled. Unknown keys are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct BlobInfoSnapshotConfig {
-    /// Whether checkpoints or snapshots are taken at epoch boundaries.
+    /// Whether the hook acts at epoch boundaries.
     pub enabled: bool,
-    /// What to keep of each boundary: `checkpoint`, a RocksDB checkpoint of the whole database, `snapshot`,
-    /// a snapshot file that is created from one, or `live`, a snapshot file without a checkpoint.
+    /// See [`SnapshotHookConfig::mode`]. The default is `checkpoint`.
     pub mode: Mode,
-    /// The format of snapshot files: `sealed`, which has a checksum, or `counted`, byte for byte what nodes write
-    /// since v1.51. With `counted`, metrics have the names and values of those nodes, too.
+    /// See [`SnapshotHookConfig::framing`]. The default is `sealed`.
     pub framing: Framing,
-    /// Seconds after which the node continues without a checkpoint. The unfinished checkpoint is
-    /// discarded, because it may contain later events.
+    /// See [`SnapshotHookConfig::checkpoint_timeout_secs`].
     pub checkpoint_timeout_secs: NonZeroU64,
-    /// Whether to compute the content digest after each boundary, which nodes compare in any mode.
-    /// This reads the rows once more, in the background and with the lowest priority.
+    /// See [`SnapshotHookConfig::content_digest`].
     pub content_digest: bool,
-    /// Whether to compute the Walrus blob ID of each snapshot file, in modes `snapshot` and `live`, in the background
-    /// and with the lowest priority. A node that has a key for it also signs it.
+    /// See [`SnapshotHookConfig::blob_id`].
     pub blob_id: bool,
-    /// The number of shards of the Walrus network, on which blob IDs depend: 1000 on Mainnet and Testnet.
+    /// The network's number of shards, which blob IDs depend on: 1000 on Mainnet and Testnet.
     pub n_shards: u16,
 }
 
-/// The section `blob_info_snapshot` of released nodes. Those have a writer of their own, whose only setting is
-/// `enabled`, true by default. The hook replaces the writer, and this type replaces the one of the same name in the
-/// node.
+impl Default for BlobInfoSnapshotConfig {
+    fn default() -> Self {
+        Self {
+            mode: Mode::default(),
+            framing: Framing::Sealed,
+            ..SnapshotHookConfig::default().for_node(false, 1000)
+        }
+    }
+}
+
+/// Replaces the type of the same name in a Walrus v1.56 node whose own writer is removed. From v1.58 on, that type also
+/// holds `certify` and must stay: use [`SnapshotHookConfig`] instead.
 ///
-/// With `enabled: true` or without the section, the hook does what that writer did. At each boundary it writes a
-/// counted file, and computes the blob ID if the node has the feature `blob-id`. All settings of
-/// [`BlobInfoSnapshotConfig`] can be given, too. Unknown keys are ignored, as in the node's other sections.
+/// It has the settings of [`BlobInfoSnapshotConfig`] and ignores unknown keys. By default the hook writes a counted file
+/// at each boundary and, with the feature `blob-id`, computes its blob ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlobInfoSnapshotWriterConfig(#[serde(with = "WriterSection")] BlobInfoSnapshotConfig);
 
-/// The settings of [`BlobInfoSnapshotConfig`], with other defaults.
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "BlobInfoSnapshotConfig", default = "like_released_nodes")]
+#[serde(remote = "BlobInfoSnapshotConfig", default = "writer_defaults")]
 struct WriterSection {
     enabled: bool,
     mode: Mode,
@@ -55,60 +106,39 @@ struct WriterSection {
     n_shards: u16,
 }
 
-fn like_released_nodes() -> BlobInfoSnapshotConfig {
+fn writer_defaults() -> BlobInfoSnapshotConfig {
     BlobInfoSnapshotConfig {
-        enabled: true,
-        mode: Mode::Snapshot,
-        framing: Framing::Counted,
         blob_id: cfg!(feature = "blob-id"),
-        ..BlobInfoSnapshotConfig::default()
+        ..SnapshotHookConfig::default().for_node(true, 1000)
     }
 }
 
 impl Default for BlobInfoSnapshotWriterConfig {
     fn default() -> Self {
-        Self(like_released_nodes())
+        Self(writer_defaults())
     }
 }
 
 impl From<BlobInfoSnapshotWriterConfig> for BlobInfoSnapshotConfig {
     fn from(BlobInfoSnapshotWriterConfig(mut config): BlobInfoSnapshotWriterConfig) -> Self {
-        // Checkpoints have no blob ID. As `blob_id` is on by default here, `mode: checkpoint` must turn it off.
+        // `blob_id` is on by default here, but a checkpoint has no blob ID.
         config.blob_id &= config.mode != Mode::Checkpoint;
         config
     }
 }
 
-/// What is kept of each boundary.
+/// How the hook captures a boundary, and what it keeps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// A RocksDB checkpoint of the whole database.
+    /// Keeps a RocksDB checkpoint of the entire database.
     #[default]
     Checkpoint,
-    /// A snapshot file, made in the background from a checkpoint that is then removed.
+    /// Takes a checkpoint, writes a snapshot file from it in the background, and then removes the checkpoint.
     Snapshot,
-    /// A snapshot file, made in the background from the database as it was at the boundary. There is no checkpoint,
-    /// so the boundary waits for microseconds; but if the node stops or crashes meanwhile, the epoch has no snapshot.
+    /// Writes a snapshot file in the background from a view of the running database. Event processing pauses only for
+    /// microseconds, but the snapshot is lost if the node stops before the file is complete.
     Live,
-}
-
-/// No node should pause for longer. A checkpoint takes a few seconds at most, to write to disk what the database has in
-/// memory.
-const CHECKPOINT_TIMEOUT_SECS: NonZeroU64 = NonZeroU64::new(60).expect("60 is not 0");
-
-impl Default for BlobInfoSnapshotConfig {
-    fn default() -> Self {
-        Self {
-            enabled: false,
-            mode: Mode::default(),
-            framing: Framing::Sealed,
-            checkpoint_timeout_secs: CHECKPOINT_TIMEOUT_SECS,
-            content_digest: true,
-            blob_id: false,
-            n_shards: 1000,
-        }
-    }
 }
 
 impl fmt::Display for Mode {

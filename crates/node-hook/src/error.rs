@@ -1,4 +1,4 @@
-//! The errors of the hook. Except for [`BuildError`], they are logged and counted, and never reach the node.
+//! The errors of the hook. [`HookError`] is logged and counted, and never reaches the node.
 
 use std::error::Error;
 use std::io;
@@ -8,88 +8,33 @@ use std::time::Duration;
 use snapshot_file::publish::PublishError;
 use snapshot_file::space::SpaceError;
 use snapshot_file::{ReadBackError, VerifyError};
-#[cfg(feature = "blob-id")]
-use snapshot_format::Digest;
 use snapshot_format::Epoch;
 use snapshot_store::node::StoreError;
 use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError};
 #[cfg(feature = "blob-id")]
 use snapshot_trust::EncodeError;
 
+use crate::boundary::{SkipReason, Stage};
 use crate::config::Mode;
 use crate::retention::Doubt;
 
-/// Which part of the work failed: the label `stage` of the error counter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Stage {
-    /// Deciding whether to act.
-    Decide,
-    /// Making the checkpoint.
-    Checkpoint,
-    /// Writing the snapshot.
-    Serialize,
-    /// Removing artifacts that newer ones replace.
-    Retention,
-    /// Finishing what a crash interrupted.
-    Start,
-    /// Deriving the content digest.
-    Content,
-    /// Computing the blob ID.
-    BlobId,
-    /// Signing and writing the attestation.
-    Attest,
-}
-
-impl Stage {
-    /// All stages.
-    pub const ALL: [Self; 8] = [
-        Self::Decide,
-        Self::Checkpoint,
-        Self::Serialize,
-        Self::Retention,
-        Self::Start,
-        Self::Content,
-        Self::BlobId,
-        Self::Attest,
-    ];
-
-    /// The label's value.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Decide => "decide",
-            Self::Checkpoint => "checkpoint",
-            Self::Serialize => "serialize",
-            Self::Retention => "retention",
-            Self::Start => "start",
-            Self::Content => "content",
-            Self::BlobId => "blob_id",
-            Self::Attest => "attest",
-        }
-    }
-}
-
-/// Why a hook cannot be built.
+/// Why a hook cannot be built, or is misconfigured.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the messages say what the fields are")]
+#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum BuildError {
-    #[error(
-        "cannot register the metrics of blob info snapshots; a registry takes those of one hook"
-    )]
+    #[error("cannot register the snapshot metrics: only one hook can use a registry")]
     Metrics(#[from] prometheus::Error),
-    #[error("cannot keep blob info snapshots in {path}; give the node's storage directory")]
+    #[error("cannot write snapshots in {path}; check the node's storage path and its permissions")]
     Directory { path: PathBuf, source: io::Error },
-    #[error("the node's database allows no blob info snapshots in mode {mode}")]
+    #[error("the node's database does not support snapshots in mode {mode}")]
     Store { mode: Mode, source: StoreError },
     #[error(
-        "blob_id is true, but mode checkpoint writes no snapshot file that could have a blob ID; set mode to \
-         snapshot or live, or blob_id to false"
+        "cannot compute blob IDs: mode checkpoint writes no snapshot file; set mode to snapshot or live, or blob_id to false"
     )]
     NoFileForBlobId,
     #[error(
-        "blob_id is true, but this node was built without the feature `blob-id` of the crate node-hook; add it, or \
-         set blob_id to false"
+        "cannot compute blob IDs: node-hook was built without the feature `blob-id`; enable it, or set blob_id to false"
     )]
     BlobIdNotBuilt,
     #[error("n_shards is {n_shards}; set it to the number of shards of the Walrus network")]
@@ -97,6 +42,38 @@ pub enum BuildError {
         n_shards: u16,
         source: Box<dyn Error + Send + Sync>,
     },
+    #[error("the node cannot vote")]
+    CannotVote(#[source] SnapshotFileError),
+}
+
+/// Why an epoch has no snapshot file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum SnapshotFileError {
+    /// The node should not vote. This is not a failure.
+    #[error("no snapshot is taken because {0}")]
+    Skipped(SkipReason),
+    /// The hook has logged and counted the cause.
+    #[error("the snapshot failed in stage {}: {cause}", stage.name())]
+    Failed { stage: Stage, cause: String },
+    /// The hook continues to write the file.
+    #[error("the snapshot is not complete after {limit:?}; check the disk, or raise the limit")]
+    Timeout { limit: Duration },
+    #[error(
+        "the hook was shut down, or the boundary was cancelled, before the snapshot was complete"
+    )]
+    Stopped,
+    #[error(
+        "the hook has no snapshot of this epoch: it is not the latest boundary, or its file was lost"
+    )]
+    NotFound,
+    #[error("mode checkpoint writes no snapshot file; set mode to snapshot")]
+    CheckpointMode,
+    #[error(
+        "the snapshot is sealed, but the committee votes for counted files; set framing to counted"
+    )]
+    Sealed,
 }
 
 /// Why a snapshot has no blob ID or no attestation.
@@ -106,23 +83,18 @@ pub(crate) enum BlobIdError {
     #[error("cannot compute the blob ID of {path}")]
     Encode { path: PathBuf, source: EncodeError },
     #[error(
-        "{path} had digest {expected} and now has {got}: somebody changed it, or the disk is faulty; the next boundary \
-         makes another"
+        "{0} changed after it was written: another process modified it, or the disk is faulty; check the disk"
     )]
-    Changed {
-        path: PathBuf,
-        expected: Digest,
-        got: Digest,
-    },
+    Changed(PathBuf),
     #[error("the signer failed")]
     Sign(#[source] Box<dyn Error + Send + Sync>),
-    #[error("the signer did not answer within {limit:?}; the next start asks again")]
+    #[error("the signer did not answer within {limit:?}; restart the node to retry")]
     SignerHangs { limit: Duration },
 }
 
 pub(crate) type Result<T, E = HookError> = std::result::Result<T, E>;
 
-/// Why work behind the hook failed.
+/// Why the hook's work failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HookError {
     #[error(transparent)]
@@ -146,36 +118,29 @@ pub(crate) enum HookError {
     #[error(transparent)]
     InvalidBlobs(#[from] Box<InvalidBlobsScanError>),
     #[error(
-        "{path} is there, but not its list of invalid blobs; write the complete list as `blob-snapshot help invalid-blobs` describes"
+        "{0} is complete, but its list of invalid blobs could not be written (see `blob-snapshot help invalid-blobs`)"
     )]
-    NoInvalidBlobs {
-        path: PathBuf,
-        source: Box<HookError>,
-    },
-    #[error("{path} does not say of which boundary it is: {cause}")]
+    NoInvalidBlobs(PathBuf, #[source] Box<Self>),
+    #[error("{path} has no valid boundary record: {cause}")]
     NoRecord { path: PathBuf, cause: String },
-    #[error("{path} is of another boundary: it has {got}, expected {expected}")]
+    #[error("{path} belongs to another boundary: found {got}, expected {expected}")]
     OtherBoundary {
         path: PathBuf,
         expected: String,
         got: String,
     },
     #[error(
-        "{path} does not read as it was written: the disk or the memory is faulty; it is discarded"
+        "{0} was discarded because it could not be read back as written; check the disk and the memory"
     )]
-    ReadBack {
-        path: PathBuf,
-        source: Box<ReadBackError>,
-    },
-    #[error("{path} is ignored, and no older file is removed for it: {doubt}; move it away")]
-    Suspect { path: PathBuf, doubt: Doubt },
+    ReadBack(PathBuf, #[source] Box<ReadBackError>),
+    #[error("ignoring {0}, which may belong to another node: {1}; move it away")]
+    Suspect(PathBuf, Doubt),
     #[error(transparent)]
     Misconfigured(Box<BuildError>),
     #[error(
-        "{path} was not written by this hook, so something else writes blob info snapshots, too: switch off the node's own \
-         writer, which the hook replaces, and remove its call at the epoch boundary"
+        "{0} was not written by this hook: the node's own serializer is still active; remove its call at the epoch boundary"
     )]
-    OtherWriter { path: PathBuf },
+    OtherWriter(PathBuf),
     #[error("cannot write {0}: the path exists and is not a regular file; move it away")]
     NotAFile(PathBuf),
     #[error(
@@ -183,26 +148,21 @@ pub(crate) enum HookError {
     )]
     NotADirectory(PathBuf),
     #[error(
-        "{path} is damaged, and cannot be renamed as {taken} such files are there already; look at them and remove them"
+        "cannot move the corrupt {0} aside: all of its .unsound names are taken; remove those files"
     )]
-    NoNameAside { path: PathBuf, taken: u32 },
+    NoNameAside(PathBuf),
     #[error(
-        "the checkpoint of epoch {epoch} took longer than {limit:?} (checkpoint_timeout_secs); event \
-         processing goes on, and the checkpoint is discarded once it is done"
+        "the checkpoint of epoch {epoch} took longer than {limit:?} and will be discarded; check the disk, or raise checkpoint_timeout_secs"
     )]
     Timeout { epoch: Epoch, limit: Duration },
     #[error(
-        "the checkpoint of epoch {epoch} is still being made, so none is begun now; look at the \
-         database's disk and log"
+        "cannot take a checkpoint: the checkpoint of epoch {0} is still running; check the disk and RocksDB's LOG"
     )]
-    StillRunning { epoch: Epoch },
-    #[error(
-        "epoch {epoch} gets no snapshot, as the boundary of epoch {by} came before it was done"
-    )]
+    StillRunning(Epoch),
+    #[error("epoch {epoch} has no snapshot: epoch {by} started before the file was complete")]
     Overtaken { epoch: Epoch, by: Epoch },
     #[error(
-        "epoch {epoch} gets no snapshot, as the node stopped while it was written (mode live); mode snapshot \
-         would make it at the next start"
+        "epoch {epoch} has no snapshot: the node stopped while writing it in mode live; use mode snapshot to resume after a restart"
     )]
     GivenUp { epoch: Epoch },
     #[cfg(feature = "blob-id")]
@@ -210,11 +170,16 @@ pub(crate) enum HookError {
     BlobId(#[from] BlobIdError),
     #[error("panicked: {0}; this is a bug, please report it")]
     Panicked(String),
-    #[error("there is no tokio runtime to work on; call the hook on the node's")]
+    #[error("no tokio runtime is running; call the hook from the node's runtime")]
     NoRuntime,
-    #[error("cannot begin a thread")]
+    #[error("cannot spawn a thread")]
     NoThread(#[source] io::Error),
-    /// The hook was dropped, or its runtime shut down. This is no failure, as the next start continues.
+    #[error(transparent)]
+    Skipped(#[from] SkipReason),
+    /// The handler stopped waiting before the tables were captured, and has reported that.
+    #[error("abandoned")]
+    Abandoned,
+    /// The hook was dropped, or its runtime shut down. This is not a failure, because the next start resumes the work.
     #[error("stopped")]
     Stopped,
 }
@@ -229,7 +194,7 @@ impl HookError {
         }
     }
 
-    /// Whether an artifact was read and is not what its name says. An artifact that cannot be read may be intact.
+    /// Whether an artifact was read and found invalid. An artifact that cannot be read may be intact.
     pub(crate) fn is_corruption(&self) -> bool {
         match self {
             Self::Verify(error) => error.is_verdict(),

@@ -10,50 +10,53 @@ use std::time::Duration;
 
 use prometheus::Registry;
 use prometheus::core::Collector;
-use snapshot_format::FormatVersion;
+use snapshot_format::{Epoch, FormatVersion, Framing};
 use snapshot_store::node::NodeStore;
 #[cfg(feature = "blob-id")]
 use snapshot_trust::{Network, Signer};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::unbounded_channel;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
 
 use crate::artifacts::Artifacts;
 #[cfg(feature = "blob-id")]
 use crate::blob_id::{Attester, BlobIds};
-use crate::boundary::{EpochBoundary, Outcome};
+use crate::boundary::{EpochBoundary, Outcome, SkipReason, Stage};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
-use crate::error::{BuildError, HookError, Stage};
+use crate::durable::{DurableSnapshot, Promise, Sources};
+use crate::error::{BuildError, HookError, SnapshotFileError};
 use crate::locks::{ArtifactLocks, Claim, Waiting};
 use crate::metrics::{Group, Metrics};
-use crate::panics;
-use crate::pipeline::{Pipeline, Request};
+use crate::panics::{self, lock};
+use crate::pipeline::{Job, Pipeline};
 use crate::probe::{NoProbe, Probe};
 use crate::report::{self, Report};
 use crate::scheduler::{self, Queue, Scheduler};
 use crate::startup::{self, Interrupted};
 
-/// Registers the hook's metrics, which are one collector.
 type Register<'a> = Box<dyn Fn(Box<dyn Collector>) -> Result<(), prometheus::Error> + 'a>;
 
-/// Makes a [`SnapshotHook`].
+/// Builds a [`SnapshotHook`].
 #[must_use = "it does nothing until `build`"]
 pub struct SnapshotHookBuilder<'a> {
     config: BlobInfoSnapshotConfig,
     storage_path: &'a Path,
     register: Register<'a>,
-    /// The registry in which `register` puts the metrics; `None` if the hook cannot unregister them.
+    /// The registry behind `register`, if the hook can unregister its metrics.
     registry: Option<&'a Registry>,
     namespace: &'a str,
     store: Arc<dyn NodeStore>,
     probe: Arc<dyn Probe>,
+    node_encodes: bool,
+    node_votes: bool,
     #[cfg(feature = "blob-id")]
     attester: Option<Attester>,
 }
 
 impl<'a> SnapshotHookBuilder<'a> {
-    /// Puts `<namespace>_` in front of the names of all metrics, as in the node's own ones. By default, names begin
-    /// with `blob_info_snapshot_`. The alerts and the dashboard in `ops/` work with the default and with the namespace
-    /// `walrus`.
+    /// Prefixes all metric names with `<namespace>_`. The alerts and the dashboard in `ops/` work without a namespace and
+    /// with `walrus`.
     pub fn namespace(mut self, namespace: &'a str) -> Self {
         self.namespace = namespace;
         self
@@ -61,20 +64,30 @@ impl<'a> SnapshotHookBuilder<'a> {
 }
 
 impl SnapshotHookBuilder<'_> {
-    /// Signs an attestation for each snapshot with the node's key, for `network`, and writes it beside the snapshot as
-    /// `snapshot_epoch_<N>.attestation.json` (`docs/trust.md`, "For a node"). Nothing is signed unless the
-    /// configuration says `blob_id: true`.
+    /// Declares that the node encodes each snapshot file itself. The hook then never exports `blob_info_snapshot_blob_id`,
+    /// `_encode_duration_seconds` or `_encode_error_total`.
+    pub fn node_encodes(mut self) -> Self {
+        self.node_encodes = true;
+        self
+    }
+
+    /// Declares whether the node votes for each file's blob ID on chain. If it does, [`check`](Self::check) rejects
+    /// settings that prevent a correct vote, and [`SnapshotHook::snapshot_file`] never returns a sealed file.
+    pub fn node_votes(mut self, votes: bool) -> Self {
+        self.node_votes = votes;
+        self
+    }
+
+    /// Signs an attestation of each snapshot for `network`, and writes it to `snapshot_epoch_<N>.attestation.json`. This
+    /// requires the setting `blob_id: true`.
     ///
-    /// The signer is called once for each snapshot and each start of the node, on a thread of its own outside the
-    /// runtime, and may block. One that fails, panics or takes longer than a minute costs the attestation, and nothing
-    /// else.
+    /// The hook calls the signer once per snapshot and once per start, on a separate thread that may block. If the signer
+    /// fails, panics or takes longer than a minute, only the attestation is lost.
     ///
     /// ```
-    /// # use std::{path::Path, sync::Arc};
-    /// # use node_hook::{BlobInfoSnapshotConfig, BuildError, NodeStore, SnapshotHook};
-    /// use node_hook::{Network, PublicKey, Signature, Signer};
+    /// use node_hook::{Network, PublicKey, Signature, Signer, SnapshotHookBuilder};
     ///
-    /// /// The node's protocol key, as the node has it loaded.
+    /// /// The node's protocol key.
     /// struct ProtocolKey {
     ///     public_key: [u8; 48],
     ///     sign: fn(&[u8]) -> std::io::Result<[u8; 96]>,
@@ -92,17 +105,9 @@ impl SnapshotHookBuilder<'_> {
     ///     }
     /// }
     ///
-    /// # fn start(
-    /// #     config: BlobInfoSnapshotConfig,
-    /// #     storage_path: &Path,
-    /// #     registry: &prometheus::Registry,
-    /// #     store: Arc<dyn NodeStore>,
-    /// #     key: ProtocolKey,
-    /// # ) -> Result<SnapshotHook, BuildError> {
-    /// SnapshotHook::builder(config, storage_path, registry, store)
-    ///     .signer(Network::MAINNET, key)
-    ///     .build()
-    /// # }
+    /// fn with_key(builder: SnapshotHookBuilder<'_>, key: ProtocolKey) -> SnapshotHookBuilder<'_> {
+    ///     builder.signer(Network::MAINNET, key)
+    /// }
     /// ```
     #[cfg(feature = "blob-id")]
     pub fn signer<S>(mut self, network: Network, signer: S) -> Self
@@ -120,12 +125,12 @@ impl SnapshotHookBuilder<'_> {
         self
     }
 
-    /// Checks what would otherwise fail at each boundary. If the feature is off, nothing is checked.
+    /// Checks the configuration, so that a node can refuse to start instead of failing at each boundary.
     ///
     /// # Errors
     ///
-    /// If the storage path is no directory to write in, the store cannot do what the mode needs, or blob IDs cannot be
-    /// computed as configured.
+    /// Fails if the settings prevent a voting node from voting correctly. If the hook is enabled, it also fails if the
+    /// storage path is not a writable directory, the store does not support the mode, or blob IDs cannot be computed.
     pub fn check(&self) -> Result<(), BuildError> {
         self.misconfigurations()
             .into_iter()
@@ -135,30 +140,36 @@ impl SnapshotHookBuilder<'_> {
 
     fn misconfigurations(&self) -> Vec<BuildError> {
         let config = &self.config;
+        let sealed = (config.framing == Framing::Sealed).then_some(SnapshotFileError::Sealed);
+        let vote = require_files(config).err().or(sealed);
+        let vote = vote.filter(|_| self.node_votes).map(BuildError::CannotVote);
         if !config.enabled {
-            return Vec::new();
+            return Vec::from_iter(vote);
         }
         let storage = Artifacts::check(self.storage_path, config.mode, &*self.store).err();
         #[cfg(feature = "blob-id")]
         let blob_ids = BlobIds::new(config, None).err();
         #[cfg(not(feature = "blob-id"))]
         let blob_ids = config.blob_id.then_some(BuildError::BlobIdNotBuilt);
-        storage.into_iter().chain(blob_ids).collect()
+        [storage, blob_ids, vote].into_iter().flatten().collect()
     }
 
-    /// Makes the hook. Errors of [`check`](Self::check) are logged and counted, and do not keep the node from starting.
-    /// If the feature is off, no metrics are registered.
+    /// Builds the hook. Errors of [`check`](Self::check) are logged and counted, and do not stop the node from starting.
+    ///
+    /// Call this after the node has registered its own metrics: the hook skips the names of Walrus's snapshot metrics that
+    /// are taken. A disabled hook registers no metrics.
     ///
     /// # Errors
     ///
-    /// If the metrics are registered already.
+    /// Fails if another hook has registered its metrics in the same registry.
     pub fn build(self) -> Result<SnapshotHook, BuildError> {
         let config = self.config;
-        let (metrics, group) = Metrics::new(&config, self.namespace)?;
+        let has_blob_ids = config.blob_id && !self.node_encodes;
+        let metrics = Metrics::new(config.framing, has_blob_ids, self.namespace)?;
         let mut registered = None;
         if config.enabled {
-            (self.register)(Box::new(group.clone()))?;
-            registered = self.registry.map(|registry| (registry.clone(), group));
+            let groups = metrics.register(&self.register)?;
+            registered = self.registry.map(|registry| (registry.clone(), groups));
         }
         let report = Report { metrics, config };
         for error in self.misconfigurations() {
@@ -180,6 +191,8 @@ impl SnapshotHookBuilder<'_> {
             pipeline: Arc::new(pipeline),
             store: self.store,
             registered,
+            node_votes: self.node_votes,
+            sources: Mutex::default(),
             interrupted: Arc::default(),
             is_flushing: Arc::default(),
         })
@@ -188,25 +201,26 @@ impl SnapshotHookBuilder<'_> {
 
 /// Takes blob info snapshots at epoch boundaries (`docs/lifecycle.md`).
 ///
-/// A hook belongs to one tokio runtime, with time enabled. When it is dropped, or its runtime shuts
-/// down, a snapshot that is being written is given up; the next [`start`](Self::start) makes it, except in mode `live`.
+/// A hook belongs to one tokio runtime, which must have time enabled. Dropping the hook, or shutting down the runtime,
+/// cancels a snapshot that is being written. The next [`start`](Self::start) resumes it, except in mode `live`.
 ///
-/// Dropping it takes its metrics out of the registry. A node that starts again within its process awaits
-/// [`shutdown`](Self::shutdown) before it drops the hook, and then builds another.
+/// To restart within one process, await [`shutdown`](Self::shutdown), drop the hook, and build a new one.
 pub struct SnapshotHook {
     pipeline: Arc<Pipeline>,
     store: Arc<dyn NodeStore>,
     /// The metrics to unregister when the hook is dropped.
-    registered: Option<(Registry, Group)>,
+    registered: Option<(Registry, Vec<Group>)>,
+    node_votes: bool,
+    sources: Mutex<Sources>,
     interrupted: Arc<Interrupted>,
     /// Whether `prepare` is flushing. A store that hangs is not asked again.
     is_flushing: Arc<AtomicBool>,
 }
 
 impl SnapshotHook {
-    /// Begins to make the hook of a node.
+    /// Starts building a hook. Dropping the hook removes its metrics from `registry`.
     ///
-    /// `storage_path` is the node's storage directory, on the database's own file system: checkpoints
+    /// `storage_path` is the node's storage directory. It must be on the same mount as the database, because checkpoints
     /// consist of hard links.
     pub fn builder<'a>(
         config: BlobInfoSnapshotConfig,
@@ -221,9 +235,8 @@ impl SnapshotHook {
         }
     }
 
-    /// As [`builder`](Self::builder), for a node whose registry is in a wrapper: `register` is called with the metrics.
-    /// They stay where it puts them when the hook is dropped, so a node that starts again within its process takes a
-    /// new registry for that.
+    /// Like [`builder`](Self::builder), for a node that wraps its registry. The hook passes its metrics to `register` and
+    /// cannot remove them, so a node that restarts within one process needs a new registry.
     pub fn builder_with<'a>(
         config: BlobInfoSnapshotConfig,
         storage_path: &'a Path,
@@ -238,147 +251,187 @@ impl SnapshotHook {
             namespace: "",
             store,
             probe: Arc::new(NoProbe),
+            node_encodes: false,
+            node_votes: false,
             #[cfg(feature = "blob-id")]
             attester: None,
         }
     }
 
-    /// Finishes in the background what a crash interrupted. To be called once when the node starts,
-    /// on its tokio runtime, before it handles events; it returns at once.
-    ///
-    /// If the feature is off, this only warns of files from the time when it was on.
+    /// Verifies existing files and resumes interrupted work in the background. Call this once, on the node's runtime,
+    /// before the node handles events. A disabled hook only warns about leftover files.
     pub fn start(&self) {
-        let pipeline = &self.pipeline;
-        if !pipeline.config.enabled {
-            return pipeline.enqueue(Queue::Files, Stage::Start, |pipeline| {
-                startup::warn_of_leftovers(pipeline);
-                Ok(())
+        let (pipeline, file) = (&self.pipeline, Promise::default());
+        lock(&self.sources).startup = Some(file.subscribe());
+        if !pipeline.config.enabled && Handle::try_current().is_ok() {
+            return pipeline.enqueue(Queue::Files, |it| startup::warn_of_leftovers(&it));
+        }
+        // If a missing timer aborts the node, that should happen now and not at a boundary.
+        if pipeline.stage(&file, Stage::Start, scheduler::require_runtime) == Outcome::Taken {
+            let (store, interrupted) = (Arc::clone(&self.store), Arc::clone(&self.interrupted));
+            pipeline.enqueue(Queue::Files, move |pipeline| {
+                let run = || startup::run(&pipeline, store, &interrupted, &file);
+                pipeline.stage(&file, Stage::Start, run);
             });
         }
-        // A runtime without a timer panics. If that aborts the node, it should happen now and not at a boundary.
-        let timer = panics::caught(|| scheduler::runtime().map(|_| drop(sleep(Duration::ZERO))));
-        if let Err(error) = timer {
-            return pipeline.report.failed(Stage::Start, &error);
-        }
-        let (store, interrupted) = (Arc::clone(&self.store), Arc::clone(&self.interrupted));
-        pipeline.enqueue(Queue::Files, Stage::Start, move |pipeline| {
-            startup::run(pipeline, store, &interrupted)
-        });
     }
 
-    /// Shortens the pause of a checkpoint: the database begins to write to disk what it has in memory. To be called, if
-    /// at all, when the node reaches `EpochChangeStart`, before it waits for earlier events and collects garbage.
+    /// Starts flushing the memtables, which shortens the checkpoint's pause. This call is optional. Make it when the node
+    /// reaches `EpochChangeStart`, before it waits for earlier events.
     ///
-    /// It returns at once and cannot fail. In mode `live`, and for a boundary that will be skipped, it does nothing.
+    /// It returns immediately and cannot fail. It does nothing in mode `live`, or if the boundary will be skipped.
     pub fn prepare(&self, boundary: EpochBoundary) {
         let (pipeline, store) = (Arc::clone(&self.pipeline), Arc::clone(&self.store));
         let is_flushing = Arc::clone(&self.is_flushing);
         // If there is no runtime, the boundary reports that.
         if pipeline.config.mode != Mode::Live
-            && pipeline.decide(&boundary, None).is_ok()
-            && let Ok(runtime) = scheduler::runtime()
+            && pipeline.decide(&boundary).is_ok()
+            && Handle::try_current().is_ok()
             && !is_flushing.swap(true, Ordering::AcqRel)
         {
-            self.pipeline.scheduler.spawn(&runtime, move || {
-                let flushed = panics::caught(|| pipeline.flush(&*store, &boundary));
+            self.pipeline.scheduler.spawn(move || {
+                let flushed = panics::caught(|| pipeline.flush(&*store, boundary.event_index));
                 report::flushed(boundary.epoch, flushed);
                 is_flushing.store(false, Ordering::Release);
             });
         }
     }
 
-    /// Acts at an epoch boundary: to be awaited in the handler of `EpochChangeStart`, after the first phase of garbage
-    /// collection and before the epoch change is executed, with event processing blocked.
-    ///
-    /// The call returns when the checkpoint or view is taken or the time limit is over. Failures are logged and counted,
-    /// and the epoch continues. The snapshot has format version 1.
+    /// Like [`on_epoch_boundary_versioned`](Self::on_epoch_boundary_versioned), with format version 1.
     pub async fn on_epoch_boundary(&self, boundary: EpochBoundary) -> Outcome {
         let version = FormatVersion::V1;
         self.on_epoch_boundary_versioned(boundary, version).await
     }
 
-    /// As [`on_epoch_boundary`](Self::on_epoch_boundary), with the format version of the boundary's snapshot. If the
-    /// boundary is replayed, an existing checkpoint or snapshot keeps its version.
+    /// Captures the tables at an epoch boundary. Await this in the handler of `EpochChangeStart`, after phase 1 of garbage
+    /// collection and before the epoch change is executed, with event processing blocked.
+    ///
+    /// It returns once the checkpoint or view is taken, or after `checkpoint_timeout_secs`. Failures are logged and
+    /// counted. If the boundary is replayed, an existing checkpoint or snapshot keeps its format version.
     pub async fn on_epoch_boundary_versioned(
         &self,
         boundary: EpochBoundary,
         version: FormatVersion,
     ) -> Outcome {
-        let pipeline = &self.pipeline;
-        let started = Instant::now();
-        let request = Arc::new(Request {
-            boundary,
+        let (pipeline, epoch, started) = (&self.pipeline, boundary.epoch, Instant::now());
+        let file = Promise::default();
+        lock(&self.sources).boundary = Some((epoch, file.subscribe()));
+        let job = Job {
+            boundary: (&boundary).into(),
             version,
-            claim: Claim::default(),
-        });
-        let outcome = match pipeline.decide(&boundary, None) {
-            Ok(()) => panics::caught_async(self.capture(&request))
-                .await
-                .unwrap_or_else(|error| pipeline.fail(Stage::Checkpoint, &error)),
-            Err(reason) => report::skipped(boundary.epoch, reason),
+            file: file.clone(),
         };
-        if !matches!(outcome, Outcome::Skipped(_)) {
+        let outcome = match pipeline.decide(&boundary) {
+            Ok(()) => panics::caught_async(self.capture(job))
+                .await
+                .unwrap_or_else(|error| pipeline.stage(&file, Stage::Checkpoint, || Err(error))),
+            Err(reason) => Outcome::Skipped(reason),
+        };
+        if let Outcome::Skipped(reason) = outcome {
+            report::skipped(epoch, reason);
+            file.resolve(Err(SnapshotFileError::Skipped(reason)));
+        } else {
             pipeline.report.paused(started.elapsed());
         }
-        if let Some(epoch) = self.interrupted.on_boundary(boundary.epoch, outcome) {
-            pipeline
-                .report
-                .failed(Stage::Serialize, &HookError::GivenUp { epoch });
+        if let Some(epoch) = self.interrupted.on_boundary(epoch, outcome) {
+            let error = HookError::GivenUp { epoch };
+            pipeline.report.failed(Stage::Serialize, &error);
         }
         outcome
     }
 
     /// Starts the pipeline, and waits until the checkpoint or view is taken or the time limit expires.
-    async fn capture(&self, request: &Arc<Request>) -> Result<Outcome, HookError> {
-        let runtime = scheduler::runtime()?;
-        let config = &self.pipeline.config;
-        let limit = Duration::from_secs(config.checkpoint_timeout_secs.get());
+    async fn capture(&self, job: Job) -> Result<Outcome, HookError> {
+        scheduler::require_runtime()?;
+        let (config, epoch) = (self.pipeline.config, job.boundary.epoch);
+        let claim = Arc::new(Claim::default());
+        let waiting = Waiting(Arc::clone(&claim));
         let (answer, mut answers) = unbounded_channel();
-        // A runtime without a timer panics here, before any work starts.
-        let first_answer = timeout(limit, answers.recv());
-        let _waiting = Waiting(&request.claim);
         let (pipeline, store) = (Arc::clone(&self.pipeline), Arc::clone(&self.store));
-        let job_request = Arc::clone(request);
-        // Sending fails if the handler no longer waits.
-        let job = move || {
-            let outcome = pipeline.run(&*store, &job_request, &|| _ = answer.send(Outcome::Taken));
+        let work = move || {
+            // Sending fails if the handler no longer waits.
+            let resume_node = || _ = answer.send(Outcome::Taken);
+            let outcome = match config.mode {
+                Mode::Live => pipeline.capture_view(&*store, &job, &claim, &resume_node),
+                _ => pipeline.capture_checkpoint(&*store, job, &claim),
+            };
             // Drop the store before answering: the caller may close the database at once.
             drop(store);
             _ = answer.send(outcome);
         };
         match config.mode {
-            Mode::Live => self.pipeline.scheduler.spawn(&runtime, job),
+            Mode::Live => self.pipeline.scheduler.spawn(work),
             // A checkpoint cannot be cancelled, so `shutdown` does not wait for it.
-            Mode::Checkpoint | Mode::Snapshot => drop(runtime.spawn_blocking(job)),
+            _ => drop(spawn_blocking(work)),
         }
-        let epoch = request.boundary.epoch;
-        match first_answer.await {
+        let limit = Duration::from_secs(config.checkpoint_timeout_secs.get());
+        match timeout(limit, answers.recv()).await {
             // The job always answers, unless the runtime shuts down before it starts.
             Ok(outcome) => outcome.ok_or(HookError::NoRuntime),
-            Err(_) if request.claim.leave() => Ok(Outcome::Taken),
+            Err(_) if waiting.0.leave() => Ok(Outcome::Taken),
             Err(_) => Err(HookError::Timeout { epoch, limit }),
         }
     }
 
-    /// Waits until all background work asked for so far is done. For an orderly shutdown, and tests.
+    /// Waits at most `limit` until the snapshot file of `epoch` is durable. It does not wait for the list of invalid blobs,
+    /// the content digest or the blob ID.
+    ///
+    /// Call this after the boundary of `epoch`, or after [`start`](Self::start) for a file that the previous run left or
+    /// did not finish. The future does not borrow the hook, so a spawned task can await it.
+    ///
+    /// # Errors
+    ///
+    /// The future returns the reason why the file does not exist, or why a voting node must not use it.
+    pub fn snapshot_file(
+        &self,
+        epoch: Epoch,
+        limit: Duration,
+    ) -> impl Future<Output = Result<DurableSnapshot, SnapshotFileError>> + Send + use<> {
+        let (config, node_votes) = (self.pipeline.config, self.node_votes);
+        let file = lock(&self.sources).clone().file(epoch);
+        async move {
+            require_files(&config)?;
+            // A runtime without a timer panics. `start` and the boundary have reported that.
+            match panics::caught_async(async { Ok(timeout(limit, file).await) }).await {
+                Ok(Ok(Ok(file))) if node_votes && file.framing == Framing::Sealed => {
+                    Err(SnapshotFileError::Sealed)
+                }
+                Ok(result) => result.unwrap_or(Err(SnapshotFileError::Timeout { limit })),
+                Err(_) => Err(SnapshotFileError::Stopped),
+            }
+        }
+    }
+
+    /// Waits until all background work has finished, including digests and blob IDs.
     pub async fn idle(&self) {
         self.pipeline.scheduler.idle().await;
     }
 
-    /// Ends all work early and waits for its end, which takes milliseconds. To be awaited before the node closes its
-    /// database: in mode `live`, a snapshot that is being written keeps the database open.
+    /// Cancels all background work and waits for it to end, which takes milliseconds. Await this before the node closes
+    /// its database: in mode `live`, a snapshot that is being written keeps the database open.
     pub async fn shutdown(&self) {
         self.pipeline.scheduler.stop();
         self.idle().await;
     }
 }
 
+/// Fails if the configuration produces no snapshot files.
+fn require_files(config: &BlobInfoSnapshotConfig) -> Result<(), SnapshotFileError> {
+    match config.mode {
+        _ if !config.enabled => Err(SnapshotFileError::Skipped(SkipReason::Disabled)),
+        Mode::Checkpoint => Err(SnapshotFileError::CheckpointMode),
+        Mode::Snapshot | Mode::Live => Ok(()),
+    }
+}
+
 impl Drop for SnapshotHook {
     fn drop(&mut self) {
         self.pipeline.scheduler.stop();
-        if let Some((registry, group)) = self.registered.take() {
-            // This fails only if the metrics are not registered.
-            let _ = registry.unregister(Box::new(group));
+        if let Some((registry, groups)) = self.registered.take() {
+            for group in groups {
+                // This fails only if the metrics are not registered.
+                let _ = registry.unregister(Box::new(group));
+            }
         }
     }
 }

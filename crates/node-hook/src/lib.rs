@@ -1,59 +1,38 @@
-//! Blob info snapshots in a storage node: one hook at the epoch boundary.
+//! Takes blob info snapshots at a storage node's epoch boundaries. `docs/lifecycle.md` is the integration guide.
 //!
-//! The node makes a [`SnapshotHook`] when it starts, calls [`SnapshotHook::start`] once, and awaits
-//! [`SnapshotHook::on_epoch_boundary`] in its handler of `EpochChangeStart`: after the first phase of garbage
-//! collection, before the epoch change is executed. The hook never fails the epoch. Event processing pauses for as long
-//! as a RocksDB checkpoint takes, or for microseconds in mode `live`. `docs/lifecycle.md` has the details.
-//! A node that knows its network's format version calls [`SnapshotHook::on_epoch_boundary_versioned`] instead.
+//! The node builds a [`SnapshotHook`] at startup and calls [`SnapshotHook::start`] once. Its handler of `EpochChangeStart`
+//! awaits [`SnapshotHook::on_epoch_boundary_versioned`], which pauses event processing for one RocksDB checkpoint, or for
+//! microseconds in mode `live`. The file is written in the background; [`SnapshotHook::snapshot_file`] waits for it.
 //!
 //! ```
-//! # use std::{path::Path, sync::Arc};
-//! use node_hook::{BlobInfoSnapshotConfig, BuildError, EpochBoundary, SnapshotHook};
-//! use rocksdb::{DBWithThreadMode, MultiThreaded};
-//! use snapshot_store::node::RocksDbStore;
+//! use std::time::Duration;
+//! use node_hook::{EpochBoundary, FormatVersion, SnapshotHook};
 //!
-//! struct Node {
-//!     snapshots: SnapshotHook, // beside the node's other parts
-//! }
-//!
-//! impl Node {
-//!     fn start(
-//!         config: BlobInfoSnapshotConfig, // the section `blob_info_snapshot` of the node's own
-//!         storage_path: &Path,
-//!         registry: &prometheus::Registry,
-//!         database: &Arc<DBWithThreadMode<MultiThreaded>>,
-//!     ) -> Result<Self, BuildError> {
-//!         let store = Arc::new(RocksDbStore::new(Arc::clone(database)));
-//!         let snapshots =
-//!             SnapshotHook::builder(config, storage_path, registry, store).build()?;
-//!         snapshots.start(); // cleans up in the background
-//!         Ok(Self { snapshots })
+//! async fn on_epoch_change_start(hook: &SnapshotHook, boundary: EpochBoundary) {
+//!     // Earlier events are processed, and phase 1 of garbage collection has run.
+//!     hook.on_epoch_boundary_versioned(boundary, FormatVersion::V2).await;
+//!     execute_epoch_change().await;
+//!     match hook.snapshot_file(boundary.epoch, Duration::from_secs(600)).await {
+//!         Ok(file) => encode_and_vote(&file.path).await,
+//!         Err(error) => eprintln!("no vote in this epoch: {error}"),
 //!     }
-//!
-//!     async fn on_epoch_change_start(&self, boundary: EpochBoundary) {
-//!         self.snapshots.prepare(boundary); // optional: a shorter pause
-//!         self.wait_until_earlier_events_are_processed().await;
-//!         self.collect_garbage(boundary.epoch).await;
-//!         self.snapshots.on_epoch_boundary(boundary).await;
-//!         self.execute_epoch_change(boundary.epoch).await;
-//!     }
-//! #   async fn wait_until_earlier_events_are_processed(&self) {}
-//! #   async fn collect_garbage(&self, _: node_hook::Epoch) {}
-//! #   async fn execute_epoch_change(&self, _: node_hook::Epoch) {}
 //! }
+//! # async fn execute_epoch_change() {}
+//! # async fn encode_and_vote(_: &std::path::Path) {}
 //! ```
 //!
-//! Errors are logged and counted in a metric. So are panics, even those of the node's own store. But if the node is
-//! built with `panic = "abort"`, a panic ends the process, and the next start continues as after a crash.
+//! The hook never fails the epoch change. It logs and counts errors and panics, including those of the node's store. With
+//! `panic = "abort"`, a panic ends the process, and the next start recovers as it does after a crash.
 //!
-//! No type of RocksDB is in this crate's interface. It needs a [`NodeStore`], which
-//! [`snapshot_store::node::RocksDbStore`] implements for RocksDB databases.
+//! The hook reads the database through a [`NodeStore`], which [`snapshot_store::node::RocksDbStore`] implements for
+//! RocksDB. This crate builds only on Linux.
 
 mod artifacts;
 #[cfg(feature = "blob-id")]
 mod blob_id;
 mod boundary;
 mod config;
+mod durable;
 mod error;
 mod hook;
 mod locks;
@@ -68,9 +47,10 @@ mod scheduler;
 mod startup;
 
 pub use artifacts::DIRECTORY;
-pub use boundary::{EpochBoundary, Outcome, SkipReason};
-pub use config::{BlobInfoSnapshotConfig, BlobInfoSnapshotWriterConfig, Mode};
-pub use error::{BuildError, Stage};
+pub use boundary::{EpochBoundary, Outcome, SkipReason, Stage};
+pub use config::{BlobInfoSnapshotConfig, BlobInfoSnapshotWriterConfig, Mode, SnapshotHookConfig};
+pub use durable::DurableSnapshot;
+pub use error::{BuildError, SnapshotFileError};
 pub use hook::{SnapshotHook, SnapshotHookBuilder};
 #[doc(hidden)]
 pub use probe::{Probe, Step};

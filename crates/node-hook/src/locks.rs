@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
@@ -142,9 +142,9 @@ impl Claim {
 }
 
 /// Leaves the claim when it is dropped, so that a cancelled handler does not appear to wait.
-pub(crate) struct Waiting<'a>(pub(crate) &'a Claim);
+pub(crate) struct Waiting(pub(crate) Arc<Claim>);
 
-impl Drop for Waiting<'_> {
+impl Drop for Waiting {
     fn drop(&mut self) {
         self.0.leave();
     }
@@ -207,10 +207,10 @@ mod tests {
     fn claim_gives_worker_and_handler_the_same_result() {
         let steps = [Claim::take, Claim::give_back, Claim::take];
         for (before, is_in_time) in [(0, false), (1, true), (2, false), (3, true)] {
-            let claim = Claim::default();
+            let claim = Arc::new(Claim::default());
             assert!(steps[..before].iter().all(|step| step(&claim)));
             assert_eq!(claim.is_open(), !is_in_time);
-            drop(Waiting(&claim));
+            drop(Waiting(Arc::clone(&claim)));
             assert!(!steps.iter().any(|step| step(&claim)));
             assert_eq!(claim.leave(), is_in_time);
             assert_eq!(claim.is_abandoned(), !is_in_time);

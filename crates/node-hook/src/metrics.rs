@@ -7,15 +7,17 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Result};
 use snapshot_format::Framing;
 
-use crate::config::BlobInfoSnapshotConfig;
-use crate::error::Stage;
+use crate::boundary::Stage;
 
+#[cfg_attr(not(feature = "blob-id"), expect(dead_code))]
 pub(crate) struct Metrics {
     pub(crate) checkpoint_duration: Gauge,
     pub(crate) boundary_pause: Gauge,
     pub(crate) view_held: Gauge,
     /// The failure counters, in the order of [`Stage::ALL`]. With framing `counted`, all stages share one.
     pub(crate) errors: [IntCounter; Stage::ALL.len()],
+    /// Counts the same failures, and is exported only if the node has taken the name of `errors`.
+    pub(crate) hook_errors: IntCounterVec,
     pub(crate) serialize_duration: Gauge,
     pub(crate) size: Gauge,
     pub(crate) entries: GaugeVec,
@@ -27,18 +29,22 @@ pub(crate) struct Metrics {
     pub(crate) blob_id: IntGaugeVec,
     pub(crate) encode_duration: Gauge,
     pub(crate) encode_errors: IntCounter,
+    /// The exported metrics that only the hook has.
+    own: Group,
+    /// The exported metrics that a Walrus node may register itself. The first is `errors`.
+    shared: Group,
 }
 
 impl Metrics {
-    /// Creates the metrics, and the group of those that `config` exports. Names start with `namespace`, if any.
-    pub(crate) fn new(config: &BlobInfoSnapshotConfig, namespace: &str) -> Result<(Self, Group)> {
+    /// Creates the metrics. Their names start with `namespace`, if any.
+    pub(crate) fn new(framing: Framing, has_blob_ids: bool, namespace: &str) -> Result<Self> {
         let options = |name: &str, help: &str| {
             Opts::new(format!("blob_info_snapshot_{name}"), help).namespace(namespace)
         };
         let gauge = |name, help| Gauge::with_opts(options(name, help));
         let gauges = |name, help, label| GaugeVec::new(options(name, help), &[label]);
         // Walrus has the same counter, without labels.
-        let (failures, labels): (&str, &[&str]) = match config.framing {
+        let (failures, labels): (&str, &[&str]) = match framing {
             Framing::Sealed => ("Failures, by the stage that failed", &["stage"]),
             Framing::Counted => ("Failures", &[]),
         };
@@ -51,44 +57,45 @@ impl Metrics {
             "First 8 bytes of the latest snapshot's blob ID, big-endian, as a signed integer, by epoch modulo 100",
         );
         let encode_errors = options("encode_error_total", "Blob IDs that could not be computed");
-        let (mut all, mut counted, mut encoding) = <(Group, Group, Group)>::default();
-        let errors = all.add(IntCounterVec::new(options("error_total", failures), labels))?;
-        let metrics = Self {
-            checkpoint_duration: all.add(gauge(
+        let [mut own, mut shared, mut counted, mut encoding] = <[Group; 4]>::default();
+        let errors = shared.add(IntCounterVec::new(options("error_total", failures), labels))?;
+        let mut metrics = Self {
+            checkpoint_duration: own.add(gauge(
                 "checkpoint_duration_seconds",
                 "Time event processing waited at the latest boundary for a checkpoint, or its failure",
             ))?,
-            boundary_pause: all.add(gauge(
+            boundary_pause: own.add(gauge(
                 "boundary_pause_seconds",
                 "Time event processing waited at the latest boundary, in every mode",
             ))?,
-            view_held: all.add(gauge(
+            view_held: own.add(gauge(
                 "view_held_seconds",
                 "Time the latest view of the database was held, in mode `live`",
             ))?,
             // Every counter exists from the start, so that a missing series is not mistaken for zero failures.
             errors: Stage::ALL.map(|stage| errors.with_label_values(&[stage.name()][..labels.len()])),
-            serialize_duration: all.add(gauge(
+            hook_errors: IntCounterVec::new(options("hook_error_total", "Failures of the hook"), &["stage"])?,
+            serialize_duration: shared.add(gauge(
                 "serialize_duration_seconds",
                 "Time the latest snapshot took to write, in the background",
             ))?,
-            size: all.add(gauge("size_bytes", "Size of the latest snapshot"))?,
-            entries: all.add(gauges("entries", "Rows in the latest snapshot, by table", "table"))?,
-            last_epoch: all.add(gauge(
+            size: shared.add(gauge("size_bytes", "Size of the latest snapshot"))?,
+            entries: own.add(gauges("entries", "Rows in the latest snapshot, by table", "table"))?,
+            last_epoch: own.add(gauge(
                 "last_epoch",
                 "Epoch of the latest checkpoint, or snapshot in mode `snapshot`",
             ))?,
-            digest: all.add(gauges(
+            digest: own.add(gauges(
                 "digest",
                 "Top 53 bits of the latest snapshot's digest, by epoch modulo 100",
                 "epoch_bucket",
             ))?,
-            content_digest: all.add(gauges(
+            content_digest: own.add(gauges(
                 "content_digest",
                 "First 13 hex digits of the latest content digest, as a number, by epoch modulo 100",
                 "epoch_bucket",
             ))?,
-            last_success: all.add(gauge(
+            last_success: own.add(gauge(
                 "last_success_timestamp_seconds",
                 "Unix time of the latest checkpoint, or snapshot in mode `snapshot`",
             ))?,
@@ -99,14 +106,37 @@ impl Metrics {
                 "Time the latest blob ID took to compute, in the background",
             ))?,
             encode_errors: encoding.add(IntCounter::with_opts(encode_errors))?,
+ own, shared,
         };
-        if config.framing == Framing::Counted {
-            all.0.extend(counted.0);
+        if framing == Framing::Counted {
+            metrics.shared.0.extend(counted.0);
         }
-        if config.blob_id {
-            all.0.extend(encoding.0);
+        if has_blob_ids {
+            metrics.shared.0.extend(encoding.0);
         }
-        Ok((metrics, all))
+        Ok(metrics)
+    }
+
+    /// Registers the metrics, except for the shared names that the node has taken. Returns the registered groups.
+    pub(crate) fn register(
+        &self,
+        register: impl Fn(Box<dyn Collector>) -> Result<()>,
+    ) -> Result<Vec<Group>> {
+        let register = |group: Group| register(Box::new(group.clone())).map(|()| group);
+        if let Ok(all) = register(Group([&*self.own.0, &self.shared.0].concat())) {
+            return Ok(vec![all]);
+        }
+        let mut registered = vec![register(self.own.clone())?];
+        for (index, metric) in self.shared.0.iter().enumerate() {
+            match register(Group(vec![Arc::clone(metric)])) {
+                Err(_) if index == 0 => {
+                    _ = Stage::ALL.map(|stage| self.hook_errors.with_label_values(&[stage.name()]));
+                    registered.extend(register(Group(vec![Arc::new(self.hook_errors.clone())])));
+                }
+                result => registered.extend(result),
+            }
+        }
+        Ok(registered)
     }
 }
 

@@ -5,20 +5,21 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
-use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::PublishError;
+use snapshot_file::{BoundaryRecord, with_causes};
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::{NodeStore, NodeView};
 
 use crate::artifacts::{Artifacts, Rows, SnapshotFile, Summary, checkpoint_name, snapshot_name};
 #[cfg(feature = "blob-id")]
 use crate::blob_id::BlobIds;
-use crate::boundary::{EpochBoundary, Outcome, SkipReason};
+use crate::boundary::{EpochBoundary, Outcome, SkipReason, Stage};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
-use crate::error::{HookError, Result, Stage};
+use crate::durable::{DurableSnapshot, Promise};
+use crate::error::{HookError, Result, SnapshotFileError};
 use crate::locks::{ArtifactLocks, Claim};
 use crate::panics::{self, lock};
 use crate::report::{self, Report};
@@ -43,190 +44,161 @@ pub(crate) struct Pipeline {
 }
 
 /// A boundary on its way through the pipeline.
-pub(crate) struct Request {
-    pub(crate) boundary: EpochBoundary,
+#[derive(Clone)]
+pub(crate) struct Job {
+    pub(crate) boundary: BoundaryRecord,
     pub(crate) version: FormatVersion,
-    pub(crate) claim: Claim,
+    pub(crate) file: Promise,
 }
 
 impl Pipeline {
-    /// Runs a boundary. In mode `live`, this calls `resume_node` once the view is taken, and continues on the same
-    /// thread. The other modes return after the checkpoint, and continue in a queued job.
-    pub(crate) fn run(
-        self: &Arc<Self>,
-        store: &dyn NodeStore,
-        request: &Arc<Request>,
-        resume_node: &dyn Fn(),
-    ) -> Outcome {
-        let outcome = panics::caught(|| match self.config.mode {
-            Mode::Checkpoint | Mode::Snapshot => self.capture_checkpoint(store, request),
-            Mode::Live => self.capture_view(store, request, resume_node),
-        });
-        outcome.unwrap_or_else(|error| self.fail(Stage::Checkpoint, &error))
-    }
-
     // 1. Decide
 
-    /// Decides whether to act. `latest_handled` is the index of the latest event that changed the tables.
-    pub(crate) fn decide(
-        &self,
-        boundary: &EpochBoundary,
-        latest_handled: Option<u64>,
-    ) -> Result<(), SkipReason> {
-        match latest_handled {
+    /// The part of the decision that needs no database.
+    pub(crate) fn decide(&self, boundary: &EpochBoundary) -> Result<(), SkipReason> {
+        match boundary.epoch {
             _ if !self.config.enabled => Err(SkipReason::Disabled),
-            _ if boundary.epoch == Epoch(0) => Err(SkipReason::Genesis),
+            Epoch(0) => Err(SkipReason::Genesis),
             _ if boundary.catching_up => Err(SkipReason::CatchingUp),
-            Some(latest_handled) if latest_handled >= boundary.event_index => {
-                Err(SkipReason::Reprocessing {
-                    latest_handled,
-                    boundary: boundary.event_index,
-                })
-            }
             _ => Ok(()),
+        }
+    }
+
+    /// Skips the boundary at event `boundary` if a later event has changed the tables.
+    fn skip_replay(boundary: u64, latest_handled: Option<u64>) -> Result<(), SkipReason> {
+        match latest_handled.filter(|latest| *latest >= boundary) {
+            Some(latest_handled) => Err(SkipReason::Reprocessing {
+                latest_handled,
+                boundary,
+            }),
+            None => Ok(()),
         }
     }
 
     // 2. Capture
 
     /// Flushes the memtables ahead of a checkpoint, which would otherwise do so while event processing waits.
-    pub(crate) fn flush(&self, store: &dyn NodeStore, boundary: &EpochBoundary) -> Result<()> {
-        let latest_handled = store.latest_handled_event_index()?;
-        if self.decide(boundary, latest_handled).is_ok() {
-            store
-                .begin_flush(&|| !self.scheduler.is_stopped() && self.locks.boundary().is_none())?;
+    pub(crate) fn flush(&self, store: &dyn NodeStore, event_index: u64) -> Result<()> {
+        let is_wanted = || !self.scheduler.is_stopped() && self.locks.boundary().is_none();
+        if Self::skip_replay(event_index, store.latest_handled_event_index()?).is_ok() {
+            store.begin_flush(&is_wanted)?;
         }
         Ok(())
     }
 
-    /// Mode `live`. The view is not durable: if writing is interrupted, the epoch has no snapshot.
-    fn capture_view(
+    /// Mode `live`: takes a view, calls `resume_node`, and runs the remaining steps on this thread. The view is not durable,
+    /// so the snapshot is lost if writing is cancelled.
+    pub(crate) fn capture_view(
         self: &Arc<Self>,
         store: &dyn NodeStore,
-        request: &Request,
+        job: &Job,
+        claim: &Claim,
         resume_node: &dyn Fn(),
-    ) -> Result<Outcome> {
-        let boundary = BoundaryRecord::from(&request.boundary);
-        let epoch = boundary.epoch;
+    ) -> Outcome {
+        let epoch = job.boundary.epoch;
         let token = self.scheduler.start_view(epoch);
-        let mut outcome = Ok(Outcome::Failed(Stage::Checkpoint));
-        let mut written = None;
-        let mut use_view = |view: &dyn NodeView| {
+        let use_view = |view: &dyn NodeView| {
             // If the handler no longer waits, the tables may have changed before the view was taken.
-            if !request.claim.take() {
-                return Ok(Outcome::Failed(Stage::Checkpoint));
+            if !claim.take() {
+                return Err(HookError::Abandoned);
             }
             let taken = Instant::now();
-            if let Err(reason) = self.decide(&request.boundary, view.latest_handled_event_index()?)
-            {
-                return Ok(report::skipped(epoch, reason));
-            }
+            Self::skip_replay(job.boundary.event_index, view.latest_handled_event_index()?)?;
             resume_node();
-            // This waits for the cancelled job of the previous view.
-            let writing = lock(&self.writing);
-            let rows = Rows::View(view);
-            let snapshot =
-                panics::caught(|| self.serialize(&boundary, request.version, rows, &token));
+            self.stage(&job.file, Stage::Serialize, || {
+                let written = self.write_snapshot(job, Rows::View(view), &token);
+                written.map_err(|error| match (error, self.scheduler.latest_view()) {
+                    (HookError::Stopped, by) if by != epoch => HookError::Overtaken { epoch, by },
+                    (HookError::Stopped, _) => HookError::GivenUp { epoch },
+                    (error, _) => error,
+                })
+            });
             self.report.view_held(taken.elapsed());
-            written = Some((snapshot, writing));
-            Ok(Outcome::Taken)
+            Ok(())
         };
-        store.with_view(&mut |view| outcome = use_view(view))?;
-        let error = match written {
-            None => return outcome,
-            Some((Ok(snapshot), _writing)) => {
-                self.publish(&snapshot);
-                return outcome;
+        self.stage(&job.file, Stage::Checkpoint, || {
+            let mut result = Err(HookError::Abandoned);
+            store.with_view(&mut |view| result = use_view(view))?;
+            result
+        })
+    }
+
+    /// Modes `checkpoint` and `snapshot`: takes a checkpoint, and queues the remaining steps.
+    pub(crate) fn capture_checkpoint(
+        self: &Arc<Self>,
+        store: &dyn NodeStore,
+        job: Job,
+        claim: &Claim,
+    ) -> Outcome {
+        let decision = self.stage(&job.file, Stage::Decide, || {
+            let latest_handled = store.latest_handled_event_index();
+            // After a timeout the node marks the event as handled, so the index would be misleading.
+            if !claim.is_open() {
+                return Err(HookError::Abandoned);
             }
-            Some((Err(HookError::Stopped), _)) => match self.scheduler.latest_view() {
-                by if by != epoch => HookError::Overtaken { epoch, by },
-                _ => HookError::GivenUp { epoch },
-            },
-            Some((Err(error), _)) => error,
-        };
-        self.fail(Stage::Serialize, &error);
+            Ok(Self::skip_replay(
+                job.boundary.event_index,
+                latest_handled?,
+            )?)
+        });
+        if decision != Outcome::Taken {
+            return decision;
+        }
+        let outcome = self.stage(&job.file, Stage::Checkpoint, || {
+            match self.take_checkpoint(store, &job, claim) {
+                Err(error) if claim.is_abandoned() => {
+                    report::late_checkpoint(job.boundary.epoch, &error);
+                    Err(HookError::Abandoned)
+                }
+                other => other,
+            }
+        });
+        if outcome == Outcome::Taken {
+            self.enqueue(Queue::Files, move |this| {
+                this.stage(&job.file, Stage::Serialize, || this.verify_checkpoint(&job));
+            });
+        }
         outcome
     }
 
-    /// Modes `checkpoint` and `snapshot`. If the claim is abandoned, the handler has reported the failure.
-    fn capture_checkpoint(
-        self: &Arc<Self>,
-        store: &dyn NodeStore,
-        request: &Arc<Request>,
-    ) -> Result<Outcome> {
-        let epoch = request.boundary.epoch;
-        let latest_handled = panics::caught(|| Ok(store.latest_handled_event_index()?));
-        // After a timeout the node marks the event as handled, so the index would be misleading.
-        if !request.claim.is_open() {
-            return Ok(Outcome::Failed(Stage::Checkpoint));
-        }
-        match latest_handled.map(|latest| self.decide(&request.boundary, latest)) {
-            Ok(Ok(())) => {}
-            Ok(Err(reason)) => return Ok(report::skipped(epoch, reason)),
-            Err(error) => return Ok(self.fail(Stage::Decide, &error)),
-        }
-        match panics::caught(|| self.take_checkpoint(store, request)) {
-            Ok(true) => {
-                let request = Arc::clone(request);
-                self.enqueue(Queue::Files, Stage::Serialize, move |pipeline| {
-                    pipeline.use_checkpoint(&request)
-                });
-                return Ok(Outcome::Taken);
-            }
-            Ok(false) => report::late_checkpoint_discarded(epoch),
-            Err(error) if request.claim.is_abandoned() => {
-                report::late_checkpoint_failed(epoch, &error)
-            }
-            Err(error) => return Err(error),
-        }
-        Ok(Outcome::Failed(Stage::Checkpoint))
-    }
-
-    /// Takes the checkpoint, unless a replayed boundary has it or its snapshot already. Returns whether it was in time.
-    fn take_checkpoint(&self, store: &dyn NodeStore, request: &Request) -> Result<bool> {
-        let boundary = BoundaryRecord::from(&request.boundary);
-        let (epoch, started) = (boundary.epoch, Instant::now());
-        let _urgent = self.scheduler.urgent();
+    /// Takes the checkpoint, unless the boundary is replayed and already has a checkpoint or snapshot.
+    fn take_checkpoint(&self, store: &dyn NodeStore, job: &Job, claim: &Claim) -> Result<()> {
+        let Self {
+            artifacts,
+            scheduler,
+            ..
+        } = self;
+        let (epoch, started) = (job.boundary.epoch, Instant::now());
+        let _urgent = scheduler.urgent();
         let guard = self
             .locks
             .for_boundary(epoch)
-            .map_err(|epoch| HookError::StillRunning { epoch })?;
-        let existing = self.artifacts.existing_checkpoint(&boundary);
+            .map_err(HookError::StillRunning)?;
+        let existing = artifacts.existing_checkpoint(&job.boundary);
         let existing = self.unless_corrupt(Stage::Checkpoint, checkpoint_name(epoch), existing)?;
         let is_mode_snapshot = self.config.mode == Mode::Snapshot;
         if existing.is_some() {
             report::checkpoint_exists(epoch);
-        } else if is_mode_snapshot
-            && self
-                .artifacts
-                .is_complete(&boundary, &self.scheduler.token())
-        {
+        } else if is_mode_snapshot && artifacts.is_complete(&job.boundary, &scheduler.token()) {
             report::snapshot_exists(epoch);
         } else {
             // Mode `snapshot` keeps the previous checkpoint, whose snapshot may not be written yet.
-            if !is_mode_snapshot && !self.artifacts.has_room_for_checkpoint() {
+            if !is_mode_snapshot && !artifacts.has_room_for_checkpoint() {
                 self.retire(&[(ArtifactKind::Checkpoint, epoch)]);
             }
-            let Request { version, claim, .. } = request;
-            if !self
-                .artifacts
-                .checkpoint(&boundary, *version, store, claim)?
-            {
-                return Ok(false);
-            }
+            artifacts.checkpoint(&job.boundary, job.version, store, claim)?;
             report::checkpoint_taken(epoch, started.elapsed());
         }
         // An artifact that existed before has the right content, even if the handler has left.
-        request.claim.take();
+        claim.take();
         guard.pin();
-        Ok(true)
+        Ok(())
     }
 
-    /// The queued job after a checkpoint: verifies it, and retires the older checkpoints.
-    fn use_checkpoint(self: &Arc<Self>, request: &Request) -> Result<()> {
+    /// Verifies the new checkpoint in the background, and retires the older ones.
+    fn verify_checkpoint(self: &Arc<Self>, job: &Job) -> Result<()> {
         self.artifacts.close_build_directory();
-        let boundary = BoundaryRecord::from(&request.boundary);
-        let epoch = boundary.epoch;
+        let (mut job, epoch) = (job.clone(), job.boundary.epoch);
         let is_mode_snapshot = self.config.mode == Mode::Snapshot;
         match self.locks.pinned().filter(|pinned| *pinned != epoch) {
             // The job of the later boundary removes this checkpoint.
@@ -234,95 +206,87 @@ impl Pipeline {
             Some(_) => return Ok(()),
             None => {}
         }
-        let version = match self.artifacts.existing_checkpoint(&boundary) {
-            // A replayed boundary keeps the version of its checkpoint, as a restart does.
+        match self.artifacts.existing_checkpoint(&job.boundary) {
             Ok(Some(recorded)) => {
+                // A replayed boundary keeps the version of its checkpoint, as a restart does.
+                job.version = recorded;
                 let _writing = lock(&self.writing);
                 self.retire(&[(ArtifactKind::Checkpoint, epoch)]);
-                recorded
             }
             // The snapshot exists already. If it does not, `serialize` fails.
-            Ok(None) if is_mode_snapshot => request.version,
+            Ok(None) if is_mode_snapshot => {}
             other => {
                 let path = self.artifacts.path_of(checkpoint_name(epoch));
-                let missing = || HookError::io("find", &path)(io::ErrorKind::NotFound.into());
-                self.fail(Stage::Checkpoint, &other.err().unwrap_or_else(missing));
+                let missing = HookError::io("find", &path)(io::ErrorKind::NotFound.into());
+                self.stage(&job.file, Stage::Checkpoint, || other.and(Err(missing)));
                 self.retire_all_but_one_checkpoint(epoch);
                 return Ok(());
             }
-        };
-        self.finish_checkpoint(&boundary, version)
+        }
+        self.finish_checkpoint(&job)
     }
 
     /// Runs the remaining steps for a verified checkpoint. Startup enters the pipeline here. After an error the checkpoint
     /// stays, so that the next start can retry.
-    pub(crate) fn finish_checkpoint(
-        self: &Arc<Self>,
-        boundary: &BoundaryRecord,
-        version: FormatVersion,
-    ) -> Result<()> {
-        let epoch = boundary.epoch;
-        if self.config.mode == Mode::Checkpoint {
-            let time = self.artifacts.time_of_checkpoint(epoch);
-            self.report
-                .succeeded(epoch, time.unwrap_or_else(SystemTime::now));
-            self.derive(checkpoint_name(epoch), None);
-        } else {
-            let _writing = lock(&self.writing);
-            let token = self.scheduler.token();
-            let snapshot = self.serialize(boundary, version, Rows::Checkpoint, &token)?;
-            self.locks.unpin(epoch);
-            self.publish(&snapshot);
+    pub(crate) fn finish_checkpoint(self: &Arc<Self>, job: &Job) -> Result<()> {
+        if self.config.mode != Mode::Checkpoint {
+            return self.write_snapshot(job, Rows::Checkpoint, &self.scheduler.token());
         }
+        let epoch = job.boundary.epoch;
+        let time = self.artifacts.time_of_checkpoint(epoch);
+        self.report.succeeded(epoch, time);
+        self.derive(checkpoint_name(epoch), None);
+        Ok(())
+    }
+
+    /// Steps 3 to 6, which are the same for a checkpoint and a view.
+    fn write_snapshot(self: &Arc<Self>, job: &Job, rows: Rows<'_>, token: &Token) -> Result<()> {
+        let epoch = job.boundary.epoch;
+        let _writing = lock(&self.writing);
+        let snapshot = self.serialize(job, rows, token)?;
+        self.publish(&snapshot, &job.file);
+        if !snapshot.summary.version.has_marks() {
+            self.list_invalid_blobs(epoch, rows, token)?;
+        }
+        report::snapshot(&snapshot.summary, snapshot.took);
+        *lock(&self.exported) = Some(epoch);
+        self.report
+            .export(&snapshot.summary, snapshot.time, snapshot.took);
+        self.locks.unpin(epoch);
+        // Retirement precedes derivation, because computing a blob ID needs disk space.
+        self.retire(&[
+            (ArtifactKind::Checkpoint, Epoch(epoch.0.saturating_add(1))),
+            (ArtifactKind::Snapshot, epoch),
+            (ArtifactKind::Attestation, epoch),
+        ]);
+        self.derive(snapshot_name(epoch), Some(snapshot.summary));
         Ok(())
     }
 
     // 3. Serialize
 
-    /// Writes the snapshot and, for version 1, its list of invalid blobs. An existing valid snapshot is kept.
-    fn serialize(
-        &self,
-        boundary: &BoundaryRecord,
-        version: FormatVersion,
-        rows: Rows<'_>,
-        token: &Token,
-    ) -> Result<SnapshotFile> {
-        let name = snapshot_name(boundary.epoch);
+    /// Writes the snapshot, unless a valid one exists.
+    fn serialize(&self, job: &Job, rows: Rows<'_>, token: &Token) -> Result<SnapshotFile> {
         let existing = || {
             self.report_other_writer();
-            let existing = self.artifacts.existing_snapshot(boundary, token);
-            self.unless_corrupt(Stage::Serialize, name, existing)
+            let existing = self.artifacts.existing_snapshot(&job.boundary, token);
+            self.unless_corrupt(
+                Stage::Serialize,
+                snapshot_name(job.boundary.epoch),
+                existing,
+            )
         };
-        let header = boundary.header(self.config.framing);
-        let snapshot = match existing()? {
-            Some(snapshot) => snapshot,
-            None => match self.artifacts.serialize(&header, version, rows, token) {
-                // Another writer was faster, and its file has the same rows.
-                Err(error @ HookError::Publish(PublishError::Exists { .. })) => {
-                    existing()?.ok_or(error)?
-                }
-                other => other?,
-            },
-        };
-        if snapshot.summary.version.has_marks() {
+        if let Some(snapshot) = existing()? {
             return Ok(snapshot);
         }
-        match panics::caught(|| self.artifacts.list_invalid_blobs(name.epoch, rows, token)) {
-            Ok(()) => {}
-            // The checkpoint stays, so that the next start can write the list.
-            Err(HookError::Stopped) if matches!(rows, Rows::Checkpoint) => {
-                return Err(HookError::Stopped);
+        let header = job.boundary.header(self.config.framing);
+        match self.artifacts.serialize(&header, job.version, rows, token) {
+            // Another writer was faster, and its file has the same rows.
+            Err(error @ HookError::Publish(PublishError::Exists { .. })) => {
+                existing()?.ok_or(error)
             }
-            Err(error) => {
-                let path = self.artifacts.path_of(name);
-                let source = Box::new(error);
-                self.report.failed(
-                    Stage::Serialize,
-                    &HookError::NoInvalidBlobs { path, source },
-                );
-            }
+            other => other,
         }
-        Ok(snapshot)
     }
 
     /// Reports a corrupt artifact and renames it, because its name is needed. An unreadable artifact may be intact, so it
@@ -348,25 +312,44 @@ impl Pipeline {
             && !self.has_reported_other_writer.swap(true, Ordering::AcqRel)
         {
             self.report
-                .failed(Stage::Decide, &HookError::OtherWriter { path });
+                .failed(Stage::Decide, &HookError::OtherWriter(path));
         }
     }
 
     // 4. Publish
 
-    /// Logs and exports a durable snapshot. Retirement precedes derivation, because a blob ID needs disk space.
-    fn publish(self: &Arc<Self>, snapshot: &SnapshotFile) {
-        let summary = snapshot.summary;
+    /// Hands the file to the node.
+    pub(crate) fn publish(&self, snapshot: &SnapshotFile, file: &Promise) {
+        let SnapshotFile { summary, took, .. } = *snapshot;
+        if took.is_none() {
+            // The process that wrote this file may have been killed before it synced the file's name.
+            self.stage(file, Stage::Serialize, || self.artifacts.sync());
+        }
         let epoch = summary.header.epoch();
-        report::snapshot(&summary, snapshot.took);
-        *lock(&self.exported) = Some(epoch);
-        self.report.export(&summary, snapshot.time, snapshot.took);
-        self.retire(&[
-            (ArtifactKind::Checkpoint, Epoch(epoch.0.saturating_add(1))),
-            (ArtifactKind::Snapshot, epoch),
-            (ArtifactKind::Attestation, epoch),
-        ]);
-        self.derive(snapshot_name(epoch), Some(summary));
+        file.resolve(Ok(DurableSnapshot {
+            epoch,
+            path: self.artifacts.path_of(snapshot_name(epoch)),
+            framing: summary.header.framing(),
+            version: summary.version,
+            size: summary.size,
+            digest: summary.digest.0,
+            took,
+        }));
+    }
+
+    /// Writes the list that accompanies a version 1 snapshot. If that fails, the snapshot stays without it.
+    fn list_invalid_blobs(&self, epoch: Epoch, rows: Rows<'_>, token: &Token) -> Result<()> {
+        match panics::caught(|| self.artifacts.list_invalid_blobs(epoch, rows, token)) {
+            // The checkpoint stays, so that the next start can write the list.
+            Err(HookError::Stopped) if matches!(rows, Rows::Checkpoint) => Err(HookError::Stopped),
+            Err(error) => {
+                let path = self.artifacts.path_of(snapshot_name(epoch));
+                let error = HookError::NoInvalidBlobs(path, Box::new(error));
+                self.report.failed(Stage::Serialize, &error);
+                Ok(())
+            }
+            Ok(()) => Ok(()),
+        }
     }
 
     // 5. Retire
@@ -427,8 +410,7 @@ impl Pipeline {
 
     pub(crate) fn report_suspect(&self, stage: Stage, name: ArtifactName, doubt: Doubt) {
         let path = self.artifacts.path_of(name);
-        self.report
-            .failed(stage, &HookError::Suspect { path, doubt });
+        self.report.failed(stage, &HookError::Suspect(path, doubt));
     }
 
     // 6. Derive
@@ -441,24 +423,21 @@ impl Pipeline {
             return;
         }
         let token = self.scheduler.start_derivation();
-        self.enqueue(Queue::Derived, Stage::Content, move |pipeline| {
-            if pipeline.config.content_digest {
-                pipeline.derive_content_digest(name, &token);
+        self.enqueue(Queue::Derived, move |this| {
+            if this.config.content_digest {
+                this.derive_content_digest(name, &token);
             }
             #[cfg(feature = "blob-id")]
-            if let (Some(blob_ids), Some(snapshot)) = (&pipeline.blob_ids, snapshot) {
-                pipeline.derive_blob_id(blob_ids, snapshot, &token);
+            if let (Some(blob_ids), Some(snapshot)) = (&this.blob_ids, snapshot) {
+                this.derive_blob_id(blob_ids, snapshot, &token);
             }
-            Ok(())
         });
     }
 
     fn derive_content_digest(&self, name: ArtifactName, token: &Token) {
         let (started, progress) = (Instant::now(), token.progress());
         match panics::caught(|| self.artifacts.content_digest(name, &progress)) {
-            Ok(digest) => self
-                .report
-                .content_digest(name.epoch, &digest, started.elapsed()),
+            Ok(digest) => self.report.content_digest(name.epoch, &digest, started),
             // The artifact may have been retired. `check` waits for that job, which cancels this one at its end.
             Err(_) if progress.check().is_err() => report::content_digest_cancelled(name.epoch),
             Err(error) => self.report.failed(Stage::Content, &error),
@@ -473,7 +452,7 @@ impl Pipeline {
             let metadata = blob_ids.encode(&self.artifacts, snapshot, token)?;
             let path = self.artifacts.path_of(snapshot_name(epoch));
             self.report
-                .blob_id(&snapshot, &metadata.blob_id(), &path, started.elapsed());
+                .blob_id(&snapshot, &metadata.blob_id(), &path, started);
             stage = Stage::Attest;
             let Some(attestation) = blob_ids.sign(&snapshot, &metadata, token)? else {
                 return Ok(());
@@ -492,34 +471,42 @@ impl Pipeline {
             Ok(()) => {}
             Err(HookError::Stopped) => report::blob_id_cancelled(epoch),
             // The node's own writer replaces the hook's file if it started before that file existed.
-            Err(HookError::OtherWriter { .. }) => self.report_other_writer(),
+            Err(HookError::OtherWriter(_)) => self.report_other_writer(),
             Err(error) => self.report.failed(stage, &error),
         }
     }
 
     // Shared by all steps
 
-    /// Queues `job`. Its error or panic counts as a failure of `stage`.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
         queue: Queue,
-        stage: Stage,
-        job: impl FnOnce(&Arc<Self>) -> Result<()> + Send + 'static,
+        job: impl FnOnce(Arc<Self>) + Send + 'static,
     ) {
-        let pipeline = Arc::clone(self);
-        let queued = self.scheduler.enqueue(queue, move || {
-            if let Err(error) = panics::caught(|| job(&pipeline)) {
-                pipeline.report.failed(stage, &error);
-            }
-        });
-        if let Err(error) = queued {
-            self.report.failed(stage, &error);
-        }
+        let this = Arc::clone(self);
+        self.scheduler.enqueue(queue, move || job(this));
     }
 
-    /// Reports a failure that leaves a boundary without its checkpoint or snapshot.
-    pub(crate) fn fail(&self, stage: Stage, error: &HookError) -> Outcome {
-        self.report.failed(stage, error);
+    /// Runs `work`. Its error or panic is reported as a failure of `stage`, and becomes the result of `file`.
+    pub(crate) fn stage(
+        &self,
+        file: &Promise,
+        stage: Stage,
+        work: impl FnOnce() -> Result<()>,
+    ) -> Outcome {
+        match panics::caught(work) {
+            Ok(()) => return Outcome::Taken,
+            Err(HookError::Skipped(reason)) => return Outcome::Skipped(reason),
+            Err(HookError::Abandoned) => {}
+            Err(error) => {
+                self.report.failed(stage, &error);
+                let cause = with_causes(&error);
+                file.resolve(Err(match error {
+                    HookError::Stopped => SnapshotFileError::Stopped,
+                    _ => SnapshotFileError::Failed { stage, cause },
+                }));
+            }
+        }
         Outcome::Failed(stage)
     }
 }

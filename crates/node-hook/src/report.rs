@@ -2,7 +2,7 @@
 //! must not change.
 
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use prometheus::core::{Atomic, GenericGaugeVec};
 use snapshot_file::naming::ArtifactName;
@@ -11,9 +11,9 @@ use snapshot_format::{ContentDigest, Epoch, Framing, InvalidBlob, Versioned};
 use snapshot_store::OpenWarning;
 use tracing::{debug, error, info, warn};
 
-use crate::boundary::{Outcome, SkipReason};
+use crate::boundary::{SkipReason, Stage};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
-use crate::error::{HookError, Result, Stage};
+use crate::error::{HookError, Result};
 use crate::metrics::Metrics;
 
 /// Epoch labels are the epoch modulo this number, which bounds the number of series.
@@ -34,6 +34,10 @@ impl Report {
             return info!("stopped; the next start goes on with the snapshot");
         }
         self.metrics.errors[stage as usize].inc();
+        self.metrics
+            .hook_errors
+            .with_label_values(&[stage.name()])
+            .inc();
         if stage == Stage::BlobId {
             self.metrics.encode_errors.inc();
         }
@@ -74,7 +78,7 @@ impl Report {
             metrics
                 .entries
                 .with_label_values(&[table])
-                .set(count as f64)
+                .set(count as f64);
         };
         for (table, count) in snapshot.counts.iter() {
             entries(table.name(), *count);
@@ -100,8 +104,8 @@ impl Report {
         self.succeeded(epoch, time);
     }
 
-    pub(crate) fn content_digest(&self, epoch: Epoch, content: &ContentDigest, took: Duration) {
-        info!(%epoch, %content, ?took, "content digest");
+    pub(crate) fn content_digest(&self, epoch: Epoch, content: &ContentDigest, started: Instant) {
+        info!(%epoch, %content, took = ?started.elapsed(), "content digest");
         // A float64 holds the first 13 hex digits exactly.
         let digits = u64::from_be_bytes(content.0.first_chunk().copied().unwrap_or_default()) >> 12;
         set_latest(&self.metrics.content_digest, epoch, digits as f64);
@@ -113,9 +117,9 @@ impl Report {
         snapshot: &SnapshotSummary,
         blob_id: &snapshot_format::BlobId,
         file: &Path,
-        took: Duration,
+        started: Instant,
     ) {
-        let epoch = snapshot.header.epoch();
+        let (epoch, took) = (snapshot.header.epoch(), started.elapsed());
         info!(%epoch, %blob_id, file = %file.display(), ?took, "blob ID");
         // After a change of `framing`, the previous file's blob ID would differ from that of other nodes.
         if snapshot.header.framing() == self.config.framing {
@@ -137,9 +141,8 @@ fn set_latest<N: Atomic>(gauge: &GenericGaugeVec<N>, epoch: Epoch, value: N::T) 
     gauge.with_label_values(&[bucket.as_str()]).set(value);
 }
 
-pub(crate) fn skipped(epoch: Epoch, reason: SkipReason) -> Outcome {
+pub(crate) fn skipped(epoch: Epoch, reason: SkipReason) {
     debug!(%epoch, %reason, "no blob info snapshot at this boundary");
-    Outcome::Skipped(reason)
 }
 
 pub(crate) fn flushed(epoch: Epoch, result: Result<()>) {
@@ -161,12 +164,11 @@ pub(crate) fn checkpoint_taken(epoch: Epoch, took: Duration) {
     info!(%epoch, ?took, "checkpoint taken");
 }
 
-pub(crate) fn late_checkpoint_discarded(epoch: Epoch) {
-    warn!(%epoch, "a checkpoint that came too late was discarded");
-}
-
-pub(crate) fn late_checkpoint_failed(epoch: Epoch, error: &HookError) {
-    warn!(%epoch, error = with_causes(error), "the checkpoint that took too long failed");
+pub(crate) fn late_checkpoint(epoch: Epoch, error: &HookError) {
+    match error {
+        HookError::Abandoned => warn!(%epoch, "a checkpoint that came too late was discarded"),
+        _ => warn!(%epoch, error = with_causes(error), "the checkpoint that took too long failed"),
+    }
 }
 
 pub(crate) fn checkpoint_warnings(name: ArtifactName, warnings: &[OpenWarning]) {

@@ -20,46 +20,42 @@ pub struct ValidArtifact {
     pub event_index: u64,
 }
 
-/// Why a valid artifact seems not to be of this node's latest boundary.
+/// Why a valid artifact may not belong to this node's latest boundary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Doubt {
     /// The boundary is too far ahead of the database.
     #[error(
-        "its boundary is event {event_index}, while the latest event that this node handled is \
-         {latest_handled}"
+        "its boundary is event {event_index}, but this node has only handled event {latest_handled}"
     )]
     Ahead {
         event_index: u64,
         latest_handled: u64,
     },
     /// An artifact of an earlier epoch is of the same event, or of a later one.
-    #[error("{other}, of an earlier epoch, is of the same event or a later one")]
+    #[error("{other} has an earlier epoch, but the same or a later event")]
     Contradicted { other: ArtifactName },
     /// The node is at the boundary of an earlier epoch.
-    #[error("the node is only at the boundary of epoch {epoch}")]
+    #[error("the node has only reached epoch {epoch}")]
     NotYet { epoch: Epoch },
 }
 
-/// The unfinished artifacts. They are leftovers, or are just being made.
+/// The temporary artifacts.
 #[must_use]
 pub fn unfinished(present: &[ArtifactName]) -> Vec<ArtifactName> {
-    let unfinished = present.iter().filter(|name| name.unfinished);
-    unfinished.copied().collect()
+    Vec::from_iter(present.iter().copied().filter(|name| name.unfinished))
 }
 
 /// The finished artifacts of a kind and of epochs before `epoch`.
 #[must_use]
 pub fn older(present: &[ArtifactName], kind: ArtifactKind, epoch: Epoch) -> Vec<ArtifactName> {
-    let older = finished(present, kind).filter(|name| name.epoch < epoch);
-    older.collect()
+    Vec::from_iter(finished(present, kind).filter(|name| name.epoch < epoch))
 }
 
 /// The finished artifacts of a kind and of epochs after `epoch`.
 #[must_use]
 pub fn newer(present: &[ArtifactName], kind: ArtifactKind, epoch: Epoch) -> Vec<ArtifactName> {
-    let newer = finished(present, kind).filter(|name| name.epoch > epoch);
-    newer.collect()
+    Vec::from_iter(finished(present, kind).filter(|name| name.epoch > epoch))
 }
 
 fn finished(present: &[ArtifactName], kind: ArtifactKind) -> impl Iterator<Item = ArtifactName> {
@@ -70,7 +66,7 @@ fn finished(present: &[ArtifactName], kind: ArtifactKind) -> impl Iterator<Item 
 /// What a start does with the artifacts of the run before.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartPlan {
-    /// The artifacts to delete: unfinished ones, those that newer ones replace, and all damaged checkpoints but the
+    /// The artifacts to delete: unfinished ones, those that newer ones replace, and all corrupt checkpoints but the
     /// newest.
     pub remove: Vec<ArtifactName>,
     /// The newest valid checkpoint without a [`Doubt`], unless it is deleted.
@@ -112,15 +108,15 @@ pub fn at_start(
     ] {
         remove.extend(oldest.map_or_else(Vec::new, |epoch| older(present, kind, epoch)));
     }
-    // Each checkpoint keeps all files on disk that the database has deleted since. So only one damaged checkpoint is
+    // Each checkpoint keeps all files on disk that the database has deleted since. So only one corrupt checkpoint is
     // kept, for the operator to look at.
     let is_valid = |name: &ArtifactName| valid.iter().any(|valid| valid.name == *name);
-    let mut damaged = finished(present, ArtifactKind::Checkpoint).collect::<Vec<_>>();
-    damaged.retain(|name| !is_valid(name));
-    damaged.sort_unstable();
-    damaged.pop();
-    damaged.retain(|name| !remove.contains(name));
-    remove.extend(damaged);
+    let mut corrupt = finished(present, ArtifactKind::Checkpoint).collect::<Vec<_>>();
+    corrupt.retain(|name| !is_valid(name));
+    corrupt.sort_unstable();
+    corrupt.pop();
+    corrupt.retain(|name| !remove.contains(name));
+    remove.extend(corrupt);
     let left = valid.iter().filter(|valid| !remove.contains(&valid.name));
     let doubtful = left.filter_map(doubts).collect();
     StartPlan {

@@ -25,8 +25,9 @@ pub(crate) enum Queue {
 }
 
 /// The state is atomic, so that a boundary never waits for a lock that a low-priority thread holds.
+#[derive(Default)]
 pub(crate) struct Scheduler {
-    probe: Arc<dyn Probe>,
+    probe: Option<Arc<dyn Probe>>,
     is_stopped: AtomicBool,
     /// The number of [`Urgent`] guards.
     urgent: AtomicUsize,
@@ -45,29 +46,19 @@ pub(crate) struct Scheduler {
 impl Scheduler {
     pub(crate) fn new(probe: Arc<dyn Probe>) -> Arc<Self> {
         Arc::new(Self {
-            probe,
-            is_stopped: AtomicBool::default(),
-            urgent: AtomicUsize::default(),
-            view: AtomicU32::default(),
-            derivation: AtomicU64::default(),
-            changed: Default::default(),
-            tails: Default::default(),
-            jobs: watch::Sender::default(),
+            probe: Some(probe),
+            ..Self::default()
         })
     }
 
-    /// Runs `job` after the earlier jobs of `queue`, unless the scheduler has stopped by then.
-    pub(crate) fn enqueue(
-        self: &Arc<Self>,
-        queue: Queue,
-        job: impl FnOnce() + Send + 'static,
-    ) -> Result<()> {
-        let runtime = runtime()?;
+    /// Runs `job` after the earlier jobs of `queue`, unless the scheduler has stopped by then. The caller must be on a
+    /// tokio runtime, and the job reports its own errors and panics.
+    pub(crate) fn enqueue(self: &Arc<Self>, queue: Queue, job: impl FnOnce() + Send + 'static) {
         let running = self.running(queue);
         let scheduler = Arc::clone(self);
         let mut tail = lock(&self.tails[queue as usize]);
         let previous = tail.take();
-        *tail = Some(runtime.spawn(async move {
+        *tail = Some(tokio::spawn(async move {
             if let Some(previous) = previous {
                 // An error means that the runtime is shutting down, which cancels this task too.
                 let _ = previous.await;
@@ -75,13 +66,12 @@ impl Scheduler {
             let job = move || (!scheduler.is_stopped()).then(job).unwrap_or_default();
             running.until(spawn_blocking(job)).await;
         }));
-        Ok(())
     }
 
     /// Runs `job` immediately, with the priority of [`Queue::Files`].
-    pub(crate) fn spawn(self: &Arc<Self>, runtime: &Handle, job: impl FnOnce() + Send + 'static) {
+    pub(crate) fn spawn(self: &Arc<Self>, job: impl FnOnce() + Send + 'static) {
         let running = self.running(Queue::Files);
-        runtime.spawn(running.until(runtime.spawn_blocking(job)));
+        tokio::spawn(running.until(spawn_blocking(job)));
     }
 
     fn running(self: &Arc<Self>, queue: Queue) -> Running {
@@ -146,9 +136,11 @@ impl Scheduler {
     }
 }
 
-/// The tokio runtime of the calling thread.
-pub(crate) fn runtime() -> Result<Handle> {
-    Handle::try_current().map_err(|_| HookError::NoRuntime)
+/// Fails outside a tokio runtime. Panics if the runtime has no timer.
+pub(crate) fn require_runtime() -> Result<()> {
+    Handle::try_current().map_err(|_| HookError::NoRuntime)?;
+    drop(tokio::time::sleep(Duration::ZERO));
+    Ok(())
 }
 
 pub(crate) struct Urgent(Arc<Scheduler>);
@@ -214,7 +206,7 @@ impl Token {
             let Self(scheduler, job) = &token;
             let must_pause = || scheduler.urgent.load(SeqCst) > 0 && !token.is_cancelled();
             if matches!(job, Job::Derivation(_)) && must_pause() {
-                scheduler.probe.paused();
+                scheduler.probe.iter().for_each(|probe| probe.paused());
                 scheduler.wait_while(Duration::MAX, must_pause);
             }
             token.is_cancelled()

@@ -7,11 +7,12 @@ use snapshot_format::Epoch;
 use snapshot_store::node::NodeStore;
 
 use crate::artifacts::{file_name, snapshot_name};
-use crate::boundary::Outcome;
+use crate::boundary::{Outcome, Stage};
 use crate::config::Mode;
-use crate::error::{HookError, Result, Stage};
+use crate::durable::Promise;
+use crate::error::{HookError, Result, SnapshotFileError};
 use crate::panics::{self, lock};
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Job, Pipeline};
 use crate::report;
 use crate::retention::{self, ValidArtifact};
 
@@ -20,6 +21,7 @@ pub(crate) fn run(
     pipeline: &Arc<Pipeline>,
     store: Arc<dyn NodeStore>,
     interrupted: &Interrupted,
+    file: &Promise,
 ) -> Result<()> {
     let latest_handled = store.latest_handled_event_index()?;
     // The node must be able to close its database while this job runs.
@@ -77,10 +79,17 @@ pub(crate) fn run(
         if mode != Mode::Checkpoint {
             report::resuming(boundary.epoch);
         }
-        if let Err(error) = pipeline.finish_checkpoint(&boundary, version) {
-            pipeline.fail(Stage::Serialize, &error);
-        }
+        let file = file.clone();
+        let job = Job {
+            boundary,
+            version,
+            file,
+        };
+        pipeline.stage(&job.file, Stage::Serialize, || {
+            pipeline.finish_checkpoint(&job)
+        });
     } else if let Some(snapshot) = snapshots.pop() {
+        pipeline.publish(&snapshot, file);
         let summary = snapshot.summary;
         let exported = lock(&pipeline.exported);
         if *exported <= plan.snapshot {
@@ -88,6 +97,7 @@ pub(crate) fn run(
             pipeline.derive(snapshot_name(summary.header.epoch()), Some(summary));
         }
     }
+    file.resolve(Err(SnapshotFileError::NotFound));
     Ok(())
 }
 

@@ -21,7 +21,7 @@ use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
 use snapshot_file::filesystem;
 use snapshot_format::Table;
 
-/// Why the node's store could not do something.
+/// A failure of the node's store.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action}")]
 pub struct StoreError {
@@ -37,21 +37,21 @@ impl StoreError {
     }
 }
 
-/// What a [`NodeStore`] will be needed for.
+/// The capability that the hook needs from a [`NodeStore`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Need<'a> {
-    /// Checkpoints. Nothing exists at this path, so one could be made there to find out.
+    /// Checkpoints. This path is free, so the store may use it for a test.
     Checkpoints(&'a Path),
     /// Views of the tables.
     Views,
 }
 
-/// The store of a running node. All methods may block. All but [`check`](Self::check) are called on threads that may
-/// block.
+/// The database of a running node. Every method may block. All except [`check`](Self::check) are called on blocking
+/// threads.
 pub trait NodeStore: Send + Sync + 'static {
-    /// Checks quickly, when the node starts, that the store will be able to do what is needed. Faults that may pass,
-    /// such as a full disk, are ignored. The default implementation checks only views.
+    /// Checks at startup that the store has the needed capability. Transient faults, such as a full disk, are ignored.
+    /// The default implementation checks only views.
     fn check(&self, need: Need<'_>) -> Result<(), StoreError> {
         match need {
             Need::Views => self.with_view(&mut |_| {}),
@@ -59,30 +59,29 @@ pub trait NodeStore: Send + Sync + 'static {
         }
     }
 
-    /// Begins to write to disk what is in memory, so that a checkpoint soon after has little left to write. This
-    /// neither waits for the end nor delays other writes, and stops early once `go_on` returns `false`. The default
-    /// implementation does nothing.
+    /// Starts flushing the memtables, so that the next checkpoint has little left to write. It must not wait for the
+    /// flush or stall other writes, and stops once `go_on` returns `false`. The default implementation does nothing.
     fn begin_flush(&self, go_on: &dyn Fn() -> bool) -> Result<(), StoreError> {
         let _ = go_on;
         Ok(())
     }
 
-    /// Makes a checkpoint of the whole database as the directory `path`. That does not exist yet, and is on the
-    /// database's own file system. The checkpoint must be durable when this returns.
+    /// Creates a durable checkpoint of the entire database in the new directory `path`, on the database's file system.
     ///
-    /// Names beside `path` are free, too, as its parent directory is empty: RocksDB builds a checkpoint as
-    /// `<path>.tmp`. The caller removes an incomplete one.
+    /// The parent directory is empty, so RocksDB can use `<path>.tmp`. The caller removes an incomplete checkpoint.
     fn create_checkpoint(&self, path: &Path) -> Result<(), StoreError>;
 
     /// The index of the latest event that changed the tables, if there was any.
     fn latest_handled_event_index(&self) -> Result<Option<u64>, StoreError>;
 
-    /// Calls `use_view` with a view of the tables at this instant, while the node continues to write. It is called at
-    /// once, or not at all, and the view ends when it returns. Taking a view costs microseconds, however much is in
-    /// memory.
+    /// Calls `use_view` with a consistent view of the tables, while the node continues to write. The call happens
+    /// immediately or not at all, and the view ends when it returns. Taking a view takes microseconds.
     fn with_view(&self, use_view: &mut dyn FnMut(&dyn NodeView)) -> Result<(), StoreError> {
         let _ = use_view;
-        Err(StoreError::new(TAKE_VIEW, "this store has none"))
+        Err(StoreError::new(
+            TAKE_VIEW,
+            "this store does not support views; use mode snapshot",
+        ))
     }
 }
 
@@ -134,7 +133,7 @@ impl<D: NodeDatabase> RocksDbStore<D> {
 }
 
 /// As [`RocksDbStore`], for a database in a wrapper of the node's own, such as an enum of several engines
-/// (`docs/lifecycle.md`, "The hook").
+/// (`docs/lifecycle.md`, "Integration").
 pub struct WrappedStore<W, F> {
     wrapper: Arc<W>,
     database: F,
@@ -190,7 +189,7 @@ where
     forward_to_database!();
 }
 
-/// [`NodeStore::check`] for a database that is in a wrapper of the node's own. The tables must be open. Checkpoints
+/// [`NodeStore::check`] for a database inside the node's own wrapper type. The tables must be open. Checkpoints
 /// must be able to consist of hard links, and views must not show later writes.
 pub fn check<D: NodeDatabase>(database: &D, need: Need<'_>) -> Result<(), StoreError> {
     let tables = Table::ALL.into_iter().map(ColumnFamily::from);
@@ -208,13 +207,13 @@ pub fn check<D: NodeDatabase>(database: &D, need: Need<'_>) -> Result<(), StoreE
     }
 }
 
-/// [`NodeStore::begin_flush`] for a database that is in a wrapper of the node's own. It flushes all open column
+/// [`NodeStore::begin_flush`] for a database inside the node's own wrapper type. It flushes all open column
 /// families, because a checkpoint would.
 pub fn begin_flush<D: NodeDatabase>(
     database: &D,
     go_on: &dyn Fn() -> bool,
 ) -> Result<(), StoreError> {
-    let failed = |source| StoreError::new("write to disk what the database has in memory", source);
+    let failed = |source| StoreError::new("flush the memtables", source);
     let mut options = FlushOptions::default();
     // RocksDB's own threads do the work, and postpone a flush that would delay writers.
     options.set_wait(false);
@@ -230,7 +229,7 @@ pub fn begin_flush<D: NodeDatabase>(
     Ok(())
 }
 
-/// [`NodeStore::create_checkpoint`] for a database that is in a wrapper of the node's own. Fails if the files would be
+/// [`NodeStore::create_checkpoint`] for a database inside the node's own wrapper type. Fails if the files would be
 /// copied.
 pub fn create_checkpoint<D: NodeDatabase>(database: &D, path: &Path) -> Result<(), StoreError> {
     make_link(database.directory(), path).map_err(|error| no_links(database, path, &error))?;
@@ -238,7 +237,7 @@ pub fn create_checkpoint<D: NodeDatabase>(database: &D, path: &Path) -> Result<(
     made.map_err(|source| StoreError::new(CREATE_CHECKPOINT, source))
 }
 
-/// [`NodeStore::latest_handled_event_index`] for a database that is in a wrapper of the node's own.
+/// [`NodeStore::latest_handled_event_index`] for a database inside the node's own wrapper type.
 pub fn latest_handled_event_index<D: NodeDatabase>(
     database: &D,
 ) -> Result<Option<u64>, StoreError> {
@@ -249,7 +248,7 @@ pub fn latest_handled_event_index<D: NodeDatabase>(
     event_index(database.get_cf_opt(&family, key, &options))
 }
 
-/// [`NodeStore::with_view`] for a database that is in a wrapper of the node's own.
+/// [`NodeStore::with_view`] for a database inside the node's own wrapper type.
 pub fn with_view<D: NodeDatabase>(
     database: &D,
     use_view: &mut dyn FnMut(&dyn NodeView),
@@ -315,7 +314,7 @@ const CREATE_CHECKPOINT: &str = "create a checkpoint";
 
 const TAKE_VIEW: &str = "take a view of the tables";
 
-const NO_VIEW: &str = "the database gives no snapshot: a column family has inplace_update_support, or the blob info \
+const NO_VIEW: &str = "RocksDB cannot take a snapshot: a column family has inplace_update_support, or the blob info \
                        tables are not open";
 
 const READ_INDEX: &str = "read the latest handled event index";
@@ -350,9 +349,9 @@ fn make_link(database: &Path, path: &Path) -> io::Result<()> {
 fn no_links(database: &impl NodeDatabase, path: &Path, error: &io::Error) -> StoreError {
     let (database, dir) = (database.directory(), filesystem::parent(path));
     let cause = format!(
-        "no hard link to the database's files can be made in {} ({error}), so all of them would be copied: the database \
-         in {} is on the mount {}, the directory on the mount {}; give a storage path on the database's own mount, with a \
-         file system that has hard links",
+        "hard links to the database's files cannot be created in {} ({error}), so all files would be copied: the database \
+         {} is on the mount {}, and the directory is on the mount {}; use a storage path on the database's mount, on a \
+         file system that supports hard links",
         dir.display(),
         database.display(),
         mount_of(database),

@@ -32,54 +32,43 @@ impl Artifacts {
         !matches!(room, Err(SpaceError::TooLittle { .. }))
     }
 
-    /// Makes the checkpoint of `boundary`, which does not exist yet. If the boundary no longer waits once the content
-    /// is fixed, the checkpoint is removed, and this returns `false`.
+    /// Takes the checkpoint of `boundary`. It is discarded if the handler leaves before its content is fixed.
     pub(crate) fn checkpoint(
         &self,
         boundary: &BoundaryRecord,
         version: FormatVersion,
         store: &dyn NodeStore,
         claim: &Claim,
-    ) -> Result<bool> {
+    ) -> Result<()> {
         self.make_directory()?;
         let paths = self.paths(checkpoint_name(boundary.epoch));
-        let build = || self.build(&paths, boundary, version, store, claim);
-        // It is made again after a failed sync only if the boundary still waits. Otherwise the tables may have later
-        // events.
+        let Paths { path, tmp } = &paths;
+        let build = || {
+            self.remove_all(tmp)?;
+            let inner = tmp.join(INNER);
+            self.step(Step::MakeCheckpoint, "create", tmp)?;
+            fs::create_dir(tmp).map_err(HookError::io("create", tmp))?;
+            panics::caught(|| Ok(store.create_checkpoint(&inner)?))?;
+            if !claim.take() {
+                return Err(HookError::Abandoned);
+            }
+            self.write_record(&inner, boundary, version)?;
+            publish::publish_dir_watched(&inner, path, |step| {
+                let step = match step {
+                    PublishStep::Sync => Step::SyncCheckpoint,
+                    PublishStep::Rename => Step::RenameCheckpoint,
+                    PublishStep::SyncDirectory => Step::SyncCheckpointName,
+                };
+                self.probe.step(step, path)
+            })?;
+            // A removed directory's blocks are freed when it is closed. With TRIM that takes as long as all the syncs
+            // above, so a background job closes it.
+            *lock(&self.build_directory) = File::open(tmp).ok();
+            report::cleanup(tmp, self.remove_all(tmp));
+            self.step(Step::CheckpointDone, "publish", path)
+        };
+        // A retry is valid only while the handler waits. After that, the tables may contain later events.
         self.write_with_retry(&paths, || claim.give_back(), build)
-    }
-
-    fn build(
-        &self,
-        Paths { path, tmp }: &Paths,
-        boundary: &BoundaryRecord,
-        version: FormatVersion,
-        store: &dyn NodeStore,
-        claim: &Claim,
-    ) -> Result<bool> {
-        self.remove_all(tmp)?;
-        let inner = tmp.join(INNER);
-        self.step(Step::MakeCheckpoint, "create", tmp)?;
-        fs::create_dir(tmp).map_err(HookError::io("create", tmp))?;
-        panics::caught(|| Ok(store.create_checkpoint(&inner)?))?;
-        if !claim.take() {
-            return self.remove_all(tmp).map(|()| false);
-        }
-        self.write_record(&inner, boundary, version)?;
-        publish::publish_dir_watched(&inner, path, |step| {
-            let step = match step {
-                PublishStep::Sync => Step::SyncCheckpoint,
-                PublishStep::Rename => Step::RenameCheckpoint,
-                PublishStep::SyncDirectory => Step::SyncCheckpointName,
-            };
-            self.probe.step(step, path)
-        })?;
-        // The blocks of a removed directory are freed when it is closed. On a disk that is told of freed blocks, that takes
-        // as long as all syncs above, so the boundary leaves it to the background work.
-        *lock(&self.build_directory) = File::open(tmp).ok();
-        report::cleanup(tmp, self.remove_all(tmp));
-        self.step(Step::CheckpointDone, "publish", path)?;
-        Ok(true)
     }
 
     /// Closes the removed directory in which the last checkpoint was built.
@@ -155,17 +144,18 @@ impl Artifacts {
         let file = BoundaryRecord::FILE;
         let cause = match BoundaryRecord::read_versioned(&path) {
             Ok(Some((record, version))) if record.epoch == epoch => return Ok((record, version)),
-            Ok(Some((record, _))) => format!("its record says {record}"),
-            Ok(None) => format!("it has no file {file}"),
+            Ok(Some((record, _))) => format!("it records {record}"),
+            Ok(None) => format!("the file {file} is missing"),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => format!("{file}: {error}"),
             Err(error) => return Err(HookError::io("read", &path.join(file))(error)),
         };
         Err(HookError::NoRecord { path, cause })
     }
 
-    pub(crate) fn time_of_checkpoint(&self, epoch: Epoch) -> Option<SystemTime> {
+    /// When the checkpoint was taken, or the current time if that is unknown.
+    pub(crate) fn time_of_checkpoint(&self, epoch: Epoch) -> SystemTime {
         let checkpoint = self.path_of(checkpoint_name(epoch));
-        let record = fs::metadata(checkpoint.join(BoundaryRecord::FILE)).ok()?;
-        record.modified().ok()
+        let time = fs::metadata(checkpoint.join(BoundaryRecord::FILE)).and_then(|it| it.modified());
+        time.unwrap_or_else(|_| SystemTime::now())
     }
 }

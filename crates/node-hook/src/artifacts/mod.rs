@@ -2,10 +2,10 @@
 //! change to the probe before they make it. The caller decides what is made and removed.
 
 mod checkpoint;
-mod derived;
+pub(crate) mod derived;
 mod known;
 mod sidecar;
-mod snapshot;
+pub(crate) mod snapshot;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,27 +21,21 @@ use snapshot_store::node::{Need, NodeStore};
 use self::known::KnownFiles;
 pub(crate) use self::known::Summary;
 pub(crate) use self::snapshot::{Rows, SnapshotFile};
-#[cfg(feature = "blob-id")]
-pub(crate) use self::{
-    derived::at_lowest_priority,
-    snapshot::{ROOM_FOR_THE_NODE, read},
-};
 use crate::config::Mode;
 use crate::error::{BuildError, HookError, Result};
 use crate::probe::{Probe, Step};
 use crate::report;
 
-/// The directory of checkpoints and snapshots, below the node's storage path.
+/// The name of the directory of checkpoints and snapshots, inside the node's storage directory.
 pub const DIRECTORY: &str = "blob_info_snapshots";
 
-/// The suffix of an unfinished snapshot. Other unfinished artifacts have the suffix `.tmp`, but released
-/// nodes have a writer of their own, which writes to `snapshot_epoch_<N>.bin.tmp` in the same directory.
+/// The suffix of a temporary snapshot. Other artifacts use `.tmp`, but Walrus's own writer uses that for its snapshots.
 const UNFINISHED: &str = ".unfinished";
 
-/// The extension of a damaged artifact that was moved out of the way.
+/// The extension of a corrupt artifact that was moved out of the way.
 const ASIDE: &str = "unsound";
 
-/// The maximum number of damaged artifacts with the same original name. After that, an operator has to remove them.
+/// The maximum number of corrupt artifacts with the same original name. After that, an operator has to remove them.
 const MAX_SET_ASIDE: u32 = 9;
 
 pub(crate) struct Artifacts {
@@ -73,10 +67,8 @@ impl Artifacts {
         }
     }
 
-    /// Checks that artifacts can be made, now or once the disk has room again. This does not make the directory.
-    ///
-    /// The store may test whether it can make a checkpoint. If a crash leaves something of that in the directory, the
-    /// next start removes it. In the storage directory, the next check does.
+    /// Checks that artifacts can be created, ignoring a full disk. The store may create a test file; after a crash, the
+    /// next start or check removes it.
     pub(crate) fn check(
         storage: &Path,
         mode: Mode,
@@ -86,12 +78,10 @@ impl Artifacts {
         let sibling = directory.with_extension("tmp");
         // A crash during an earlier check may have left this file.
         let _ = fs::remove_file(&sibling);
+        // Epoch 0 never has a checkpoint, so this name is free.
+        let unused = file_name(unfinished(checkpoint_name(Epoch(0))));
         let (dir, free) = match fs::symlink_metadata(&directory) {
-            // Epoch 0 never has a checkpoint, so this name is free.
-            Ok(_) => (
-                &*directory,
-                directory.join(file_name(unfinished(checkpoint_name(Epoch(0))))),
-            ),
+            Ok(_) => (&*directory, directory.join(unused)),
             Err(_) => (storage, sibling),
         };
         if let Err(source) = filesystem::require_writable_dir(dir)
@@ -157,16 +147,16 @@ impl Artifacts {
         entries.map_err(HookError::io("read", &self.path))
     }
 
-    /// Removes unfinished snapshots of the writer of released nodes, and of earlier versions of this hook. Must be
-    /// called before such a writer can be active.
+    /// Removes the `.tmp` snapshots of Walrus's own writer and of older hooks, before such a writer can be active.
     pub(crate) fn remove_foreign_temporary_files(&self) -> Result<()> {
-        for entry in self.entries()? {
-            let name = entry.file_name().to_str().and_then(ArtifactName::parse);
-            if name.is_some_and(is_unfinished_snapshot) {
-                self.remove_all(&entry.path())?;
-            }
-        }
-        Ok(())
+        self.remove_matching(|name| ArtifactName::parse(name).is_some_and(is_unfinished_snapshot))
+    }
+
+    fn remove_matching(&self, matches: impl Fn(&str) -> bool) -> Result<()> {
+        let entries = self.entries()?.into_iter();
+        entries
+            .filter(|entry| entry.file_name().to_str().is_some_and(&matches))
+            .try_for_each(|entry| self.remove_all(&entry.path()))
     }
 
     /// Removes an artifact, if it exists.
@@ -194,40 +184,24 @@ impl Artifacts {
         self.remove_all(tmp)
     }
 
-    /// Renames a damaged artifact to a name that the hook does not use, and returns its new path. Only the latest
-    /// damaged checkpoint is kept, because each keeps all files on disk that the database has deleted since.
+    /// Renames a corrupt artifact to a name that the hook does not use, and returns its new path. Only the latest
+    /// corrupt checkpoint is kept, because each keeps all files on disk that the database has deleted since.
     pub(crate) fn set_aside(&self, name: ArtifactName) -> Result<PathBuf> {
         let path = self.path_of(name);
         if name.kind == ArtifactKind::Checkpoint {
-            report::cleanup(&self.path, self.remove_checkpoints_aside());
+            report::cleanup(&self.path, self.remove_matching(is_checkpoint_aside));
         }
         let mut names = (1..=MAX_SET_ASIDE).map(|number| match number {
             1 => self.path.join(format!("{name}.{ASIDE}")),
             _ => self.path.join(format!("{name}.{ASIDE}-{number}")),
         });
-        let free = names.find(|aside| fs::symlink_metadata(aside).is_err());
-        let aside = free.ok_or_else(|| HookError::NoNameAside {
-            path: path.clone(),
-            taken: MAX_SET_ASIDE,
-        })?;
-        self.step(Step::SetAside, "move away", &path)?;
-        fs::rename(&path, &aside).map_err(HookError::io("move away", &path))?;
+        let aside = names
+            .find(|aside| fs::symlink_metadata(aside).is_err())
+            .ok_or_else(|| HookError::NoNameAside(path.clone()))?;
+        self.step(Step::SetAside, "rename", &path)?;
+        fs::rename(&path, &aside).map_err(HookError::io("rename", &path))?;
         self.sync()?;
         Ok(aside)
-    }
-
-    fn remove_checkpoints_aside(&self) -> Result<()> {
-        for entry in self.entries()? {
-            let name = entry.file_name();
-            let aside = name.to_str().and_then(|name| name.rsplit_once('.'));
-            let original = aside
-                .filter(|(_, extension)| extension.starts_with(ASIDE))
-                .and_then(|(original, _)| ArtifactName::parse(original));
-            if original.is_some_and(|it| it.kind == ArtifactKind::Checkpoint) {
-                self.remove_all(&entry.path())?;
-            }
-        }
-        Ok(())
     }
 
     /// Removes what is at `path`: a file, a link, or a directory with all that is in it.
@@ -247,7 +221,7 @@ impl Artifacts {
         self.step(Step::Removed, "remove", path)
     }
 
-    /// Makes the directory with a durable name, if it does not exist.
+    /// Creates the directory with a durable name, if it does not exist.
     fn make_directory(&self) -> Result<()> {
         if self.is_name_durable.load(Ordering::Acquire) && self.path.is_dir() {
             return Ok(());
@@ -271,10 +245,8 @@ impl Artifacts {
         Ok(())
     }
 
-    /// Makes an artifact by calling `make`. It appears complete and durable, or not at all.
-    ///
-    /// After a failed sync, the artifact is made once more from the start if `is_wanted` allows it. A second sync of
-    /// the same file could succeed without the lost pages.
+    /// Creates an artifact atomically. After a failed sync, it starts over once if `is_wanted` allows that, because a second
+    /// sync of the same file could succeed without the lost pages.
     fn write_with_retry<T>(
         &self,
         paths: &Paths,
@@ -299,7 +271,7 @@ impl Artifacts {
         report::cleanup(&paths.path, self.remove_all(&paths.tmp));
     }
 
-    /// Begins the file that belongs at `paths`.
+    /// Creates the temporary file.
     fn create(&self, paths: &Paths, replace: Replace) -> Result<AtomicFile> {
         self.remove_all(&paths.tmp)?;
         self.step(Step::WriteSnapshot, "write", &paths.path)?;
@@ -317,7 +289,7 @@ impl Artifacts {
         Ok(file.sync()?)
     }
 
-    /// Gives a durable file its final name.
+    /// Renames a synced file into place.
     fn commit(&self, paths: &Paths, file: AtomicFile) -> Result<()> {
         file.commit_watched(|step| match step {
             PublishStep::Sync => Ok(()),
@@ -327,7 +299,7 @@ impl Artifacts {
         self.step(Step::SnapshotDone, "publish", &paths.path)
     }
 
-    fn sync(&self) -> Result<()> {
+    pub(crate) fn sync(&self) -> Result<()> {
         filesystem::sync_dir(&self.path).map_err(HookError::io("sync", &self.path))
     }
 
@@ -369,6 +341,12 @@ fn parse(file_name: &str) -> Option<ArtifactName> {
         None => ArtifactName::parse(file_name)?,
     };
     (self::file_name(name) == file_name).then_some(name)
+}
+
+fn is_checkpoint_aside(file_name: &str) -> bool {
+    let (original, extension) = file_name.rsplit_once('.').unwrap_or_default();
+    let kind = ArtifactName::parse(original).map(|name| name.kind);
+    extension.starts_with(ASIDE) && kind == Some(ArtifactKind::Checkpoint)
 }
 
 fn is_unfinished_snapshot(name: ArtifactName) -> bool {

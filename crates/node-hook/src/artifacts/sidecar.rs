@@ -11,10 +11,8 @@ use snapshot_format::Epoch;
 use snapshot_store::{TableView, all_invalid_blobs, node};
 
 use super::snapshot::Rows;
-use super::{
-    Artifacts, Paths, checkpoint_name, existing_file, if_exists, snapshot_name, unfinished,
-};
-use crate::error::{HookError, Result};
+use super::{Artifacts, Paths, checkpoint_name, existing_file, snapshot_name, unfinished};
+use crate::error::Result;
 use crate::scheduler::Token;
 
 impl Artifacts {
@@ -83,26 +81,18 @@ impl Artifacts {
         self.write_with_retry(paths, || true, write)
     }
 
+    /// Removes the lists whose snapshot does not exist. A directory or symlink with such a name is not the hook's.
     pub(crate) fn remove_orphaned_lists(&self) -> Result<()> {
-        let fail = HookError::io("read", &self.path);
-        for entry in self.entries()? {
-            let name = entry.file_name();
-            let Some(snapshot) = name.to_str().and_then(|name| self.snapshot_of_list(name)) else {
-                continue;
-            };
-            let found = if_exists(fs::symlink_metadata(self.path_of(snapshot)));
-            // A directory or link of this name is not the hook's.
-            if found.map_err(&fail)?.is_none() && entry.file_type().map_err(&fail)?.is_file() {
-                self.remove_all(&entry.path())?;
-            }
-        }
-        Ok(())
-    }
-
-    /// The snapshot to which a file of this name is the list.
-    fn snapshot_of_list(&self, file_name: &str) -> Option<ArtifactName> {
-        let snapshot = Path::new(file_name).with_extension("bin");
-        let snapshot = ArtifactName::parse(snapshot.to_str()?)?;
-        (self.list_path(snapshot.epoch) == self.path.join(file_name)).then_some(snapshot)
+        self.remove_matching(|name| {
+            let list = self.path.join(name);
+            let snapshot = Path::new(name).with_extension("bin");
+            let epoch = snapshot
+                .to_str()
+                .and_then(ArtifactName::parse)
+                .map(|name| name.epoch);
+            epoch.is_some_and(|epoch| self.list_path(epoch) == list)
+                && matches!(existing_file(&self.path.join(snapshot)), Ok(None))
+                && matches!(existing_file(&list), Ok(Some(_)))
+        })
     }
 }

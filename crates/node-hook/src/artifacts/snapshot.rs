@@ -105,7 +105,7 @@ impl Artifacts {
         };
         Err(HookError::OtherBoundary {
             path,
-            expected: format!("a whole snapshot of epoch {epoch}"),
+            expected: format!("a complete snapshot of epoch {epoch}"),
             got,
         })
     }
@@ -192,10 +192,8 @@ impl Artifacts {
         self.sync_file(paths, &mut file)?;
         // The durable file gets its final name only if the bytes on disk are those that were written.
         self.step(Step::ReadSnapshot, "read back", path)?;
-        read_back(&mut file, &summary, &progress).map_err(|source| HookError::ReadBack {
-            path: path.clone(),
-            source: Box::new(source),
-        })?;
+        read_back(&mut file, &summary, &progress)
+            .map_err(|source| HookError::ReadBack(path.clone(), Box::new(source)))?;
         self.commit(paths, file)?;
         Ok(summary)
     }

@@ -166,7 +166,7 @@ fn a_failure_to_write_it_costs_nothing_else() {
             assert_eq!(node.names(), [SNAPSHOT], "{mode:?} {at:?}");
             assert_eq!(hook.metric("last_epoch"), Some(7.0));
             assert_eq!((hook.failures(), hook.failures_in("serialize")), (1.0, 1.0));
-            let told = "snapshot_epoch_7.bin is there, but not its list of invalid blobs";
+            let told = "snapshot_epoch_7.bin is complete, but its list of invalid blobs";
             let is_told = |line: &String| line.contains(told) && line.contains("injected");
             assert!(log.iter().any(is_told), "{log:?}");
             let log = logged(async {

@@ -74,7 +74,7 @@ fn the_next_boundary_gives_up_the_view_before() {
         assert!(fs::read(node.path("snapshot_epoch_8.bin")).expect("there") == expected);
         assert_eq!((hook.failures(), hook.failures_in("serialize")), (1.0, 1.0));
     });
-    let told = "epoch 7 gets no snapshot, as the boundary of epoch 8 came before it was done";
+    let told = "epoch 7 has no snapshot: epoch 8 started before the file was complete";
     assert!(log.iter().any(|line| line.contains(told)), "{log:?}");
 }
 

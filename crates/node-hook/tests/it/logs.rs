@@ -76,9 +76,8 @@ fn a_skipped_boundary_says_why_for_whoever_asks() {
     assert_eq!(
         log,
         [
-            "DEBUG message=no blob info snapshot at this boundary epoch=7 reason=the event is \
-             processed again: event 712 was handled already, which is not before the boundary's \
-             event 700"
+            "DEBUG message=no blob info snapshot at this boundary epoch=7 reason=event 700 is \
+             being replayed, and the node has already handled event 712"
         ]
     );
 }

@@ -26,4 +26,5 @@ mod skips;
 mod start;
 mod stored;
 mod versions;
+mod voting;
 mod writers;

@@ -59,7 +59,7 @@ async fn another_mount_of_the_same_file_system_is_refused_before_all_is_copied()
     let cause = std::error::Error::source(&error)
         .expect("a cause")
         .to_string();
-    let mount = format!("the directory on the mount {}", directory.display());
+    let mount = format!("the directory is on the mount {}", directory.display());
     assert!(cause.contains(&mount), "{cause}");
     drop(bound);
     assert_eq!(
