@@ -202,6 +202,7 @@ fn describe_simulation(run: &Run, counts: &Statistics) -> String {
     }
     for (what, by_kind) in [
         ("answers of the hook:".to_owned(), &counts.outcomes),
+        ("correct votes:".to_owned(), &counts.votes),
         (
             format!("crashes: {}", counts.crash_count()),
             &counts.crashes,

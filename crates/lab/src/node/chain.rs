@@ -1,6 +1,6 @@
 //! Stands in for the chain and for other nodes: tells a node the epoch and its shards, and gives it the data of blobs.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use snapshot_format::{BlobId, Epoch};
@@ -14,10 +14,12 @@ pub struct Chain {
 }
 
 #[derive(Debug, Default)]
-struct State {
+pub(crate) struct State {
     epoch: Epoch,
     invalid: HashSet<BlobId>,
     synced: Epoch,
+    /// The node's first vote in each epoch.
+    pub(crate) votes: BTreeMap<Epoch, BlobId>,
 }
 
 impl Default for Chain {
@@ -73,7 +75,7 @@ impl Chain {
         self.lock().synced
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         // Each change is one assignment, so a panic leaves nothing half changed.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -21,6 +21,7 @@ mod released_writer;
 mod shards;
 pub mod storage;
 pub mod tables;
+pub(crate) mod vote;
 pub mod writes;
 
 use std::future::Future as _;
@@ -28,6 +29,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use node_hook::{BlobInfoSnapshotConfig, EpochBoundary, NodeStore, Outcome, Probe, SnapshotHook};
 use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
@@ -68,6 +70,9 @@ pub struct NodeConfig {
     pub prepare: bool,
     /// Whether the writer of released nodes is left on beside the hook.
     pub released_writer: bool,
+    /// Whether the event handler waits for the file and votes. Otherwise the caller of [`ReferenceNode::vote`] is the
+    /// task that does so.
+    pub votes_in_handler: bool,
     /// Events from a boundary to the finisher of its epoch change.
     pub finisher_delay: u64,
     /// Events from a boundary to phase 2 of its garbage collection.
@@ -86,6 +91,7 @@ impl Default for NodeConfig {
             tuning: Tuning::default(),
             prepare: true,
             released_writer: false,
+            votes_in_handler: false,
             finisher_delay: 0,
             phase_two_delay: 1000,
             consistency_check_delay: 2000,
@@ -170,6 +176,8 @@ pub struct ReferenceNode {
     /// The epoch of the present events, once an event has contained it.
     pub(crate) event_epoch: Option<Epoch>,
     next_event_index: u64,
+    /// The epoch in which the node has yet to vote.
+    pending_vote: Option<Epoch>,
     /// Jobs in the order in which they were scheduled, each with the index of the event before which it is due.
     pub(crate) jobs: Vec<(u64, Job)>,
 }
@@ -204,7 +212,7 @@ impl ReferenceNode {
             hook = hook.probe(probe);
         }
         let mut node = Self {
-            snapshots: hook.build()?,
+            snapshots: hook.node_votes(true).build()?,
             tables,
             registry,
             config,
@@ -212,9 +220,12 @@ impl ReferenceNode {
             chain: instruments.chain.unwrap_or_default(),
             event_epoch: None,
             next_event_index,
+            pending_vote: None,
             jobs: Vec::new(),
         };
         node.resume()?;
+        // The previous process may have crashed before it voted.
+        node.pending_vote = Some(node.chain.epoch());
         Ok(node)
     }
 
@@ -294,7 +305,20 @@ impl ReferenceNode {
         if is_current {
             self.tables.set_publication(boundary.epoch)?;
         }
+        if self.config.votes_in_handler {
+            self.vote(vote::LIMIT).await?;
+        }
         Ok(Handled::Boundary(boundary, outcome))
+    }
+
+    /// Waits for the file of the latest boundary, reads it, and votes. Without a file the node casts no vote.
+    pub async fn vote(&mut self, limit: Duration) -> Result<(), NodeError> {
+        if let Some(epoch) = self.pending_vote.take()
+            && let Ok(file) = self.snapshots.snapshot_file(epoch, limit).await
+        {
+            vote::cast(&self.chain, epoch, &file.path)?;
+        }
+        Ok(())
     }
 
     /// Does what comes before a boundary's hook: finishes the epoch change before, collects garbage, and finds out
@@ -336,8 +360,7 @@ impl ReferenceNode {
         Ok(collected)
     }
 
-    /// Calls the hook: the one line that a node adds to its handler. It finds out by itself whether the
-    /// event is processed again, and it cannot fail the epoch.
+    /// Calls the hook, which detects a replayed event by itself and cannot fail the epoch.
     pub async fn take_snapshot(&self, boundary: &Boundary) -> Outcome {
         let version = self.config.format_version(boundary.epoch);
         self.snapshots
@@ -356,6 +379,7 @@ impl ReferenceNode {
             kind: EventKind::EpochChangeStart { epoch },
         };
         self.change_epoch(&event, epoch)?;
+        self.pending_vote = Some(epoch).filter(|_| !boundary.catching_up);
         self.schedule(self.config.consistency_check_delay, Job::ConsistencyCheck);
         self.watch.at(Point::EpochChanged)?;
         if self.config.finisher_delay == 0 {

@@ -1,7 +1,7 @@
 //! The writer of blob info snapshots in released nodes. The hook replaces it, and must work beside it if it is left on.
 
 use std::fs::{self, File};
-use std::io::{BufWriter, ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -44,7 +44,7 @@ fn write_file(
     path: &Path,
 ) -> Result<()> {
     let unfinished = path.with_extension("bin.tmp");
-    let mut file = BufWriter::new(File::create(&unfinished)?);
+    let mut file = File::create(&unfinished)?;
     let mut written = None;
     tables.database().with_view(&mut |view| {
         let (header, options) = (Header::Counted(header), CreateOptions::default());
@@ -54,7 +54,6 @@ fn write_file(
         written = Some(created);
     })?;
     written.context("the database gave no view")??;
-    file.flush()?;
-    file.get_ref().sync_all()?;
+    file.sync_all()?;
     Ok(fs::rename(&unfinished, path)?)
 }

@@ -16,36 +16,23 @@ use super::restoring::{self, RestorePlan};
 use crate::node::{NodeConfig, ReferenceNode};
 use crate::workload::{FIRST_EPOCH, Workload};
 
-/// The node that is being simulated, and the epoch that began last, for the message of a failure.
-struct Place {
-    node: usize,
-    epoch: Epoch,
-}
-
 /// Runs a cluster in the directory `dir`, and calls `on_boundary` after each boundary.
 pub fn simulate(
     cluster: &Cluster,
     dir: &Path,
     on_boundary: impl FnMut(&BoundaryReport),
 ) -> Result<Statistics, Box<Failure>> {
-    let epoch = FIRST_EPOCH;
-    let mut place = Place { node: 0, epoch };
-    let counts = run(cluster, dir, on_boundary, &mut place);
-    counts.map_err(|finding| {
-        Box::new(Failure {
-            seed: cluster.seed,
-            node: place.node,
-            epoch: place.epoch,
-            finding,
-        })
-    })
+    let mut position = (0, FIRST_EPOCH);
+    run(cluster, dir, on_boundary, &mut position)
+        .map_err(|finding| Failure::new(cluster.seed, position, finding))
 }
 
+/// Keeps the current node and epoch up to date, for the message of a failure.
 fn run(
     cluster: &Cluster,
     dir: &Path,
     mut on_boundary: impl FnMut(&BoundaryReport),
-    place: &mut Place,
+    (current_node, current_epoch): &mut (usize, Epoch),
 ) -> Result<Statistics, Finding> {
     let (seed, mutation) = (cluster.seed, cluster.mutation);
     let runtime = runtime::Builder::new_current_thread()
@@ -58,7 +45,7 @@ fn run(
     drop(ReferenceNode::open(&blank, NodeConfig::default())?);
     let mut members = Vec::new();
     for (number, mut node) in plan.nodes.into_iter().enumerate() {
-        place.node = number;
+        *current_node = number;
         node.config.activation_epoch = Some(plan.activation_epoch);
         if let Some(plan) = restore.as_ref().filter(|plan| plan.victim == number) {
             node.shards.clone_from(&plan.shards);
@@ -83,12 +70,14 @@ fn run(
         }
         oracle.follow(workload.begin_epoch())?;
         let epoch = workload.epoch();
-        place.epoch = epoch;
+        *current_epoch = epoch;
         for (node, member) in members.iter_mut().enumerate() {
-            place.node = node;
+            *current_node = node;
             let plan = restore.as_ref();
             if !plan.is_some_and(|plan| plan.is_down(node, number)) {
+                let before = member.injector.lock().stats.clone();
                 member.run_epoch(number, &oracle)?;
+                member.check_votes(&oracle, &before)?;
             }
         }
         let report = report(&oracle, &members);
@@ -99,7 +88,7 @@ fn run(
             && let [first, others @ ..] = members.as_mut_slice()
             && let Some(victim) = others.get_mut(plan.victim - 1)
         {
-            place.node = plan.victim;
+            *current_node = plan.victim;
             if plan.starts == number {
                 plan.carry_out(victim, &oracle, mutation)?;
             }
@@ -107,7 +96,7 @@ fn run(
         }
     }
     for (node, member) in members.iter_mut().enumerate() {
-        place.node = node;
+        *current_node = node;
         member.end(&oracle)?;
         total += &member.injector.lock().stats;
         total.nodes += 1;

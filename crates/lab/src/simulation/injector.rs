@@ -29,7 +29,8 @@ pub(super) struct Injector {
     gate: Condvar,
     /// Whether background work has come to the step at which it has to wait.
     held: watch::Sender<bool>,
-    /// Whether background work begins as soon as the hook has returned, while another writer of snapshots is at work.
+    /// Whether background work begins as soon as the hook has returned, because the handler waits for the file or
+    /// runs another writer.
     is_early: bool,
     mutation: Option<Mutation>,
 }
@@ -338,12 +339,12 @@ impl NodeStore for FaultyStore {
             self.inner.create_checkpoint(&unfinished)?;
             fs::remove_file(unfinished.join("CURRENT")).map_err(store_error)?;
         }
-        Err(store_error(effect.to_string()))
+        Err(store_error(effect))
     }
 
     fn with_view(&self, use_view: &mut dyn FnMut(&dyn NodeView)) -> Result<(), StoreError> {
         let called = self.injector.store_called(Trigger::CreateCheckpoint);
-        called.map_err(|effect| store_error(effect.to_string()))?;
+        called.map_err(store_error)?;
         if self.injector.mutation == Some(Mutation::ViewAfterNextEvent) {
             let store = &*self.inner;
             return store.with_view(&mut |taken| use_view(&PresentView { taken, store }));
@@ -355,7 +356,7 @@ impl NodeStore for FaultyStore {
         // The hook's work at a boundary begins with this call.
         self.injector.lock().boundary = Some(thread::current().id());
         let called = self.injector.store_called(Trigger::LatestHandled);
-        called.map_err(|effect| store_error(effect.to_string()))?;
+        called.map_err(store_error)?;
         let latest = self.inner.latest_handled_event_index()?;
         if self.injector.mutation != Some(Mutation::GuardAfterFinisher) {
             return Ok(latest);

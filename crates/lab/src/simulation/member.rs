@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::future::{Future as _, poll_fn};
+use std::future::poll_fn;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::node::chain::Chain;
 use crate::node::error::NodeError;
 use crate::node::event::{Event, EventKind};
 use crate::node::point::{Point, Watch};
-use crate::node::{Handled, Instruments, ReferenceNode};
+use crate::node::{Handled, Instruments, ReferenceNode, vote};
 use crate::workload::FIRST_EPOCH;
 
 /// The directory that keeps removed files until a sync makes their removal durable.
@@ -57,6 +57,8 @@ pub(super) struct Member<'a> {
     held: bool,
     /// What the hook answered at the last boundary.
     pub(super) last: Option<(Epoch, Outcome)>,
+    /// The latest epoch in which the node could not vote, because it lagged or its background work was held.
+    pub(super) excused: Option<Epoch>,
     /// Whether the node only does what it does by itself: no fault comes, and no request.
     is_left_alone: bool,
 }
@@ -71,8 +73,9 @@ impl<'a> Member<'a> {
         runtime: &'a Runtime,
         mutation: Option<Mutation>,
     ) -> Result<Self, Finding> {
+        let is_early = plan.config.released_writer || plan.config.votes_in_handler;
         let member = Self {
-            injector: Injector::new(dir.join(ASIDE), plan.config.released_writer, mutation),
+            injector: Injector::new(dir.join(ASIDE), is_early, mutation),
             chain: Arc::new(Chain::new(plan.shards.clone())),
             dir,
             plan,
@@ -85,6 +88,7 @@ impl<'a> Member<'a> {
             compared: BTreeSet::new(),
             held: false,
             last: None,
+            excused: None,
             is_left_alone: false,
         };
         member.prepare_directory()?;
@@ -132,7 +136,6 @@ impl<'a> Member<'a> {
         let mut state = self.injector.lock();
         state.seen.clear();
         state.planned_faults.clone_from(&epoch.faults);
-        drop(state);
         self.epoch = epoch;
     }
 
@@ -244,6 +247,9 @@ impl<'a> Member<'a> {
         if is_last && self.epoch.lags {
             self.chain.reach(Epoch(epoch.0 + 1));
         }
+        if hold.is_some() || node.is_catching_up()? || self.chain.epoch() > epoch {
+            self.excused = Some(epoch);
+        }
         let latest = node.tables().latest_handled_event_index();
         let handled = self.runtime.block_on(async {
             match self.mutation {
@@ -275,13 +281,11 @@ impl<'a> Member<'a> {
     fn until_held(&self) {
         let Some(node) = &self.node else { return };
         let (mut held, mut idle) = (pin!(self.injector.held()), pin!(node.snapshots().idle()));
-        self.runtime.block_on(poll_fn(|context| {
-            let is_held = held.as_mut().poll(context).is_ready();
-            match idle.as_mut().poll(context).is_ready() || is_held {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
-            }
-        }));
+        self.runtime
+            .block_on(poll_fn(|context| match held.as_mut().poll(context) {
+                Poll::Pending => idle.as_mut().poll(context),
+                ready => ready,
+            }));
     }
 
     /// Waits for the end of background work, and checks what must hold at any time. Returns the artifacts if no fault was
@@ -289,14 +293,14 @@ impl<'a> Member<'a> {
     fn settle(&mut self, oracle: &Oracle) -> Result<Option<Artifacts>, Finding> {
         self.injector.release();
         self.held = false;
-        if let Some(node) = &self.node {
-            self.runtime.block_on(node.snapshots().idle());
-        }
+        let node = self.node.as_mut().ok_or(NodeError::Stopped)?;
+        self.runtime.block_on(node.snapshots().idle());
         let mut state = self.injector.lock();
         state.require_process()?;
         state.names.complete_all_steps();
         let injected = std::mem::take(&mut state.injected);
         drop(state);
+        self.runtime.block_on(node.vote(vote::LIMIT))?;
         let artifacts = self.compare(oracle)?;
         Ok(Some(artifacts).filter(|_| injected == 0))
     }
@@ -314,12 +318,11 @@ impl<'a> Member<'a> {
         self.injector.lock().require_process()?;
         self.node = Some(opened?);
         self.begin_requests()?;
-        if let Some(node) = &self.node {
-            self.runtime.block_on(async {
-                node.start();
-                node.snapshots().idle().await;
-            });
-        }
+        let hook = self.node.as_ref().ok_or(NodeError::Stopped)?.snapshots();
+        self.runtime.block_on(async {
+            hook.start();
+            hook.idle().await;
+        });
         self.injector.lock().is_starting = false;
         self.last = None;
         let acts = self.plan.config.blob_info_snapshot.enabled;

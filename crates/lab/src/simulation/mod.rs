@@ -6,7 +6,8 @@
 //!
 //! After each boundary and each start, these hold for each node: finished artifacts have the bytes that every node must have,
 //! in both framings; artifacts that were durable still exist; a node that took no snapshot had the right reason; there is at
-//! most one checkpoint and one snapshot, and nothing unfinished; foreign files are unchanged; and the epoch continued.
+//! most one checkpoint and one snapshot, and nothing unfinished; foreign files are unchanged; healthy nodes
+//! voted for the right blob ID; and the epoch continued.
 
 mod artifacts;
 mod clients;

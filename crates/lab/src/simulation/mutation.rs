@@ -1,9 +1,10 @@
 //! Deliberate mistakes that somebody could make in a node, a hook or a restore, to show that the simulation finds them.
 
 use std::path::Path;
+use std::time::Duration;
 use std::{fs, io};
 
-use node_hook::{EpochBoundary, Mode, NodeStore, NodeView, StoreError};
+use node_hook::{DIRECTORY, EpochBoundary, Mode, NodeStore, NodeView, StoreError};
 use node_tables::{
     BlobInfo, BlobInfoV1, BlobInfoV2, COLLECTION_COMPLETED_KEY, ColumnFamily,
     GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY, NODE_STATUS_KEY,
@@ -16,9 +17,8 @@ use snapshot_store::{Extent, KeyRange, Row, RowCursor, ScanError, TableView};
 use super::oracle::Expected;
 use crate::node::error::NodeError;
 use crate::node::event::Event;
-use crate::node::gc;
 use crate::node::tables::{Tables, value_error};
-use crate::node::{Boundary, Handled, ReferenceNode};
+use crate::node::{Boundary, Handled, ReferenceNode, gc, vote};
 
 /// The ID of a blob that no event names. Before a restore of version 2, the old database gets a mark for it.
 pub(super) const STRAY_BLOB: [u8; 32] = [0xee; 32];
@@ -42,6 +42,10 @@ pub enum Mutation {
     PhaseTwoTouchesObjects,
     /// The older checkpoint goes before the new one is durable.
     OlderRemovedEarly,
+    /// The node looks for its file right after the epoch change, without waiting for the hook.
+    VoteWithoutWaiting,
+    /// The node votes for the file of the previous epoch.
+    VoteForPreviousFile,
 
     // Mistakes of a restore, which show nowhere else: `is_of_restore` relies on the order.
     /// A restore counts the deletable objects of a blob wrongly.
@@ -77,12 +81,24 @@ impl Mutation {
         epoch: Epoch,
     ) -> Result<Handled, NodeError> {
         let is_live = node.config.blob_info_snapshot.mode == Mode::Live;
-        if self == Self::GuardAfterFinisher {
-            let boundary = node.reach_boundary(event)?;
-            node.finish_boundary(&boundary)?;
-            node.finish_earlier_boundary()?;
-            let outcome = node.take_snapshot(&boundary).await;
-            return Ok(Handled::Boundary(boundary, outcome));
+        let previous = ArtifactName::finished(ArtifactKind::Snapshot, Epoch(epoch.0 - 1));
+        let previous = node.tables().path().join(format!("{DIRECTORY}/{previous}"));
+        match self {
+            Self::GuardAfterFinisher => {
+                let boundary = node.reach_boundary(event)?;
+                node.finish_boundary(&boundary)?;
+                node.finish_earlier_boundary()?;
+                let outcome = node.take_snapshot(&boundary).await;
+                return Ok(Handled::Boundary(boundary, outcome));
+            }
+            Self::VoteWithoutWaiting => {
+                let handled = node.handle(event).await?;
+                return node.vote(Duration::ZERO).await.map(|()| handled);
+            }
+            Self::VoteForPreviousFile if previous.exists() => {
+                vote::cast(&node.chain, epoch, &previous)?
+            }
+            _ => {}
         }
         if self != Self::CheckpointBeforeGc && !(self == Self::ViewBeforeGc && is_live) {
             return node.handle(event).await;

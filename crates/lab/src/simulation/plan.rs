@@ -1,7 +1,7 @@
 //! Derives a cluster from a seed: the number of nodes, their settings, and what goes wrong in them.
 
+use std::io;
 use std::num::NonZeroU64;
-use std::{fmt, io};
 
 use clap::ValueEnum as _;
 use node_hook::{BlobInfoSnapshotConfig, Mode, Step};
@@ -119,32 +119,23 @@ impl Fault {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Effect {
     /// The process is gone, as with `kill -9`: nothing that comes after happens. A checkpoint under way is half made.
+    #[error("crash")]
     Crash,
     /// As a crash, of the machine: what was not synced may be lost, names in directories above all.
+    #[error("power loss")]
     PowerLoss,
-    /// This one operation fails.
+    #[error("fails: {0}")]
     Fail(io::ErrorKind),
     /// From here on, nothing more can be written, until the piece of work ends.
+    #[error("the disk is full from here on")]
     DiskFull,
+    #[error("panics")]
     Panic,
-    /// A checkpoint is half made when it fails.
+    #[error("fails half-way")]
     HalfThenFail,
-}
-
-impl fmt::Display for Effect {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Crash => f.write_str("crash"),
-            Self::PowerLoss => f.write_str("power loss"),
-            Self::Fail(kind) => write!(f, "fails: {kind}"),
-            Self::DiskFull => f.write_str("the disk is full from here on"),
-            Self::Panic => f.write_str("panics"),
-            Self::HalfThenFail => f.write_str("fails half-way"),
-        }
-    }
 }
 
 /// Maintenance that a node does at a time of its own choice.
@@ -172,10 +163,8 @@ impl ClusterPlan {
             |given: Option<usize>, most| given.unwrap_or_else(|| rng.random_range(2..=most));
         let epoch_count = or_drawn(cluster.epochs, most_epochs);
         let node_count = or_drawn(cluster.nodes, most_nodes);
-        let lengths = (0..epoch_count).map(|_| {
-            let drawn = rng.random_range(20..=120);
-            cluster.events.unwrap_or(drawn)
-        });
+        let lengths =
+            (0..epoch_count).map(|_| cluster.events.unwrap_or(rng.random_range(20..=120)));
         let epochs: Vec<usize> = lengths.collect();
         // The first node has no faults.
         let nodes = (0..node_count).map(|number| NodePlan::new(&mut rng, &epochs, number > 0));
@@ -242,8 +231,9 @@ impl NodePlan {
             },
             // The injector would take its thread for that of the boundary, and no seed repeats the order of its steps.
             prepare: false,
-            // The steps of this writer come in no order that a seed repeats, either.
+            // With either of these, the hook's background steps come in no order that a seed repeats.
             released_writer: released_writer && !faults,
+            votes_in_handler: pick(&mut more.clone(), &[false, true]) && !faults,
             finisher_delay: pick(rng, &[0, 1, 5, 40, 1000]),
             phase_two_delay: pick(rng, &[0, 3, 30, 200]),
             consistency_check_delay: pick(rng, &[0, 10, 100]),

@@ -121,11 +121,7 @@ impl UnsyncedNames {
 pub(super) fn unfinished(path: &Path) -> PathBuf {
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("bin" | "invalid-blobs") => path.with_extension("bin.unfinished"),
-        _ => {
-            let mut name = path.as_os_str().to_owned();
-            name.push(".tmp");
-            name.into()
-        }
+        _ => path.with_extension("tmp"),
     }
 }
 

@@ -1,14 +1,14 @@
 //! The promises that are checked for each node: after boundaries and starts, at any time, and after all work.
 
-use node_hook::{DIRECTORY, Mode, Outcome, SkipReason};
+use node_hook::{DIRECTORY, Framing, Mode, Outcome, SkipReason};
 use node_tables::NodeStatus;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 
 use super::artifacts::{self, Artifacts};
 use super::member::Member;
 use super::oracle::Oracle;
-use super::report::Finding;
-use crate::node::Boundary;
+use super::report::{Finding, Statistics};
+use crate::node::{Boundary, vote};
 
 impl Member<'_> {
     /// Checks that the hook had a reason for its answer. `latest` is the latest event that was handled before.
@@ -96,6 +96,37 @@ impl Member<'_> {
             artifacts::check_foreign(&directory)?;
         }
         Ok(artifacts)
+    }
+
+    /// Checks that every vote is correct, and that a healthy node has voted at the last boundary. `before` are the node's
+    /// counts before that epoch. In mode `snapshot`, a crash is no excuse.
+    pub(super) fn check_votes(&self, oracle: &Oracle, before: &Statistics) -> Result<(), Finding> {
+        let votes = self.chain.lock().votes.clone();
+        let config = self.plan.config.blob_info_snapshot;
+        let stats = &mut self.injector.lock().stats;
+        let has_crashed = stats.crashes != before.crashes;
+        let must_vote = config.enabled
+            && config.framing == Framing::Counted
+            && stats.faults == before.faults
+            && (config.mode == Mode::Snapshot || config.mode == Mode::Live && !has_crashed);
+        for expected in &oracle.boundaries {
+            let (epoch, [_, counted]) = (expected.epoch, &expected.snapshots);
+            let is_last = oracle.last_epoch() == Some(epoch);
+            let correct = vote::blob_id(&counted.encoded.sink).map_err(Finding::internal)?;
+            match votes.get(&epoch) {
+                Some(&vote) if vote != correct => return Err(Finding::WrongVote(epoch)),
+                Some(_) if is_last => {
+                    let crash = if has_crashed { ", after a crash" } else { "" };
+                    let kind = format!("mode {}, version {}{crash}", config.mode, expected.version);
+                    *stats.votes.entry(kind).or_default() += 1;
+                }
+                None if is_last && must_vote && self.excused != Some(epoch) => {
+                    return Err(Finding::MissedVote);
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Checks a node that has nothing left to do, right after the last boundary of the stream: it is active if it is a

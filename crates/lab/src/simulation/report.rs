@@ -23,6 +23,8 @@ pub struct Statistics {
     pub artifacts_compared: u64,
     /// What the hook answered, by answer.
     pub outcomes: BTreeMap<String, u64>,
+    /// Correct votes, by mode and format version.
+    pub votes: BTreeMap<String, u64>,
     /// Times that a node was started.
     pub starts: u64,
     /// Crashes, by where and how.
@@ -54,28 +56,21 @@ impl Statistics {
     /// Counts a restore with `marks` invalid blobs.
     pub(super) fn restore(&mut self, version: FormatVersion, marks: usize, without_object: usize) {
         self.restores += 1;
-        match version.has_marks() {
-            true => self.restores_after_switch += 1,
-            false => self.restores_before_switch += 1,
-        }
+        self.restores_after_switch += u64::from(version.has_marks());
+        self.restores_before_switch += u64::from(!version.has_marks());
         self.marks_with_object += (marks - without_object) as u64;
         self.marks_without_object += without_object as u64;
     }
 
     pub(super) fn outcome(&mut self, outcome: Outcome) {
         let name = match outcome {
-            Outcome::Taken => "taken".to_owned(),
-            Outcome::Skipped(SkipReason::Disabled) => "skipped, as the feature is off".to_owned(),
-            Outcome::Skipped(SkipReason::CatchingUp) => {
-                "skipped, as the node catches up".to_owned()
-            }
-            Outcome::Skipped(SkipReason::Reprocessing { .. }) => {
-                "skipped, as the event was processed before".to_owned()
-            }
-            Outcome::Skipped(reason) => format!("skipped: {reason}"),
-            Outcome::Failed(stage) => format!("failed in stage {}", stage.name()),
+            Outcome::Taken => "taken",
+            Outcome::Skipped(SkipReason::Disabled) => "skipped, as the feature is off",
+            Outcome::Skipped(SkipReason::CatchingUp) => "skipped, as the node catches up",
+            Outcome::Skipped(_) => "skipped, as the event was processed before",
+            Outcome::Failed(stage) => &format!("failed in stage {}", stage.name()),
         };
-        *self.outcomes.entry(name).or_default() += 1;
+        *self.outcomes.entry(name.to_owned()).or_default() += 1;
     }
 }
 
@@ -95,6 +90,7 @@ impl AddAssign<&Self> for Statistics {
         self.aggregate_rows_compared += other.aggregate_rows_compared;
         for (to, from) in [
             (&mut self.outcomes, &other.outcomes),
+            (&mut self.votes, &other.votes),
             (&mut self.crashes, &other.crashes),
             (&mut self.faults, &other.faults),
         ] {
@@ -136,6 +132,10 @@ pub enum Finding {
     /// Something with a finished name cannot be read.
     #[error("{0}")]
     NotWhole(String),
+    #[error("the node is healthy, but did not vote")]
+    MissedVote,
+    #[error("the node voted for another blob ID than the committee in epoch {0}")]
+    WrongVote(Epoch),
     /// The hook had no reason for its answer.
     #[error("{0}")]
     Outcome(String),
@@ -180,4 +180,15 @@ pub struct Failure {
     /// The epoch that began last.
     pub epoch: Epoch,
     pub finding: Finding,
+}
+
+impl Failure {
+    pub(super) fn new(seed: u64, (node, epoch): (usize, Epoch), finding: Finding) -> Box<Self> {
+        Box::new(Self {
+            seed,
+            node,
+            epoch,
+            finding,
+        })
+    }
 }

@@ -52,6 +52,7 @@ pub fn default_root() -> PathBuf {
 /// Runs seeds until the first failure, and tells `on_progress` how many are done now and then. Of failures on several
 /// threads, the one with the lowest seed is returned.
 pub fn run(run: &Run, on_progress: impl Fn(u64) + Sync) -> Result<Statistics, Box<Failure>> {
+    let failure = |seed, finding| Failure::new(seed, (0, Epoch(0)), finding);
     require_room(&run.root).map_err(|finding| failure(run.first, finding))?;
     let next = AtomicU64::new(0);
     let result: Mutex<Result<_, Box<Failure>>> = Mutex::new(Ok(Statistics::default()));
@@ -62,21 +63,22 @@ pub fn run(run: &Run, on_progress: impl Fn(u64) + Sync) -> Result<Statistics, Bo
             if number >= run.count {
                 break;
             }
-            let done = one(run, run.first.wrapping_add(number));
-            let mut result = lock();
-            match done {
-                Err(failure) => {
-                    let first = result.as_ref().err();
-                    if first.is_none_or(|first| failure.seed < first.seed) {
-                        *result = Err(failure);
-                    }
+            let cluster = Cluster {
+                restore: run.restore || run.mutation.is_some_and(Mutation::is_of_restore),
+                mutation: run.mutation,
+                ..Cluster::new(run.first.wrapping_add(number))
+            };
+            let done = tempfile::TempDir::with_prefix_in("simulation-", &run.root)
+                .map_err(|error| failure(cluster.seed, error.into()))
+                .and_then(|dir| simulate(&cluster, dir.path(), |_| {}));
+            match (&mut *lock(), done) {
+                (Ok(total), Ok(counts)) => {
+                    *total += &counts;
+                    on_progress(total.seeds);
                 }
-                Ok(counts) => {
-                    if let Ok(total) = &mut *result {
-                        *total += &counts;
-                        on_progress(total.seeds);
-                    }
-                }
+                (Err(first), Err(failure)) if first.seed < failure.seed => {}
+                (result, Err(failure)) => *result = Err(failure),
+                (Err(_), Ok(_)) => {}
             }
         }
     };
@@ -97,27 +99,4 @@ fn require_room(root: &Path) -> Result<(), Finding> {
         "{} has {free} bytes free, but {ROOM} are needed; name another --dir",
         root.display()
     )))
-}
-
-fn one(run: &Run, seed: u64) -> Result<Statistics, Box<Failure>> {
-    let dir = tempfile::Builder::new()
-        .prefix("simulation-")
-        .tempdir_in(&run.root)
-        .map_err(|error| failure(seed, error.into()))?;
-    let cluster = Cluster {
-        restore: run.restore || run.mutation.is_some_and(Mutation::is_of_restore),
-        mutation: run.mutation,
-        ..Cluster::new(seed)
-    };
-    simulate(&cluster, dir.path(), |_| {})
-}
-
-/// A failure of the simulation itself, before a cluster ran.
-fn failure(seed: u64, finding: Finding) -> Box<Failure> {
-    Box::new(Failure {
-        seed,
-        node: 0,
-        epoch: Epoch(0),
-        finding,
-    })
 }

@@ -33,6 +33,18 @@ fn no_seed_breaks_a_promise() {
     assert!(counts.artifacts_compared > 4 * SEEDS, "{counts:?}");
     assert!(counts.crash_count() > SEEDS, "{counts:?}");
     assert!(counts.fault_count() > SEEDS, "{counts:?}");
+    for kind in [
+        "snapshot, version 1",
+        "snapshot, version 2",
+        "live, version 1",
+        "live, version 2",
+        "snapshot, version 2, after a crash",
+    ] {
+        assert!(
+            counts.votes.contains_key(&format!("mode {kind}")),
+            "{counts:?}"
+        );
+    }
     for outcome in [
         "taken",
         "skipped, as the event was processed before",
@@ -140,6 +152,8 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
         Mutation::NoDirectorySync | Mutation::OlderRemovedEarly => {
             matches!(finding, Finding::Lost { .. })
         }
+        Mutation::VoteWithoutWaiting => matches!(finding, Finding::MissedVote),
+        Mutation::VoteForPreviousFile => matches!(finding, Finding::WrongVote(_)),
         Mutation::WrongAggregateRule => matches!(finding, Finding::Aggregate { .. }),
         Mutation::DroppedMark => matches!(finding, Finding::Aggregate(text) if lacks_mark(text)),
         Mutation::ExtraMark => {
