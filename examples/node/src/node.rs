@@ -1,19 +1,17 @@
-//! Stand-ins for a real node's own types, under the same names: a database in a wrapper that is an enum of two engines, a
-//! registry in a wrapper that hides the inner one, and events.
+//! Stand-ins for the types of a Walrus node, under the same names.
 
-use std::num::NonZeroU16;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use prometheus::TextEncoder;
 use prometheus::core::Collector;
+use prometheus::{Gauge, IntCounter, IntGauge, IntGaugeVec, Opts};
 use rocksdb::{
     ColumnFamilyDescriptor, DBWithThreadMode, MergeOperands, MultiThreaded,
     OptimisticTransactionDB, Options,
 };
 
 /// Any error ends the node.
-pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// The node's handle of its database.
 pub enum RocksDB {
@@ -88,6 +86,7 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
 /// A merge operator that skips operands which it cannot read, as that of a node does. It reports them, for mode `live`.
 fn merge(_: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
     for _ in operands {
+        #[cfg(all(target_os = "linux", not(msim)))]
         node_hook::note_skipped_operand("this node knows no operands");
     }
     existing.map(<[u8]>::to_vec)
@@ -104,10 +103,6 @@ impl Storage {
         Arc::clone(&self.0)
     }
 
-    pub fn node_status(&self) -> Result<NodeStatus> {
-        Ok(NodeStatus)
-    }
-
     /// Stands for the node's event processing: a storage pool that lasts for ten epochs, and the event's index.
     pub fn handle_event(&self, epoch: u32, index: u64) -> Result<()> {
         let (start, end) = (epoch.to_le_bytes(), (epoch + 10).to_le_bytes());
@@ -118,49 +113,58 @@ impl Storage {
     }
 }
 
-pub struct NodeStatus;
-
-impl NodeStatus {
-    pub fn is_catching_up(&self) -> bool {
-        false
-    }
+/// The node's section `blob_info_snapshot`.
+#[derive(Clone)]
+pub struct BlobInfoSnapshotWriterConfig {
+    pub enabled: bool,
+    pub certify: bool,
+    pub include_invalid_blobs_from_epoch: Option<u32>,
 }
 
-/// The node's registry.
+pub fn snapshot_file_path(storage_path: &Path, epoch: u32) -> PathBuf {
+    storage_path.join(format!("blob_info_snapshots/snapshot_epoch_{epoch}.bin"))
+}
+
+pub fn get_epoch_bucket(epoch: u32) -> String {
+    (epoch % 10).to_string()
+}
+
+/// The node's registry, which hides the inner one.
 #[derive(Default)]
-pub struct Registry {
-    inner: prometheus::Registry,
-}
+pub struct Registry(prometheus::Registry);
 
 impl Registry {
     pub fn register(&self, collector: Box<dyn Collector>) -> prometheus::Result<()> {
-        self.inner.register(collector)
-    }
-
-    pub fn text(&self) -> Result<String> {
-        Ok(TextEncoder::new().encode_to_string(&self.inner.gather())?)
+        self.0.register(collector)
     }
 }
 
-pub struct EncodingConfig;
+/// The node's own metrics, which have names that the hook would also use.
+pub struct NodeMetricSet {
+    pub blob_info_snapshot_error_total: IntCounter,
+    pub blob_info_snapshot_serialize_duration_seconds: Gauge,
+    pub blob_info_snapshot_size_bytes: IntGauge,
+    pub per_object_blob_info_snapshot_digest: IntGaugeVec,
+}
 
-impl EncodingConfig {
-    pub fn n_shards(&self) -> NonZeroU16 {
-        NonZeroU16::MAX
+impl NodeMetricSet {
+    pub fn new(registry: &Registry) -> Result<Self> {
+        let opts = |name: &str| Opts::new(name, name).namespace("walrus");
+        let errors = IntCounter::with_opts(opts("blob_info_snapshot_error_total"))?;
+        let took = Gauge::with_opts(opts("blob_info_snapshot_serialize_duration_seconds"))?;
+        let size = IntGauge::with_opts(opts("blob_info_snapshot_size_bytes"))?;
+        let digest = IntGaugeVec::new(opts("per_object_blob_info_snapshot_digest"), &["epoch"])?;
+        registry.register(Box::new(errors.clone()))?;
+        registry.register(Box::new(took.clone()))?;
+        registry.register(Box::new(size.clone()))?;
+        registry.register(Box::new(digest.clone()))?;
+        Ok(Self {
+            blob_info_snapshot_error_total: errors,
+            blob_info_snapshot_serialize_duration_seconds: took,
+            blob_info_snapshot_size_bytes: size,
+            per_object_blob_info_snapshot_digest: digest,
+        })
     }
-}
-
-/// Ends the node after some epochs.
-pub struct CancellationToken {
-    pub epochs: u32,
-}
-
-pub struct EpochChangeStart {
-    pub epoch: u32,
-}
-
-pub struct EventHandle {
-    index: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -170,27 +174,10 @@ pub struct EventID {
 }
 
 #[derive(Clone, Copy)]
-pub struct Digest([u8; 32]);
+pub struct Digest(pub [u8; 32]);
 
 impl Digest {
     pub fn into_inner(self) -> [u8; 32] {
         self.0
-    }
-}
-
-impl EventHandle {
-    pub fn new(index: u64) -> Self {
-        Self { index }
-    }
-
-    pub fn index(&self) -> u64 {
-        self.index
-    }
-
-    pub fn event_id(&self) -> EventID {
-        EventID {
-            tx_digest: Digest([self.index as u8; 32]),
-            event_seq: 0,
-        }
     }
 }

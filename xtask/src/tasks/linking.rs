@@ -50,11 +50,18 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
         print::note(&format!("the example, with prometheus {version}"));
         run_package(sh, EXAMPLE, version, &["example-node"])?;
     }
+    print::note("the example, as a node's simulation tests build it");
+    let manifest = format!("--manifest-path={EXAMPLE}/Cargo.toml");
+    cmd!(sh, "cargo check --quiet --locked {manifest}")
+        .env("RUSTFLAGS", "--cfg msim")
+        .run()?;
     let [.., newest] = PROMETHEUS;
     print::note("programs written against released commits");
     run_package(sh, RELEASED, newest, &RELEASED_PROGRAMS)?;
-    let linked = cmd!(sh, "cargo tree --locked --edges normal --prefix none");
-    let linked = linked.arg(format!("--manifest-path={EXAMPLE}/Cargo.toml"));
+    let linked = cmd!(
+        sh,
+        "cargo tree --locked --edges normal --prefix none {manifest}"
+    );
     ensure!(
         !linked.read()?.contains("snapshot-trust"),
         "a node that does not ask for blob IDs links what computes them: it belongs behind a feature"
