@@ -38,6 +38,7 @@ pub(crate) enum FileKind {
     Archive,
     Compressed(Foreign),
     Parquet,
+    Spreadsheet,
     WebPage,
     Json,
     Text,
@@ -68,11 +69,15 @@ impl FileKind {
     /// The kind of a file that starts with `bytes`.
     pub(crate) fn of_bytes(bytes: &[u8]) -> Option<Self> {
         let magic = bytes.first_chunk().copied().unwrap_or_default();
+        let has = |part: &[u8]| bytes.windows(part.len()).any(|it| it == part);
         match u32::from_be_bytes(magic) {
             _ if bytes.is_empty() => Some(Self::Empty),
             MAGIC => Some(Self::Snapshot),
             InvalidBlobs::MAGIC => Some(Self::InvalidBlobs),
             _ if magic == *b"PAR1" => Some(Self::Parquet),
+            _ if magic == *b"PK\x03\x04" && (has(b"xl/work") || has(b".spreadsheet")) => {
+                Some(Self::Spreadsheet)
+            }
             _ if bytes.get(257..262) == Some(b"ustar") => Some(Self::Archive),
             _ => Foreign::of_magic(magic)
                 .map(Self::Compressed)
@@ -145,6 +150,7 @@ impl Display for FileKind {
             Self::Archive => "a tar archive",
             Self::Compressed(foreign) => return write!(f, "compressed with {}", foreign.name()),
             Self::Parquet => "a Parquet file",
+            Self::Spreadsheet => "a spreadsheet",
             Self::WebPage => "a web page",
             Self::Json => "a JSON document",
             Self::Text => "a text file",
@@ -226,6 +232,7 @@ impl WrongKind {
             FileKind::WebPage => {
                 "if it was downloaded, the server sent a page instead of the file: check the URL"
             }
+            FileKind::Spreadsheet if self.needed == FileKind::Reference => "save it as CSV",
             FileKind::Empty => "the download or command that wrote it may have failed",
             FileKind::Fingerprint => "only `blob-snapshot compare` reads fingerprints",
             FileKind::InvalidBlobs => {

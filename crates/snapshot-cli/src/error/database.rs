@@ -126,15 +126,9 @@ fn as_node(path: &Path) -> String {
         "run it as the node's user, in the official installation with `sudo -u walrus`";
     // The path is canonical, because `chown -R` does not follow a symlink. It must never be a directory above the database.
     let found = nearest_existing(path).unwrap_or_default();
-    let is_database = |dir: &&Path| {
-        let is_closed = dir.join("CURRENT").try_exists().is_err() && dir.is_dir();
-        let given = if path.ends_with("CURRENT") {
-            path.parent()
-        } else {
-            Some(path)
-        };
-        dir.join("CURRENT").exists() || is_closed && given.is_some_and(Path::exists)
-    };
+    let is_named_db = (path.ends_with("db") && path.exists())
+        || (path.ends_with("db/CURRENT") && parent(path).exists());
+    let is_database = |dir: &&Path| dir.join("CURRENT").exists() || is_named_db && dir.is_dir();
     match found.ancestors().find(is_database) {
         Some(db) => format!(
             "{RUN}; give that user the database with `sudo chown -R walrus:walrus {}`",

@@ -57,12 +57,9 @@ impl NodeConfig {
                 "it has more than {MAX_BRACKETS} opening brackets, the limit for a node's configuration"
             )));
         }
-        let keys: Keys = serde_yaml_ng::from_slice(&plain_text(&bytes)).map_err(|error| {
-            let line = error.location().map_or(1, |location| location.line());
-            unusable(format!(
-                "line {line} is not valid YAML, or has a value of the wrong type"
-            ))
-        })?;
+        let text = plain_text(&bytes);
+        let keys: Keys = serde_yaml_ng::from_slice(&text)
+            .map_err(|error| unusable(syntax_error(&text, &error)))?;
         let storage_path = keys
             .storage_path
             .filter(|path| !path.as_os_str().is_empty());
@@ -88,6 +85,25 @@ impl NodeConfig {
                 .collect(),
         })
     }
+}
+
+/// Describes `error`. Editors and web pages leave characters that are hard to see, and the parser may fail at another line.
+fn syntax_error(text: &[u8], error: &serde_yaml_ng::Error) -> String {
+    let text = String::from_utf8_lossy(text);
+    let found = text.lines().zip(1..).find_map(|(line, number)| {
+        let problem = match line.split('#').next()?.trim_matches(' ') {
+            line if line.starts_with('\t') => "is indented with a tab: use spaces",
+            line if line.starts_with("```") => "is a Markdown fence: remove it",
+            line if line.contains('\u{a0}') => "has a no-break space: replace it with a space",
+            line if line.contains(['\0', '\u{fffd}']) => "is not UTF-8: save the file as UTF-8",
+            _ => return None,
+        };
+        Some(format!("line {number} {problem}"))
+    });
+    let line = error.location().map_or(1, |location| location.line());
+    found.unwrap_or_else(|| {
+        format!("line {line} is not valid YAML, or has a value of the wrong type")
+    })
 }
 
 /// The home directory of the node's user, who is the user of this command. For root, the file's `owner` stands in.

@@ -16,6 +16,7 @@ use snapshot_tools::statistics::Statistics;
 
 use crate::error::{CliError, Result};
 use crate::input::{Input, Source, Summary, known_version};
+use crate::interrupt::cancellable_progress;
 use crate::output::one_line;
 
 /// An event of the comparison: the headers come first, then each row that differs.
@@ -169,7 +170,7 @@ pub(crate) fn diff_rows(
         b: b.version,
     };
     // Both sides advance together, so the progress of one is that of the comparison.
-    let uncounted = Progress::new();
+    let uncounted = cancellable_progress();
     let (sides, compared) = side_by_side(
         |rows| send_rows(a, order, progress, rows),
         |rows| send_rows(b, order, &uncounted, rows),

@@ -189,6 +189,8 @@ impl Destination {
         }
         let mut file = self.begin(force)?;
         file.write_all(bytes)?;
+        // After a signal, the document may describe a cancelled job.
+        interrupt::cancellable_progress().check()?;
         warn_of(&file.commit()?, out);
         Ok(())
     }

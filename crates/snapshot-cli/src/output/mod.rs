@@ -56,8 +56,8 @@ pub(crate) struct Output {
     quiet: bool,
     /// Set when standard output carries a snapshot or another document, which results must not be mixed with.
     pub(crate) results_to_stderr: bool,
-    /// The reader closed the pipe, as `head` does: nothing more is printed, and that is no error.
-    reader_closed: bool,
+    /// No more results are printed: the reader closed the pipe, as `head` does, or a signal left them incomplete.
+    is_silenced: bool,
     warnings: Vec<String>,
     /// The hint to give if the result cannot be printed: which output is complete all the same.
     completed: Option<String>,
@@ -158,7 +158,7 @@ impl Output {
     /// Prints a document that is always JSON, on one line. A reader that closes the pipe has only a part: an error.
     pub(crate) fn document(&mut self, document: &impl Serialize) -> Result<()> {
         self.print(&to_json(document)?)?;
-        if self.reader_closed {
+        if self.is_silenced {
             return Err(CliError::stdout(io::ErrorKind::BrokenPipe.into()));
         }
         Ok(())
@@ -197,6 +197,7 @@ impl Output {
     /// Prints why one of several inputs or outputs failed, and returns that on one line.
     pub(crate) fn failed(&mut self, error: &CliError) -> String {
         self.exit = self.exit.max(error.exit);
+        self.is_silenced |= signal_behind(error).is_some();
         self.error(error);
         one_line(error)
     }
@@ -267,7 +268,7 @@ impl Output {
 
     fn print(&mut self, text: &dyn Display) -> Result<()> {
         let mut text = text.to_string();
-        if self.reader_closed || text.is_empty() {
+        if self.is_silenced || text.is_empty() {
             return Ok(());
         }
         if !text.ends_with('\n') {
@@ -282,7 +283,7 @@ impl Output {
         };
         match printed {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
-                self.reader_closed = true;
+                self.is_silenced = true;
                 Ok(())
             }
             printed => printed.map_err(|error| CliError {

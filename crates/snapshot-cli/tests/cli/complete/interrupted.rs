@@ -161,6 +161,14 @@ fn a_signal_removes_what_is_unfinished_and_a_second_one_ends_at_once() {
             "--db-path",
             "../checkpoint_epoch_2",
         ],
+        &[
+            "report",
+            "../checkpoint_epoch_2",
+            "../s.bin",
+            "--output",
+            "o.html",
+        ],
+        &["diff", "../s.bin", "../checkpoint_epoch_2"],
         &restore,
         &replace,
     ] {

@@ -93,6 +93,24 @@ fn status_state_of_root_does_not_block_service_user() {
     assert_eq!(as_service(dir, line).exits(0).stderr, "");
 }
 
+#[cfg(feature = "transport")]
+#[test]
+fn status_keeps_state_for_user_without_home() {
+    let Some(dir) = home() else { return };
+    let script = format!(
+        "mkdir node tmp; chmod 1777 tmp; cp s.bin node/snapshot_epoch_11.bin; cp $0 bin; echo 11 {} > ids
+        mount --bind tmp /var/tmp; unset XDG_STATE_HOME STATE_DIRECTORY
+        HOME=/nonexistent setpriv --reuid {NOBODY} ./bin status --snapshot-dir node --reference ids",
+        content_digest()
+    );
+    assert_eq!(as_root(dir.path(), &script).exits(0).stderr, "");
+    assert!(
+        dir.path()
+            .join("tmp/blob-snapshot-65534/status.json")
+            .is_file()
+    );
+}
+
 #[test]
 fn chown_hint_works_for_leftovers_of_root() {
     let Some(dir) = home() else { return };
@@ -127,6 +145,11 @@ fn chown_hint_works_for_symlinked_database() {
         fs::set_permissions(db.join(closed), Permissions::from_mode(0o700)).expect("changed");
         follow_chown(dir, &as_service(dir, "digest db").exits(3));
         as_service(dir, "digest db").exits(0);
+    }
+    as_root(dir, "chown root .; chmod 755 .; mkdir -m 700 private").exits(0);
+    for line in ["digest private", "restore s.bin --db private/db"] {
+        let stderr = as_service(dir, line).exits(3).stderr;
+        assert!(!stderr.contains("chown -R"), "{stderr}");
     }
 }
 

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::common::{
-    TempDir, blob_snapshot, checkpoint, cleaned, command, fixture, run, run_with_input, temp_dir,
+    TempDir, blob_snapshot, checkpoint, cleaned, command, content_digest, fixture, fixture_bytes,
+    run, run_with_input, temp_dir,
 };
 
 const SNAPSHOT: &str = "a snapshot file";
@@ -168,6 +169,59 @@ fn wrong_kind_of_file_for_status_and_publish_is_named() {
         &json,
         &["status --state state --snapshot-dir store --reference X"],
     );
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn status_files_from_editors_give_same_verdict_or_name_the_cause() {
+    let dir = temp_dir();
+    let write =
+        |name: &str, bytes: &[u8]| fs::write(dir.path().join(name), bytes).expect("written");
+    let status = || {
+        command(
+            dir.path(),
+            "status --config node.yaml --state state --reference ids --no-diff",
+        )
+    };
+    fs::create_dir_all(dir.path().join("db/blob_info_snapshots")).expect("created");
+    write(
+        "db/blob_info_snapshots/snapshot_epoch_11.bin",
+        &fixture_bytes("counted.bin"),
+    );
+    let config = "name: node-a\r\nstorage_path: db\r\n";
+    let ids = format!("epoch;digest\r\n11;{}\r\n", content_digest());
+    let utf8: fn(&str) -> Vec<u8> = |text| format!("\u{feff}{text}").into();
+    let utf16: fn(&str) -> Vec<u8> = |text| {
+        format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect()
+    };
+    for encode in [utf8, utf16] {
+        write("node.yaml", &encode(config));
+        write("ids", &encode(&ids));
+        assert!(status().exits(0).text().contains("agrees"));
+    }
+    write("ids", b"PK\x03\x04\x14\0\0\0xl/workbook.xml");
+    status().refused(3, &["ids is a spreadsheet", "CSV"]);
+    for (config, cause) in [
+        (
+            &b"storage_path: db\nsui:\n\trpc: x\n"[..],
+            "line 3 is indented with a tab",
+        ),
+        (
+            b"```yaml\nstorage_path: db\n```\n",
+            "line 1 is a Markdown fence",
+        ),
+        (
+            b"name: a\nstorage_path:\xc2\xa0db\nb: c\n",
+            "line 2 has a no-break space",
+        ),
+        (b"storage_path: db\nname: caf\xe9\n", "line 2 is not UTF-8"),
+    ] {
+        write("node.yaml", config);
+        status().refused(3, &[cause]);
+    }
 }
 
 #[test]
