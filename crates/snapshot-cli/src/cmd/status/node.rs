@@ -14,7 +14,7 @@ use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
-use super::args::SNAPSHOTS;
+use super::args::{SNAPSHOTS, StatusArgs};
 use super::record::Record;
 use super::sources::Sources;
 use crate::error::{CliError, Result};
@@ -48,11 +48,16 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn open(dir: &Path, state_dir: PathBuf, sources: &Sources) -> Result<Self> {
+    pub(super) fn open(dir: &Path, args: &StatusArgs, sources: &Sources) -> Result<Self> {
+        let state_dir = args.state_dir()?;
         let mut present = list(dir).map_err(|error| {
             let context = format!("cannot read the snapshots in {}", dir.display());
-            let advice = if error.kind() == ErrorKind::NotFound {
-                "check the path and that the disk is mounted; for a new disk, see docs/recovery.md, \"A lost database\""
+            let advice = if error.kind() == ErrorKind::NotFound && args.snapshot_dir.is_none() {
+                &format!(
+                    "check storage_path and that the disk is mounted; on a new disk, run \
+                     `sudo -u walrus blob-snapshot bootstrap{} --certified`",
+                    args.chain.as_options()
+                )
             } else {
                 "pass the directory blob_info_snapshots in the node's storage path, and run as the node's user"
             };
@@ -217,7 +222,7 @@ fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
         }
     }
     if found.is_empty() && is_too_high {
-        return Err(io::Error::other("they are in a subdirectory of it"));
+        return Err(io::Error::other("this directory is above the snapshots"));
     }
     Ok(found)
 }

@@ -27,10 +27,7 @@ impl<'a> Check<'a> {
     pub(super) fn open(args: &'a StatusArgs, out: &mut Output) -> Result<Self> {
         // The directory is listed last: a boundary during the run must not make the node appear to be behind.
         let (dir, sources) = (args.snapshot_dir()?, Sources::read(args, out)?);
-        let (node, report) = (
-            Node::open(&dir, args.state_dir()?, &sources)?,
-            Report::default(),
-        );
+        let (node, report) = (Node::open(&dir, args, &sources)?, Report::default());
         Ok(Self {
             args,
             node,

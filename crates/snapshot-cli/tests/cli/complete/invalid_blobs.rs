@@ -223,7 +223,7 @@ fn a_snapshot_of_another_network_gives_its_empty_list_with_a_warning() {
         let line = format!("invalid-blobs {db} --snapshot other.bin -o list -f");
         let outcome = command(dir, &line).exits(0);
         assert!(outcome.text().contains("0 blobs"), "{}", outcome.text());
-        let warned = outcome.stderr.contains("of different networks");
+        let warned = outcome.stderr.contains("from different networks");
         assert_eq!(warned, is_foreign, "{}", outcome.stderr);
     }
 }
