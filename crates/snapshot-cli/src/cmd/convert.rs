@@ -6,10 +6,9 @@ use clap::Args;
 use snapshot_format::{BlobId, Framing, Header};
 use snapshot_tools::header::Origin;
 
-use crate::cmd::diff::count;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ExpectArgs, Input, InputArgs, Source, require_whole};
-use crate::output::{Content, Escaped, Output, OutputArgs};
+use crate::output::{Content, Escaped, Output, OutputArgs, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The input is verified before anything is written. Without --framing, a sealed file becomes counted and a counted file ",
@@ -83,7 +82,7 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
         out.warn(format_args!(
             "dropping {} of invalid blobs from {}: format version {version} cannot hold marks; to restore the output, you \
              will need a list of invalid blobs",
-            count(summary.marks, "mark"),
+            counted(summary.marks, "mark"),
             Escaped(source.name())
         ));
     }

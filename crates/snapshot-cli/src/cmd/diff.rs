@@ -18,7 +18,7 @@ use crate::input::{
     CauseReport, Causes, ComparedRows, DiffEvent, Others, ReadArgs, Source, diff_rows,
     note_not_compared, note_unproven, open_each, require_whole,
 };
-use crate::output::{Escaped, Output, SnapshotReport, cells, joined};
+use crate::output::{Escaped, Output, SnapshotReport, cells, counted, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one line per differing row: - for rows only in A, + for rows only in B, and M with the fields ",
@@ -206,7 +206,7 @@ impl SummaryReport {
 impl Display for SummaryReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.left_out > 0 {
-            let more = count(self.left_out, "more differing row");
+            let more = counted(self.left_out, "more differing row");
             writeln!(f, "... {more}; use --limit all to print every row")?;
         }
         if self.printed + self.left_out > 0 {
@@ -244,7 +244,7 @@ impl Display for SummaryReport {
         }
         match (unexplained, causes.iter().any(|it| it.cause.rows() > 0)) {
             (0, _) => Ok(()),
-            (rows, true) => write!(f, "unexplained: {}", count(rows, "other difference")),
+            (rows, true) => write!(f, "unexplained: {}", counted(rows, "other difference")),
             (rows, false) => write!(
                 f,
                 "unexplained: {}; compare with a third node to find out which side is correct",
@@ -255,12 +255,7 @@ impl Display for SummaryReport {
 }
 
 pub(crate) fn differences(rows: u64) -> String {
-    count(rows, "difference")
-}
-
-/// A number with its noun: `1 row`, `2 rows`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+    counted(rows, "difference")
 }
 
 impl<'a> RowReport<'a> {

@@ -14,13 +14,14 @@ use snapshot_tools::columns::NAMES;
 use snapshot_tools::row::Row;
 
 use crate::args::OpenArgs;
-use crate::cmd::diff::count;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
 use crate::input::{Input, Source, note_unproven, warn_of_chunk};
 #[cfg(feature = "parquet")]
 use crate::output::ParquetWriter;
-use crate::output::{Content, Destination, Escaped, ForceArg, Output, extension, open_stdout};
+use crate::output::{
+    Content, Destination, Escaped, ForceArg, Output, counted, extension, open_stdout,
+};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "All tables share one set of columns: table, key, blob_id, registered_epoch, certified_epoch, ",
@@ -92,7 +93,7 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
     let (file, rows) = write(args, &mut input, format, file, out)?;
     file.commit()?;
     let output = args.output.path.display().to_string();
-    let written = count(rows, "row");
+    let written = counted(rows, "row");
     out.line(format_args!("wrote {}: {written}", Escaped(&output)))?;
     out.json_result(&json!({ "output": output, "format": format.name(), "rows": rows }))
 }

@@ -12,12 +12,11 @@ use snapshot_tools::statistics::{EpochRange, Statistics, TableStatistics};
 use snapshot_tools::table::Tables;
 use snapshot_trust::ShardCount;
 
-use crate::cmd::diff::count;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
     InputArgs, LIST_DIGEST, Proof, Source, blob_id, note_unproven, read_if_list, shards,
 };
-use crate::output::{Escaped, Output, SnapshotReport, bytes, cells};
+use crate::output::{Escaped, Output, SnapshotReport, bytes, cells, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The entire input is read and verified. It can also be one chunk of a split snapshot, or a list of invalid blobs. ",
@@ -92,7 +91,7 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
                 let epoch = summary.header.epoch();
                 out.warn(format_args!(
                     "{table} has {}: garbage collection had not run for epoch {epoch}",
-                    count(rows, kind)
+                    counted(rows, kind)
                 ));
             }
         }

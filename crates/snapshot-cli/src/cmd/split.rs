@@ -16,13 +16,12 @@ use snapshot_format::{
 };
 
 use crate::args::ByteSize;
-use crate::cmd::diff;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Input, InputArgs, Source, Summary, require_whole};
 use crate::interrupt;
 use crate::output::{
-    Content, Destination, Escaped, Output, SnapshotReport, WriteArgs, check_output, is_overwritten,
-    warn_of, would_overwrite, written_size,
+    Content, Destination, Escaped, Output, SnapshotReport, WriteArgs, check_output, counted,
+    is_overwritten, warn_of, would_overwrite, written_size,
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -91,7 +90,7 @@ pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output
     if let Some(first) = others.first() {
         out.warn(format_args!(
             "keeping {} of {} (first: {}), possibly from another snapshot",
-            diff::count(others.len() as u64, "existing chunk"),
+            counted(others.len() as u64, "existing chunk"),
             output.display(),
             first.display()
         ));
@@ -163,7 +162,7 @@ impl ChunkOutput<'_> {
             let snapshot =
                 SnapshotReport::from(&Summary::new(chunk.summary, chunk.version, chunk.marks));
             let size = written_size(chunk.written, snapshot.size);
-            let (rows, digest) = (diff::count(snapshot.rows, "row"), snapshot.digest);
+            let (rows, digest) = (counted(snapshot.rows, "row"), snapshot.digest);
             let name = Escaped(&output);
             out.line(format_args!(
                 "wrote {name}: {size}, {rows}, file digest {digest}"
