@@ -85,7 +85,7 @@ fn explain(error: &clap::Error) -> Exit {
         let message = error.render().to_string();
         CliError::usage(message.trim_start_matches("error: "))
     } else {
-        let _ = error.print();
+        out.stderr(&error.render().ansi().to_string().trim_end());
         return Exit::Usage;
     };
     out.error(&failure);

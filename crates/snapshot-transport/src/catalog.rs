@@ -1,7 +1,7 @@
 //! What a store holds: the names and largest sizes of its files, and the list of its epochs (`docs/publishing.md`, "What a
 //! store holds"). The operator of the store writes that list, so it is a hint and proves nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
@@ -59,6 +59,8 @@ impl Files {
 pub struct Catalog {
     entries: BTreeMap<Epoch, CatalogEntry>,
     invalid_blobs: BTreeMap<Epoch, InvalidBlobsDigest>,
+    /// Epochs that were published after the highest one, as happens when a network is reset.
+    pub(crate) out_of_order: BTreeSet<Epoch>,
 }
 
 /// What a store says of one epoch's snapshot. Its files have the names of [`Files`].
@@ -81,6 +83,8 @@ struct Document {
     /// Release 0.1 ignores these when it reads a catalog, and leaves them out when it writes one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     invalid_blobs: Vec<ListEntry>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    out_of_order: BTreeSet<Epoch>,
 }
 
 /// An epoch's list of invalid blobs, whose file is [`Files::list`].
@@ -92,7 +96,7 @@ struct ListEntry {
 
 /// Why a document is no [`Catalog`].
 #[derive(Debug, thiserror::Error)]
-#[error("this is no catalog: {0}")]
+#[error("not a valid catalog: {0}")]
 pub struct CatalogError(String);
 
 impl Catalog {
@@ -103,28 +107,26 @@ impl Catalog {
     /// If the document is too long, is no catalog, or lists an epoch twice.
     pub fn from_json(document: &[u8]) -> Result<Self, CatalogError> {
         if document.len() > MAX_CATALOG {
-            let reason = format!("it has more than {MAX_CATALOG} bytes");
+            let reason = format!("it is larger than the limit of {} MiB", MAX_CATALOG >> 20);
             return Err(CatalogError(reason));
         }
-        let Document {
-            format,
-            snapshots,
-            invalid_blobs,
-        } = serde_json::from_slice(&plain_text(document))
+        let document: Document = serde_json::from_slice(&plain_text(document))
             .map_err(|error| CatalogError(error.to_string()))?;
-        if format != FORMAT {
-            return Err(CatalogError(format!(
-                "its format is {format:?}, not {FORMAT:?}"
-            )));
+        if document.format != FORMAT {
+            let reason = format!("its format is {:?}, not {FORMAT:?}", document.format);
+            return Err(CatalogError(reason));
         }
         let twice = |epoch| CatalogError(format!("epoch {epoch} is listed twice"));
-        let mut catalog = Self::default();
-        for entry in snapshots {
+        let mut catalog = Self {
+            out_of_order: document.out_of_order,
+            ..Self::default()
+        };
+        for entry in document.snapshots {
             if catalog.insert(entry).is_some() {
                 return Err(twice(entry.epoch));
             }
         }
-        for ListEntry { epoch, digest } in invalid_blobs {
+        for ListEntry { epoch, digest } in document.invalid_blobs {
             if catalog.insert_invalid_blobs(epoch, digest).is_some() {
                 return Err(twice(epoch));
             }
@@ -141,6 +143,7 @@ impl Catalog {
             invalid_blobs: (self.invalid_blobs.iter())
                 .map(|(&epoch, &digest)| ListEntry { epoch, digest })
                 .collect(),
+            out_of_order: self.out_of_order.clone(),
         };
         let mut json = serde_json::to_vec_pretty(&document).unwrap_or_default();
         json.push(b'\n');
@@ -155,6 +158,7 @@ impl Catalog {
     /// Takes out the entry of an epoch, with its list of invalid blobs.
     pub fn remove(&mut self, epoch: Epoch) -> Option<CatalogEntry> {
         self.invalid_blobs.remove(&epoch);
+        self.out_of_order.remove(&epoch);
         self.entries.remove(&epoch)
     }
 
@@ -187,6 +191,11 @@ impl Catalog {
     pub(crate) fn epochs(&self) -> impl Iterator<Item = Epoch> {
         let lists = self.invalid_blobs.keys();
         self.entries.keys().chain(lists).copied()
+    }
+
+    /// The highest epoch, if it is higher than `epoch`.
+    pub(crate) fn highest_above(&self, epoch: Epoch) -> Option<Epoch> {
+        self.entries.keys().copied().rfind(|other| *other > epoch)
     }
 
     /// The entry of an epoch.

@@ -10,13 +10,14 @@ mod chain;
 mod fetch;
 mod location;
 mod net;
-mod profile;
 mod prune;
 mod publish;
 mod publisher;
 mod remote;
+mod secrets;
 mod store;
 
+pub use bucket::ignored_settings;
 pub use catalog::{CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATALOG};
 pub use chain::{Chain, ChainError, ChainState};
 pub use fetch::{
@@ -24,7 +25,7 @@ pub use fetch::{
     Proof, Refusal, SourceFailure, fetch, fetch_invalid_blobs, find, read_catalog,
 };
 pub use location::{Location, ParseLocationError};
-pub use prune::{PIN, Pruned, prune};
+pub use prune::{PIN, Pruned, prune, prune_all_possible};
 pub use publish::{
     Options, Parcel, Published, Sent, foreign_blobs, publish, publish_invalid_blobs,
 };

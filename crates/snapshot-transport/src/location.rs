@@ -40,7 +40,7 @@ impl FromStr for Location {
     /// Fails for an address of another scheme, or one that is not well formed.
     fn from_str(text: &str) -> Result<Self, ParseLocationError> {
         if text.is_empty() {
-            let reason = "this is empty: name a directory or an address";
+            let reason = "expected a directory or a URL";
             return Err(ParseLocationError(reason.to_owned()));
         }
         if !text.contains("://") {
@@ -65,7 +65,7 @@ impl FromStr for Location {
                     true => "; in user and password, write %23 for #, %2F for / and %3F for ?",
                     false => "",
                 };
-                ParseLocationError(format!("this is no address: {reason}{advice}"))
+                ParseLocationError(format!("invalid URL: {reason}{advice}"))
             })?;
         if let Some(root) = store_of(url.path()).map(str::to_owned) {
             url.set_path(&root);
@@ -95,8 +95,7 @@ impl FromStr for Location {
                 ParseLocationError(reason.to_owned())
             }),
             _ => Err(ParseLocationError(format!(
-                "{} is not supported: use a directory, file://, http://, https://, s3://, gs://, az://, or walrus+https:// for an \
-                 aggregator or publisher of Walrus",
+                "{} is not supported: use a directory, file://, http://, https://, s3://, gs://, az://, or walrus+https:// for a Walrus aggregator or publisher",
                 text.split_inclusive("://").next().unwrap_or_default()
             ))),
         }
@@ -160,7 +159,7 @@ pub(crate) fn explain_missing_directory(path: &Path, source: io::Error) -> io::E
         return source;
     };
     if let Some((scheme @ ("http" | "https"), rest)) = text.split_once(":/") {
-        let advice = format!("an address has two slashes: {scheme}://{rest}");
+        let advice = format!("a URL has two slashes: {scheme}://{rest}");
         return io::Error::new(kind, advice);
     }
     let host = text.split('/').next().unwrap_or_default();
@@ -176,7 +175,7 @@ pub(crate) fn explain_missing_directory(path: &Path, source: io::Error) -> io::E
     let scheme = if has_port { "http" } else { "https" };
     io::Error::new(
         kind,
-        format!("there is no such directory; for a web server, write {scheme}://{text}"),
+        format!("no such directory; for a web server, use {scheme}://{text}"),
     )
 }
 

@@ -2,17 +2,21 @@
 
 use std::borrow::Borrow;
 use std::error::Error;
-use std::fs::{self, File};
+use std::fs::File;
 use std::future::Future;
+use std::io::Read as _;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::OnceLock;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{env, io};
 
 use bytes::Bytes;
-use reqwest::header::{HeaderMap, RETRY_AFTER};
+use chrono::DateTime;
+use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
+use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, ClientBuilder};
 use rustls::{CertificateError, Error as TlsError};
 use snapshot_file::{Progress, Stage, Unit};
@@ -27,6 +31,15 @@ const TICK: Duration = Duration::from_millis(100);
 /// The variable that names a file with the certificates of authorities, in place of those of the machine.
 const AUTHORITIES: &str = "SSL_CERT_FILE";
 
+/// Limit on a file of settings or CA certificates, in bytes. Debian's bundle has 220 KiB.
+const MAX_TEXT: u64 = 16 << 20;
+
+/// How long a server may take to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a mirror or bucket may take to start its answer to a read.
+pub(crate) const SILENCE: Duration = Duration::from_secs(20);
+
 /// The variables that name a proxy.
 const PROXIES: [&str; 6] = [
     "http_proxy",
@@ -38,8 +51,8 @@ const PROXIES: [&str; 6] = [
 ];
 
 /// The advice about a proxy that answers 407.
-pub(crate) const PROXY_PASSWORD: &str = "the proxy wants a user and a password: write them into the variable that sets it, \
-    such as HTTPS_PROXY, in the form http://USER:PASSWORD@HOST:PORT";
+pub(crate) const PROXY_PASSWORD: &str = "the proxy requires a user name and password: add them to the variable that sets \
+    it, such as HTTPS_PROXY, in the form http://USER:PASSWORD@HOST:PORT";
 
 /// The end of the system's message about a host that does not exist.
 const UNKNOWN_HOST: &str = "Name or service not known";
@@ -61,42 +74,48 @@ pub(crate) fn provide_cryptography() {
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
-/// The certificates in the file that [`AUTHORITIES`] names, if an editor on Windows put a byte order mark before them: TLS
-/// libraries skip the certificate behind such a mark.
-pub(crate) fn marked_authorities() -> Vec<u8> {
-    let file = env::var_os(AUTHORITIES).and_then(|path| fs::read(path).ok());
-    let file = file.unwrap_or_default();
-    let text = plain_text(&file);
-    if text.len() == file.len() {
-        Vec::new()
-    } else {
-        text.into_owned()
+/// Reads a file of settings or certificates as UTF-8 without a byte order mark.
+pub(crate) fn read_text(path: &Path) -> io::Result<Vec<u8>> {
+    let mut file = Vec::new();
+    File::open(path)?
+        .take(MAX_TEXT + 1)
+        .read_to_end(&mut file)?;
+    if file.len() as u64 > MAX_TEXT {
+        return Err(io::Error::other("it is larger than the limit of 16 MiB"));
     }
+    Ok(plain_text(&file).into_owned())
 }
 
-/// Whether this machine has no certificates of authorities, like a container without the package `ca-certificates`. A client
-/// that looks for them cannot be built there, not even for unencrypted connections.
-pub(crate) fn lacks_authorities() -> bool {
+/// Whether this machine has no CA certificates, like a container without the package `ca-certificates`. A client that looks
+/// for them cannot be built there, not even for unencrypted connections.
+fn lacks_authorities() -> bool {
     static LACKS: OnceLock<bool> = OnceLock::new();
     provide_cryptography();
-    *LACKS.get_or_init(|| {
-        trusting(Client::builder()).build().is_err()
-            && Client::builder().tls_certs_only([]).build().is_ok()
-    })
+    *LACKS.get_or_init(|| Client::builder().build().is_err())
 }
 
-/// Trusts the authorities of the machine and the [`marked_authorities`].
-fn trusting(options: ClientBuilder) -> ClientBuilder {
-    let marked = Certificate::from_pem_bundle(&marked_authorities());
-    options.tls_certs_merge(marked.unwrap_or_default())
+/// The options of every client. It follows no redirects: reqwest would send the URL to the next host as `Referer`, keep
+/// headers that it does not know to be secret, and send `Authorization` again from the second redirect on.
+pub(crate) fn options() -> ClientBuilder {
+    Client::builder()
+        .user_agent(concat!("blob-snapshot/", env!("CARGO_PKG_VERSION")))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .redirect(Policy::none())
+        .referer(false)
 }
 
-/// Builds a client. On a machine without certificates of authorities, encrypted connections fail and others work.
+/// Builds a client. On a machine without CA certificates, encrypted connections fail and others work.
 pub(crate) fn client(options: ClientBuilder) -> reqwest::Result<Client> {
-    if lacks_authorities() {
-        options.tls_certs_only([]).build()
+    // TLS libraries skip a certificate that follows a byte order mark, and read a file of any size.
+    let named = env::var_os(AUTHORITIES).filter(|path| !path.is_empty());
+    let named = named.map(|path| read_text(path.as_ref()));
+    let pem = named.as_ref().and_then(|it| it.as_deref().ok());
+    let certificates = Certificate::from_pem_bundle(pem.unwrap_or_default()).unwrap_or_default();
+    let is_too_large = named.is_some_and(|it| it.is_err_and(|it| it.raw_os_error().is_none()));
+    if is_too_large || lacks_authorities() {
+        options.tls_certs_only(certificates).build()
     } else {
-        trusting(options).build()
+        options.tls_certs_merge(certificates).build()
     }
 }
 
@@ -137,17 +156,12 @@ impl Obstacle {
 
 fn explain_tls(error: &TlsError, host: &str, plain: &str) -> Option<String> {
     match error {
-        TlsError::InvalidCertificate(reason)
-            // An authority that was made anew under its old name has another key.
-            if matches!(
-                reason,
-                CertificateError::UnknownIssuer | CertificateError::BadSignature
-            ) || lacks_authorities() =>
-        {
-            Some(unknown_authority(host))
-        }
+        // A CA that was recreated under its old name has another key.
+        TlsError::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        ) => Some(unknown_authority(host)),
         TlsError::InvalidCertificate(reason) => Some(format!(
-            "the certificate of {host} does not hold: {reason}; check the name in the address, and the clock of this machine"
+            "the TLS certificate of {host} is not valid: {reason}; check the host name in the URL, and this machine's clock"
         )),
         TlsError::InvalidMessage(_) => Some(not_encrypted(host, plain)),
         _ => None,
@@ -183,8 +197,7 @@ fn explain_proxy(error: &io::Error, request: &dyn Error) -> Option<String> {
     }
     let (proxy, names) = (proxy?, names.join(" "));
     Some(format!(
-        "no connection to the proxy {proxy}, which is set in {names}: correct that, or run `unset {names}` to do without a \
-         proxy"
+        "cannot connect to the proxy {proxy}, which is set in {names}: correct it, or run `unset {names}` to connect directly"
     ))
 }
 
@@ -194,8 +207,8 @@ fn explain_socks(error: &dyn Error) -> String {
     let names: Vec<&str> = PROXIES.into_iter().filter(is_socks).collect();
     let names = names.join(" ");
     format!(
-        "{error}: check host, port, user and password of the proxy in {names}, and the address behind it, or run `unset {names}` \
-         to do without a proxy"
+        "{error}: check the proxy's host, port, user and password in {names}, and the server's URL, or run `unset {names}` \
+         to connect directly"
     )
 }
 
@@ -203,43 +216,36 @@ fn explain_connection(error: &io::Error, host: &str, plain: &str) -> Option<Stri
     let message = error.to_string();
     if error.kind() == io::ErrorKind::ConnectionRefused {
         Some(format!(
-            "connection refused by {host}: check host and port in the address, and whether the server runs"
+            "connection refused by {host}: check the host and port in the URL, and that the server is running"
         ))
     } else if message == "tls handshake eof" {
         Some(not_encrypted(host, plain))
     } else if message.ends_with(UNKNOWN_HOST) {
-        Some(format!("there is no host {host}: check the address"))
+        Some(format!("cannot resolve {host}: check the URL"))
     } else {
         None
     }
 }
 
 fn not_encrypted(host: &str, plain: &str) -> String {
-    format!(
-        "{host} does not speak TLS, as https:// demands: if it serves plain HTTP, write {plain}"
-    )
+    format!("{host} does not support TLS: if it serves plain HTTP, use {plain}")
 }
 
-/// Why the authority is unknown that signed the certificate of `host`.
+/// Why the CA that signed the certificate of `host` is unknown.
 fn unknown_authority(host: &str) -> String {
     let named = env::var_os(AUTHORITIES).filter(|path| !path.is_empty());
-    if let Some(path) = named
-        && let Err(error) = File::open(&path)
-    {
-        let path = path.display();
-        format!(
-            "{AUTHORITIES} names {path}, which cannot be read: {error}; correct it, or run `unset {AUTHORITIES}` to trust \
-             the authorities that this machine knows"
-        )
-    } else if lacks_authorities() {
-        "this machine has no certificates of authorities, which https:// needs: install them, on Debian with `apt-get install \
-         ca-certificates`"
-            .to_owned()
-    } else {
-        format!(
-            "the certificate of {host} is of an authority that this machine does not know: if it is the right one, set \
-             {AUTHORITIES} to a file with the certificate of that authority, in PEM format"
-        )
+    match named.as_ref().map(|path| (path.display(), read_text(path.as_ref()))) {
+        Some((path, Err(error))) => format!(
+            "cannot read {path}, which {AUTHORITIES} names: {error}; correct it, or run `unset {AUTHORITIES}` to use the \
+             system's CA certificates"
+        ),
+        None if lacks_authorities() => "this machine has no CA certificates, which https:// needs: install them, on Debian with \
+             `apt-get install ca-certificates`"
+            .to_owned(),
+        _ => format!(
+            "the TLS certificate of {host} was issued by an unknown CA: if you trust that CA, set {AUTHORITIES} to a PEM file \
+             with its certificate"
+        ),
     }
 }
 
@@ -263,10 +269,20 @@ pub(crate) fn enter(progress: &Progress, name: &'static str, total: u64) {
     progress.enter(Stage { name, unit }, total);
 }
 
-/// The pause that a server asks for before the next request.
+/// The pause that a server asks for before the next request. A date is compared with the server's clock, if it sends that.
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    Some(Duration::from_secs(seconds.parse().ok()?))
+    let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
+    let date = |name| {
+        DateTime::parse_from_rfc2822(text(name)?)
+            .ok()
+            .map(SystemTime::from)
+    };
+    match text(RETRY_AFTER)?.parse() {
+        Ok(seconds) => Some(Duration::from_secs(seconds)),
+        Err(_) => date(RETRY_AFTER)?
+            .duration_since(date(DATE).unwrap_or_else(SystemTime::now))
+            .ok(),
+    }
 }
 
 /// Reads the bytes `range` of a file, `size` at a time.
@@ -280,4 +296,20 @@ pub(crate) fn pieces(
         file.borrow().read_exact_at(&mut piece, start)?;
         Ok(piece.into())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_accepts_a_date() {
+        let at = |time| {
+            format!("Wed, 21 Oct 2015 {time} GMT")
+                .parse()
+                .expect("a header")
+        };
+        let headers = HeaderMap::from_iter([(DATE, at("07:28:00")), (RETRY_AFTER, at("07:28:09"))]);
+        assert_eq!(retry_after(&headers), Some(Duration::from_secs(9)));
+    }
 }

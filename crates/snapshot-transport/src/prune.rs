@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
+use snapshot_file::Cancelled;
 use snapshot_format::{BlobId, Epoch};
 use snapshot_trust::{BlobMetadata, RowVerifier};
 
-use crate::catalog::{Catalog, Files};
+use crate::catalog::{CATALOG, Catalog, Files};
 use crate::store::{Listing, Store, StoreError, certificate, entry};
 
 /// A file of this name in the directory of an epoch keeps that epoch, whatever is in it.
@@ -26,94 +27,164 @@ pub struct Pruned {
     pub incomplete: Vec<Epoch>,
     /// The epochs whose certified snapshot or its metadata was found to be damaged. An older certified one stays for them.
     pub damaged: Vec<Epoch>,
+    /// The epochs in `kept` that were published after a higher one.
+    pub out_of_order: Vec<Epoch>,
 }
 
 /// Removes all but the newest `keep` snapshots. One that has a [`PIN`] stays, and so does the newest certified one: if older
-/// certified ones are to go, it is verified, and they stay down to the first that is sound. The files in the store decide: a
-/// snapshot that the catalog does not list is added to it, and a listed one counts only if its files are complete. After an
-/// interruption, the same call removes the rest. With `dry_run`, nothing is changed.
+/// certified ones are to go, it is verified, and they stay down to the first that is valid. The files in the store decide: a
+/// snapshot that the catalog does not list is added to it, and a listed one counts only if its files are complete. Epochs that
+/// were published after the highest one may belong to a network that was reset, so these rules apply to them separately. After
+/// an interruption, the same call removes the rest. With `dry_run`, nothing is changed.
 ///
 /// # Errors
 ///
 /// If the store cannot be read or changed, or the job is cancelled.
 pub fn prune(store: &dyn Store, keep: NonZeroUsize, dry_run: bool) -> Result<Pruned, StoreError> {
+    let (pruned, errors) = prune_all_possible(store, keep, dry_run)?;
+    errors.into_iter().next().map_or(Ok(pruned), Err)
+}
+
+/// As [`prune`], but returns the errors of the epochs that could not be removed together with the result.
+///
+/// # Errors
+///
+/// If the store cannot be read, its catalog cannot be written, or the job is cancelled.
+pub fn prune_all_possible(
+    store: &dyn Store,
+    keep: NonZeroUsize,
+    dry_run: bool,
+) -> Result<(Pruned, Vec<StoreError>), StoreError> {
     let listing = Listing::of(store)?;
     let mut catalog = store.catalog()?;
     let unlisted = listing.unlisted(&catalog)?;
+    catalog.add_missing(&unlisted);
     let certified = certified(&listing)?;
-    let old_in = |catalog: &mut Catalog| {
-        catalog.add_missing(&unlisted);
-        dispensable(&listing, catalog, &certified, keep)
-    };
-    let (mut spared, mut damaged) = (BTreeSet::new(), Vec::new());
-    let candidates = old_in(&mut catalog.clone());
-    if candidates.iter().any(|epoch| certified.contains_key(epoch)) {
-        for (&epoch, &blob_id) in certified.iter().rev() {
-            spared.insert(epoch);
-            if is_sound(&listing, epoch, blob_id)? {
-                break;
-            }
-            damaged.push(epoch);
+    let mut pruned = Pruned::default();
+    let mut spared = BTreeSet::new();
+    for out_of_order in [false, true] {
+        let old = dispensable(&listing, &catalog, out_of_order, &certified, keep);
+        if old.iter().any(|epoch| certified.contains_key(epoch)) {
+            let mut series = certified.clone();
+            series.retain(|epoch, _| catalog.out_of_order.contains(epoch) == out_of_order);
+            spared.extend(last_resorts(&listing, &series, &mut pruned.damaged)?);
         }
     }
-    let mut old = BTreeSet::new();
-    let mut thin_out = |catalog: &mut Catalog| {
-        old = &old_in(catalog) - &spared;
+    let thin_out = |catalog: &mut Catalog| {
+        catalog.add_missing(&unlisted);
+        let [a, b] = [false, true].map(|it| dispensable(&listing, catalog, it, &certified, keep));
+        let old = &(&a | &b) - &spared;
         for epoch in &old {
             catalog.remove(*epoch);
         }
+        old
     };
-    if dry_run {
-        thin_out(&mut catalog);
-    } else {
-        store.update(&mut |current| {
-            thin_out(current);
+    let mut old = thin_out(&mut catalog);
+    let mut is_full = false;
+    store.require_writable(CATALOG)?;
+    if !dry_run {
+        let updated = store.update(&mut |current| {
+            old = thin_out(current);
             catalog = current.clone();
             Ok(())
-        })?;
+        });
+        // On a full disk the files go first, to make room for the catalog.
+        is_full = updated.as_ref().is_err_and(StoreError::is_full);
+        if !is_full {
+            updated?;
+        }
     }
-    let incomplete = catalog
-        .entries()
-        .filter(|entry| !listing.is_complete(entry));
-    let incomplete: Vec<Epoch> = incomplete.map(|entry| entry.epoch).collect();
-    damaged.retain(|epoch| !incomplete.contains(epoch));
-    let mut pruned = Pruned {
-        kept: catalog.entries().map(|entry| entry.epoch).collect(),
-        incomplete,
-        damaged,
-        ..Pruned::default()
-    };
+    let mut errors = Vec::new();
     for epoch in old {
-        let files = Files::of(epoch);
-        // Metadata announces a complete snapshot, so it goes before the snapshot.
-        let names = [
-            files.list_certificate,
-            files.list,
-            files.certificate,
-            files.metadata,
-            files.snapshot,
-        ];
-        let names: Vec<String> = names.into_iter().filter(|name| listing.has(name)).collect();
-        for name in names.iter().filter(|_| !dry_run) {
-            store.remove(name)?;
-        }
-        if !names.is_empty() {
-            pruned.removed.insert(epoch, names);
+        match remove(&listing, epoch, dry_run) {
+            Ok(names) if names.is_empty() => {}
+            Ok(names) => _ = pruned.removed.insert(epoch, names),
+            Err(error) if Cancelled::is_cause_of(&error) => return Err(error),
+            Err(error) => errors.push(error),
         }
     }
-    Ok(pruned)
+    if is_full {
+        let updated = store.update(&mut |current| {
+            thin_out(current);
+            Ok(())
+        });
+        errors.extend(updated.err());
+    }
+    for entry in catalog.entries() {
+        pruned.kept.push(entry.epoch);
+        if !listing.is_complete(entry) {
+            pruned.incomplete.push(entry.epoch);
+            pruned.damaged.retain(|epoch| *epoch != entry.epoch);
+        }
+    }
+    pruned.out_of_order.extend(catalog.out_of_order);
+    Ok((pruned, errors))
 }
 
-/// The epochs whose snapshot has a certificate, and the blob ID that it certifies. Damaged certificates are left out.
-fn certified(listing: &Listing<'_>) -> Result<BTreeMap<Epoch, BlobId>, StoreError> {
+/// Removes the files of an epoch, and returns their names.
+fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<String>, StoreError> {
+    let files = Files::of(epoch);
+    // Metadata announces a complete snapshot, so it goes before the snapshot.
+    let mut names = vec![
+        files.list_certificate,
+        files.list,
+        files.certificate,
+        files.metadata,
+        files.snapshot,
+    ];
+    if listing.has(&format!("{epoch}/")) {
+        listing.store.require_writable(&names[0])?;
+    }
+    names.retain(|name| listing.has(name));
+    for name in &names {
+        listing.store.require_writable(name)?;
+        if !dry_run {
+            listing.store.remove(name)?;
+        }
+    }
+    Ok(names)
+}
+
+/// The certified blob ID of each epoch, with the number of valid signatures.
+type Certified = BTreeMap<Epoch, (BlobId, usize)>;
+
+fn certified(listing: &Listing<'_>) -> Result<Certified, StoreError> {
     let mut certified = BTreeMap::new();
     for epoch in listing.epochs_with_certificate() {
-        let statement = certificate(listing.store, epoch)?.map(|it| *it.statement());
-        if let Some(statement) = statement.filter(|it| it.epoch == epoch) {
-            certified.insert(epoch, statement.blob_id());
+        if let Some(it) = certificate(listing.store, epoch)?
+            && it.statement().epoch == epoch
+            && !it.signatures().is_empty()
+        {
+            certified.insert(epoch, (it.statement().blob_id(), it.signatures().len()));
         }
     }
     Ok(certified)
+}
+
+/// The certified epochs that must stay: from the newest down to the first with a valid snapshot. A store knows no committee, so
+/// a certificate with at most half as many signatures as another may prove nothing, and does not replace that one.
+fn last_resorts(
+    listing: &Listing<'_>,
+    certified: &Certified,
+    damaged: &mut Vec<Epoch>,
+) -> Result<Vec<Epoch>, StoreError> {
+    let most = certified.values().map(|it| it.1).max().unwrap_or(0);
+    let (mut spared, mut has_sound) = (Vec::new(), false);
+    for (&epoch, &(blob_id, signatures)) in certified.iter().rev() {
+        let is_weak = signatures <= most / 2;
+        if is_weak && has_sound {
+            continue;
+        }
+        spared.push(epoch);
+        if !is_sound(listing, epoch, blob_id)? {
+            damaged.push(epoch);
+        } else if is_weak {
+            has_sound = true;
+        } else {
+            break;
+        }
+    }
+    Ok(spared)
 }
 
 /// Whether the snapshot of an epoch has the bytes of `blob_id`, by its metadata.
@@ -142,28 +213,35 @@ fn is_sound(listing: &Listing<'_>, epoch: Epoch, blob_id: BlobId) -> Result<bool
     Ok(true)
 }
 
-/// The epochs to remove: those older than the newest `keep` complete snapshots, unless a rule below keeps them. Newer epochs
-/// stay even if they are incomplete, as they may just be being published.
+/// The epochs to remove, among those that are `out_of_order` or among the others: those older than the newest `keep` complete
+/// snapshots, unless a rule below keeps them. Newer epochs stay even if they are incomplete, as they may be being published.
 fn dispensable(
     listing: &Listing<'_>,
     catalog: &Catalog,
-    certified: &BTreeMap<Epoch, BlobId>,
+    out_of_order: bool,
+    certified: &Certified,
     keep: NonZeroUsize,
 ) -> BTreeSet<Epoch> {
     let complete = |epoch| catalog.get(epoch).filter(|it| listing.is_complete(it));
-    let entries = catalog.entries().rev().map(|entry| entry.epoch);
+    let in_series = |epoch: &Epoch| catalog.out_of_order.contains(epoch) == out_of_order;
+    let entries = catalog
+        .entries()
+        .rev()
+        .map(|entry| entry.epoch)
+        .filter(in_series);
     let Some(oldest) = entries.filter_map(complete).nth(keep.get() - 1) else {
         return BTreeSet::new();
     };
     let newest = |is_kept: &dyn Fn(Epoch) -> bool| {
         let mut epochs = listing.epochs_with_certificate().rev();
-        epochs.find(|epoch| is_kept(*epoch))
+        epochs.find(|epoch| in_series(epoch) && is_kept(*epoch))
     };
     // Three snapshots with a certificate stay: the newest that is proven to be certified; the newest complete one, as its
     // certificate may be of a later version; and the newest that can be fetched, even without metadata.
     let kept = [
         newest(&|epoch| {
-            complete(epoch).is_some_and(|it| certified.get(&epoch) == Some(&it.blob_id))
+            complete(epoch)
+                .is_some_and(|it| certified.get(&epoch).is_some_and(|of| of.0 == it.blob_id))
         }),
         newest(&|epoch| complete(epoch).is_some()),
         newest(&|epoch| (catalog.get(epoch)).is_none_or(|it| listing.has_full_length(it))),
@@ -171,6 +249,6 @@ fn dispensable(
     let is_kept =
         |epoch: &Epoch| kept.contains(&Some(*epoch)) || listing.has(&format!("{epoch}/{PIN}"));
     let old = listing.epochs().into_iter().chain(catalog.epochs());
-    old.filter(|epoch| *epoch < oldest.epoch && !is_kept(epoch))
+    old.filter(|epoch| *epoch < oldest.epoch && in_series(epoch) && !is_kept(epoch))
         .collect()
 }

@@ -13,10 +13,14 @@ use snapshot_file::{Hashing, Progress, ReadError, decode_versioned};
 use snapshot_format::{
     BlobId, Epoch, Event, InvalidBlobs, PerObjectBlobInfo, PerObjectPooledBlobInfo, Table,
 };
-use snapshot_trust::{BlobMetadata, Certificate, InvalidBlobsCertificate, MAX_DOCUMENT};
+use snapshot_trust::{
+    BlobMetadata, Certificate, InvalidBlobsCertificate, KeyedSignature, MAX_DOCUMENT,
+};
 
 use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, MAX_LIST};
-use crate::store::{Listing, Snapshot, Store, StoreError, blob_id_of, certificate, entry};
+use crate::store::{
+    Listing, Snapshot, Store, StoreError, blob_id_of, certificate, entry, valid_signatures,
+};
 
 /// A sound snapshot to publish, which is all of a file, with the metadata of that file as a blob.
 #[derive(Clone, Copy, Debug)]
@@ -38,12 +42,14 @@ pub struct Options {
 }
 
 /// What was published.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Published {
     /// What was not there yet, in the order in which it was written.
     pub sent: Vec<Sent>,
     /// The blob ID of another snapshot that had this one's place.
     pub replaced: Option<BlobId>,
+    /// The highest epoch of the store, if the snapshot is new there and has a lower one.
+    pub higher_epoch: Option<Epoch>,
 }
 
 /// A file that was written.
@@ -56,6 +62,7 @@ pub struct Sent {
 }
 
 /// Publishes a snapshot to a store. What the store has already is not sent again, so an interrupted call can be repeated.
+/// A certificate is merged with the one in the store, so that no valid signature is lost.
 ///
 /// # Errors
 ///
@@ -101,20 +108,35 @@ pub fn publish_invalid_blobs(
     if is_other && options.replace == Replace::Refuse {
         return Err(StoreError::OtherInvalidBlobs { epoch });
     }
-    let mut steps = Steps::new(options);
+    let theirs = store.read(&names.list_certificate, MAX_DOCUMENT + 1)?;
+    let theirs = theirs.and_then(|it| InvalidBlobsCertificate::from_json(&it).ok());
+    let is_stale = theirs
+        .as_ref()
+        .is_some_and(|it| it.statement().invalid_blobs != digest);
+    let mut steps = Steps::new(store, options);
     if !is_published {
         steps.step(&names.list, Some(list.len()), || {
-            let certificate = store.read(&names.list_certificate, MAX_DOCUMENT + 1)?;
-            let certificate =
-                certificate.and_then(|it| InvalidBlobsCertificate::from_json(&it).ok());
-            if certificate.is_some_and(|it| it.statement().invalid_blobs != digest) {
+            if is_stale {
                 store.remove(&names.list_certificate)?;
             }
             store.put(&names.list, &list)
         })?;
     }
-    if let Some(ours) = certificate.map(InvalidBlobsCertificate::to_json) {
-        steps.put(store, &names.list_certificate, &ours)?;
+    if let Some(ours) = certificate {
+        let theirs = theirs.filter(|_| !is_stale);
+        let theirs = theirs.map(|it| (it.statement().to_bytes(), it.signatures().to_vec()));
+        let statement = *ours.statement();
+        steps.merge(
+            &names.list_certificate,
+            (statement.to_bytes(), ours.signatures()),
+            theirs,
+            |all| {
+                InvalidBlobsCertificate::new(statement, all)
+                    .as_ref()
+                    .unwrap_or(ours)
+                    .to_json()
+            },
+        )?;
     }
     if store.catalog()?.invalid_blobs(epoch) != Some(digest) {
         let add = &mut |catalog: &mut Catalog| {
@@ -161,16 +183,19 @@ pub fn foreign_blobs(
 }
 
 /// Writes files to a store and notes them; in a dry run, only notes them.
-struct Steps {
-    dry_run: bool,
+struct Steps<'a> {
+    store: &'a dyn Store,
+    options: Options,
     sent: Vec<Sent>,
 }
 
-impl Steps {
-    fn new(options: Options) -> Self {
+impl<'a> Steps<'a> {
+    fn new(store: &'a dyn Store, options: Options) -> Self {
+        let sent = Vec::new();
         Self {
-            dry_run: options.dry_run,
-            sent: Vec::new(),
+            store,
+            options,
+            sent,
         }
     }
 
@@ -181,7 +206,8 @@ impl Steps {
         size: Option<usize>,
         write: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        if !self.dry_run {
+        self.store.require_writable(name)?;
+        if !self.options.dry_run {
             write()?;
         }
         self.sent.push(Sent {
@@ -191,12 +217,28 @@ impl Steps {
         Ok(())
     }
 
-    /// Writes a small file, unless it is there.
-    fn put(&mut self, store: &dyn Store, name: &str, ours: &[u8]) -> Result<(), StoreError> {
-        if holds(store, name, ours)? {
+    /// Writes the certificate `name` with the valid signatures of `ours` and `theirs`, each a signed statement with its
+    /// signatures.
+    fn merge<const N: usize>(
+        &mut self,
+        name: &str,
+        (statement, ours): ([u8; N], &[KeyedSignature]),
+        theirs: Option<([u8; N], Vec<KeyedSignature>)>,
+        to_json: impl FnOnce(Vec<KeyedSignature>) -> Vec<u8>,
+    ) -> Result<(), StoreError> {
+        let (other, theirs) = theirs.unwrap_or((statement, Vec::new()));
+        let conflicts = other != statement && !valid_signatures(&other, &theirs).is_empty();
+        if conflicts && self.options.replace == Replace::Refuse {
+            return Err(StoreError::OtherCertificate {
+                name: name.to_owned(),
+            });
+        }
+        let merged = to_json(valid_signatures(&statement, ours.iter().chain(&theirs)));
+        if holds(self.store, name, &merged)? {
             return Ok(());
         }
-        self.step(name, Some(ours.len()), || store.put(name, ours))
+        let store = self.store;
+        self.step(name, Some(merged.len()), || store.put(name, &merged))
     }
 }
 
@@ -219,7 +261,8 @@ impl Job<'_> {
     /// Sends what is missing. Wherever this fails, the catalog names no file that is missing.
     fn run(&self, options: Options) -> Result<Published, StoreError> {
         let (store, files, epoch) = (self.store, &self.files, self.parcel.epoch);
-        let listed = store.catalog()?.get(epoch).copied();
+        let catalog = store.catalog()?;
+        let listed = catalog.get(epoch).copied();
         let metadata = store.read(&files.metadata, BlobId::LEN)?;
         let blob_ids = [
             listed.map(|entry| entry.blob_id),
@@ -233,7 +276,7 @@ impl Job<'_> {
             return Err(self.conflict_with(conflict));
         }
         let is_published = conflict.is_none() && self.is_published()?;
-        let mut steps = Steps::new(options);
+        let mut steps = Steps::new(store, options);
         if !is_published {
             let size = Some(self.snapshot.size as usize);
             steps.step(&files.snapshot, size, || {
@@ -243,15 +286,34 @@ impl Job<'_> {
             let put = || store.put(&files.metadata, &self.metadata);
             steps.step(&files.metadata, Some(self.metadata.len()), put)?;
         }
-        if let Some(ours) = self.parcel.certificate.map(Certificate::to_json) {
-            steps.put(store, &files.certificate, &ours)?;
+        if let Some(ours) = self.parcel.certificate {
+            let theirs = certificate(store, epoch)?;
+            let theirs = theirs.filter(|it| it.statement().blob_id() == self.snapshot.blob_id);
+            let theirs = theirs.map(|it| (it.statement().to_bytes(), it.signatures().to_vec()));
+            let statement = *ours.statement();
+            steps.merge(
+                &files.certificate,
+                (statement.to_bytes(), ours.signatures()),
+                theirs,
+                |all| {
+                    Certificate::new(statement, all)
+                        .as_ref()
+                        .unwrap_or(ours)
+                        .to_json()
+                },
+            )?;
         }
-        if !is_published || listed != Some(self.entry()?) {
-            steps.step(CATALOG, None, || self.add_to_catalog())?;
+        let higher_epoch = catalog.highest_above(epoch);
+        let is_new =
+            listed.is_none() || conflict.is_some() || catalog.out_of_order.contains(&epoch);
+        let restores_order = higher_epoch.is_none() && !catalog.out_of_order.is_empty();
+        if !is_published || restores_order || listed != Some(self.entry()?) {
+            steps.step(CATALOG, None, || self.add_to_catalog(is_new))?;
         }
         Ok(Published {
             sent: steps.sent,
             replaced: conflict,
+            higher_epoch: higher_epoch.filter(|_| is_new),
         })
     }
 
@@ -304,7 +366,7 @@ impl Job<'_> {
     }
 
     /// Adds the snapshot to the catalog, if all of it is still there.
-    fn add_to_catalog(&self) -> Result<(), StoreError> {
+    fn add_to_catalog(&self, is_new: bool) -> Result<(), StoreError> {
         let mut unlisted = Catalog::default();
         // If the catalog was lost, what lies in the store is listed again. If the files cannot be listed, the new catalog begins
         // with this snapshot.
@@ -321,11 +383,16 @@ impl Job<'_> {
             if !self.is_published()? {
                 return Err(StoreError::Unusable {
                     name: format!("{}/{}", self.store, self.files.snapshot),
-                    what: "is not there any more as it was published: run again when nobody else changes the store"
+                    what: "was changed or removed while it was being published: run the command again when no other process changes the store"
                         .to_owned(),
                 });
             }
             catalog.insert(self.entry()?);
+            if catalog.highest_above(self.parcel.epoch).is_none() {
+                catalog.out_of_order.clear();
+            } else if is_new {
+                catalog.out_of_order.insert(self.parcel.epoch);
+            }
             Ok(())
         })
     }

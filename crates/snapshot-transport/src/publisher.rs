@@ -20,21 +20,20 @@ use url::{Position, Url};
 
 use crate::location::without_secrets;
 use crate::net::{self, Obstacle, pieces, retry_after, runtime};
+use crate::secrets::Secrets;
 use crate::store::Snapshot;
 
 /// The variable that has the bearer token of publishers which want one.
 const TOKEN: &str = "WALRUS_PUBLISHER_TOKEN";
 
-/// The remedy in the error of a publisher that wants a token.
-const NO_TOKEN: &str = ": it wants a bearer token, or another one: set WALRUS_PUBLISHER_TOKEN to what its operator gave you";
+/// Limit on a token, in bytes: servers accept no longer header.
+const MAX_TOKEN: usize = 16 << 10;
 
 /// Bytes that are read and sent at once.
 const PIECE: usize = 1 << 20;
 
 /// How long the body is held back, so that a publisher can refuse its length before it is on its way.
 const HEAD_START: Duration = Duration::from_millis(200);
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time without a byte from a publisher, which stores the blob on all nodes before it answers.
 const READ_TIMEOUT: Duration = Duration::from_secs(600);
@@ -102,18 +101,25 @@ pub fn store_blob(
     progress: &Progress,
     on_delay: &dyn Fn(&str),
 ) -> Result<Stored, PublisherError> {
+    let variable = env::var_os(TOKEN).unwrap_or_default();
+    let variable = variable.to_string_lossy();
+    let token = without_scheme(&variable);
+    if token.is_some_and(|it| it.len() > MAX_TOKEN || !it.chars().all(|c| c.is_ascii_graphic())) {
+        return Err(PublisherError::Refused(format!(
+            "{TOKEN} is not a bearer token: expected one word of ASCII characters, at most 16 KiB"
+        )));
+    }
     let request = Request {
         publisher,
         name: without_secrets(publisher),
+        token,
         snapshot,
         epochs,
         progress,
     };
     let runtime = runtime().map_err(|source| request.failed(source))?;
-    let client = Client::builder()
-        .connect_timeout(CONNECT_TIMEOUT)
-        .read_timeout(READ_TIMEOUT);
-    let client = net::client(client).map_err(|source| request.unreachable(source))?;
+    let client = net::client(net::options().read_timeout(READ_TIMEOUT));
+    let client = client.map_err(|source| request.unreachable(source))?;
     runtime.block_on(request.run(&client, on_delay))
 }
 
@@ -121,6 +127,7 @@ struct Request<'a> {
     publisher: &'a Url,
     /// The publisher's address without a password, for errors.
     name: String,
+    token: Option<&'a str>,
     snapshot: &'a Snapshot<'a>,
     epochs: NonZeroU32,
     progress: &'a Progress,
@@ -140,23 +147,24 @@ impl Request<'_> {
         client: &Client,
         on_delay: &dyn Fn(&str),
     ) -> Result<Stored, PublisherError> {
-        let mut pause = FIRST_PAUSE;
-        let mut tries = 1;
+        let (mut tries, mut first_failure) = (0, None);
         loop {
+            tries += 1;
             let answer = self.send(client).await;
             let asked = answer.as_ref().ok().and_then(|answer| answer.retry_after);
-            let reason = match answer.and_then(|answer| self.judge(&answer)) {
-                Err(PublisherError::Transient(reason)) if tries < TRIES => reason,
+            let earlier = first_failure.as_deref();
+            match answer.and_then(|answer| self.judge(&answer, earlier)) {
+                Err(PublisherError::Transient(reason)) if tries == 1 => {
+                    on_delay(&reason);
+                    first_failure = Some(reason);
+                }
+                Err(PublisherError::Transient(_)) if tries < TRIES => {}
                 verdict => return verdict,
-            };
-            if tries == 1 {
-                on_delay(&reason);
             }
-            tries += 1;
-            let paused = sleep(asked.unwrap_or(pause).min(LONGEST_PAUSE));
+            let pause = asked.unwrap_or(FIRST_PAUSE * (1 << (tries - 1)));
+            let paused = sleep(pause.min(LONGEST_PAUSE));
             let paused = net::wait(paused, || self.progress.check()).await;
             paused.map_err(|source| self.failed(source))?;
-            pause *= 2;
         }
     }
 
@@ -175,8 +183,7 @@ impl Request<'_> {
         let mut request = client
             .put(address)
             .header(CONTENT_LENGTH, self.snapshot.size);
-        let token = env::var(TOKEN).unwrap_or_default();
-        if let Some(token) = without_scheme(&token) {
+        if let Some(token) = self.token {
             request = request.bearer_auth(token);
         }
         let answer = async {
@@ -213,23 +220,23 @@ impl Request<'_> {
         Ok(Body::wrap_stream(delayed.flatten_stream()))
     }
 
-    /// Reads the result from the content of an answer, as an error can have the status 200.
-    fn judge(&self, answer: &Answer) -> Result<Stored, PublisherError> {
+    /// Reads the result from the content of an answer, as an error can have the status 200. `earlier` is the failure of the
+    /// first attempt.
+    fn judge(&self, answer: &Answer, earlier: Option<&str>) -> Result<Stored, PublisherError> {
         let (name, status) = (&self.name, answer.status);
         if status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             return Err(PublisherError::Refused(net::PROXY_PASSWORD.to_owned()));
         }
         if status == StatusCode::PAYLOAD_TOO_LARGE {
             return Err(PublisherError::Refused(format!(
-                "{name} does not accept {} bytes: raise its limit on the size of a request's body, which is 10 MiB by default, \
-                 or use another publisher",
+                "{name} does not accept {} bytes: raise its limit on the request body (10 MiB by default), or use another publisher",
                 self.snapshot.size
             )));
         }
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         if !body["markedInvalid"].is_null() {
             // Nodes found the blob inconsistent, so nobody can read it.
-            let message = format!("{name} says that Walrus has marked this blob as invalid");
+            let message = format!("{name} reports that Walrus has marked this blob as invalid");
             return Err(PublisherError::Verdict(message));
         }
         let created = &body["newlyCreated"]["blobObject"];
@@ -242,12 +249,12 @@ impl Request<'_> {
         };
         let blob_id = blob["blobId"].as_str();
         let Some(got) = blob_id.and_then(|it| it.parse::<BlobId>().ok()) else {
-            return Err(self.refused(status, &body["error"], &answer.body));
+            return Err(self.refused(answer, &body["error"], earlier));
         };
         let expected = self.snapshot.blob_id;
         if got != expected {
             let message = format!(
-                "{name} stored blob {got}, and the snapshot is {expected}: check the number of shards"
+                "{name} stored blob {got}, but the snapshot's blob ID is {expected}: check the number of shards"
             );
             return Err(PublisherError::Verdict(message));
         }
@@ -256,19 +263,30 @@ impl Request<'_> {
     }
 
     /// The error for an answer without a blob ID: the publisher refuses, or is busy.
-    fn refused(&self, status: StatusCode, error: &Value, answer: &[u8]) -> PublisherError {
+    fn refused(&self, answer: &Answer, error: &Value, earlier: Option<&str>) -> PublisherError {
+        let mut secrets = Secrets::of(self.publisher);
+        secrets.add(self.token.unwrap_or_default());
         let reason = match error {
-            Value::Null => String::from_utf8_lossy(answer).chars().take(300).collect(),
+            Value::Null => String::from_utf8_lossy(&answer.body).into_owned(),
             error => error.to_string(),
         };
-        let message = format!("{} answered {status}: {reason}", self.name);
-        if wants_token(status, &reason) {
-            PublisherError::Refused(format!("{message}{NO_TOKEN}"))
-        } else if matches!(status.as_u16(), 429 | 502..=504) {
-            PublisherError::Transient(message)
-        } else {
-            PublisherError::Refused(message)
-        }
+        let reason: String = secrets.hide(&reason).chars().take(300).collect();
+        let message = format!("{} answered {}: {reason}", self.name, answer.status);
+        let is_about_token = wants_token(answer.status, &reason);
+        PublisherError::Refused(match (answer.status.as_u16(), earlier) {
+            (_, Some(earlier)) if is_about_token && self.token.is_some() => format!(
+                "{earlier}; that attempt used up the single-use token ({message}): set {TOKEN} to a new token and run the \
+                 command again"
+            ),
+            _ if is_about_token => format!(
+                "{message}: set {TOKEN} to a valid, unused bearer token from the publisher's operator"
+            ),
+            (300..=399, _) => format!(
+                "{message}: an upload does not follow redirects, so use the publisher's final URL"
+            ),
+            (429 | 502..=504, _) => return PublisherError::Transient(message),
+            _ => message,
+        })
     }
 
     fn failed(&self, source: io::Error) -> PublisherError {
@@ -282,6 +300,10 @@ impl Request<'_> {
         let message = |reason| format!("cannot reach {}: {reason}", self.name);
         match Obstacle::find(&error, host, &plain) {
             Some(Obstacle(reason)) => PublisherError::Refused(message(reason)),
+            // Another attempt would wait as long again.
+            None if error.is_timeout() && !error.is_connect() => {
+                PublisherError::Refused(message("no answer in 10 minutes".to_owned()))
+            }
             // The address is in the message already.
             None => PublisherError::Transient(message(with_causes(&error.without_url()))),
         }

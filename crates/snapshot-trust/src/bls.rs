@@ -21,13 +21,13 @@ const HASH: bool = true;
 #[non_exhaustive]
 pub enum SignatureError {
     /// The key is not a point of the group, or it is the point at infinity, for which anybody can sign.
-    #[error("the public key is no valid BLS12-381 public key")]
+    #[error("the public key is not a valid BLS12-381 public key")]
     PublicKey,
     /// The signature is not a point of the group.
-    #[error("the signature is no valid BLS12-381 signature")]
+    #[error("the signature is not a valid BLS12-381 signature")]
     Signature,
     /// The signature was made with another key, or for another message.
-    #[error("the signature does not match the public key and what is signed")]
+    #[error("the signature does not match the public key and the message")]
     Mismatch,
 }
 
@@ -82,11 +82,9 @@ pub enum KeyFileError {
         "it is not a key: expected 44 characters of base64, as in the file of a node's protocol key"
     )]
     Format,
-    #[error(
-        "it is a key for {scheme}, as nodes have for their connections: use the node's protocol key"
-    )]
+    #[error("its type is {scheme}, as for a network key or wallet: use the node's protocol key")]
     Scheme { scheme: &'static str },
-    #[error("it has the form of a key, but its number is out of range")]
+    #[error("it is not a valid BLS12-381 key: its value is out of range")]
     Range,
 }
 

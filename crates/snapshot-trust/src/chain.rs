@@ -12,9 +12,7 @@ pub const KEY_TYPE: &str = "SnapshotStateKey";
 
 /// An object does not have the layout that this version knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the {object} has an unknown layout ({reason}); a newer version of this program may know it"
-)]
+#[error("the {object} has an unknown layout ({reason}); try a newer version of blob-snapshot")]
 pub struct LayoutError {
     object: &'static str,
     reason: &'static str,

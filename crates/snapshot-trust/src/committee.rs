@@ -41,9 +41,9 @@ pub enum CommitteeError {
     Document(#[from] DocumentError),
     #[error("the `weight` of `{}` is 0, expected at least 1", name.escape_debug())]
     Weightless { name: String },
-    #[error("the weights of all members make {got}, but `n_shards` is {expected}")]
+    #[error("the weights of the members add up to {got}, but `n_shards` is {expected}")]
     Sum { expected: u16, got: u64 },
-    /// Two members have the same key. Its signature would count twice.
+    /// Never returned: members that share a key are merged.
     #[error(
         "`{}` and `{}` have the same key {public_key}",
         names.0.escape_debug(),
@@ -54,20 +54,21 @@ pub enum CommitteeError {
         names: (String, String),
     },
     /// The key of a member is invalid: either anybody could sign for it, or nobody.
-    #[error("the key of `{}`, {public_key}, is no valid BLS12-381 public key", name.escape_debug())]
+    #[error("the key of `{}`, {public_key}, is not a valid BLS12-381 public key", name.escape_debug())]
     InvalidKey { name: String, public_key: PublicKey },
-    #[error("`{}` has shard {shard}, which another node has too or which does not exist", name.escape_debug())]
+    #[error("`{}` has shard {shard}, which is out of range or also assigned to another node", name.escape_debug())]
     Shard { name: String, shard: u16 },
 }
 
 impl Committee {
-    /// Makes a committee of members in any order, whose weights add up to `n_shards`.
+    /// Makes a committee of members in any order, whose weights add up to `n_shards`. Members that share a key become one
+    /// member with the sum of their weights.
     ///
     /// With the feature `bls`, this also checks that all keys are valid.
     ///
     /// # Errors
     ///
-    /// If the weights do not add up or one is 0, or a key occurs twice or is invalid.
+    /// If the weights do not add up or one is 0, or a key is invalid.
     pub fn new(
         network: Network,
         epoch: Epoch,
@@ -86,13 +87,14 @@ impl Committee {
             });
         }
         members.sort_by_key(|member| member.public_key);
-        let mut pairs = members.iter().zip(members.iter().skip(1));
-        if let Some((a, b)) = pairs.find(|(a, b)| a.public_key == b.public_key) {
-            return Err(CommitteeError::KeyTwice {
-                public_key: a.public_key,
-                names: (a.name.clone(), b.name.clone()),
-            });
-        }
+        members.dedup_by(|next, first| {
+            let is_shared = next.public_key == first.public_key;
+            if is_shared {
+                first.name = format!("{} + {}", first.name, next.name);
+                first.weight += next.weight;
+            }
+            is_shared
+        });
         #[cfg(feature = "bls")]
         if let Some(member) = members
             .iter()
@@ -146,7 +148,7 @@ impl Committee {
         network: Network,
         epoch: Epoch,
     ) -> Result<Self, CommitteeError> {
-        let info: Info = document::read(document, "what `walrus info committee` prints as JSON")?;
+        let info: Info = document::read(document, "the output of `walrus info committee --json`")?;
         let mut seen = BTreeSet::new();
         let mut members = Vec::new();
         for node in info.current_storage_nodes {
@@ -235,7 +237,7 @@ pub enum Threshold {
 /// A threshold that proves nothing, because dishonest members alone could reach it, or that nobody can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a threshold of {got} out of {total} proves nothing: expected {lowest} to {total}, since a third may be dishonest"
+    "a threshold of {got} out of {total} is not valid: expected {lowest} to {total}, because a third may be dishonest"
 )]
 #[expect(missing_docs, reason = "the message says what the other fields are")]
 pub struct ThresholdError {

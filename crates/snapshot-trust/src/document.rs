@@ -14,7 +14,7 @@ pub const MAX_DOCUMENT: usize = 32 << 20;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum DocumentError {
-    #[error("it has more than {MAX_DOCUMENT} bytes")]
+    #[error("it is larger than the limit of {} MiB", MAX_DOCUMENT >> 20)]
     TooLong,
     /// The document is not JSON, or has other fields. The source names line and column.
     #[error("it does not have the fields of {expected}")]

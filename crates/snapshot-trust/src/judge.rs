@@ -83,13 +83,13 @@ pub struct Alarm {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum JudgeError {
-    #[error("there is neither an attestation nor a certificate")]
+    #[error("no attestation or certificate was given")]
     NoInput,
     #[error(transparent)]
     Threshold(#[from] ThresholdError),
     /// An input has another network, epoch or number of shards than the committee, or another framing than the first
     /// input.
-    #[error("the statement is about something else: {difference}")]
+    #[error("the statement does not match: {difference}")]
     Unfit {
         input: usize,
         difference: Difference,
@@ -97,14 +97,14 @@ pub enum JudgeError {
     #[error(transparent)]
     Alarm(Box<Alarm>),
     /// A member's signature is wrong, so the input was forged or damaged.
-    #[error("wrong signature of {}", names(.0.support.bad.iter().map(|bad| &bad.member)))]
+    #[error("invalid signature from {}", names(.0.support.bad.iter().map(|bad| &bad.member)))]
     BadSignatures(Box<Tally>),
     #[error("{}", too_few(.0.support.weight, .0.needed, .0.total, &.0.missing))]
     NoQuorum(Box<Tally>),
     /// There are two or more lists of invalid blobs for one epoch, of which at most one is right. The one with the most
     /// shards behind it comes first.
     #[error(
-        "there are {} different lists of invalid blobs of one epoch: {}",
+        "there are {} different lists of invalid blobs for one epoch: {}",
         .0.len(),
         sides(.0.iter().map(|list| (list.statement.invalid_blobs.to_string(), &*list.signed)))
     )]
@@ -113,7 +113,7 @@ pub enum JudgeError {
     #[error("{}", if .0.bad.is_empty() {
         too_few(.0.weight, .0.needed, .0.total, &.0.missing)
     } else {
-        format!("wrong signature of {}", names(.0.bad.iter().map(|bad| &bad.member)))
+        format!("invalid signature from {}", names(.0.bad.iter().map(|bad| &bad.member)))
     })]
     InvalidBlobsUnproven(Box<InvalidBlobsTally>),
 }
@@ -406,7 +406,9 @@ fn sides<'a>(sides: impl Iterator<Item = (String, &'a [Member])>) -> String {
 
 fn too_few(weight: u16, needed: u16, total: u16, missing: &[Member]) -> String {
     let missing = names(missing.iter());
-    format!("signed by {weight} of {total} shards, and it takes {needed}: missing are {missing}")
+    format!(
+        "no quorum: {weight} of {total} shards signed, {needed} required; missing signatures: {missing}"
+    )
 }
 
 /// Names the first members of a list, each with the number of its shards.
@@ -417,7 +419,7 @@ fn names<'a>(members: impl ExactSizeIterator<Item = &'a Member>) -> String {
         .map(|Member { name, weight, .. }| format!("{} ({weight})", name.escape_debug()))
         .collect();
     match (names.len(), more) {
-        (0, _) => "nobody of the committee".to_owned(),
+        (0, _) => "no committee member".to_owned(),
         (_, 0) => names.join(", "),
         _ => format!("{} and {more} more", names.join(", ")),
     }

@@ -300,7 +300,7 @@ pub enum StatementError {
     /// Walrus has no encoding for so few shards.
     #[error("`n_shards` is {got}, expected at least {}", ShardCount::MIN)]
     Shards { got: u16 },
-    #[error("`blob_id` is {got}, but `encoding_type`, `size` and `root_hash` make {expected}")]
+    #[error("`blob_id` is {got}, but `encoding_type`, `size` and `root_hash` give {expected}")]
     BlobId { expected: BlobId, got: BlobId },
 }
 

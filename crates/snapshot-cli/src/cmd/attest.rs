@@ -25,16 +25,16 @@ use crate::input::{
 use crate::output::{DocumentArgs, Output, quoted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The signature says: my node made exactly this file at this epoch boundary. Attest only a file that your own node ",
+    "The signature states that your node wrote exactly this file at this epoch boundary. Attest only a file that your own node ",
     "wrote, never one that you downloaded. The file is verified first. Pass the digest that the node logged with ",
     "--expect-digest, because the counted format has no checksum.\n",
     "\n",
-    "The key is the node's protocol key (protocol_key_pair in its configuration). It is only read, and only its ",
-    "owner may be able to.\n",
+    "The key is the node's protocol key (protocol_key_pair in its configuration). The key file is never modified. ",
+    "It should be readable only by its owner (chmod 600).\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot attest snapshot_epoch_11.bin --network mainnet \\\n",
-    "      --key /opt/walrus/config/protocol.key -o mine.json"
+    "      --key /opt/walrus/config/protocol.key -o node-a.json"
 );
 
 /// Size in bytes above which a file cannot be a key.
@@ -79,7 +79,7 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     }
     if framing == Framing::Sealed {
         out.note(
-            "nodes log the blob ID of the counted file: all who attest must use the same format",
+            "nodes log the blob ID of the counted file: all nodes must attest the same framing",
         );
     }
     if summary.header.event_cursor().event_id.is_none() {
@@ -144,26 +144,33 @@ fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
         let is_of_node = path.extension().is_some_and(|extension| extension == "key")
             && metadata.mode() & 0o777 & !NODE_MODE == 0;
         let path = path.display().to_string();
-        let risk = format!("others can access the secret key in {path}");
+        let risk = format!("other users can access the secret key in {path}");
         let remedy = format!("run `chmod 600 {}`", quoted(&path));
         let is_read_only =
             fstatvfs(&file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
         let user = geteuid();
         if is_read_only {
             out.warn(format_args!(
-                "{risk}, which is mounted read-only: let only its owner read it where it is stored"
+                "{risk}, which is mounted read-only: restrict its mode at the source of the mount"
             ));
         } else if !user.is_root() && user.as_raw() != metadata.uid() {
-            out.warn(format_args!("{risk}: have its owner sign, and {remedy}"));
+            out.warn(format_args!("{risk}: sign as its owner, and {remedy}"));
         } else if is_of_node {
-            out.warn(format_args!("{risk}, as walrus-node writes it: {remedy}"));
+            out.warn(format_args!(
+                "{risk} (the default of walrus-node): {remedy}"
+            ));
         } else {
             return Err(CliError::new("trust", format!("{risk}: {remedy}")));
         }
     }
     // More room than the key can fill: a vector that grows would leave a copy of the key in memory.
     let mut contents = Zeroizing::new(Vec::with_capacity(2 * MAX_KEY_FILE));
-    let mut file = file.take(MAX_KEY_FILE as u64);
+    let mut file = file.take(MAX_KEY_FILE as u64 + 1);
     (file.read_to_end(&mut contents)).map_err(|error| unusable(path, error))?;
+    if contents.len() > MAX_KEY_FILE {
+        let cause =
+            format!("it is larger than the limit of {MAX_KEY_FILE} bytes; a key has 44 characters");
+        return Err(unusable(path, cause));
+    }
     SecretKey::from_key_file(&contents).map_err(|error| unusable(path, error))
 }

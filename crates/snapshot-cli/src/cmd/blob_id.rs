@@ -13,10 +13,10 @@ use crate::output::{Content, Destination, Escaped, ForceArg, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the blob ID and the path, separated by two spaces. The ID commits to every byte of the file, and ",
-    "Walrus finds the file by it; nodes log that of each snapshot. Files can be of any kind. A file that is compressed ",
+    "Walrus finds the file by it; nodes log the blob ID of each snapshot. Files can be of any kind. A file that is compressed ",
     "with Zstandard is decompressed first, because nodes store snapshots uncompressed.\n",
     "\n",
-    "Temporary files take up to one and a half times the size of the file, in TMPDIR or /tmp.\n",
+    "Temporary files take up to 1.5 times the size of the file, in TMPDIR or /tmp.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot blob-id snapshot_epoch_11.bin\n",
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
     if let Some(output) = &args.metadata {
         if args.files.len() > 1 {
             return Err(CliError::usage(
-                "--metadata is for one file, and several are given",
+                "--metadata requires exactly one input file",
             ));
         }
         output.prepare(Content::Metadata, &args.files, out)?;

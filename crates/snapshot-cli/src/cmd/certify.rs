@@ -15,16 +15,15 @@ use crate::input::{
 use crate::output::{DocumentArgs, DocumentReport, Escaped, Output, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "A certificate proves that storage nodes with more than two thirds of all shards made the same file. Exit code 1 ",
-    "means that it is not proven: too few signed, a signature is wrong, or there are different statements about the ",
-    "same snapshot, of which at most one is true. Nothing is written then.\n",
+    "A certificate shows that storage nodes with more than two thirds of all shards wrote the same file. If too few nodes signed, ",
+    "a signature is invalid, or the statements conflict, nothing is written and the exit code is 1.\n",
     "\n",
-    "Get the committee yourself, never from where the certificate or the snapshot is from; docs/trust.md shows how.\n",
+    "Create the committee file yourself (docs/certificates.md). Never take it from the source of the snapshot or certificate.\n",
     "\n",
     "Examples:\n",
-    "  blob-snapshot certify mine.json theirs.json others.json \\\n",
+    "  blob-snapshot certify node-a.json node-b.json node-c.json \\\n",
     "      --committee committee.json -o certificate.json\n",
-    "  blob-snapshot certify a.json b.json c.json --committee friends.json \\\n",
+    "  blob-snapshot certify a.json b.json c.json --committee operators.json \\\n",
     "      --threshold 3 -o certificate.json"
 );
 

@@ -19,14 +19,13 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "No mirror is trusted: every byte is checked against a blob ID from the chain, from the command line or from the ",
     "certificate next to the snapshot. A mirror that sends wrong bytes is dropped and named, and the others continue.\n",
     "\n",
-    "Until it is complete, the snapshot is OUTPUT.part. After an interruption, the same command checks what is there and ",
-    "continues. Exit code 1 means that what arrived is wrong, 3 that it did not arrive: try again later, or another ",
-    "mirror.\n",
+    "The download goes to OUTPUT.part until it is complete. After an interruption, the same command verifies that file and resumes. Exit code 1 means that the downloaded data is wrong. Exit code 3 means that the download failed: retry ",
+    "later, or use another mirror.\n",
     "\n",
     "A restore of a version 1 snapshot also needs the list of invalid blobs. If a mirror has the list, it is written next ",
     "to the snapshot as NAME.invalid-blobs. A version 2 snapshot needs no list.\n",
     "\n",
-    "Mirrors are directories, http://, https://, s3://, gs:// and az:// addresses that `publish` has filled, and Walrus ",
+    "Mirrors are directories, http://, https://, s3://, gs:// and az:// URLs that `publish` wrote to, and Walrus ",
     "aggregators, as walrus+https://aggregator.example.com. Buckets take credentials from the environment.\n",
     "\n",
     "Examples:\n",
@@ -44,7 +43,7 @@ pub(crate) struct FetchArgs {
     output: Destination,
     #[command(flatten)]
     force: ForceArg,
-    /// Find and prove the snapshot, but do not download it
+    /// Find the snapshot and check its proof, but do not download it
     #[arg(long)]
     dry_run: bool,
     /// Index of the first event that your node can still get; older snapshots are not used
@@ -100,7 +99,11 @@ impl Display for FetchReport {
             writeln!(f, "  {bytes:>12} bytes from {}", Escaped(source))?;
         }
         if self.resumed_bytes > 0 {
-            writeln!(f, "  {:>12} bytes were there", self.resumed_bytes)?;
+            writeln!(
+                f,
+                "  {:>12} bytes were already downloaded",
+                self.resumed_bytes
+            )?;
         }
         let (output, size) = (Escaped(&self.output), self.snapshot.size);
         write!(f, "wrote {output}: {size} bytes")?;
@@ -129,7 +132,7 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
     if is_special || is_named_compressed(output) {
         // A snapshot is fetched in parts, in any order, which neither a stream nor a compressed file allows.
         return Err(CliError::usage(format!(
-            "{} does not name an uncompressed file, to which snapshots are fetched: name one with --output",
+            "{} is not an uncompressed regular file, which a download requires: choose another --output",
             output.display()
         )));
     }
@@ -152,7 +155,7 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
     }
     let name = output.display().to_string();
     out.if_interrupted(format_args!(
-        "interrupted: what has arrived is in {name}.part, and the same command continues from there"
+        "interrupted: the partial download is in {name}.part; run the same command to resume"
     ));
     let replace = args.force.replace;
     let fetched = fetching.run(out, |progress, on_event| {
@@ -198,8 +201,7 @@ impl FetchArgs {
         };
         if fetched.signed.is_none() && expected.is_none() {
             out.warn(
-                "nothing proves the list of invalid blobs: before you restore it, compare its digest with that of operators \
-                 you trust",
+                "the list of invalid blobs is unverified: before a restore, compare its digest with operators you trust",
             );
         }
         let output = Destination::of(invalid_blobs_path(&self.output.path));
@@ -209,7 +211,7 @@ impl FetchArgs {
             let snapshot = self.output.path.display();
             written.map_err(|error| {
                 error.context(format_args!(
-                    "{snapshot} is complete, but its list of invalid blobs is not beside it"
+                    "{snapshot} is complete, but its list of invalid blobs could not be written"
                 ))
             })?;
         }

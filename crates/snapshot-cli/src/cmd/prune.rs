@@ -5,18 +5,18 @@ use std::num::NonZeroUsize;
 use clap::Args;
 use serde::Serialize;
 use snapshot_format::Epoch;
-use snapshot_transport::{Location, prune};
+use snapshot_transport::{Location, prune_all_possible};
 
-use crate::error::{Result, with_exit_codes};
+use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{location, with_store};
 use crate::interrupt;
 use crate::output::{Escaped, Output, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The newest snapshots stay, as many as --keep says, and so does the newest one with a certificate. To keep another ",
-    "one, put a file with the name PIN into the directory of its epoch.\n",
+    "Keeps the newest --keep snapshots and the newest certified snapshot. To keep another epoch, create a file named PIN in ",
+    "its directory. Epochs that were published after a higher one, as after a network reset, are counted separately.\n",
     "\n",
-    "If the command is interrupted, run it again: it removes the files that are left.\n",
+    "If the command is interrupted, run it again: it removes the remaining files.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot prune /srv/snapshots --keep 5 --dry-run\n",
@@ -26,7 +26,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 
 #[derive(Debug, Args)]
 pub(crate) struct PruneArgs {
-    /// Where the snapshots were published
+    /// Directory or bucket to which the snapshots were published
     #[arg(value_name = "LOCATION", value_parser = location())]
     location: Location,
     /// Number of newest snapshots to keep
@@ -53,22 +53,26 @@ struct Removed {
 
 pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     interrupt::clean_up_on_signals();
-    let pruned = with_store(&args.location, out, |store| {
-        prune(store, args.keep, args.dry_run)
+    let (pruned, errors) = with_store(&args.location, out, |store| {
+        prune_all_possible(store, args.keep, args.dry_run)
     })?;
+    let location = Escaped(&args.location);
     for epoch in &pruned.incomplete {
         out.warn(format_args!(
-            "{} lists epoch {epoch}, but does not have all of it: publish it again",
-            Escaped(&args.location)
+            "epoch {epoch} in {location} is incomplete: publish it again"
         ));
     }
     for epoch in &pruned.damaged {
         out.warn(format_args!(
-            "the certified snapshot of epoch {epoch} in {} is damaged: publish it again",
-            Escaped(&args.location)
+            "the certified snapshot of epoch {epoch} in {location} is corrupt: publish it again"
         ));
     }
-    let location = Escaped(&args.location);
+    if !pruned.out_of_order.is_empty() {
+        out.warn(format_args!(
+            "keeping epochs that were published after a higher one: {}; if the network was reset, publish to a new, empty store",
+            joined(&pruned.out_of_order, ", ")
+        ));
+    }
     let would = if args.dry_run {
         "would remove"
     } else {
@@ -77,7 +81,7 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     for (epoch, files) in &pruned.removed {
         out.line(format_args!("{would} epoch {epoch}: {}", files.join(", ")))?;
     }
-    if pruned.removed.is_empty() {
+    if pruned.removed.is_empty() && errors.is_empty() {
         out.line(format_args!("{location}: nothing to remove"))?;
     }
     if pruned.kept.is_empty() {
@@ -85,6 +89,9 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     } else {
         let kept = joined(&pruned.kept, ", ");
         out.line(format_args!("{location} keeps epochs {kept}"))?;
+    }
+    for error in errors {
+        out.failed(&CliError::store(&args.location, error));
     }
     let removed = pruned.removed.into_iter();
     out.json_result(&PruneReport {

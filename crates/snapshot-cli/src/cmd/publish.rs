@@ -1,12 +1,14 @@
 //! `publish`: puts a snapshot, and what proves it, where other machines can fetch it.
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 use clap::{Args, ValueHint};
 use serde::Serialize;
+use snapshot_file::filesystem::{parent, require_writable_dir};
 use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{BlobId, Epoch, InvalidBlobs};
 use snapshot_transport::{
@@ -15,24 +17,25 @@ use snapshot_transport::{
 };
 use snapshot_trust::{BlobMetadata, Certificate, InvalidBlobsCertificate, ShardCount};
 
-use crate::error::{Result, with_exit_codes};
+use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
     Blob, CertificateArgs, ListReport, Source, Summary, location, mismatch, note_delay, read_list,
-    require_whole, shards, with_store, writing_command, writing_command_of,
+    require_whole, shards, with_store, writing_command,
 };
 use crate::interrupt;
-use crate::output::{Escaped, Output, SnapshotReport, bytes, joined, quoted, replace_if};
+use crate::output::{
+    Escaped, Output, SnapshotReport, bytes, joined, quoted, replace_if, require_outside,
+};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The snapshot is verified first. Then it is sent with its blob metadata, by which others can check what they ",
-    "download row by row, its certificate, if there is one, its list of invalid blobs, and the store's catalog.json. What is there ",
-    "already is not sent again: if the command is interrupted, run it again.\n",
+    "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and list of invalid blobs, and ",
+    "the store's catalog.json is updated. Files that the store already has are skipped, so an interrupted command can be run again.\n",
     "\n",
     "LOCATION is one of:\n",
-    "  DIRECTORY                      a directory that exists, for a web server to serve\n",
+    "  DIRECTORY                      an existing directory, for a web server to serve\n",
     "  s3://BUCKET/PREFIX             also gs:// and az://; credentials and settings such as\n",
     "                                 AWS_ENDPOINT_URL come from the environment\n",
-    "  walrus+https://PUBLISHER       Walrus itself, by one of its publishers; only the snapshot\n",
+    "  walrus+https://PUBLISHER       a Walrus publisher; stores only the snapshot\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot publish snapshot_epoch_11.bin --to /srv/snapshots\n",
@@ -47,19 +50,19 @@ pub(crate) struct PublishArgs {
     /// Snapshot file; use - for standard input
     #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath)]
     file: Source,
-    /// List of invalid blobs to publish with a version 1 snapshot [default: the one beside the snapshot, if there is one]
+    /// List of invalid blobs to publish with a version 1 snapshot [default: the list next to the snapshot, if any]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     invalid_blobs: Option<PathBuf>,
-    /// Where to publish it; can be given several times
+    /// Where to publish; repeat for more locations
     #[arg(long, value_name = "LOCATION", required = true, value_parser = location())]
     to: Vec<Location>,
     /// Number of shards of the Walrus network, on which blob IDs depend
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), conflicts_with = "certificate")]
     n_shards: ShardCount,
-    /// Number of Walrus epochs for which a publisher is to store the snapshot
+    /// Number of Walrus epochs for which a publisher stores the snapshot
     #[arg(long, value_name = "N", default_value = "2")]
     epochs: NonZeroU32,
-    /// Replace another snapshot of the same epoch
+    /// Replace a different snapshot, list or certificate of the same epoch
     #[arg(long, short)]
     force: bool,
     /// Print what would be sent, without sending it
@@ -90,6 +93,19 @@ struct LocationReport {
 }
 
 pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
+    let publishers: BTreeSet<_> = (args.to.iter())
+        .filter_map(|it| match it {
+            Location::Walrus(url) => Some(url.origin().ascii_serialization()),
+            _ => None,
+        })
+        .collect();
+    if publishers.len() > 1
+        && env::var_os("WALRUS_PUBLISHER_TOKEN").is_some_and(|it| !it.is_empty())
+    {
+        return Err(CliError::usage(
+            "WALRUS_PUBLISHER_TOKEN would be sent to several publishers: run `publish` once for each, with its own token",
+        ));
+    }
     let (certificate, claim) = args.certificates.read(out)?.unzip();
     let shards = claim.as_ref().map_or(args.n_shards, |claim| claim.shards);
     let name = args.file.name();
@@ -128,7 +144,7 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
                     && let Some((closed, command)) = closed(directory)
                 {
                     out.warn(format_args!(
-                        "only its owner can read {}, and a web server runs as another user: run `{command}`",
+                        "only its owner can read {}, so a web server cannot serve it: run `{command}`",
                         Escaped(closed.display())
                     ));
                 }
@@ -137,8 +153,14 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
                         || publication.certificate.is_none())
                 {
                     out.warn(format_args!(
-                        "the certificate and the list of invalid blobs of the replaced snapshot, {replaced}, go with it, if \
-                         there are any: publish those of this one as well, with --certificate and --invalid-blobs"
+                        "any certificate and list of invalid blobs of the replaced snapshot {replaced} are removed too: publish new \
+                         ones with --certificate and --invalid-blobs"
+                    ));
+                }
+                if let Some(higher) = published.higher_epoch {
+                    out.warn(format_args!(
+                        "{} already has the higher epoch {higher}: if the network was reset, publish to a new, empty store",
+                        Escaped(location)
                     ));
                 }
                 let sent = describe_sent(&published.sent, args.dry_run);
@@ -163,7 +185,7 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
 
 fn describe_sent(sent: &[Sent], dry_run: bool) -> String {
     if sent.is_empty() {
-        return "all of it is there".to_owned();
+        return "already up to date".to_owned();
     }
     let names = joined(sent.iter().map(|file| &file.name), ", ");
     let size = sent.iter().filter_map(|file| file.size).sum();
@@ -201,14 +223,35 @@ struct CertifiedList {
 }
 
 impl PublishArgs {
-    fn list_command(&self, epoch: Epoch) -> String {
-        match &self.file {
-            Source::File(snapshot) => writing_command(snapshot),
-            _ => writing_command_of(epoch),
-        }
+    /// The command that writes the list of invalid blobs, and the option that `publish` then needs.
+    fn list_command(&self, epoch: Epoch) -> (String, String) {
+        let usual = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
+        let snapshot = match &self.file {
+            Source::File(snapshot) => snapshot,
+            _ => &usual,
+        };
+        let directory = parent(snapshot).canonicalize().unwrap_or_default();
+        let db = directory
+            .ancestors()
+            .find(|it| it.join("CURRENT").is_file());
+        // Nothing is written inside a database, where a node keeps its snapshots.
+        let is_usable = require_outside(snapshot, &directory, "").is_ok()
+            && require_writable_dir(&directory).is_ok();
+        let next_to_it = invalid_blobs_path(snapshot);
+        let list = match &self.invalid_blobs {
+            Some(list) => list.clone(),
+            None if is_usable => next_to_it.clone(),
+            None => invalid_blobs_path(&usual),
+        };
+        let option = (list != next_to_it)
+            .then(|| format!(" with --invalid-blobs {}", quoted(&list.to_string_lossy())));
+        (
+            writing_command(db.unwrap_or("/path/to/db".as_ref()), snapshot, &list),
+            option.unwrap_or_default(),
+        )
     }
 
-    fn list(&self, snapshot: &Summary, out: &Output) -> Result<Option<CertifiedList>> {
+    fn list(&self, snapshot: &Summary, out: &mut Output) -> Result<Option<CertifiedList>> {
         let epoch = snapshot.header.epoch();
         let needs_list = !snapshot.version.has_marks();
         let beside = match &self.file {
@@ -219,18 +262,18 @@ impl PublishArgs {
         };
         let Some(path) = self.invalid_blobs.clone().or(beside) else {
             if needs_list {
+                let (command, option) = self.list_command(epoch);
                 out.note(format_args!(
-                "there is no list of invalid blobs beside the snapshot, which restored nodes need: write one with \
-                 `{}`, and publish again",
-                self.list_command(epoch)
-            ));
+                    "there is no list of invalid blobs next to the snapshot, and a restore needs one: create it with `{command}`, then \
+                     publish again{option}"
+                ));
             }
             // A certificate without a list is an error.
-            return self.certificates.read_for_list("", None).map(|_| None);
+            return self.certificates.read_for_list("", None, out).map(|_| None);
         };
         let (list, name) = (read_list(&path)?, path.display().to_string());
         out.require_expected(mismatch(&name, "epoch", Some(epoch), list.epoch()))?;
-        let certificate = self.certificates.read_for_list(&name, Some(&list))?;
+        let certificate = self.certificates.read_for_list(&name, Some(&list), out)?;
         Ok(Some(CertifiedList { list, certificate }))
     }
 }
@@ -253,18 +296,18 @@ impl Publication<'_> {
             (out.meter()).stages(|progress| foreign_blobs(list, &self.blob.file, progress));
         let foreign = foreign.map_err(|error| self.blob.source.unreadable(error))?;
         if let Some(first) = foreign.first() {
+            let (command, option) = self.args.list_command(self.epoch);
             out.warn(format_args!(
-                "the list of invalid blobs is of another network or snapshot: this snapshot has no certified object of {} \
-                 of its {} blobs, such as {first}; write the list again with `{} --force`",
+                "the list of invalid blobs belongs to another network or snapshot: {} of its {} blobs, such as {first}, have no \
+                 certified object in this snapshot; run `{command} --force`, then publish again{option}",
                 foreign.len(),
-                list.blobs().len(),
-                self.args.list_command(self.epoch)
+                list.blobs().len()
             ));
         }
         Ok(())
     }
 
-    fn send(&self, location: &Location, out: &Output) -> Result<Published> {
+    fn send(&self, location: &Location, out: &mut Output) -> Result<Published> {
         let published = match location {
             Location::Walrus(publisher) => self.store_on_walrus(publisher, out),
             location => with_store(location, out, |store| self.publish(store)),
@@ -303,7 +346,7 @@ impl Publication<'_> {
                 name: blob_id.to_string(),
                 size: Some(size),
             }],
-            replaced: None,
+            ..Published::default()
         };
         if self.args.dry_run {
             return Ok(published);
@@ -317,9 +360,7 @@ impl Publication<'_> {
         let stored = (out.meter())
             .stages(|progress| store_blob(publisher, &snapshot, epochs, progress, &on_delay))?;
         if let Some(end) = stored.end_epoch {
-            out.note(format_args!(
-                "Walrus has the snapshot until its epoch {end}"
-            ));
+            out.note(format_args!("Walrus stores the snapshot until epoch {end}"));
         }
         if !stored.is_new {
             published.sent.clear();

@@ -16,11 +16,10 @@ use crate::input::{advice_on_committee, advice_on_shards};
 impl CliError {
     /// The error of the store at `location`, which the library does not name.
     pub(crate) fn store(location: &Location, error: StoreError) -> Self {
-        let advice = match error {
-            StoreError::Other { .. } | StoreError::OtherInvalidBlobs { .. } => {
-                "--force replaces it"
-            }
-            _ => "",
+        let advice = if error.is_verdict() {
+            "--force replaces it"
+        } else {
+            ""
         };
         let exit = Exit::of_error(error.is_verdict());
         Self::new("transport", error)
@@ -63,23 +62,23 @@ fn advice_on_address(failure: &SourceFailure, from: &[Location], proof: &str) ->
     let signatures = ["&x-amz-", "&x-goog-", "&signature=", "&sr=b&"];
     let is_signed = signatures.iter().any(|it| query.contains(it)) && !query.contains("&policy=");
     let problem = if is_signed {
-        "has a signature for one file, and a mirror has several: ask for one for the whole directory"
+        "is signed for one file, but a mirror has several: get a URL that is signed for the whole directory"
     } else if last.ends_with(".bin") || is_named_compressed(last.as_ref()) {
-        "is one file, and a mirror is a directory with catalog.json: name that"
+        "is one file, but a mirror is a directory with catalog.json: use that directory"
     } else if last == "blob_info_snapshots" {
-        "has a node's own files, and a mirror is a directory that `publish` filled: name that"
+        "is a node's snapshot directory, but a mirror is a directory that `publish` wrote: use such a directory"
     } else if is_unauthorized {
         let (scheme, address) = name.split_once("://")?;
         let host = address.split_once("***@").map_or(address, |(_, host)| host);
         return Some(format!(
-            "write the right user and password into the address, with %23 for #, %2F for / and %3F for ?: \
-             `{scheme}://USER:PASSWORD@{host}`; a server that wants a token instead cannot be a mirror"
+            "put the correct user name and password in the URL, with %23 for #, %2F for / and %3F for ?: \
+             `{scheme}://USER:PASSWORD@{host}`; token headers are not supported for mirrors"
         ));
     } else {
         return None;
     };
     Some(format!(
-        "`{name}` {problem}, or copy the snapshot here by hand and check it: `blob-snapshot verify FILE {proof}`"
+        "`{name}` {problem}, or copy the snapshot manually and verify it: `blob-snapshot verify FILE {proof}`"
     ))
 }
 
@@ -114,9 +113,9 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> Str
                 let older = oldest.unwrap_or_default().saturating_sub(1);
                 format!("add the --committee of epoch {older}")
             }
-            _ => "name other mirrors with --from".to_owned(),
+            _ => "use other mirrors with --from".to_owned(),
         };
-        return format!("the snapshot is half copied: wait for the rest, or {other}");
+        return format!("the mirror's copy is incomplete: wait until it is complete, or {other}");
     }
     let own_advice = failures.iter().find_map(|failure| match failure.reason {
         // A certificate says the number of shards, and an expected blob ID does not.
@@ -134,7 +133,7 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> Str
         last.is_some_and(|last| last.parse::<Epoch>().is_ok())
     };
     let advice = if has_reason(SourceError::is_wrong) {
-        "name other mirrors with --from, and leave out those that sent wrong bytes"
+        "use other mirrors with --from, and omit those that sent wrong bytes"
     } else if has_reason(|it| {
         matches!(
             it,
@@ -146,7 +145,7 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> Str
     } else if has_reason(|it| matches!(it, SourceError::Network { .. }))
         && has_name(|name| name.contains("http://"))
     {
-        "run again later, or name other mirrors with --from; the address of an encrypted server begins with https://"
+        "retry later, or use other mirrors with --from; a TLS server needs https://"
     } else if has_reason(|it| {
         !matches!(
             it,
@@ -155,31 +154,29 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> Str
     }) {
         let has_query = |it: &Location| matches!(it, Location::Http(url) if url.query().is_some());
         if from.iter().any(has_query) {
-            "check the addresses of the mirrors, of which one with & has to stand in quotes, or name others with --from"
+            "check the mirror URLs (quote a URL that contains &), or use other mirrors with --from"
         } else {
-            "check the addresses of the mirrors, or name others with --from"
+            "check the mirror URLs, or use other mirrors with --from"
         }
     } else if has_name(ends_in_epoch) {
-        "the address of a mirror is that of all its epochs: leave the last number out"
+        "a mirror's URL does not include the epoch: remove the last number"
     } else if has_name(|name| name.starts_with("walrus+")) && proof.starts_with("--expect-blob-id")
     {
-        "Walrus does not have this blob, or not any more: check its ID, or name with --from a mirror that `publish` filled"
+        "Walrus does not have this blob, or it has expired: check its ID, or use another mirror with --from"
     } else if has_name(|name| name.starts_with("walrus+") || name.contains("aggregator")) {
-        "Walrus has blobs alone, without certificates: check the blob ID with --expect-blob-id; if the address is that of a store \
-         which `publish` filled, leave walrus+ out"
+        "an aggregator serves no certificates: pass the blob ID with --expect-blob-id; if the URL is a store that `publish` \
+         wrote, remove walrus+"
     } else if has_reason(|it| matches!(it, SourceError::NoStore(_))) {
-        "check the addresses of the mirrors: each is that of the directory or bucket with catalog.json; write walrus+ before \
-         that of a Walrus aggregator"
+        "check the mirror URLs: each must be the directory or bucket with catalog.json; prefix an aggregator with walrus+"
     } else if let FetchError::Refused(refusals) = error {
         if (refusals.iter()).all(|(_, refusal)| matches!(refusal, Refusal::NoCommittee)) {
-            "only epochs for which you give a --committee are looked for"
+            "pass a --committee for each epoch that may be used"
         } else {
-            "the mirrors have no certificate of these epochs: name others with --from, or take the blob ID from operators you \
-             trust: --expect-blob-id"
+            "the mirrors have no certificate for these epochs: use other mirrors with --from, or pass --expect-blob-id with a \
+             blob ID from operators you trust"
         }
     } else {
-        "check the blob ID and the addresses of the mirrors, or add mirrors with --from; if only catalog.json is \
-         missing there, say which epoch: --epoch"
+        "check the blob ID and the mirror URLs, or add mirrors with --from; if a mirror has no catalog.json, pass --epoch"
     };
     advice.to_owned()
 }

@@ -129,7 +129,7 @@ impl ChainArgs {
         };
         Err(CliError::new("chain", format!("the chain of {} cannot verify a snapshot: {cause}", chain.network)).advise(
             "instead of --certified, pass --expect-blob-id with the blob ID that operators you trust report; or pass their \
-             certificate's --committee (docs/trust.md)",
+             certificate's --committee (docs/certificates.md)",
         ))
     }
 }

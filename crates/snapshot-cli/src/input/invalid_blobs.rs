@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use snapshot_file::naming::invalid_blobs_path;
@@ -48,16 +48,20 @@ impl Display for ListReport {
     }
 }
 
-/// The command that writes the list for `snapshot`. Only the path of a healthy node's database is left to fill in.
-pub(crate) fn writing_command(snapshot: &Path) -> String {
-    let list = invalid_blobs_path(snapshot);
-    let [snapshot, list] = [snapshot, &list].map(|path| quoted(&path.to_string_lossy()));
-    format!("blob-snapshot invalid-blobs /path/to/db --all --snapshot {snapshot} -o {list}")
+/// The command that writes the `list` for `snapshot` from the database `db`.
+pub(crate) fn writing_command(db: &Path, snapshot: &Path, list: &Path) -> String {
+    let [db, snapshot, list] = [db, snapshot, list].map(|path| quoted(&path.to_string_lossy()));
+    format!("blob-snapshot invalid-blobs {db} --all --snapshot {snapshot} -o {list}")
 }
 
-/// As [`writing_command`], for the snapshot that nodes write of `epoch`.
+/// As [`writing_command`], for the snapshot that nodes write of `epoch`. The path of a healthy node's database is left to fill in.
 pub(crate) fn writing_command_of(epoch: Epoch) -> String {
-    writing_command(format!("snapshot_epoch_{epoch}.bin").as_ref())
+    let snapshot = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
+    writing_command(
+        "/path/to/db".as_ref(),
+        &snapshot,
+        &invalid_blobs_path(&snapshot),
+    )
 }
 
 /// Reads the list in `source`, if that is a file that begins as one. Streams are taken for snapshots.

@@ -14,6 +14,7 @@ use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{
     BucketStore, DirectoryStore, Event, FetchError, FetchOptions, FetchedInvalidBlobs, Found,
     Location, Proof, Refusal, SourceFailure, Store, StoreError, fetch_invalid_blobs, find,
+    ignored_settings,
 };
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
@@ -37,9 +38,12 @@ pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
 /// Runs `work` with the store at `location`, and shows its progress. A signal cancels it.
 pub(crate) fn with_store<T>(
     location: &Location,
-    out: &Output,
+    out: &mut Output,
     work: impl FnOnce(&dyn Store) -> Result<T, StoreError>,
 ) -> Result<T> {
+    ignored_settings(location)
+        .into_iter()
+        .for_each(|it| out.warn(it));
     let on_delay = note_delay(out);
     out.meter().stages(|progress| {
         let done = match location {
@@ -56,11 +60,10 @@ pub(crate) fn with_store<T>(
 }
 
 fn read_only(location: &Location) -> CliError {
-    let message =
-        format!("{location} can only be read: name the directory or bucket that it serves");
+    let message = format!("{location} is read-only: use the directory or bucket that it serves");
     let advice = match location {
         Location::Walrus(_) => "",
-        _ => "the address of a publisher of Walrus begins with walrus+https://",
+        _ => "a Walrus publisher's URL starts with walrus+https://",
     };
     CliError::new("transport", message).advise(advice)
 }
@@ -91,13 +94,13 @@ pub(crate) struct FetchingArgs {
     /// Fail if the newest epoch's snapshot cannot be used; do not try an older one
     #[arg(long, help_heading = SOURCE)]
     no_fallback: bool,
-    /// Take the newest snapshot that the chain has certified; implied by --config without another proof
+    /// Use the newest snapshot that the chain has certified; implied by --config without another proof
     #[arg(long, conflicts_with = "n_shards", help_heading = PROOF)]
     certified: bool,
     /// Walrus blob ID of the snapshot, 43 characters, from a source you trust
     #[arg(long, value_name = "BLOB_ID", allow_hyphen_values = true, value_parser = parse_expected_blob_id, help_heading = PROOF)]
     expect_blob_id: Option<BlobId>,
-    /// Expected Walrus blob ID as a decimal number, as explorers of the chain show it
+    /// Expected Walrus blob ID as a decimal number, as chain explorers show it
     #[arg(long, value_name = "NUMBER", value_parser = decimal::parse, help_heading = PROOF)]
     expect_blob_id_decimal: Option<BlobId>,
     /// Number of shards that the expected blob ID is for
@@ -111,13 +114,13 @@ pub(crate) struct FetchingArgs {
     threshold: Option<u16>,
     #[command(flatten)]
     pub(crate) chain: ChainArgs,
-    /// Requests at a time to each mirror
+    /// Concurrent requests per mirror
     #[arg(long, value_name = "N", default_value = "4", value_parser = threads(), help_heading = TRANSFER)]
     parallel: NonZeroUsize,
-    /// Bytes per second below which a mirror's share goes to faster ones
+    /// Minimum bytes per second; a slower mirror's ranges are reassigned to other mirrors
     #[arg(long, value_name = "SIZE", default_value = "64KiB", help_heading = TRANSFER)]
     min_speed: ByteSize,
-    /// Give up after this time; the same command continues from there
+    /// Give up after this time; run the same command again to resume
     #[arg(long, value_name = "SECONDS", help_heading = TRANSFER)]
     timeout: Option<u64>,
     /// Progress on standard error: a bar on a terminal, a line of JSON each second, or nothing
@@ -181,6 +184,8 @@ impl FetchingArgs {
             }
         };
         let mut options = FetchOptions::new(self.sources()?, proof);
+        let ignored: BTreeSet<_> = options.sources.iter().flat_map(ignored_settings).collect();
+        ignored.into_iter().for_each(|it| out.warn(it));
         options.certified = certified;
         options.epoch = self.epoch;
         options.min_epoch = self.min_epoch;
@@ -215,7 +220,7 @@ impl FetchingArgs {
         }
         if sources.is_empty() {
             return Err(CliError::usage(
-                "no mirror is known: name one with --from; only Mainnet and Testnet have a public aggregator",
+                "no mirror was given: pass --from; only Mainnet and Testnet have a public aggregator",
             ));
         }
         Ok(self.sources.get_or_init(|| sources).clone())
@@ -255,12 +260,12 @@ impl FetchingArgs {
         if fetched.is_none() {
             if expected.is_some() {
                 let message =
-                    format!("no mirror has the expected list of invalid blobs of epoch {epoch}");
+                    format!("no mirror has the expected list of invalid blobs for epoch {epoch}");
                 return Err(CliError::new("transport", message));
             }
             out.warn(format_args!(
-                "no mirror has the list of invalid blobs of epoch {epoch}, without which a restored node may never become \
-                 active: get it from a healthy node, which writes it with `{}`",
+                "no mirror has the list of invalid blobs for epoch {epoch}, and a restored node may never become active without it: \
+                 create it on a healthy node with `{}`",
                 writing_command_of(epoch)
             ));
         }
@@ -342,7 +347,7 @@ impl FetchWarnings<'_> {
             self.print(warning);
         }
         for reason in self.lost.take() {
-            self.print(format!("gave up {reason}"));
+            self.print(format!("gave up on {reason}"));
         }
     }
 
@@ -366,7 +371,7 @@ impl FetchWarnings<'_> {
 
 pub(crate) fn refusal(epoch: Epoch, reason: &Refusal) -> String {
     format!(
-        "the snapshot of epoch {epoch} will not do: {}",
+        "the snapshot of epoch {epoch} is unusable: {}",
         with_causes(reason)
     )
 }

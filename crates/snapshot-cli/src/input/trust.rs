@@ -13,9 +13,10 @@ use snapshot_file::statement_versioned;
 use snapshot_format::{BlobId, Epoch, Framing, InvalidBlobs, ParseIdError};
 use snapshot_trust::chain::SnapshotState;
 use snapshot_trust::{
-    Alarm, BlobMetadata, Certificate, CertificateError, Committee, Difference,
-    InvalidBlobsCertificate, InvalidBlobsStatement, InvalidBlobsTally, JudgeError, MAX_DOCUMENT,
-    Network, PublicKey, ShardCount, Statement, Tally, Threshold, judge, judge_invalid_blobs,
+    Alarm, Attestation, BlobMetadata, Certificate, CertificateError, Committee, Difference,
+    InvalidBlobsCertificate, InvalidBlobsStatement, InvalidBlobsTally, JudgeError, KeyedSignature,
+    MAX_DOCUMENT, Network, PublicKey, ShardCount, Statement, Tally, Threshold, judge,
+    judge_invalid_blobs, plain_text,
 };
 
 use crate::decimal;
@@ -37,13 +38,13 @@ pub(crate) struct TrustArgs {
     /// Expected Walrus blob ID, 43 characters
     #[arg(long, value_name = "BLOB_ID", allow_hyphen_values = true, value_parser = parse_expected_blob_id)]
     expect_blob_id: Option<BlobId>,
-    /// Expected Walrus blob ID as a decimal number, as explorers of the chain show it
+    /// Expected Walrus blob ID as a decimal number, as chain explorers show it
     #[arg(long, value_name = "NUMBER", conflicts_with = "expect_blob_id", value_parser = decimal::parse)]
     expect_blob_id_decimal: Option<BlobId>,
     /// Number of shards that the expected blob ID is for
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), conflicts_with = "certificate")]
     n_shards: ShardCount,
-    /// Certificate of the file, made by `certify`
+    /// File's certificate from `certify`
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "committee")]
     certificate: Option<PathBuf>,
     /// Committee whose signatures count, from a source you trust
@@ -85,7 +86,7 @@ pub(crate) fn parse_expected_blob_id(text: &str) -> Result<BlobId, String> {
 
 /// The advice about a blob ID that may differ because `--n-shards` is wrong.
 pub(crate) fn advice_on_shards(shards: ShardCount) -> Option<String> {
-    let advice = format!("--n-shards {shards} may be wrong: leave it out for Mainnet and Testnet");
+    let advice = format!("--n-shards {shards} may be wrong: omit it for Mainnet and Testnet");
     (shards != ShardCount::MAINNET).then_some(advice)
 }
 
@@ -94,7 +95,7 @@ impl TrustArgs {
     pub(crate) fn require_certificate(&self, other: Option<&Path>) -> Result<()> {
         match (&self.committee, self.certificate.as_deref().or(other)) {
             (Some(_), None) => Err(CliError::usage(
-                "--committee says whose signatures on a certificate count: name that with --certificate",
+                "--committee has no effect without a certificate: pass --certificate",
             )),
             _ => Ok(()),
         }
@@ -134,7 +135,8 @@ impl TrustArgs {
         #[cfg(feature = "transport")]
         if self.certified {
             let (_, state, snapshots) = self.chain.certified(out)?;
-            (claim.chain, claim.shards) = (Some(snapshots), state.shards);
+            claim.chain = Some((snapshots, self.chain.as_options()));
+            claim.shards = state.shards;
             return Ok(Some(claim));
         } else if self.chain.is_given() {
             return Err(CliError::usage(
@@ -156,7 +158,7 @@ impl TrustArgs {
             warn_of_unknown_keys(&support.unknown, out);
             warn_of_low_threshold(tally.needed, tally.total, out);
             out.note(format_args!(
-                "{} is signed by {} of {} shards, and it takes {}",
+                "{} is signed by {} of {} shards ({} required)",
                 Escaped(path.display()),
                 support.weight,
                 tally.total,
@@ -173,13 +175,13 @@ impl TrustArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Proof of origin")]
 pub(crate) struct CertificateArgs {
-    /// Certificate of the file, made by `certify`, to publish with it
+    /// Snapshot's certificate from `certify`; merged with the certificate in the store
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     certificate: Option<PathBuf>,
-    /// Certificate of the list of invalid blobs, made by `certify`, to publish with it
+    /// Certificate of the list of invalid blobs, from `certify`
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     invalid_blobs_certificate: Option<PathBuf>,
-    /// Committee that must have signed it
+    /// Committee against which the certificates are checked before publishing
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "certificate")]
     committee: Option<PathBuf>,
     /// Number of shards that must have signed [default: more than two thirds]
@@ -193,6 +195,7 @@ impl CertificateArgs {
         &self,
         name: &str,
         list: Option<&InvalidBlobs>,
+        out: &mut Output,
     ) -> Result<Option<InvalidBlobsCertificate>> {
         let Some(path) = &self.invalid_blobs_certificate else {
             return Ok(None);
@@ -200,12 +203,18 @@ impl CertificateArgs {
         let certificate = read_certificate(path, InvalidBlobsCertificate::from_json)?;
         let list = list.ok_or_else(|| {
             CliError::usage(
-                "--invalid-blobs-certificate is for a list of invalid blobs, and none lies beside the snapshot: name it \
-                 with --invalid-blobs",
+                "--invalid-blobs-certificate needs a list of invalid blobs, and there is none next to the snapshot: pass --invalid-blobs",
             )
         })?;
         if let Some(committee) = &self.committee {
             judge_list(slice::from_ref(path), committee, self.threshold)?;
+        } else {
+            check_signatures(
+                path,
+                &certificate.statement().to_bytes(),
+                certificate.signatures(),
+                out,
+            )?;
         }
         match uncertified(name, certificate.statement(), list) {
             Some(error) => Err(error),
@@ -224,6 +233,20 @@ impl CertificateArgs {
             warn_of_low_threshold(tally.needed, tally.total, out);
         }
         let certificate = read_certificate(path, Certificate::from_json)?;
+        if self.committee.is_none() {
+            let document = read_document(path, FileKind::Certificate)?;
+            if serde_json::from_slice::<Attestation>(&plain_text(&document)).is_ok() {
+                return Err(unusable(path, "it is the attestation of one node, not a certificate")
+                    .exiting(Exit::CheckFailed)
+                    .advise("merge the attestations of enough nodes with `blob-snapshot certify`, or omit --certificate"));
+            }
+            check_signatures(
+                path,
+                &certificate.statement().to_bytes(),
+                certificate.signatures(),
+                out,
+            )?;
+        }
         let claim = Claim {
             blob_id: None,
             certified: Some(*certificate.statement()),
@@ -235,13 +258,38 @@ impl CertificateArgs {
     }
 }
 
+/// Checks the certificate at `path` as far as that is possible without a committee.
+fn check_signatures(
+    path: &Path,
+    statement: &[u8],
+    signatures: &[KeyedSignature],
+    out: &mut Output,
+) -> Result<()> {
+    let is_wrong = |it: &&KeyedSignature| it.public_key.verify(statement, &it.signature).is_err();
+    let cause = match signatures.iter().find(is_wrong) {
+        Some(wrong) => format!("the signature of {} is invalid", wrong.public_key),
+        None if signatures.is_empty() => "it has no signatures".to_owned(),
+        None => {
+            if signatures.len() == 1 {
+                out.warn(format_args!(
+                    "{} has only one signature: pass --committee to check for a quorum",
+                    path.display()
+                ));
+            }
+            return Ok(());
+        }
+    };
+    Err(unusable(path, cause).exiting(Exit::CheckFailed))
+}
+
 /// The properties that an expected blob ID, a certificate or the chain requires. Only the right file has them.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
     blob_id: Option<BlobId>,
     certified: Option<Statement>,
     certified_list: Option<InvalidBlobsStatement>,
-    chain: Option<SnapshotState>,
+    /// With the options that name the chain.
+    chain: Option<(SnapshotState, String)>,
     /// The number of shards that blob IDs are for.
     pub(crate) shards: ShardCount,
 }
@@ -285,7 +333,7 @@ impl Claim {
 /// The error if `blob_id` is not the certified blob ID of the snapshot's epoch.
 fn not_on_chain(
     name: &str,
-    chain: &SnapshotState,
+    (chain, options): &(SnapshotState, String),
     summary: &Summary,
     blob_id: BlobId,
 ) -> Option<CliError> {
@@ -297,22 +345,17 @@ fn not_on_chain(
             certified.blob_id
         ),
         None => format!(
-            "the chain has no snapshot of epoch {epoch}; the newest is of epoch {}",
+            "the chain has no snapshot of epoch {epoch}; its newest epoch is {}",
             chain.certified.last()?.epoch
         ),
     };
-    Some(
-        CliError::unexpected(format!("{name} is not certified: {cause}")).advise(
-            match summary.header.framing() {
-                Framing::Sealed => {
-                    "nodes certify the counted file: run `blob-snapshot convert` first"
-                }
-                Framing::Counted => {
-                    "`blob-snapshot fetch --certified` downloads the newest certified snapshot"
-                }
-            },
+    let advice = match summary.header.framing() {
+        Framing::Sealed => "nodes certify the counted file: convert this file first, see `blob-snapshot convert --help`".to_owned(),
+        Framing::Counted => format!(
+            "`blob-snapshot fetch --certified{options} -o certified.bin` downloads the newest certified snapshot"
         ),
-    )
+    };
+    Some(CliError::unexpected(format!("{name} is not certified: {cause}")).advise(advice))
 }
 
 fn shards_of(statement: &Statement, path: &Path) -> Result<ShardCount> {
@@ -375,7 +418,7 @@ fn judge_files<C: 'static, T>(
         let error = CliError::new("trust", error).exiting(exit).advise(advice);
         match input.and_then(|input| paths.get(input)) {
             Some(path) => error.context(path.display()),
-            None => error.context("nothing is proven"),
+            None => error.context("verification failed"),
         }
     })
 }
@@ -384,12 +427,11 @@ pub(crate) fn advice_on_committee(difference: &Difference) -> Option<String> {
     let Difference { expected, got, .. } = difference;
     match difference.field {
         "n_shards" => Some(
-            "if the committee is a group of friends with one vote each, pass --threshold: nobody has to attest again"
+            "if the committee is a group of operators with one vote each, pass --threshold: the attestations stay valid"
                 .to_owned(),
         ),
         "network" => Some(format!(
-            "your committee is of the network {expected}, and the snapshot of {got}: take the committee and the snapshot of the \
-             same network"
+            "the committee is for {expected}, but the snapshot is for {got}: use a committee and a snapshot of the same network"
         )),
         _ => None,
     }
@@ -398,8 +440,7 @@ pub(crate) fn advice_on_committee(difference: &Difference) -> Option<String> {
 fn advice_on_signatures(error: &JudgeError) -> String {
     let advice = match error {
         JudgeError::Alarm(alarm) if differ_only_in_shards(alarm) => {
-            "the files seem to be the same, attested for different numbers of shards: attest again, all for that of \
-             the network"
+            "the files seem identical, but were attested for different numbers of shards: attest again with the network's number"
         }
         JudgeError::Alarm(_) => {
             "do not restore any of them; each signer runs `blob-snapshot fingerprint FILE > NAME.fingerprint.json`, \
@@ -459,8 +500,7 @@ pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
         match Committee::from_walrus_info(&document, Network::MAINNET, Epoch(0)) {
             Ok(_) => unusable(
                 path,
-                "`walrus info committee --json` does not say of which network and epoch it is: add them with the command \
-                 that docs/trust.md has under \"Committee\"",
+                "`walrus info committee --json` does not print the network and epoch: add them as shown in docs/certificates.md",
             ),
             Err(_) => unusable(path, error).expecting(path, FileKind::Committee),
         }
@@ -470,7 +510,7 @@ pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
 pub(crate) fn warn_of_unknown_keys(unknown: &[PublicKey], out: &mut Output) {
     if let Some(first) = unknown.first() {
         out.warn(format_args!(
-            "{} of the keys that signed are not of the committee, and add no shards: {first}{}",
+            "ignoring {} of the signing keys, which are not in the committee: {first}{}",
             unknown.len(),
             if unknown.len() > 1 { ", ..." } else { "" }
         ));

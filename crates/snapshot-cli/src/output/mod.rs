@@ -10,6 +10,7 @@ mod destination;
 mod parquet;
 mod progress;
 mod report;
+mod secrets;
 
 use std::error::Error;
 use std::fmt::{self, Display};
@@ -38,6 +39,7 @@ pub(crate) use self::report::{
     SnapshotReport, UnreadableInput, WrittenReport, bytes, cells, grouped, rate, seconds,
     written_size,
 };
+use self::secrets::without_secrets;
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, Result};
 use crate::hint::CommandOptions;
@@ -267,7 +269,7 @@ impl Output {
     }
 
     fn print(&mut self, text: &dyn Display) -> Result<()> {
-        let mut text = text.to_string();
+        let mut text = without_secrets(text.to_string());
         if self.is_silenced || text.is_empty() {
             return Ok(());
         }
@@ -301,7 +303,8 @@ impl Output {
     }
 
     /// Prints a line on standard error. A failure to do so is ignored: it could only be reported there.
-    fn stderr(&self, text: &dyn Display) {
+    pub(crate) fn stderr(&self, text: &dyn Display) {
+        let text = without_secrets(text.to_string());
         let _ = writeln!(anstream::stderr().lock(), "{text}");
     }
 }

@@ -160,26 +160,20 @@ fn a_hint_fits_what_went_wrong_on_the_way_to_a_certificate() {
     let empty = Server::start(BTreeMap::new(), |_| Fault::Nothing);
     for from in [forbidden.url(), page.url()] {
         let told = fetching(&from);
-        assert!(
-            told.contains("check the addresses of the mirrors"),
-            "{told}"
-        );
+        assert!(told.contains("check the mirror URLs"), "{told}");
         assert!(!told.contains("--committee"), "{told}");
     }
     let told = fetching(&uncertified.url());
     assert!(told.contains("the mirrors have no certificate"), "{told}");
     // As with a wrong path.
     let told = fetching(&empty.url());
-    assert!(
-        told.contains("hint: check the addresses of the mirrors"),
-        "{told}"
-    );
+    assert!(told.contains("hint: check the mirror URLs"), "{told}");
     assert!(!told.contains("--expect-blob-id"), "{told}");
-    assert!(told.contains("write walrus+ before"), "{told}");
+    assert!(told.contains("prefix an aggregator with walrus+"), "{told}");
     let told = fetching(&format!("{}/aggregator", empty.url()));
     assert!(told.contains("with --expect-blob-id"), "{told}");
     let told = fetching(&format!("walrus+{}", empty.url()));
-    assert!(told.contains("leave walrus+ out"), "{told}");
+    assert!(told.contains("remove walrus+"), "{told}");
     let mut by_id = blob_snapshot();
     by_id.args([
         "fetch",
@@ -194,17 +188,17 @@ fn a_hint_fits_what_went_wrong_on_the_way_to_a_certificate() {
     fs::create_dir(dir.path().join("9")).expect("created");
     for from in ["9/", &format!("{}/9", empty.url())] {
         let told = fetching(from);
-        assert!(told.contains("leave the last number out"), "{told}");
+        assert!(told.contains("remove the last number"), "{told}");
     }
     // The message has the remedy.
     let told = fetching("http://127.0.0.1:1");
     assert!(
-        told.contains("connection refused by 127.0.0.1:1: check host and port"),
+        told.contains("connection refused by 127.0.0.1:1: check the host and port"),
         "{told}"
     );
     assert!(!told.contains("hint"), "{told}");
     let told = fetching("127.0.0.1:8080");
-    assert!(told.contains("write http://127.0.0.1:8080"), "{told}");
+    assert!(told.contains("use http://127.0.0.1:8080"), "{told}");
     assert!(!told.contains("certificate"), "{told}");
 }
 
@@ -215,7 +209,7 @@ fn an_encrypted_server_that_is_asked_without_encryption_is_told_as_that() {
     let encrypted = Server::start(BTreeMap::new(), move |_| {
         Fault::Says("400 Bad Request", page)
     });
-    let expected = format!("write https://{}", encrypted.address);
+    let expected = format!("use https://{}", encrypted.address);
     let mut command = fetch(&[&encrypted], made, &dir.path().join("a.bin"));
     run(&mut command).refused(3, &[&expected]);
 }
@@ -232,7 +226,7 @@ fn a_half_copied_snapshot_is_told_as_that() {
     command.current_dir(dir.path());
     command.args(["fetch", "--from", &mirror.url(), "-o", "a.bin"]);
     command.args(["--committee", "committee.json"]);
-    let expected = ["half copied", "add the --committee of epoch 8"];
+    let expected = ["copy is incomplete", "add the --committee of epoch 8"];
     let told = run(&mut command).refused(3, &expected).stderr;
     assert!(!told.contains('&'), "{told}");
 }
@@ -247,7 +241,7 @@ fn a_committee_of_another_epoch_than_the_wanted_one_is_named() {
         command.current_dir(dir.path());
         command.args(["fetch", "--from", &good.url(), "-o", "a.bin"]);
         command.args(["--committee", "committee.json", option, "12"]);
-        let expected = "committee is of epoch 9, so give that of epoch 12";
+        let expected = "epoch 12 is required, but the newest one given is for epoch 9";
         let told = run(&mut command).refused(3, &[expected]).stderr;
         assert!(!told.contains("blob ID"), "{told}");
     }
@@ -297,7 +291,7 @@ fn a_proxy_may_speak_socks_or_want_a_password() {
     let told = through(cut, "http://127.0.0.1:2").refused(3, &["set in http_proxy https_proxy"]);
     assert!(!told.stderr.contains("me:12"), "{}", told.stderr);
     let down = "socks5://127.0.0.1:1".to_owned();
-    through(down, "http://127.0.0.1:2").refused(3, &["proxy in http_proxy https_proxy"]);
+    through(down, "http://127.0.0.1:2").refused(3, &["password in http_proxy https_proxy"]);
 
     // A publisher and a bucket behind the proxy.
     let snapshot = dir.path().join("snapshot_epoch_9.bin");
@@ -341,11 +335,14 @@ fn an_address_that_is_that_of_no_store_is_told_as_what_it_is() {
     });
     let signed = "/9/snapshot_epoch_9.bin?X-Amz-Date=1&X-Amz-Signature=s3cret";
     for (from, expected) in [
-        (signing.url() + signed, "a signature for one file"),
+        (signing.url() + signed, "signed for one file"),
         (empty.url() + "/any.bin", "/any.bin` is one file"),
         (file.display().to_string(), "` is one file"),
-        (empty.url() + "/blob_info_snapshots/", "a node's own files"),
-        (own.display().to_string(), "a node's own files"),
+        (
+            empty.url() + "/blob_info_snapshots/",
+            "a node's snapshot directory",
+        ),
+        (own.display().to_string(), "a node's snapshot directory"),
     ] {
         let mut command = blob_snapshot();
         command.args(["fetch", "--from", &from, "--n-shards", "100", "-o"]);
@@ -420,7 +417,7 @@ fn a_mirror_that_fails_is_named_once_for_snapshot_and_list() {
     let missing = dir.path().join("missing");
     let mut command = fetch(&[&busy], made, &dir.path().join("a.bin"));
     let told = run(command.arg("--from").arg(&missing)).exits(0).stderr;
-    let missing = format!("gave up {}", missing.display());
+    let missing = format!("gave up on {}", missing.display());
     for expected in [missing, format!("trying again: {}", busy.url())] {
         assert_eq!(told.matches(&expected).count(), 1, "{told}");
     }
@@ -442,7 +439,7 @@ fn a_committee_of_another_network_is_told_from_a_bad_mirror() {
     let mut command = blob_snapshot();
     command.current_dir(dir.path());
     command.args(["fetch", "--from", &good.url(), "-o", "a.bin"]);
-    let expected = format!("your committee is of the network {foreign}, and the snapshot of {own}");
+    let expected = format!("the committee is for {foreign}, but the snapshot is for {own}");
     let outcome = run(command.args(["--committee", "committee.json"])).refused(1, &[&expected]);
     assert!(
         !outcome.stderr.contains("sent wrong bytes"),
@@ -467,7 +464,7 @@ fn a_cause_is_printed_once_however_many_epochs_it_stands_in_the_way_of() {
         command.args(["--committee", &name]);
     }
     // The store has no files of the other two.
-    let told = run(&mut command).refused(3, &["epoch 9: ", "answers 403", "epochs 8, 7: "]);
+    let told = run(&mut command).refused(3, &["epoch 9: ", "HTTP status 403", "epochs 8, 7: "]);
     let told = told.stderr;
     assert_eq!(told.matches("does not have").count(), 1, "{told}");
 }

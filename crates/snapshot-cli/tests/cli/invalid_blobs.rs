@@ -118,7 +118,7 @@ fn a_quorum_certifies_a_list_and_neither_kind_passes_for_the_other() {
         );
     }
     command(dir, "certify l1.json --committee committee.json -o no.json")
-        .refused(1, &["3 of 10 shards", "missing are node 0 (4)"]);
+        .refused(1, &["3 of 10 shards", "missing signatures: node 0 (4)"]);
     let certify = "certify l0.json l1.json --committee committee.json -o list.json";
     let text = command(dir, certify).exits(0).text();
     assert!(
@@ -158,25 +158,25 @@ fn a_list_is_published_and_fetched_with_its_snapshot() {
     let publish = "publish c.bin --n-shards 10 --to store";
     let published = command(dir, publish).exits(0);
     let (text, warned) = (published.text(), published.stderr);
-    assert!(warned.contains("of another network"), "{warned}");
+    assert!(warned.contains("to another network"), "{warned}");
     assert!(
         text.contains("11/snapshot_epoch_11.invalid-blobs"),
         "{text}"
     );
     let text = command(dir, publish).exits(0).text();
-    assert!(text.contains("all of it is there"), "{text}");
+    assert!(text.contains("already up to date"), "{text}");
     // Another list is not replaced, nor one of another epoch sent.
     let other = InvalidBlobs::new(Epoch(11), Vec::new()).expect("a list");
     fs::write(dir.join("empty"), other.encode()).expect("written");
     command(dir, &format!("{publish} --invalid-blobs empty"))
-        .refused(1, &["another list of invalid blobs", "--force"]);
+        .refused(1, &["different list of invalid blobs", "--force"]);
     command(dir, &format!("{publish} --invalid-blobs other")).refused(1, &["epoch is 12"]);
 
     let fetch = "fetch --from store -o new.bin --n-shards 10 --expect-blob-id \
                  T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U";
     let fetched = command(dir, fetch).exits(0);
     assert!(
-        fetched.stderr.contains("nothing proves the list"),
+        fetched.stderr.contains("invalid blobs is unverified"),
         "{}",
         fetched.stderr
     );

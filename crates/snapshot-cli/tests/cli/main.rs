@@ -24,9 +24,15 @@ mod look;
 mod outlets;
 #[cfg(feature = "transport")]
 mod publish;
+#[cfg(feature = "transport")]
+mod remote_stores;
 mod replace;
 mod report;
 mod same_node;
+#[cfg(feature = "transport")]
+mod retention;
+#[cfg(feature = "transport")]
+mod scripted;
 #[cfg(feature = "transport")]
 #[allow(dead_code, reason = "the tests of the library use all of it")]
 #[path = "../../../snapshot-transport/tests/it/server.rs"]

@@ -113,7 +113,7 @@ fn no_store_is_made_inside_of_another_one() {
     let dir = temp_dir();
     publish("counted.bin", dir.path(), &[]).exits(0);
     let inside = dir.path().join("11");
-    publish("counted.bin", &inside, &[]).refused(3, &["leave the last number out"]);
+    publish("counted.bin", &inside, &[]).refused(3, &["remove the epoch from the path"]);
     assert_eq!(names(&inside).len(), 2);
 }
 
@@ -157,7 +157,7 @@ fn a_certificate_is_added_to_what_is_there_if_it_is_of_this_file() {
     command(&format!("publish other.bin {certified}")).refused(1, &["not the certified file"]);
     // One signer is no quorum.
     command("publish c.bin --to store --certificate a0.json --committee committee.json")
-        .refused(1, &["nothing is proven"]);
+        .refused(1, &["verification failed"]);
     let sent = command(&format!(
         "publish c.bin {certified} --committee committee.json --json"
     ));
@@ -172,7 +172,7 @@ fn a_certificate_is_added_to_what_is_there_if_it_is_of_this_file() {
     // Published without it, the snapshot keeps its certificate.
     let again = command("publish c.bin --to store --n-shards 10").exits(0);
     assert!(
-        again.text().contains("all of it is there"),
+        again.text().contains("already up to date"),
         "{}",
         again.text()
     );
@@ -184,8 +184,7 @@ fn each_location_is_published_to_whatever_becomes_of_the_others() {
     let missing = dir.path().join("missing");
     let missing = missing.to_str().expect("UTF-8");
     let args = ["--to", missing, "--to", "http://127.0.0.1:9"];
-    let outcome =
-        publish("counted.bin", dir.path(), &args).refused(3, &[missing, "can only be read"]);
+    let outcome = publish("counted.bin", dir.path(), &args).refused(3, &[missing, "is read-only"]);
     assert!(
         outcome.text().contains("sent 11/snapshot_epoch_11.bin"),
         "{}",

@@ -96,7 +96,14 @@ fn a_quorum_certifies_a_file_and_less_does_not() {
         dir,
         "certify a1.json a2.json a3.json --committee committee.json -o no.json",
     )
-    .refused(1, &["6 of 10 shards", "takes 7", "missing are node 0 (4)"]);
+    .refused(
+        1,
+        &[
+            "6 of 10 shards",
+            "7 required",
+            "missing signatures: node 0 (4)",
+        ],
+    );
     assert!(!dir.join("no.json").exists());
     let json = command(
         dir,
@@ -318,20 +325,20 @@ fn a_committee_counts_each_key_once_and_no_stranger() {
             "verify c.bin --certificate ok.json --committee changed.json",
         )
     };
-    changed(&|it| it["members"][1]["public_key"] = it["members"][0]["public_key"].clone())
-        .refused(3, &["changed.json", "have the same key"]);
-    changed(&|it| it["members"][1]["weight"] = 4.into()).refused(3, &["make 11", "is 10"]);
+    // Members with one key count together.
+    changed(&|it| it["members"][1]["public_key"] = it["members"][0]["public_key"].clone()).exits(0);
+    changed(&|it| it["members"][1]["weight"] = 4.into()).refused(3, &["add up to 11", "is 10"]);
     changed(&|it| it["members"][1]["weight"] = 0.into()).refused(3, &["weight"]);
     changed(&|it| it["epoch"] = 12.into()).refused(1, &["ok.json", "`epoch` is 11, expected 12"]);
     changed(&|it| it["network"] = "mainnet".into()).refused(1, &["`network`"]);
     changed(&|it| it["more"] = 1.into()).refused(3, &["unknown field"]);
     // Node 2 is a stranger to this committee.
     let line = "certify a0.json a2.json --committee strangers.json";
-    command(dir, line).refused(1, &["4 of 10", "1 of the keys that signed"]);
+    command(dir, line).refused(1, &["4 of 10", "1 of the signing keys"]);
     let line = "certify a0.json a1.json a2.json --committee strangers.json -o new.json";
     let outcome = command(dir, line).exits(0);
     assert!(
-        outcome.stderr.contains("1 of the keys that signed"),
+        outcome.stderr.contains("1 of the signing keys"),
         "{}",
         outcome.stderr
     );
@@ -351,8 +358,10 @@ fn a_committee_as_walrus_prints_it_lacks_network_and_epoch() {
     let nodes: Vec<_> = members.iter().enumerate().map(node).collect();
     let info = json!({"nShards": nodes.len(), "currentStorageNodes": nodes});
     write(dir, "info.json", &info);
-    command(dir, "certify a0.json --committee info.json")
-        .refused(3, &["info.json", "network and epoch", "docs/trust.md"]);
+    command(dir, "certify a0.json --committee info.json").refused(
+        3,
+        &["info.json", "network and epoch", "docs/certificates.md"],
+    );
 }
 
 #[test]
@@ -360,7 +369,7 @@ fn a_wrong_signature_is_named_with_its_file() {
     let dir = prepared();
     let dir = dir.path();
     let line = "certify a0.json forged.json a2.json a3.json --committee committee.json";
-    command(dir, line).refused(1, &["forged.json", "wrong signature of node 1 (3)"]);
+    command(dir, line).refused(1, &["forged.json", "invalid signature from node 1 (3)"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http_body_util::{BodyExt as _, Limited};
 use prost::encoding::{self, DecodeContext, WireType};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, TE};
-use reqwest::{Body, Client, redirect};
+use reqwest::{Body, Client};
 use snapshot_file::with_causes;
 use url::{Position, Url};
 
@@ -27,11 +27,7 @@ pub(super) struct FullNode<'a> {
 impl<'a> FullNode<'a> {
     /// `timeout` limits each call.
     pub(super) fn new(url: &'a Url, headers: HeaderMap, timeout: Duration) -> Result<Self, String> {
-        // A redirect would carry a provider's token to another host.
-        let mut options = Client::builder()
-            .http2_prior_knowledge()
-            .redirect(redirect::Policy::none())
-            .timeout(timeout);
+        let mut options = net::options().http2_prior_knowledge().timeout(timeout);
         if url.scheme() == "http" {
             // Proxies do not forward unencrypted HTTP/2.
             options = options.no_proxy();

@@ -116,7 +116,8 @@ impl Chain {
         })
     }
 
-    /// Adds a header, written as `NAME: VALUE`. Only the first endpoint gets it, because a token belongs to one provider.
+    /// Adds a header, written as `NAME: VALUE`. Only the first endpoint gets it, because a token belongs to one provider, and
+    /// a network's public full node never does.
     ///
     /// # Errors
     ///
@@ -125,7 +126,13 @@ impl Chain {
         let (name, value) = line.split_once(':').ok_or(ChainError::Header)?;
         let name = HeaderName::try_from(name.trim()).map_err(|_| ChainError::Header)?;
         let value = HeaderValue::try_from(value.trim()).map_err(|_| ChainError::Header)?;
-        self.headers.append(name, value);
+        let first = self.endpoints.first();
+        if PUBLIC_NETWORKS
+            .iter()
+            .all(|it| Url::parse(it.full_node).ok().as_ref() != first)
+        {
+            self.headers.append(name, value);
+        }
         Ok(())
     }
 
@@ -202,7 +209,7 @@ impl Chain {
             && field(&info, &[1])? != public.chain_id.as_bytes()
         {
             return Err(format!(
-                "the node belongs to another chain than {}",
+                "the node belongs to another chain, not to {}",
                 self.network
             ));
         }

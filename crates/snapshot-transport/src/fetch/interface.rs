@@ -24,13 +24,13 @@ pub struct FetchOptions {
     /// The blob IDs that the chain has certified, each with its epoch, oldest first. If there are any, they replace the
     /// blob ID of [`Proof::BlobId`], and are tried newest first.
     pub certified: Vec<(Epoch, BlobId)>,
-    /// The only epoch that will do.
+    /// The only epoch that is accepted.
     pub epoch: Option<Epoch>,
-    /// The oldest epoch that will do.
+    /// The oldest epoch that is accepted.
     pub min_epoch: Option<Epoch>,
     /// The newest epoch that is accepted, if a certificate or the chain is the proof.
     pub max_epoch: Option<Epoch>,
-    /// Take an older epoch if the newest one will not do.
+    /// Take an older epoch if the newest one is unusable.
     pub fallback: bool,
     /// The index of the first event that the node can still get: a snapshot has to lead up to it.
     pub first_available_event: Option<u64>,
@@ -50,7 +50,7 @@ pub struct FetchOptions {
 pub enum Proof {
     /// Its blob ID for a number of shards, which the caller has from a source of trust.
     BlobId { blob_id: BlobId, shards: ShardCount },
-    /// A certificate that lies beside it. Only snapshots of these committees' epochs will do.
+    /// A certificate that lies beside it. Only snapshots of these committees' epochs are accepted.
     Certificate {
         committees: Vec<Committee>,
         threshold: Threshold,
@@ -96,7 +96,7 @@ impl FetchOptions {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub enum Event<'a> {
-    /// The snapshot of an epoch will not do.
+    /// The snapshot of an epoch is unusable.
     Refused { epoch: Epoch, reason: &'a Refusal },
     /// A source does not answer, and is asked again.
     Delayed(&'a SourceFailure),
@@ -160,30 +160,32 @@ pub struct FetchedInvalidBlobs {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum FetchError {
-    #[error("no source is named to fetch from")]
+    #[error("no mirror was given")]
     NoSource,
-    #[error("no source says that it holds a snapshot that would do{}", Listed(.sources))]
+    #[error("no mirror has a matching snapshot{}", Listed(.sources))]
     Nothing { sources: Vec<SourceFailure> },
-    #[error("no unexpired certified snapshot of an accepted epoch is available")]
+    #[error("the chain has no unexpired certified snapshot of an accepted epoch")]
     NotCertified,
     /// No committee is of an epoch that would do.
-    #[error("the newest committee is of epoch {given}, so give that of epoch {wanted}")]
+    #[error(
+        "the committee of epoch {wanted} is required, but the newest one given is for epoch {given}"
+    )]
     OtherCommittee { given: Epoch, wanted: Epoch },
-    #[error("no snapshot will do{}", Refusals(.0))]
+    #[error("no usable snapshot{}", Refusals(.0))]
     Refused(Vec<(Epoch, Refusal)>),
-    #[error("the snapshot will not do: {0}")]
+    #[error("the snapshot is unusable: {0}")]
     Unfit(Refusal),
-    #[error("no source delivered blob {blob_id}{}", Listed(.sources))]
+    #[error("no mirror delivered blob {blob_id}{}", Listed(.sources))]
     Sources {
         blob_id: BlobId,
         sources: Vec<SourceFailure>,
     },
-    #[error("blob {blob_id} is no sound snapshot, although it is the one that was asked for")]
+    #[error("blob {blob_id} was downloaded correctly, but is not a valid snapshot")]
     Unsound {
         blob_id: BlobId,
         source: Box<ReadError>,
     },
-    #[error("{verified} of {size} bytes arrived in {} s: run again, which goes on from there", .after.as_secs())]
+    #[error("timed out after {} s with {verified} of {size} bytes downloaded: run the command again to resume", .after.as_secs())]
     Timeout {
         after: Duration,
         /// Bytes that arrived and are right.
@@ -193,29 +195,28 @@ pub enum FetchError {
     },
     /// Sources have different lists of invalid blobs, of which at most one is right.
     #[error(
-        "the sources have different lists of invalid blobs of epoch {epoch}: get the digest of the right one from \
-         operators you trust"
+        "the mirrors have different lists of invalid blobs for epoch {epoch}: get the correct digest from operators you trust"
     )]
     InvalidBlobs { epoch: Epoch },
     #[error(transparent)]
     Publish(#[from] PublishError),
     /// The caller cancelled the fetch, or an operation of this machine failed.
-    #[error("cannot go on")]
+    #[error("cannot continue the download")]
     Io(#[from] io::Error),
 }
 
-/// Why a snapshot will not do.
+/// Why a snapshot is unusable.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum Refusal {
-    #[error("no committee of this epoch was given")]
+    #[error("no committee was given for this epoch")]
     NoCommittee,
-    #[error("no certificate holds{}", Listed(.0))]
+    #[error("no valid certificate{}", Listed(.0))]
     Certificate(Vec<SourceFailure>),
     /// The events between the snapshot and those that the node can get are gone.
     #[error(
-        "a node resumes from it with event {next}, and the first event that is still available is {first}"
+        "it is too old: a node would resume at event {next}, but the first event that is still available is {first}"
     )]
     EventsGone { first: u64, next: u64 },
     /// Sources have contradicting certificates that hold, or its header is not as its certificate says. The message says how.

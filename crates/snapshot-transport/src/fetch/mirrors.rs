@@ -10,7 +10,9 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::interface::{Event, FetchOptions, SourceFailure};
+use crate::location::Location;
 use crate::remote::{Remote, SourceError};
+use crate::secrets::Secrets;
 
 /// The pause after the first failure; each further one doubles it.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -21,10 +23,10 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// The longest pause that a source can ask for.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// How often a missing file is asked for again. Walrus can need a moment after a blob was certified.
+/// How often a missing file is requested again: it may be being published.
 const ABSENT_RETRIES: u32 = 2;
 
-/// How often an unreachable source is asked again: its server may just be starting.
+/// How often an unreachable or silent source is asked again: its server may be starting.
 const UNREACHABLE_RETRIES: u32 = 1;
 
 /// How long a source may take for any answer but rows. A silent connection fails earlier, and is tried again.
@@ -184,7 +186,7 @@ impl<'a> Mirrors<'a> {
             if deadline.is_none() && answer.as_ref().is_ok_and(&enough) {
                 deadline = Some(Instant::now() + GRACE);
             }
-            if let Err(error @ SourceError::Unreachable(_)) = answer {
+            if let Err(error @ (SourceError::Unreachable(_) | SourceError::Silent(_))) = answer {
                 // Every other request to this source would fail in the same way.
                 self.lose(index, error);
             } else {
@@ -202,7 +204,15 @@ impl<'a> Mirrors<'a> {
     }
 
     /// Makes the failure of a source, which has its name.
-    pub(super) fn named(&self, index: usize, reason: SourceError) -> SourceFailure {
+    pub(super) fn named(&self, index: usize, mut reason: SourceError) -> SourceFailure {
+        if let Location::Http(url) | Location::Walrus(url) | Location::Bucket(url) =
+            &self.options.sources[index]
+            && let SourceError::WebPage { words: text, .. }
+            | SourceError::Answer { got: text, .. }
+            | SourceError::Wrong(text) = &mut reason
+        {
+            *text = Secrets::of(url).hide(text);
+        }
         SourceFailure {
             source_name: self.name(index).to_owned(),
             reason,
@@ -228,10 +238,18 @@ impl Backoff {
     /// The pause after `error`, or none if the source is to be given up.
     fn next(&mut self, error: &SourceError) -> Option<Duration> {
         let retries = match error {
+            // An aggregator can answer 404 for some seconds after a blob was certified. Byte 0 alone is the probe for an aggregator.
+            SourceError::Absent(asked)
+                if asked.name.starts_with("v1/blobs/") && asked.bytes != Some(0..1) =>
+            {
+                self.retries
+            }
             SourceError::Absent(_) => self.retries.min(ABSENT_RETRIES),
             // A source that has answered before may just be starting again.
             SourceError::Unreachable(_) if self.has_answered => self.retries,
-            SourceError::Unreachable(_) => self.retries.min(UNREACHABLE_RETRIES),
+            SourceError::Unreachable(_) | SourceError::Silent(_) => {
+                self.retries.min(UNREACHABLE_RETRIES)
+            }
             error if error.is_transient() => self.retries,
             _ => 0,
         };

@@ -33,7 +33,7 @@ impl Part {
             let file = unfinished.file().try_clone()?;
             Ok((file.metadata()?.len(), file))
         };
-        let (leftover, file) = open().map_err(failed("open the unfinished file of", path))?;
+        let (leftover, file) = open().map_err(failed("open the partial download of", path))?;
         Ok(Self {
             file,
             path: unfinished.path().to_path_buf(),
@@ -69,7 +69,7 @@ impl Part {
             }
             Ok(self.file.metadata()?.blocks() * 512)
         };
-        let allocated = cut().map_err(failed("make room for", &self.path))?;
+        let allocated = cut().map_err(failed("resize", &self.path))?;
         space::require(&self.path, size.saturating_sub(allocated))?;
         Ok(())
     }
@@ -192,7 +192,7 @@ impl Read for PrefixReader {
         if available == 0 {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
-                "the snapshot was not fetched to its end",
+                "the download ended before the snapshot was complete",
             ));
         }
         let length = buffer.len().min(available as usize);

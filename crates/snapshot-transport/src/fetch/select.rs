@@ -252,7 +252,7 @@ impl Candidate {
         let is_wanted = certified.or(options.epoch).is_none_or(|epoch| epoch == got)
             && options.min_epoch.is_none_or(|least| least <= got);
         if !is_wanted {
-            let reason = format!("its header is of epoch {got}");
+            let reason = format!("its header has epoch {got}");
             return refuse(Refusal::Contradiction(reason));
         }
         let got = header.framing();
@@ -260,7 +260,7 @@ impl Candidate {
             .certified
             .is_some_and(|(_, framing)| framing.is_some_and(|framing| framing != got))
         {
-            let reason = format!("its framing is {got}");
+            let reason = format!("its framing is {got}, unlike in its certificate");
             return refuse(Refusal::Contradiction(reason));
         }
         // A node replays the event that began the epoch.

@@ -1,4 +1,4 @@
-//! The bytes of an answer: decompressed if nobody asked for compression, cut to the range that was asked for, and refused if
+//! The bytes of an answer: decompressed if the server compressed them, cut to the range that was asked for, and refused if
 //! they are a web page in place of a file.
 
 use std::error::Error;
@@ -55,14 +55,17 @@ pub(crate) struct Body {
 }
 
 impl Body {
-    /// Fails if the answer is a web page, such as the login page of a network.
-    pub(super) async fn refuse_page(mut self) -> Result<Self, SourceError> {
+    /// Fails if the answer is a web page, such as the login page of a network. `hide` removes secrets from its text.
+    pub(super) async fn refuse_page(
+        mut self,
+        hide: impl Fn(String) -> String,
+    ) -> Result<Self, SourceError> {
         if self.part.range.start > 0 {
             return Ok(self);
         }
         let first = self.stream.next().await;
         if let Some(Ok(beginning)) = &first
-            && let Some(words) = words(beginning)
+            && let Some(words) = words(beginning).map(hide)
         {
             let asked = self.asked;
             return Err(SourceError::WebPage { asked, words });
@@ -91,7 +94,7 @@ impl Body {
                 range.start += bytes.len() as u64;
                 Ok(Some(bytes))
             }
-            Some(Err(source)) => Err(SourceError::Network { asked, source }),
+            Some(Err(source)) => Err(SourceError::network(&asked, source)),
             None if range.end == u64::MAX => Ok(None),
             None => {
                 let begin = asked.bytes.as_ref().map_or(0, |bytes| bytes.start);
@@ -117,7 +120,7 @@ impl Body {
             return SourceError::Partial { name, length, size };
         }
         let length = length.map_or_else(|| "unknown".to_owned(), |length| length.to_string());
-        self.unexpected(format!("a part of another file, whose length is {length}"))
+        self.unexpected(format!("a part of a different file (length {length})"))
     }
 }
 
@@ -141,7 +144,7 @@ impl Encoding {
             _ if !answer.status().is_success() => Ok(None),
             name => Err(SourceError::Answer {
                 asked: asked.clone(),
-                got: format!("{name} of it, which nobody asked for"),
+                got: format!("the unsupported content encoding {name}"),
             }),
         }
     }
@@ -248,7 +251,13 @@ pub(crate) fn refuse_text(name: &str, file: &[u8]) -> Result<(), SourceError> {
     Err(SourceError::WebPage { asked, words })
 }
 
+/// The start of `text` on one line. It never ends inside a word, which could be a part of a secret.
 fn quoted(text: &str) -> String {
-    let words: Vec<&str> = text.split_whitespace().collect();
-    words.join(" ").chars().take(QUOTED).collect()
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let start: String = text.chars().take(QUOTED).collect();
+    if start == text {
+        return text;
+    }
+    let words = start.trim_end_matches(|c| !" \"'?&".contains(c));
+    format!("{words}...")
 }

@@ -45,10 +45,10 @@ impl fmt::Display for Asked {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum SourceError {
-    #[error("it cannot be opened")]
+    #[error("cannot open it")]
     Open(#[source] Box<dyn Error + Send + Sync>),
     /// The source refuses to send a file, perhaps because that file is missing. The message is the source's own.
-    #[error("it cannot be opened: {0}")]
+    #[error("access denied: {0}")]
     Denied(String),
     /// There is no connection to it, or its provider refuses, and trying again soon would not help. The message says what to do.
     #[error("{0}")]
@@ -58,7 +58,7 @@ pub enum SourceError {
     /// It has no catalog either, so its address may be that of something else.
     #[error("it has neither a catalog.json nor {0}")]
     NoStore(Asked),
-    #[error("it answers {status} for {asked}")]
+    #[error("HTTP status {status} for {asked}")]
     Status {
         asked: Asked,
         status: u16,
@@ -66,13 +66,13 @@ pub enum SourceError {
         retry_after: Option<Duration>,
     },
     /// A web page comes in place of a file, such as the login page of a network.
-    #[error("it answers {asked} with a web page: {words:?}")]
+    #[error("it answered the request for {asked} with a web page: {words:?}")]
     WebPage {
         asked: Asked,
         /// What the page begins with, for people to read.
         words: String,
     },
-    #[error("it answers {asked} with {got}")]
+    #[error("it answered the request for {asked} with {got}")]
     Answer { asked: Asked, got: String },
     /// Its file is shorter than the blob, perhaps because it is still being copied.
     #[error("it has only {length} of the {size} bytes of {name}")]
@@ -82,13 +82,16 @@ pub enum SourceError {
         size: u64,
     },
     /// It answers with all of a file, whatever part is asked for.
-    #[error("it answers {0} with the whole file, as it serves no ranges")]
+    #[error("it does not support range requests ({0})")]
     NoRanges(Asked),
     #[error("cannot get {asked}")]
     Network {
         asked: Asked,
         source: Box<dyn Error + Send + Sync>,
     },
+    /// It does not accept the connection, or stops sending.
+    #[error("timed out waiting for {0}")]
+    Silent(Asked),
     #[error("{asked} ends after {received} bytes")]
     Cut { asked: Asked, received: u64 },
     #[error("it is too slow")]
@@ -100,7 +103,7 @@ pub enum SourceError {
     #[error(transparent)]
     Judge(#[from] JudgeError),
     /// The source sent another blob, or the expected ID was computed for another number of shards.
-    #[error("it sent another blob: {got}, for {shards} shards")]
+    #[error("it sent a different blob ({got} for {shards} shards)")]
     OtherBlob { got: BlobId, shards: ShardCount },
     /// What it sent is damaged, or that of something else. The message says how.
     #[error("{0}")]
@@ -121,20 +124,29 @@ impl SourceError {
     #[must_use]
     pub const fn is_transient(&self) -> bool {
         match self {
-            Self::Network { .. } | Self::Cut { .. } => true,
+            Self::Network { .. } | Self::Silent(_) | Self::Cut { .. } => true,
             Self::Status { status, .. } => matches!(status, 408 | 425 | 429 | 500..=599),
             _ => false,
         }
+    }
+
+    /// The error of a connection that failed with `source`.
+    pub(crate) fn network(asked: &Asked, source: Box<dyn Error + Send + Sync>) -> Self {
+        let asked = asked.clone();
+        if source
+            .downcast_ref()
+            .is_some_and(reqwest::Error::is_timeout)
+        {
+            return Self::Silent(asked);
+        }
+        Self::Network { asked, source }
     }
 
     /// Turns an I/O error of reading the file `asked` into an error of its source.
     pub(crate) fn io(asked: &Asked) -> impl Fn(io::Error) -> Self {
         move |error| match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Self::Absent(asked.clone()),
-            _ => Self::Network {
-                asked: asked.clone(),
-                source: error.into(),
-            },
+            _ => Self::network(asked, error.into()),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use reqwest::header::{ACCEPT_ENCODING, CONTENT_RANGE, RANGE};
+use reqwest::header::{ACCEPT_ENCODING, CONTENT_RANGE, LOCATION, RANGE};
 use reqwest::{Client, Response, StatusCode};
 use url::{Position, Url};
 
@@ -13,11 +13,10 @@ use super::error::{Asked, SourceError};
 use crate::location::Location;
 use crate::net::{self, Obstacle, retry_after};
 
-/// How long a server may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an aggregator may send nothing: it reads from storage nodes first.
+const AGGREGATOR_SILENCE: Duration = Duration::from_secs(28);
 
-/// How long a server may send nothing.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_REDIRECTS: usize = 10;
 
 /// The client for the files under one address.
 pub(crate) struct Http {
@@ -30,10 +29,10 @@ pub(crate) struct Http {
 impl Http {
     /// Makes a client for the files under `base`, the address in `location`.
     pub(super) fn new(location: &Location, base: &Url) -> Result<Self, SourceError> {
-        let client = Client::builder()
-            .user_agent(concat!("blob-snapshot/", env!("CARGO_PKG_VERSION")))
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT);
+        let client = net::options().read_timeout(match location {
+            Location::Walrus(_) => AGGREGATOR_SILENCE,
+            _ => net::SILENCE,
+        });
         Ok(Self {
             client: net::client(client).map_err(|error| SourceError::Open(error.into()))?,
             base: base.clone(),
@@ -57,7 +56,7 @@ impl Http {
             && page.windows(5).any(|word| word == b"HTTPS")
         {
             let address = self.plain.replacen("http://", "https://", 1);
-            let message = format!("it speaks TLS alone: write {address}");
+            let message = format!("the server only accepts TLS: use {address}");
             return Err(SourceError::Unreachable(message));
         }
         if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
@@ -92,22 +91,52 @@ impl Http {
         let mut url = url.map_err(|error| SourceError::Open(error.into()))?;
         // The query can be a secret that gives access to all files under the address.
         url.set_query(self.base.query());
-        let mut request = self.client.get(url).header(ACCEPT_ENCODING, "identity");
-        if let Some(Range { start, end }) = wanted {
-            // Aggregators refuse a range without an end.
-            request = request.header(RANGE, format!("bytes={start}-{}", end.saturating_sub(1)));
-        }
-        request.send().await.map_err(|error| {
-            let host = &self.base[Position::BeforeHost..Position::AfterPort];
-            match Obstacle::find(&error, host, &self.plain) {
-                Some(Obstacle(message)) => SourceError::Unreachable(message),
-                None => SourceError::Network {
-                    asked: asked.clone(),
-                    // The address may have a password.
-                    source: error.without_url().into(),
-                },
+        for _ in 0..MAX_REDIRECTS {
+            let mut request = self
+                .client
+                .get(url.clone())
+                .header(ACCEPT_ENCODING, "identity");
+            if let Some(Range { start, end }) = wanted {
+                // Aggregators refuse a range without an end.
+                request = request.header(RANGE, format!("bytes={start}-{}", end.saturating_sub(1)));
             }
+            let response = request.send().await.map_err(|error| {
+                let host = &url[Position::BeforeHost..Position::AfterPort];
+                match Obstacle::find(&error, host, &self.plain) {
+                    Some(Obstacle(message)) => SourceError::Unreachable(message),
+                    None => SourceError::network(asked, error.without_url().into()),
+                }
+            })?;
+            match self.redirect(&url, &response) {
+                Some(next) => url = next,
+                None => return Ok(response),
+            }
+        }
+        let got = format!("more than {MAX_REDIRECTS} redirects");
+        Err(SourceError::Answer {
+            asked: asked.clone(),
+            got,
         })
+    }
+
+    /// The target of a redirect. Only the mirror's own server gets the password and the query of the mirror's URL.
+    fn redirect(&self, from: &Url, response: &Response) -> Option<Url> {
+        let location = response
+            .headers()
+            .get(LOCATION)
+            .filter(|_| response.status().is_redirection())?;
+        let (base, mut next) = (&self.base, from.join(location.to_str().ok()?).ok()?);
+        let is_upgrade =
+            (base.scheme(), next.scheme()) == ("http", "https") && next.host() == base.host();
+        if is_upgrade || next.origin() == base.origin() {
+            next.set_username(base.username()).ok()?;
+            next.set_password(base.password()).ok()?;
+        } else if let Some((ours, query)) = base.query().zip(next.query()) {
+            // Servers often append the query of the request to the new location.
+            let query = query.replace(ours, "");
+            next.set_query(Some(query.trim_matches('&')).filter(|it| !it.is_empty()));
+        }
+        ["http", "https"].contains(&next.scheme()).then_some(next)
     }
 }
 

@@ -16,7 +16,7 @@ use self::answer::Part;
 pub(crate) use self::answer::{Body, refuse_text, words};
 pub use self::error::{Asked, SourceError};
 use self::http::Http;
-use crate::bucket::{Bucket, explain, is_absent, is_transient};
+use crate::bucket::{Bucket, is_absent, is_transient};
 use crate::location::{Location, explain_missing_directory};
 use crate::net;
 
@@ -27,7 +27,7 @@ pub(crate) enum Remote {
     Directory(PathBuf),
     Http(Http),
     Walrus(Http),
-    Bucket(Bucket),
+    Bucket(Box<Bucket>),
 }
 
 impl Remote {
@@ -45,7 +45,11 @@ impl Remote {
             Location::Walrus(url) => Self::Walrus(Http::new(location, url)?),
             Location::Bucket(url) => {
                 let bucket = Bucket::open(url, 0);
-                Self::Bucket(bucket.map_err(|error| SourceError::Open(explain(&error).into()))?)
+                Self::Bucket(
+                    bucket
+                        .map_err(|error| SourceError::Open(error.into()))?
+                        .into(),
+                )
             }
         })
     }
@@ -106,7 +110,10 @@ impl Remote {
             }
             Self::Bucket(bucket) => {
                 let options = GetOptions::new().with_range(asked.bytes.clone());
-                let got = bucket.store.get_opts(&bucket.path(name), options).await;
+                let path = bucket.path(name);
+                let got = bucket
+                    .call(async |store| store.get_opts(&path, options.clone()).await)
+                    .await;
                 let got = got.map_err(|error| of_bucket(bucket, &asked, &error))?;
                 let part = Part::of(got.range.clone(), Some(got.meta.size));
                 let stream = got.into_stream().map(|piece| piece.map_err(Into::into));
@@ -120,8 +127,9 @@ impl Remote {
         };
         match self {
             Self::Directory(_) => Ok(body),
-            // A network's login page can come in place of a file, or that of a web console from the endpoint of a bucket.
-            _ => body.refuse_page().await,
+            // The endpoint of a bucket may be that of a web console.
+            Self::Bucket(bucket) => body.refuse_page(|words| bucket.hide(&words)).await,
+            _ => body.refuse_page(|words| words).await,
         }
     }
 }

@@ -1,16 +1,15 @@
 //! A bucket as a store: S3 and whatever speaks its protocol, Google Cloud Storage, Azure.
 
 use std::cell::Cell;
-use std::future::Future;
 use std::ops::Range;
 use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use object_store::{
-    Attribute, Attributes, Error, GetOptions, MultipartUpload, ObjectStoreExt as _, PutMode,
-    PutMultipartOptions, PutOptions, UpdateVersion,
+    Attribute, Attributes, Error, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt as _,
+    PutMode, PutMultipartOptions, UpdateVersion,
 };
 use snapshot_file::Progress;
 use snapshot_format::Epoch;
@@ -19,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use url::Url;
 
 use super::{Snapshot, Store, StoreError, parse_catalog};
-use crate::bucket::{Bucket, explain, is_absent, unusable};
+use crate::bucket::{Bucket, is_absent, is_full, is_unsupported, local};
 use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
 use crate::location::without_secrets;
 use crate::net::{self, runtime};
@@ -41,6 +40,9 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a change of the catalog is tried while others change it, too.
 const UPDATE_ATTEMPTS: u32 = 50;
+
+/// How often a conditional write of an unchanged catalog may be rejected.
+const MAX_REJECTIONS: u32 = 4;
 
 /// The attribute with the blob ID of a snapshot. Azure permits no hyphen in its name.
 const BLOB_ID: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("blobid"));
@@ -76,7 +78,7 @@ impl<'a> BucketStore<'a> {
         };
         let runtime = runtime().map_err(failed)?;
         let bucket = Bucket::open(address, RETRIES);
-        let bucket = bucket.map_err(|error| failed(io::Error::other(explain(&error))))?;
+        let bucket = bucket.map_err(|error| failed(io::Error::other(error)))?;
         Ok(Self {
             address: name,
             bucket,
@@ -87,25 +89,37 @@ impl<'a> BucketStore<'a> {
         })
     }
 
-    /// Waits for an answer about the file `name`, unless the job is cancelled.
+    /// Reports the first retry.
+    fn note(&self, reason: &str) {
+        if !self.is_delayed.replace(true) {
+            (self.on_delay)(reason);
+        }
+    }
+
+    /// Runs a request about the file `name`, unless the job is cancelled.
     fn run<T>(
         &self,
         action: &'static str,
         name: &str,
-        answer: impl Future<Output = object_store::Result<T>>,
+        request: impl AsyncFnMut(&dyn ObjectStore) -> object_store::Result<T>,
     ) -> Result<T, StoreError> {
         let check = || {
-            if let Some(reason) = self.bucket.failures.try_iter().last()
-                && !self.is_delayed.replace(true)
-            {
-                (self.on_delay)(&reason);
-            }
+            self.bucket.delay().inspect(|reason| self.note(reason));
             self.progress.check()
         };
-        let answer = net::wait(answer, check);
-        let answer = self.runtime.block_on(answer);
+        let explain = |error| {
+            let kind = if is_full(&error) {
+                io::ErrorKind::StorageFull
+            } else {
+                io::ErrorKind::Other
+            };
+            io::Error::new(kind, self.bucket.explain(&error))
+        };
+        let answer = self
+            .runtime
+            .block_on(net::wait(self.bucket.call(request), check));
         answer
-            .and_then(|it| it.map_err(|error| io::Error::other(self.bucket.explain(&error))))
+            .and_then(|it| it.map_err(explain))
             .map_err(|source| StoreError::Io {
                 action,
                 name: format!("{}/{name}", self.address),
@@ -118,13 +132,11 @@ impl<'a> BucketStore<'a> {
         &self,
         action: &'static str,
         name: &str,
-        answer: impl Future<Output = object_store::Result<T>>,
+        mut request: impl AsyncFnMut(&dyn ObjectStore) -> object_store::Result<T>,
     ) -> Result<Option<T>, StoreError> {
-        self.run(action, name, async {
-            match answer.await {
-                Err(error) if is_absent(&error) => Ok(None),
-                answer => answer.map(Some),
-            }
+        self.run(action, name, async |store| match request(store).await {
+            Err(error) if is_absent(&error) => Ok(None),
+            answer => answer.map(Some),
         })
     }
 
@@ -135,8 +147,8 @@ impl<'a> BucketStore<'a> {
         limit: usize,
     ) -> Result<Option<(Vec<u8>, UpdateVersion)>, StoreError> {
         let path = self.bucket.path(name);
-        self.find("read", name, async {
-            let file = self.bucket.store.get(&path).await?;
+        self.find("read", name, async |store| {
+            let file = store.get(&path).await?;
             let version = UpdateVersion {
                 e_tag: file.meta.e_tag.clone(),
                 version: file.meta.version.clone(),
@@ -160,26 +172,20 @@ impl<'a> BucketStore<'a> {
         catalog: &Catalog,
         before: Option<UpdateVersion>,
     ) -> Result<bool, StoreError> {
-        let path = self.bucket.path(CATALOG);
-        let json = Bytes::from(catalog.to_json());
-        let put = |mode: PutMode| {
-            let options = PutOptions::from(mode);
-            let store = &self.bucket.store;
-            store.put_opts(&path, json.clone().into(), options)
-        };
+        let (path, json) = (self.bucket.path(CATALOG), Bytes::from(catalog.to_json()));
         let mode = match before {
             None => PutMode::Create,
-            Some(UpdateVersion {
-                e_tag: None,
-                version: None,
-            }) => PutMode::Overwrite,
+            Some(it) if it.e_tag.is_none() && it.version.is_none() => PutMode::Overwrite,
             Some(version) => PutMode::Update(version),
         };
-        self.run("write", CATALOG, async {
-            match put(mode).await {
+        self.run("write", CATALOG, async |store| {
+            match store.put_opts(&path, json.clone().into(), mode.clone().into()).await {
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
-                Err(Error::NotImplemented { .. } | Error::NotSupported { .. }) => {
-                    put(PutMode::Overwrite).await.map(|_| true)
+                Err(error) if is_unsupported(&error) => {
+                    if !matches!(error, Error::NotImplemented { .. }) {
+                        self.note("the store does not support conditional writes, so publish from one machine at a time");
+                    }
+                    store.put(&path, json.clone().into()).await.map(|_| true)
                 }
                 written => written.map(|_| true),
             }
@@ -200,14 +206,18 @@ impl Store for BucketStore<'_> {
 
     fn read_part(&self, name: &str, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
         let path = self.bucket.path(name);
-        let part = self.run("read", name, self.bucket.store.get_range(&path, range))?;
+        let part = self.run("read", name, async |store| {
+            store.get_range(&path, range.clone()).await
+        })?;
         Ok(part.into())
     }
 
     fn holds(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<bool, StoreError> {
         let path = self.bucket.path(name);
         let options = GetOptions::new().with_head(true);
-        let object = self.find("look at", name, self.bucket.store.get_opts(&path, options))?;
+        let object = self.find("stat", name, async |store| {
+            store.get_opts(&path, options.clone()).await
+        })?;
         Ok(object.is_some_and(|object| {
             let blob_id = object.attributes.get(&BLOB_ID);
             // Some stores keep no attributes.
@@ -221,11 +231,13 @@ impl Store for BucketStore<'_> {
         let mut attributes = Attributes::new();
         attributes.insert(BLOB_ID, snapshot.blob_id.to_string().into());
         let options = PutMultipartOptions::from(attributes);
-        let upload = self.bucket.store.put_multipart_opts(&path, options);
-        let mut upload = self.run("begin to send", name, upload)?;
+        let mut upload = self.run("start to upload", name, async |store| {
+            store.put_multipart_opts(&path, options.clone()).await
+        })?;
         net::enter(self.progress, "sending", snapshot.size);
-        let parts = send_parts(&mut *upload, snapshot, self.progress);
-        let sent = self.run("send", name, parts);
+        let sent = self.run("upload", name, async |_| {
+            send_parts(&mut *upload, snapshot, self.progress).await
+        });
         if sent.is_err() {
             // The store keeps, and bills, the parts of an upload that is not aborted.
             let aborted = async { timeout(ABORT_TIMEOUT, upload.abort()).await };
@@ -235,21 +247,24 @@ impl Store for BucketStore<'_> {
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
-        let (path, payload) = (self.bucket.path(name), Bytes::copy_from_slice(bytes).into());
-        self.run("write", name, self.bucket.store.put(&path, payload))?;
+        let (path, payload) = (self.bucket.path(name), Bytes::copy_from_slice(bytes));
+        self.run("write", name, async |store| {
+            store.put(&path, payload.clone().into()).await
+        })?;
         Ok(())
     }
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         let path = self.bucket.path(name);
-        self.find("remove", name, self.bucket.store.delete(&path))?;
+        self.find("remove", name, async |store| store.delete(&path).await)?;
         Ok(())
     }
 
     fn list(&self) -> Result<Vec<(String, u64)>, StoreError> {
         let prefix = &self.bucket.prefix;
-        let files = self.bucket.store.list(Some(prefix));
-        let files: Vec<_> = self.run("list", "", files.try_collect())?;
+        let files: Vec<_> = self.run("list", "", async |store| {
+            store.list(Some(prefix)).try_collect().await
+        })?;
         let names = files.iter().filter_map(|file| {
             let parts = file.location.prefix_match(prefix)?;
             let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
@@ -263,9 +278,10 @@ impl Store for BucketStore<'_> {
         &self,
         change: &mut dyn FnMut(&mut Catalog) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
+        let (mut rejected, mut rejections) = (None, 0);
+        let mut what = "keeps being changed by other processes: run the command again later";
         for attempt in 0..UPDATE_ATTEMPTS {
-            let object = self.fetch(CATALOG, MAX_CATALOG + 1)?;
-            let (document, version) = object.unzip();
+            let (document, mut version) = self.fetch(CATALOG, MAX_CATALOG + 1)?.unzip();
             let before = parse_catalog(self, document)?;
             let mut catalog = before.clone();
             change(&mut catalog)?;
@@ -274,17 +290,39 @@ impl Store for BucketStore<'_> {
             if catalog == before {
                 return Ok(());
             }
-            if !self.replace_catalog(&catalog, version)? {
-                let pause = async {
-                    sleep(PAUSE_STEP * attempt).await;
-                    Ok(())
+            rejections = if rejected.as_ref() == Some(&version) {
+                rejections + 1
+            } else {
+                0
+            };
+            if rejections == MAX_REJECTIONS {
+                what = "cannot be replaced because the store rejects conditional writes: set AWS_CONDITIONAL_PUT=disabled, and \
+                        publish from one machine at a time";
+                break;
+            }
+            rejected = Some(version.clone());
+            // Some stores, such as those on Ceph, send an ETag with quotes and match it only without them, or the reverse.
+            if let Some(tag) = version
+                .as_mut()
+                .and_then(|it| it.e_tag.as_mut())
+                .filter(|_| rejections % 2 == 1)
+            {
+                let bare = tag.trim_start_matches("W/").trim_matches('"');
+                *tag = if bare == tag {
+                    format!("\"{bare}\"")
+                } else {
+                    bare.to_owned()
                 };
-                self.run("wait for", CATALOG, pause)?;
+            }
+            if !self.replace_catalog(&catalog, version)? {
+                self.run("wait for", CATALOG, async |_| {
+                    sleep(PAUSE_STEP * attempt).map(Ok).await
+                })?;
             }
         }
         Err(StoreError::Unusable {
             name: format!("{self}/{CATALOG}"),
-            what: "changed whenever it was to be written: run again later".to_owned(),
+            what: what.to_owned(),
         })
     }
 }
@@ -297,7 +335,7 @@ async fn send_parts(
 ) -> object_store::Result<()> {
     let parts = stream::iter(net::pieces(snapshot.file, 0..snapshot.size, PART_SIZE));
     let sent = parts.map(|part| {
-        let part = part.map_err(|error| unusable(error.to_string()))?;
+        let part = part.map_err(local)?;
         let length = part.len() as u64;
         let sent = upload.put_part(part.into());
         Ok(sent.map_ok(move |()| progress.advance(length)))

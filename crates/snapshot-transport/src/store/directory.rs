@@ -9,6 +9,7 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 use bytes::Bytes;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 use snapshot_file::Progress;
 use snapshot_file::filesystem::{parent, sync_dir};
 use snapshot_file::publish::{AtomicFile, PublishError, Replace};
@@ -54,7 +55,7 @@ impl<'a> DirectoryStore<'a> {
             Err(error) => Err(explain_missing_directory(&root, error)),
             Ok(metadata) if !metadata.is_dir() => Err(io::ErrorKind::NotADirectory.into()),
             Ok(_) if epoch.is_some_and(is_inside) => Err(io::Error::other(
-                "it is the directory of one epoch in a store: leave the last number out",
+                "it is the directory of one epoch: remove the epoch from the path",
             )),
             Ok(_) => Ok(()),
         };
@@ -129,17 +130,18 @@ impl<'a> DirectoryStore<'a> {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             made => made,
         };
-        self.done("make a directory for", name, made)?;
+        self.done("create the directory of", name, made)?;
         Ok(AtomicFile::create(&path, Replace::Allow)?)
     }
 
     /// Lets others read a new file or directory as they may read the store's: a web server runs as another user, and a strict
-    /// umask would lock it out. Where modes cannot be changed, the mount decides who may read.
+    /// umask would lock it out. A group that may change the store may change a new directory too.
+    /// Where modes cannot be changed, the mount decides who may read.
     fn share(&self, path: &Path) {
         let _ = fs::metadata(&self.root).and_then(|root| {
             let made = fs::metadata(path)?;
-            let read = if made.is_dir() { 0o055 } else { 0o044 };
-            let mode = made.mode() | root.mode() & read;
+            let shared = if made.is_dir() { 0o075 } else { 0o044 };
+            let mode = made.mode() | root.mode() & shared;
             fs::set_permissions(path, Permissions::from_mode(mode))
         });
     }
@@ -221,11 +223,24 @@ impl Store for DirectoryStore<'_> {
         self.done("remove", name, synced)
     }
 
+    fn require_writable(&self, name: &str) -> Result<(), StoreError> {
+        let epoch = name.split_once('/').map(|(epoch, _)| epoch);
+        let directory = epoch.filter(|it| self.root.join(it).is_dir()).unwrap_or("");
+        let all = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
+        let access = accessat(CWD, self.root.join(directory), all, AtFlags::EACCESS);
+        self.done("modify", directory, access.map_err(Into::into))
+    }
+
     fn list(&self) -> Result<Vec<(String, u64)>, StoreError> {
         let mut files = Vec::new();
         let epochs = self.done("list", "", names(&self.root))?;
         for epoch in epochs.iter().filter(|name| name.parse::<Epoch>().is_ok()) {
-            let inside = unless_missing(names(&self.root.join(epoch)));
+            let inside = match names(&self.root.join(epoch)) {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    Ok(Some(vec![String::new()]))
+                }
+                inside => unless_missing(inside),
+            };
             for name in self.done("list", epoch, inside)?.unwrap_or_default() {
                 let name = format!("{epoch}/{name}");
                 // A file that was removed meanwhile counts as empty.

@@ -1,5 +1,5 @@
-//! What publishing needs from a place, the places that there are, buckets and directories, and the files that a place really
-//! has, from which a catalog can be made anew that is lost or damaged.
+//! The `Store` trait, its bucket and directory implementations, and `Listing`, which rebuilds a lost or corrupt catalog from
+//! the files in a store.
 
 mod bucket;
 mod directory;
@@ -13,7 +13,7 @@ use std::ops::Range;
 use snapshot_file::publish::PublishError;
 use snapshot_file::with_causes;
 use snapshot_format::{BlobId, Epoch, InvalidBlobs};
-use snapshot_trust::{BlobMetadata, Certificate, MAX_DOCUMENT};
+use snapshot_trust::{Attestation, BlobMetadata, Certificate, KeyedSignature, MAX_DOCUMENT};
 
 pub use self::bucket::BucketStore;
 pub use self::directory::DirectoryStore;
@@ -59,7 +59,13 @@ pub trait Store: Display {
     /// Removes a file, if it is there.
     fn remove(&self, name: &str) -> Result<(), StoreError>;
 
-    /// The names of all files in directories whose name is a number, and their lengths in bytes.
+    /// Fails if this user is known to lack the permission to write or remove a file. For dry runs.
+    fn require_writable(&self, _name: &str) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// The names of all files in directories whose name is a number, and their lengths in bytes. A directory that this user
+    /// may not read is listed as `<epoch>/`.
     fn list(&self) -> Result<Vec<(String, u64)>, StoreError>;
 
     /// Reads the catalog. A store that has none is empty.
@@ -100,23 +106,41 @@ pub enum StoreError {
         what: String,
     },
     #[error(
-        "the store has another snapshot of epoch {epoch}, blob ID {there}, and this one is {ours}: compare the two, which may \
-         differ in their framing alone"
+        "the store already has a different snapshot of epoch {epoch} (blob ID {there}, this one is {ours}): compare the two \
+         files, which may differ only in their framing"
     )]
     Other {
         epoch: Epoch,
         there: BlobId,
         ours: BlobId,
     },
-    #[error("the store has another list of invalid blobs of epoch {epoch}: compare the two")]
+    #[error(
+        "the store already has a different list of invalid blobs for epoch {epoch}: compare the two lists"
+    )]
     OtherInvalidBlobs { epoch: Epoch },
+    #[error(
+        "{name} in the store is a valid certificate of a different statement: check the network in both certificates"
+    )]
+    OtherCertificate { name: String },
 }
 
 impl StoreError {
     /// Whether the store was read, and disagrees with what was to be published.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
-        matches!(self, Self::Other { .. } | Self::OtherInvalidBlobs { .. })
+        matches!(
+            self,
+            Self::Other { .. } | Self::OtherInvalidBlobs { .. } | Self::OtherCertificate { .. }
+        )
+    }
+
+    /// Whether the disk or the quota is full.
+    pub(crate) fn is_full(&self) -> bool {
+        match self {
+            Self::Io { source, .. } => source.kind() == io::ErrorKind::StorageFull,
+            Self::Write(error) => matches!(**error, PublishError::DiskFull { .. }),
+            _ => false,
+        }
     }
 }
 
@@ -139,11 +163,10 @@ fn parse_catalog(
         name: format!("{store}/{CATALOG}"),
         what: match words(&document) {
             Some(words) => format!(
-                "is a web page: {words:?}: check the address of the store, and that of its endpoint"
+                "is a web page ({words:?}): check the URL of the store and of its endpoint"
             ),
             None => format!(
-                "is not the catalog of a store: if it was one, move it away and run again, which makes a new one of what \
-                 lies there: {}",
+                "is {}; if it is a corrupt catalog, move it aside and run the command again to rebuild it",
                 with_causes(&error)
             ),
         },
@@ -198,6 +221,7 @@ impl<'a> Listing<'a> {
         let mut unlisted = Catalog::default();
         for epoch in self.epochs() {
             if catalog.get(epoch).is_none()
+                && self.has(&Files::of(epoch).metadata)
                 && let Some(metadata) = self.metadata(epoch)?
             {
                 let certificate = certificate(self.store, epoch)?;
@@ -226,13 +250,31 @@ impl<'a> Listing<'a> {
     }
 }
 
-/// The certificate of an epoch's snapshot in a store, unless it is missing or damaged.
+/// The certificate of an epoch's snapshot in a store, with its valid signatures only. `None` if it is missing, corrupt or an
+/// attestation.
 pub(crate) fn certificate(
     store: &dyn Store,
     epoch: Epoch,
 ) -> Result<Option<Certificate>, StoreError> {
     let document = store.read(&Files::of(epoch).certificate, MAX_DOCUMENT + 1)?;
-    Ok(document.and_then(|document| Certificate::from_json(&document).ok()))
+    let document = document.filter(|it| serde_json::from_slice::<Attestation>(it).is_err());
+    let certificate = document.and_then(|document| Certificate::from_json(&document).ok());
+    Ok(certificate.and_then(|it| {
+        let valid = valid_signatures(&it.statement().to_bytes(), it.signatures());
+        Certificate::new(*it.statement(), valid).ok()
+    }))
+}
+
+/// The `signatures` that match `statement` and their own key, sorted, one per key. Only a committee gives them a weight.
+pub(crate) fn valid_signatures<'a>(
+    statement: &[u8],
+    signatures: impl IntoIterator<Item = &'a KeyedSignature>,
+) -> Vec<KeyedSignature> {
+    let mut signatures: BTreeSet<KeyedSignature> = signatures.into_iter().copied().collect();
+    signatures.retain(|it| {
+        it.public_key.validate().is_ok() && it.public_key.verify(statement, &it.signature).is_ok()
+    });
+    signatures.into_iter().collect()
 }
 
 /// The catalog's entry of a snapshot with this metadata and, if the store has one, this certificate.
@@ -242,12 +284,15 @@ pub(crate) fn entry(
     certificate: Option<&Certificate>,
 ) -> CatalogEntry {
     let blob_id = metadata.blob_id();
+    let signed = certificate
+        .filter(|it| !it.signatures().is_empty())
+        .map(Certificate::statement);
     CatalogEntry {
         epoch,
         size: metadata.length(),
         blob_id,
         n_shards: metadata.shards().get(),
-        certified: certificate.is_some_and(|it| it.statement().blob_id() == blob_id),
+        certified: signed.is_some_and(|it| it.epoch == epoch && it.blob_id() == blob_id),
     }
 }
 

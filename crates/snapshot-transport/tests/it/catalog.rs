@@ -56,7 +56,7 @@ fn what_is_no_catalog_is_refused() {
     let one = String::from_utf8(catalog.to_json()).unwrap();
     let item = one.split(['[', ']']).nth(1).unwrap();
     for (document, reason) in [
-        (" ".repeat(MAX_CATALOG + 1), "more than 4194304 bytes"),
+        (" ".repeat(MAX_CATALOG + 1), "limit of 4 MiB"),
         ("{}".to_owned(), "missing field"),
         (one.replace(FORMAT, "x"), "its format is \"x\""),
         (

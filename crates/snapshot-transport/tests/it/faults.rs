@@ -240,7 +240,7 @@ fn a_source_that_cannot_be_reached_is_given_up_with_the_remedy() {
         ),
         (
             format!("https://me:secret@{}", plain.address),
-            format!("write http://me:***@{}", plain.address),
+            format!("use http://me:***@{}", plain.address),
         ),
     ] {
         for proof in [made.pinned(), made.certified()] {

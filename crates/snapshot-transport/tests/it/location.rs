@@ -53,12 +53,12 @@ fn each_kind_of_place_is_recognised_and_shown_without_what_permits_to_read_it() 
 #[test]
 fn what_is_no_place_is_refused_with_what_is_one() {
     for (text, reason) in [
-        ("", "this is empty"),
+        ("", "expected a directory or a URL"),
         ("file://host/a", "file:// takes an absolute path"),
-        ("http://", "this is no address: empty host"),
+        ("http://", "invalid URL: empty host"),
         (
             "http://me:12#s@a.com",
-            "this is no address: a # ends the host; in user",
+            "invalid URL: a # ends the host; in user",
         ),
         ("ftp://a/b", "ftp:// is not supported"),
         ("walrus+s3://a", "walrus+s3:// is not supported"),

@@ -34,7 +34,7 @@ pub struct UnsupportedShardCount {
 
 /// A blob that is too large for the number of shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a blob of {length} bytes is too large: {shards} shards take at most {max} bytes")]
+#[error("a blob of {length} bytes is too large: {shards} shards allow at most {max} bytes")]
 #[expect(missing_docs, reason = "the message says what the fields are")]
 pub struct BlobTooLarge {
     pub length: u64,
@@ -228,7 +228,7 @@ pub enum EncodeError {
     #[error("cannot use the temporary space for encoding")]
     Spill(#[source] io::Error),
     /// The progress callback returned this error.
-    #[error("encoding the blob was ended")]
+    #[error("encoding the blob was cancelled")]
     Ended(#[source] io::Error),
 }
 

@@ -59,7 +59,7 @@ pub enum MetadataError {
     ShardCount(#[from] UnsupportedShardCount),
     #[error(transparent)]
     TooLarge(#[from] BlobTooLarge),
-    #[error("the metadata is that of blob {got}, not of {expected}")]
+    #[error("the metadata belongs to blob {got}, not {expected}")]
     OtherBlob { expected: BlobId, got: BlobId },
     /// The blob ID that follows from the hashes is not the one that the metadata names.
     #[error("the metadata is corrupt: its hashes do not give the ID of blob {0}")]

@@ -26,7 +26,7 @@ pub struct RowVerifier {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum RowError {
-    #[error("blob {blob_id} has {count} rows, so there is none of index {row}")]
+    #[error("blob {blob_id} has no row {row}: it has {count} rows")]
     Missing {
         blob_id: BlobId,
         row: usize,
@@ -39,7 +39,7 @@ pub enum RowError {
         expected: u64,
         got: usize,
     },
-    #[error("bytes {} to {} are not those of blob {blob_id}", bytes.start, bytes.end)]
+    #[error("bytes {} to {} do not match blob {blob_id}", bytes.start, bytes.end)]
     Differs {
         blob_id: BlobId,
         /// The place of the row in the blob.

@@ -90,7 +90,7 @@ fn each_error_names_what_is_wrong() {
         ),
         (
             with(41, 1, &[0xff]),
-            "a blob of 18374686479671623980 bytes is too large: 7 shards take at most 983010 bytes"
+            "a blob of 18374686479671623980 bytes is too large: 7 shards allow at most 983010 bytes"
                 .into(),
         ),
         (
@@ -119,7 +119,7 @@ fn each_error_names_what_is_wrong() {
         ),
         (
             with(0, 32, &[0; 32]),
-            format!("the metadata is that of blob {}, not of {id}", BlobId::ZERO),
+            format!("the metadata belongs to blob {}, not {id}", BlobId::ZERO),
         ),
         (
             with(50, 1, &[bytes[50] ^ 1]),

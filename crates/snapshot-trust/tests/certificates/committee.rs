@@ -47,13 +47,17 @@ fn weights_make_the_number_of_shards() {
 }
 
 #[test]
-fn a_key_belongs_to_one_member() {
+fn committee_merges_members_that_share_a_key() {
     let mut twice = members(&[333, 333, 334]);
-    twice[2].public_key = twice[0].public_key;
-    let error = refused(1000, twice);
-    assert!(matches!(&error, CommitteeError::KeyTwice { .. }));
-    let text = error.to_string();
-    assert!(text.contains("`node 0` and `node 2`"), "{text}");
+    let key = twice[0].public_key;
+    twice[2].public_key = key;
+    let committee = Committee::new(NETWORK, Epoch(1), 1000, twice).unwrap();
+    assert_eq!(committee.members().len(), 2);
+    let shared = committee.member(&key).unwrap();
+    assert_eq!(
+        (shared.name.as_str(), shared.weight),
+        ("node 0 + node 2", 667)
+    );
 }
 
 #[test]

@@ -109,7 +109,7 @@ fn errors_say_where_and_what() {
         (
             "blob_id",
             json!("M4hsZGQ1oCktdzegB6HnI6Mi28S2nqOPHxK-W7_4BUk"),
-            "`root_hash` make",
+            "`root_hash` give",
         ),
     ] {
         let mut document = document();

@@ -39,7 +39,7 @@ fn a_quorum_proves_a_list_and_one_shard_less_does_not() {
     let error = quorum(&[says(1, 1), says(1, 2)]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "signed by 666 of 1000 shards, and it takes 667: missing are node 0 (334)"
+        "no quorum: 666 of 1000 shards signed, 667 required; missing signatures: node 0 (334)"
     );
     assert_eq!(quorum(&[]), Err(JudgeError::NoInput));
     // The signature of a key outside of the committee has no weight.
@@ -91,7 +91,7 @@ fn a_signature_of_one_kind_is_wrong_for_the_other() {
     taken.signature = snapshot.signature;
     let forged = InvalidBlobsCertificate::new(about(1), vec![taken]).unwrap();
     let error = judge_invalid_blobs(&committee, Threshold::Quorum, &[forged]).unwrap_err();
-    assert_eq!(error.to_string(), "wrong signature of node 0 (4)");
+    assert_eq!(error.to_string(), "invalid signature from node 0 (4)");
 
     // The signed bytes of the two kinds differ from the start, and the documents of one kind are refused as the other.
     let bytes = about(1).to_bytes();

@@ -85,7 +85,7 @@ fn inputs_add_up_and_the_missing_are_named() {
     let error = judge(&committee, QUORUM, &[says(&[1]), says(&[2, 3])]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "signed by 666 of 1000 shards, and it takes 667: missing are node 0 (334)"
+        "no quorum: 666 of 1000 shards signed, 667 required; missing signatures: node 0 (334)"
     );
     let tally = no_quorum(judge(&committee, QUORUM, &[says(&[2])]));
     let missing: Vec<&str> = tally.missing.iter().map(|member| &*member.name).collect();
@@ -193,7 +193,7 @@ fn a_wrong_signature_is_named_and_spoils_the_quorum() {
     let forged = Certificate::new(statement(1000), vec![forged]).unwrap();
     let inputs = [certificate(statement(1000), &[0]), forged];
     let error = judge(&committee, QUORUM, &inputs).unwrap_err();
-    assert_eq!(error.to_string(), "wrong signature of node 1 (333)");
+    assert_eq!(error.to_string(), "invalid signature from node 1 (333)");
     let JudgeError::BadSignatures(tally) = error else {
         panic!("{error:?}");
     };
@@ -295,7 +295,7 @@ fn messages_name_members_and_their_shards() {
     let error = judge(&committee, QUORUM, std::slice::from_ref(&nobody)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "signed by 0 of 78 shards, and it takes 53: missing are node 0 (12), node 1 (11), node 2 (10), node 3 (9), \
+        "no quorum: 0 of 78 shards signed, 53 required; missing signatures: node 0 (12), node 1 (11), node 2 (10), node 3 (9), \
          node 4 (8), node 5 (7), node 6 (6), node 7 (5), node 8 (4), node 9 (3) and 2 more"
     );
     let error = judge(&committee, QUORUM, &[nobody, certificate(ours, &[0])]).unwrap_err();
@@ -303,7 +303,7 @@ fn messages_name_members_and_their_shards() {
         error.to_string(),
         format!(
             "there are 2 different statements about the counted snapshot of epoch 25: \
-             blob ID {} is signed by node 0 (12); blob ID {} is signed by nobody of the committee",
+             blob ID {} is signed by node 0 (12); blob ID {} is signed by no committee member",
             ours.blob_id(),
             theirs.blob_id()
         )

@@ -211,7 +211,7 @@ fn an_older_snapshot_is_restored_when_the_newest_is_damaged() {
     let outcome = run(command.arg("--json")).exits(0);
     assert_eq!(outcome.json()["restore"]["epoch"], 7);
     assert!(
-        outcome.stderr.contains("epoch 8 will not do"),
+        outcome.stderr.contains("epoch 8 is unusable"),
         "{}",
         outcome.stderr
     );

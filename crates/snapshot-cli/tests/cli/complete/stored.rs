@@ -240,5 +240,5 @@ fn stored_store_serves_its_snapshot_and_list() {
     assert_eq!(digest(&dir.path().join("new.bin")), content_digest());
     command(dir.path(), "verify new.invalid-blobs --expect-epoch 11").exits(0);
     let again = command(dir.path(), "publish new.bin --to store").exits(0);
-    assert!(again.text().contains("all of it is there"), "{again:?}");
+    assert!(again.text().contains("already up to date"), "{again:?}");
 }

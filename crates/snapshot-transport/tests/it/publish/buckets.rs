@@ -152,11 +152,11 @@ fn what_a_provider_refuses_is_not_asked_for_again_and_again() {
                 "301 Moved Permanently",
                 "<Error><Code>PermanentRedirect</Code></Error>",
             ),
-            "set AWS_REGION to that",
+            "set AWS_REGION to it",
         ),
         (
             Fault::Says("404 Not Found", "<Error><Code>NoSuchBucket</Code></Error>"),
-            "check the name of the bucket",
+            "check the bucket name",
         ),
     ] {
         let provider = web::Server::start(web::Files::new(), move |_| answer);

@@ -74,9 +74,12 @@ fn an_authority_is_read_from_the_file_that_the_environment_names() {
         (marked, "status: 400"),
         (
             other.path().join("ca.pem"),
-            "set SSL_CERT_FILE to a file with the certificate",
+            "set SSL_CERT_FILE to a PEM file",
         ),
-        (dir.path().join("missing"), "missing, which cannot be read"),
+        (
+            dir.path().join("missing"),
+            "missing, which SSL_CERT_FILE names",
+        ),
     ] {
         let mut fetching = fetching(&service, &dir.path().join("fetched"), "");
         let ended = fetching.env("SSL_CERT_FILE", &file).output();

@@ -1,0 +1,206 @@
+//! `publish` and `prune` lose no snapshot or signature that is needed, and work on full disks and for several users.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::common::{Outcome, TempDir, cleaned, command, fixture_bytes, names, run, temp_dir};
+use crate::trust::attested;
+
+/// Writes the counted fixture with another epoch to `<epoch>.bin`.
+pub(crate) fn of_epoch(dir: &Path, epoch: u32) {
+    let mut bytes = fixture_bytes("counted.bin");
+    bytes[9..13].copy_from_slice(&epoch.to_le_bytes());
+    fs::write(dir.join(format!("{epoch}.bin")), bytes).expect("written");
+}
+
+fn with_store(epochs: &[u32]) -> TempDir {
+    let dir = temp_dir();
+    fs::create_dir(dir.path().join("store")).expect("created");
+    for epoch in epochs {
+        publish(dir.path(), *epoch);
+    }
+    dir
+}
+
+fn publish(dir: &Path, epoch: u32) -> Outcome {
+    of_epoch(dir, epoch);
+    command(
+        dir,
+        &format!("publish {epoch}.bin --to store --n-shards 10"),
+    )
+    .exits(0)
+}
+
+fn read(dir: &Path, name: &str) -> Value {
+    serde_json::from_slice(&fs::read(dir.join(name)).expect("a file")).expect("JSON")
+}
+
+/// Writes `cert.json` with the signatures of these attestations, as if `certify` had accepted them.
+fn combine(dir: &Path, attestations: &[&str]) {
+    let documents: Vec<Value> = attestations.iter().map(|name| read(dir, name)).collect();
+    let signatures = documents
+        .iter()
+        .map(|it| json!({"public_key": it["public_key"], "signature": it["signature"]}));
+    let certificate = json!({"statement": documents[0]["statement"], "signatures": signatures.collect::<Vec<_>>()});
+    fs::write(dir.join("cert.json"), certificate.to_string()).expect("written");
+}
+
+/// Runs a script in `dir`, in which `blob-snapshot` is the binary.
+fn script(dir: &Path, wrapper: &[&str], script: &str) -> Outcome {
+    let mut command = cleaned(Command::new("env"));
+    let script = format!("blob-snapshot() {{ \"$0\" \"$@\"; }}; {script}");
+    command
+        .current_dir(dir)
+        .args(wrapper)
+        .args(["bash", "-ec", &script]);
+    run(command.arg(env!("CARGO_BIN_EXE_blob-snapshot")))
+}
+
+#[test]
+fn publish_never_loses_a_signature() {
+    let dir = with_store(&[]);
+    let dir = dir.path();
+    attested(dir);
+    let line = "publish c.bin --to store --certificate cert.json";
+    let signatures = || {
+        read(dir, "store/11/snapshot_epoch_11.cert.json")["signatures"]
+            .as_array()
+            .map(Vec::len)
+    };
+    command(dir, "publish c.bin --to store --certificate a0.json")
+        .refused(1, &["attestation", "certify"]);
+    combine(dir, &["a0.json", "forged.json"]);
+    command(dir, line).refused(1, &["signature", "invalid"]);
+    assert!(names(&dir.join("store")).is_empty());
+    for (attestations, expected) in [
+        (&["a0.json", "a1.json"][..], 2),
+        (&["a0.json"], 2),
+        (&["a2.json", "a3.json"], 4),
+    ] {
+        combine(dir, attestations);
+        command(dir, &format!("{line} --force")).exits(0);
+        assert_eq!(signatures(), Some(expected));
+    }
+    command(
+        dir,
+        "attest c.bin --key k0 --network mainnet --n-shards 10 -o m.json",
+    )
+    .exits(0);
+    combine(dir, &["m.json"]);
+    command(dir, line).refused(1, &["different statement", "--force"]);
+    assert_eq!(signatures(), Some(4));
+}
+
+#[test]
+fn prune_does_not_trust_a_weak_certificate() {
+    for kind in ["attestation", "one signature", "forged"] {
+        let dir = with_store(&[11, 12, 13]);
+        let dir = dir.path();
+        attested(dir);
+        combine(dir, &["a0.json", "a1.json"]);
+        command(dir, "publish 11.bin --to store --certificate cert.json").exits(0);
+        command(
+            dir,
+            "attest 12.bin --key k0 --network testnet --n-shards 10 -o mine.json",
+        )
+        .exits(0);
+        let signers = ["mine.json", "a1.json", "a2.json"];
+        combine(dir, &signers[..if kind == "forged" { 3 } else { 1 }]);
+        let name = if kind == "attestation" {
+            "mine.json"
+        } else {
+            "cert.json"
+        };
+        fs::copy(
+            dir.join(name),
+            dir.join("store/12/snapshot_epoch_12.cert.json"),
+        )
+        .expect("copied");
+        let pruned = command(dir, "prune store --keep 1 --json").exits(0).json();
+        assert_eq!(pruned["kept"], json!([11, 12, 13]), "{kind}");
+        publish(dir, 12);
+        assert_eq!(
+            read(dir, "store/catalog.json")["snapshots"][1]["certified"],
+            kind != "attestation"
+        );
+    }
+}
+
+#[test]
+fn prune_keeps_new_epochs_of_a_reset_network() {
+    let dir = with_store(&[500, 501, 502]);
+    let dir = dir.path();
+    // Publishing an epoch again, as for its certificate, is no sign of a reset.
+    assert!(!publish(dir, 501).stderr.contains("reset"));
+    for (epoch, kept) in [
+        (1, json!([1, 501, 502])),
+        (2, json!([1, 2, 501, 502])),
+        (3, json!([2, 3, 501, 502])),
+    ] {
+        assert!(publish(dir, epoch).stderr.contains("higher epoch 502"));
+        let pruned = command(dir, "prune store --keep 2 --json").exits(0);
+        assert!(pruned.stderr.contains("reset"), "{}", pruned.stderr);
+        assert_eq!(pruned.json()["kept"], kept);
+    }
+    // A higher epoch shows that the low ones were only published late.
+    publish(dir, 503);
+    command(dir, "prune store --keep 2").exits(0);
+    assert_eq!(names(&dir.join("store")), ["502", "503", "catalog.json"]);
+}
+
+#[test]
+fn prune_frees_a_full_disk() {
+    let dir = with_store(&[11, 12, 13]);
+    if !Command::new("unshare")
+        .args(["-rm", "true"])
+        .status()
+        .is_ok_and(|it| it.success())
+    {
+        return eprintln!("skipped: no file system can be mounted");
+    }
+    let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat /dev/zero >full/other; \
+                 blob-snapshot prune full --keep 1; cp -r full after";
+    script(dir.path(), &["unshare", "-rm"], lines).exits(0);
+    assert_eq!(
+        names(&dir.path().join("after")),
+        ["13", "catalog.json", "other"]
+    );
+    assert_eq!(
+        read(dir.path(), "after/catalog.json")["snapshots"][0]["epoch"],
+        13
+    );
+}
+
+#[test]
+fn publish_prints_a_list_command_that_works_inside_a_database() {
+    let dir = with_store(&[]);
+    let dir = dir.path();
+    let db = crate::common::checkpoint(dir);
+    fs::create_dir(db.join("blob_info_snapshots")).expect("created");
+    let snapshot = db.join("blob_info_snapshots/snapshot_epoch_11.bin");
+    fs::write(&snapshot, fixture_bytes("counted.bin")).expect("written");
+    let line = format!("publish {} --to store", snapshot.display());
+    let note = command(dir, &line).exits(0).stderr;
+    let (_, option) = note.split_once("publish again with ").expect("an option");
+    let printed = note.split('`').nth(1).expect("a command");
+    assert!(
+        printed.ends_with("-o snapshot_epoch_11.invalid-blobs")
+            && printed.contains(db.to_str().expect("UTF-8")),
+        "{note}"
+    );
+    if cfg!(feature = "database") {
+        script(dir, &[], printed).exits(0);
+        command(
+            dir,
+            &format!("{line} {}", option.lines().next().expect("a line")),
+        )
+        .exits(0);
+        assert!(
+            dir.join("store/11/snapshot_epoch_11.invalid-blobs")
+                .exists()
+        );
+    }
+}

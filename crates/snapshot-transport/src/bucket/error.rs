@@ -1,0 +1,93 @@
+//! Classifies the errors of `object_store`, and explains them in one sentence.
+
+use std::error::Error as StdError;
+use std::iter;
+
+use object_store::Error;
+
+use crate::net::Obstacle;
+use crate::secrets::Secrets;
+
+/// The codes of Amazon, Google and Azure for a bucket that does not exist.
+const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
+
+/// Part of the library's message when Amazon answers that the bucket is in another region.
+const OTHER_REGION: &str = "redirect without LOCATION";
+
+pub(super) const NOT_IMPLEMENTED: &str = "501 Not Implemented";
+
+/// Turns an error of this machine into one of the library.
+pub(crate) fn local(error: impl StdError + Send + Sync + 'static) -> Error {
+    let (store, source) = ("local", error.into());
+    Error::Generic { store, source }
+}
+
+/// Whether a file is not there, although its bucket is.
+pub(crate) fn is_absent(error: &Error) -> bool {
+    matches!(error, Error::NotFound { .. }) && !NO_BUCKET.contains(&element(&answer(error), "Code"))
+}
+
+/// Whether the same request may succeed soon.
+pub(crate) fn is_transient(error: &Error) -> bool {
+    let answer = answer(error);
+    match answer.get(..3).and_then(|status| status.parse().ok()) {
+        Some(status) => matches!(status, 408 | 429 | 500 | 502_u16..),
+        None => !last_cause(error).is::<Obstacle>() && !answer.contains(OTHER_REGION),
+    }
+}
+
+/// Whether the store does not understand a request, or one of its headers.
+pub(crate) fn is_unsupported(error: &Error) -> bool {
+    matches!(error, Error::NotImplemented { .. })
+        || matches!(answer(error).get(..3), Some("400" | "501"))
+}
+
+/// Whether the store has no space left, or its quota is used up.
+pub(crate) fn is_full(error: &Error) -> bool {
+    let answer = answer(error).to_ascii_lowercase();
+    answer.starts_with("507") || answer.contains("quota") || answer.contains("cap exceeded")
+}
+
+/// The provider's own words if it answered, else the last cause. The library's other messages repeat each other.
+pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
+    let answer = secrets.hide(&answer(error));
+    if answer.contains(OTHER_REGION) {
+        return "the bucket is in another region: set AWS_REGION to it".to_owned();
+    }
+    let code = element(&answer, "Code");
+    let advice = match code {
+        "" if answer.starts_with("30") => "; set the endpoint to the final URL of this redirect",
+        "RequestTimeTooSkewed" => "; set the clock of this machine",
+        "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => {
+            "; log in again for a new session token"
+        }
+        "PermanentRedirect"
+        | "AuthorizationHeaderMalformed"
+        | "IllegalLocationConstraintException" => "; set AWS_REGION to the region of the bucket",
+        code if NO_BUCKET.contains(&code) => "; check the bucket name in the URL",
+        "AccessDenied" => "; fetching needs read access, publishing also write, list and delete",
+        _ => "",
+    };
+    let text = match code {
+        "" => answer.chars().take(500).collect(),
+        code => format!("{code}: {}", element(&answer, "Message")),
+    };
+    format!("{}{advice}", text.trim_end_matches([':', ' ', '.']))
+}
+
+/// The HTTP status and the body of the answer, which the library has only in its message; else the last cause.
+fn answer(error: &Error) -> String {
+    let message = last_cause(error).to_string();
+    message.replacen("Server returned non-2xx status code: ", "", 1)
+}
+
+fn last_cause(error: &Error) -> &(dyn StdError + 'static) {
+    let causes = iter::successors(error.source(), |&error| error.source());
+    causes.last().unwrap_or(error)
+}
+
+/// The text of the first XML element `name`, or nothing.
+fn element<'a>(xml: &'a str, name: &str) -> &'a str {
+    let (_, rest) = xml.split_once(&format!("<{name}>")).unwrap_or_default();
+    rest.split('<').next().unwrap_or_default()
+}

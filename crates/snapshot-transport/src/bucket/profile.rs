@@ -1,0 +1,152 @@
+//! Credentials and settings of S3 as Amazon's own tools keep them: `~/.aws/credentials` and `~/.aws/config`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::{env, io};
+
+use crate::net::read_text;
+
+/// The settings of a profile, by their names in the files.
+#[derive(Debug, Default)]
+pub(super) struct Profile {
+    pub(super) name: String,
+    /// Empty if the files have no such profile.
+    pub(super) settings: BTreeMap<String, String>,
+    /// The files that exist but cannot be read, each with the reason.
+    pub(super) unreadable: Vec<String>,
+}
+
+/// The settings of an access key, and those of a web identity. The first setting of each is required.
+const CREDENTIALS: [[&str; 3]; 2] = [
+    [
+        "aws_access_key_id",
+        "aws_secret_access_key",
+        "aws_session_token",
+    ],
+    ["web_identity_token_file", "role_arn", "role_session_name"],
+];
+
+/// Settings by which a profile gets its credentials from a login, a program or another profile.
+const EXTERNAL_CREDENTIALS: [&str; 5] = [
+    "credential_process",
+    "login_session",
+    "sso_session",
+    "sso_start_url",
+    "role_arn",
+];
+
+impl Profile {
+    /// Reads the profile that the environment names, or the default one. A missing file counts as empty. The credentials
+    /// file takes precedence over the config file.
+    pub(super) fn read() -> Self {
+        let text = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+        let name = text("AWS_PROFILE").or_else(|| text("AWS_DEFAULT_PROFILE"));
+        let name = name.unwrap_or_else(|| "default".to_owned());
+        let mut unreadable = Vec::new();
+        let mut file = |variable: &str, usual: &str| {
+            let path = env::var_os(variable).filter(|path| !path.is_empty());
+            let path = path.map_or_else(
+                || env::home_dir().unwrap_or_default().join(usual),
+                PathBuf::from,
+            );
+            read_text(&path).unwrap_or_else(|error| {
+                if !matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                ) {
+                    unreadable.push(format!(
+                        "{} is ignored because it cannot be read: {error}",
+                        path.display()
+                    ));
+                }
+                Vec::new()
+            })
+        };
+        let config = file("AWS_CONFIG_FILE", ".aws/config");
+        let credentials = file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");
+        let mut settings = section(&config, &format!("profile {name}"));
+        if name == "default" {
+            settings.extend(section(&config, &name));
+        }
+        settings.extend(section(&credentials, &name));
+        if let Some(services) = settings.get("services") {
+            settings.extend(section(&config, &format!("services {services}")));
+        }
+        Self {
+            name,
+            settings,
+            unreadable,
+        }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).map(String::as_str)
+    }
+
+    /// The profile's own access key or web identity, under the names of the environment variables for them.
+    pub(super) fn credentials(&self) -> Option<Vec<(String, String)>> {
+        // With a role, the profile's own key is only the means to assume that role.
+        let names = CREDENTIALS[usize::from(self.get("role_arn").is_some())];
+        self.get(names[0])?;
+        let settings = names.iter().filter_map(|name| {
+            let variable = format!("aws_{}", name.trim_start_matches("aws_"));
+            Some((variable, self.get(name)?.to_owned()))
+        });
+        Some(settings.collect())
+    }
+
+    /// Whether the profile gets its credentials from a login, a program or another profile.
+    pub(super) fn has_external_credentials(&self) -> bool {
+        EXTERNAL_CREDENTIALS
+            .iter()
+            .any(|name| self.get(name).is_some())
+    }
+}
+
+/// The settings below `[name]`. An indented setting below one without a value is named like `s3.endpoint_url`.
+fn section(file: &[u8], name: &str) -> BTreeMap<String, String> {
+    let mut settings = BTreeMap::new();
+    let (mut is_inside, mut parent) = (false, String::new());
+    for line in String::from_utf8_lossy(file).lines() {
+        if let Some(header) = line.trim().strip_prefix('[') {
+            let header = header.split(']').next().unwrap_or_default();
+            is_inside = header.split_whitespace().eq(name.split_whitespace());
+            parent.clear();
+        } else if is_inside
+            && !line.trim_start().starts_with(['#', ';'])
+            && let Some((name, value)) = line.split_once('=')
+        {
+            // A comment needs a space before it, as keys may have these characters.
+            let value = value.split(" #").next().unwrap_or_default();
+            let value = value.split(" ;").next().unwrap_or_default().trim();
+            let name = name.trim().to_ascii_lowercase();
+            if !line.starts_with([' ', '\t']) {
+                parent.clear();
+            }
+            if !value.is_empty() {
+                settings.insert(format!("{parent}{name}"), value.to_owned());
+            } else if parent.is_empty() {
+                parent = format!("{name}.");
+            }
+        }
+    }
+    settings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn profile_sections_are_parsed_as_the_aws_cli_writes_them() {
+        let file = b"[default]\r\nkey = A#1\r\n#token = old\r\ns3 =\r\n  endpoint_url = x\r\nsecret=s/e=c+r\r\n\r\n\
+            [profile  backup]\n  region=us-west-2 # Oregon\n[backup]\nregion = none\n";
+        let text = |name| format!("{:?}", section(file, name));
+        assert_eq!(
+            text("default"),
+            r#"{"key": "A#1", "s3.endpoint_url": "x", "secret": "s/e=c+r"}"#
+        );
+        assert_eq!(text("profile backup"), r#"{"region": "us-west-2"}"#);
+        assert_eq!(text("none"), "{}");
+    }
+}

@@ -1,0 +1,231 @@
+//! The credentials, region and endpoint of a bucket, from where the provider's own tools take them (`docs/publishing.md`).
+
+use std::collections::BTreeMap;
+use std::env;
+use std::fs::File;
+
+use url::Url;
+
+use super::profile::Profile;
+use crate::location::Location;
+use crate::secrets::Secrets;
+
+/// Settings of Amazon's tools that have no effect here, by their names in a profile, and what to use instead.
+const IGNORED: [(&str, &str); 5] = [
+    ("ca_bundle", "set SSL_CERT_FILE"),
+    ("use_fips_endpoint", "set AWS_ENDPOINT_URL"),
+    ("use_dualstack_endpoint", "set AWS_ENDPOINT_URL"),
+    ("ignore_configured_endpoint_urls", "unset the endpoint URLs"),
+    (
+        "s3.addressing_style",
+        "set AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
+    ),
+];
+
+/// Settings of the library, each with a variable or a setting of the profile that stands in for it. The first one found counts.
+const FALLBACKS: [(&str, &str); 9] = [
+    ("aws_region", "aws_default_region"),
+    ("aws_region", "region"),
+    ("aws_endpoint_url", "aws_endpoint"),
+    ("aws_endpoint_url", "aws_endpoint_url_s3"),
+    ("aws_endpoint_url", "s3.endpoint_url"),
+    ("aws_endpoint_url", "endpoint_url"),
+    ("aws_endpoint_url_sts", "sts.endpoint_url"),
+    ("aws_metadata_endpoint", "aws_ec2_metadata_service_endpoint"),
+    ("aws_metadata_endpoint", "ec2_metadata_service_endpoint"),
+];
+
+#[derive(Clone)]
+pub(super) struct Settings {
+    pub(super) url: Url,
+    pub(super) retries: usize,
+    /// By the names of their environment variables in lower case.
+    pub(super) values: BTreeMap<String, String>,
+}
+
+impl Settings {
+    /// Also returns whose credentials are used, or `None` if only an AWS role of the machine is left.
+    pub(super) fn read(url: &Url, retries: usize) -> Result<(Self, Option<String>), String> {
+        let prefix = match url.scheme() {
+            "s3" => "AWS_",
+            "gs" => "GOOGLE_",
+            _ => "AZURE_",
+        };
+        // `env::vars` panics if a variable is not UTF-8.
+        let values = env::vars_os().filter_map(|(name, value)| {
+            let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
+            let is_set = name.starts_with(prefix) && !value.is_empty();
+            is_set.then(|| (name.to_ascii_lowercase(), value))
+        });
+        let mut settings = Self {
+            url: url.clone(),
+            retries,
+            values: values.collect(),
+        };
+        if let ("az", Some(signature)) = (url.scheme(), url.query()) {
+            settings.set("azure_storage_sas_key", signature);
+        }
+        let access = match url.scheme() {
+            "s3" => settings.add_profile(&Profile::read())?,
+            _ => Some(format!("a public bucket needs {prefix}SKIP_SIGNATURE=true")),
+        };
+        for (name, value) in settings.values.clone() {
+            if !is_usable(&name, &value) {
+                let name = name.to_ascii_uppercase();
+                return Err(format!(
+                    "{name} has an invalid value: URLs start with http:// or https://, and keys are one line of ASCII"
+                ));
+            } else if name.contains("endpoint") && value.starts_with("http://") {
+                settings.set("allow_http", "true");
+            }
+        }
+        // Files are removed one by one, which all stores support.
+        settings.set("aws_disable_bulk_delete", "true");
+        Ok((settings, access))
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str)
+    }
+
+    pub(super) fn set(&mut self, name: &str, value: &str) {
+        self.values.insert(name.to_owned(), value.to_owned());
+    }
+
+    pub(super) fn is_true(&self, name: &str) -> bool {
+        self.get(name).is_some_and(is_true)
+    }
+
+    pub(super) fn is_anonymous(&self) -> bool {
+        let mut names = self.values.keys();
+        names.any(|name| name.ends_with("_skip_signature") && self.is_true(name))
+    }
+
+    pub(super) fn secrets(&self) -> Secrets {
+        let mut secrets = Secrets::of(&self.url);
+        for (name, value) in &self.values {
+            let last = name.trim_end_matches("_base64").rsplit('_').next();
+            if let Some((_, signature)) = value.split_once("sig=") {
+                secrets.add(signature.split('&').next().unwrap_or_default());
+            } else if matches!(last, Some("key" | "secret" | "token")) {
+                secrets.add(value);
+            } else if let Some(password) = Url::parse(value).ok().as_ref().and_then(Url::password) {
+                secrets.add(password);
+            }
+        }
+        secrets
+    }
+
+    /// Adds what the variables leave open, as Amazon's own tools do. Returns as [`Self::read`].
+    fn add_profile(&mut self, profile: &Profile) -> Result<Option<String>, String> {
+        for (name, other) in FALLBACKS {
+            let value = self.get(name).or(self.get(other)).or(profile.get(other));
+            if let Some(value) = value.map(str::to_owned) {
+                self.set(name, value.trim_end_matches('/'));
+            }
+        }
+        let (has, name) = (|name| self.get(name).is_some(), &profile.name);
+        if let Some(services) = profile.get("services").filter(|_| !has("aws_endpoint_url")) {
+            return Err(format!(
+                "the profile {name:?} uses [services {services}], which has no endpoint_url for s3: add it, or set AWS_ENDPOINT_URL"
+            ));
+        }
+        let origin = if self.is_anonymous() {
+            return Ok(Some(
+                "without credentials: AWS_SKIP_SIGNATURE is set".into(),
+            ));
+        } else if has("aws_access_key_id") || has("aws_secret_access_key") {
+            return Ok(Some("with the credentials in AWS_ACCESS_KEY_ID".into()));
+        } else if has("aws_web_identity_token_file") {
+            "AWS_WEB_IDENTITY_TOKEN_FILE".to_owned()
+        } else if let Some(credentials) = profile.credentials() {
+            self.values.extend(credentials);
+            format!("the profile {name:?}")
+        } else if profile.has_external_credentials() {
+            return Err(format!(
+                "the profile {name:?} gets its credentials from a login, a program or a role, which is not supported: run \
+                 `eval \"$(aws configure export-credentials --profile {name} --format env)\"` first (AWS CLI version 2)"
+            ));
+        } else if profile.settings.is_empty() && has("aws_profile") {
+            return Err(format!("AWS_PROFILE: ~/.aws has no profile {name:?}"));
+        } else if has("aws_container_credentials_relative_uri")
+            || has("aws_container_credentials_full_uri")
+                && has("aws_container_authorization_token_file")
+        {
+            "this container's role".to_owned()
+        } else if has("aws_container_credentials_full_uri") {
+            return Err("AWS_CONTAINER_CREDENTIALS_FULL_URI needs a token file, as AWS_CONTAINER_AUTHORIZATION_TOKEN is not \
+                 supported: write the token to a file, and set AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE to its path"
+                .to_owned());
+        } else {
+            return Ok(None);
+        };
+        if let Some(path) = self.get("aws_web_identity_token_file") {
+            // The library would use the machine's role instead, or retry reading the token.
+            self.get("aws_role_arn")
+                .ok_or("a web identity needs a role: set AWS_ROLE_ARN")?;
+            File::open(path)
+                .map_err(|error| format!("cannot read {path}, which {origin} names: {error}"))?;
+        }
+        Ok(Some(format!("with the credentials of {origin}")))
+    }
+}
+
+/// Warnings about settings of Amazon's tools that are present and have no effect on `location`.
+#[must_use]
+pub fn ignored_settings(location: &Location) -> Vec<String> {
+    if !matches!(location, Location::Bucket(url) if url.scheme() == "s3") {
+        return Vec::new();
+    }
+    let profile = Profile::read();
+    let mut warnings = profile.unreadable.clone();
+    for (name, instead) in IGNORED {
+        let variable = format!("AWS_{}", name.to_ascii_uppercase());
+        let (name, value) = match env::var(&variable) {
+            Ok(value) => (&*variable, value.to_ascii_lowercase()),
+            Err(_) => (name, profile.get(name).unwrap_or_default().to_owned()),
+        };
+        if !["", "false", "path", "auto"].contains(&&*value) {
+            warnings.push(format!("the AWS setting {name} is ignored: {instead}"));
+        }
+    }
+    warnings
+}
+
+pub(super) fn is_true(value: &str) -> bool {
+    ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())
+}
+
+/// Whether the library can use a setting: it panics for one that it cannot use.
+fn is_usable(name: &str, value: &str) -> bool {
+    let is_address = name.ends_with("endpoint") || name.contains("endpoint_url");
+    if is_address && !["true", "false"].contains(&value) {
+        return Url::parse(value)
+            .is_ok_and(|url| ["http", "https"].contains(&url.scheme()) && url.has_host());
+    }
+    let is_path = name.ends_with("file");
+    // Google's key is a JSON document.
+    name == "google_service_account_key"
+        || !value.contains(char::is_control) && (is_path || value.is_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_that_would_panic_are_rejected() {
+        for (name, value, expected) in [
+            ("aws_endpoint_url", "http://127.0.0.1:9000", true),
+            ("aws_endpoint_url", "localhost:9000", false),
+            ("aws_metadata_endpoint", "nonsense", false),
+            ("aws_use_dualstack_endpoint", "true", true),
+            ("aws_access_key_id", "key", true),
+            ("aws_access_key_id", "key\r", false),
+            ("aws_secret_access_key", "schl\u{fc}ssel", false),
+            ("aws_config_file", "/home/zo\u{eb}/config", true),
+        ] {
+            assert_eq!(is_usable(name, value), expected, "{name}={value:?}");
+        }
+    }
+}

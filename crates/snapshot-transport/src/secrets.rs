@@ -1,0 +1,50 @@
+//! Removes secrets from text that a server sent: error pages often repeat the request.
+
+use std::cmp::Reverse;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use url::{Url, form_urlencoded};
+
+/// Shorter values, such as those of `?v=1`, occur in any text by chance.
+const MIN_LENGTH: usize = 4;
+
+/// The secrets that requests to one server contain.
+#[derive(Default)]
+pub(crate) struct Secrets(Vec<String>);
+
+impl Secrets {
+    /// The password or token before the host of `url`, and the values in its query.
+    pub(crate) fn of(url: &Url) -> Self {
+        let (user, password) = (url.username(), url.password());
+        let pairs = url.query().unwrap_or_default().split('&');
+        let values = pairs.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
+        let mut secrets = Self::default();
+        for value in values.chain([password.unwrap_or(user)]) {
+            secrets.add(value);
+        }
+        let basic = decoded(&format!("{user}:{}", password.unwrap_or_default()));
+        secrets.add(STANDARD.encode(basic).trim_end_matches('='));
+        secrets
+    }
+
+    /// Adds a secret, with and without percent-encoding.
+    pub(crate) fn add(&mut self, secret: &str) {
+        let encoded = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
+        self.0.extend([secret.to_owned(), decoded(secret), encoded]);
+        self.0.retain(|secret| secret.len() >= MIN_LENGTH);
+        // One secret may be a part of another.
+        self.0.sort_by_key(|secret| Reverse(secret.len()));
+    }
+
+    pub(crate) fn hide(&self, text: &str) -> String {
+        let secrets = self.0.iter();
+        secrets.fold(text.to_owned(), |text, it| text.replace(it, "***"))
+    }
+}
+
+fn decoded(text: &str) -> String {
+    percent_encoding::percent_decode_str(text)
+        .decode_utf8_lossy()
+        .into_owned()
+}
