@@ -25,7 +25,7 @@ use super::check::check_tables;
 use super::restore::{ListArgs, RestoreResult, RestoreRun, Times, install};
 use crate::args::OpenArgs;
 use crate::error::{Result, with_exit_codes};
-use crate::input::{FetchingArgs, open_families, refusal};
+use crate::input::{FetchingArgs, open_families, refusal, require_resumable};
 use crate::interrupt;
 use crate::output::{Escaped, Output, bytes};
 
@@ -148,6 +148,8 @@ fn attempt(
         .warn(found.version, args.expect_invalid_blobs, list.as_ref(), out);
     let (needed, plan) = preflight(&found, args)?;
     let (free, db) = (plan.preflight().available, plan.preflight().target.clone());
+    let download = download_path(args.db(), &db);
+    require_resumable(&download)?;
     if args.dry_run {
         args.print_plan(&found, needed, &plan, out)?;
         return Ok(true);
@@ -155,7 +157,6 @@ fn attempt(
     // The plan locks an existing database, and so does building the tables.
     drop(plan);
     let preflight = start.elapsed().as_secs_f64();
-    let download = download_path(args.db(), &db);
     // The list of invalid blobs is that of this epoch, so no other snapshot will do.
     let mut only_this = options.clone();
     only_this.epoch = Some(epoch);

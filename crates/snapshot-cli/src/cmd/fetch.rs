@@ -7,12 +7,12 @@ use serde::Serialize;
 use serde_json::json;
 use snapshot_file::compression::is_named_compressed;
 use snapshot_file::naming::invalid_blobs_path;
-use snapshot_file::publish::Destination as Kind;
+use snapshot_file::publish::{AtomicFile, Destination as Kind};
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{FetchOptions, fetch};
 
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{FetchingArgs, ListReport, Proof, Summary, read_list};
+use crate::input::{FetchingArgs, ListReport, Proof, Summary, read_list, require_resumable};
 use crate::output::{Content, Destination, Escaped, ForceArg, Output, SnapshotReport, warn_of};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -137,6 +137,11 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
         )));
     }
     args.output.prepare(Content::Snapshot, &[], out)?;
+    require_resumable(output)?;
+    if args.dry_run && !output.exists() {
+        // The file has no name, and vanishes again.
+        AtomicFile::create(output, args.force.replace)?;
+    }
     let options = fetching.options(args.first_available_event, out)?;
     if args.dry_run {
         let found = fetching.find(&options, out)?;

@@ -10,16 +10,19 @@ use snapshot_transport::{
 use snapshot_trust::JudgeError;
 
 use super::{CliError, Exit};
-use crate::hint::advice_on_publishing;
+use crate::hint::{advice_on_access, advice_on_publishing};
 use crate::input::{advice_on_committee, advice_on_shards};
 
 impl CliError {
     /// The error of the store at `location`, which the library does not name.
     pub(crate) fn store(location: &Location, error: StoreError) -> Self {
-        let advice = if error.is_verdict() {
-            "--force replaces it"
-        } else {
-            ""
+        let advice = match (&error, location) {
+            (StoreError::Write(error), _) => advice_on_publishing(error),
+            (StoreError::Io { name, source, .. }, Location::Directory(_)) => {
+                advice_on_access(name.as_ref(), source.kind())
+            }
+            _ if error.is_verdict() => "--force replaces it".to_owned(),
+            _ => String::new(),
         };
         let exit = Exit::of_error(error.is_verdict());
         Self::new("transport", error)
@@ -85,7 +88,7 @@ fn advice_on_address(failure: &SourceFailure, from: &[Location], proof: &str) ->
 /// What to do when nothing was fetched. Of several mirrors, the one with the clearest mistake decides.
 fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> String {
     let failures: Vec<&SourceFailure> = match error {
-        FetchError::Publish(error) => return advice_on_publishing(error).to_owned(),
+        FetchError::Publish(error) => return advice_on_publishing(error),
         FetchError::Nothing { sources } | FetchError::Sources { sources, .. } => {
             sources.iter().collect()
         }

@@ -58,7 +58,9 @@ pub(crate) use self::source::{
     warn_of_chunk,
 };
 #[cfg(feature = "transport")]
-pub(crate) use self::transport::{FetchingArgs, location, note_delay, refusal, with_store};
+pub(crate) use self::transport::{
+    FetchingArgs, location, note_delay, refusal, require_resumable, with_store,
+};
 pub(crate) use self::trust::{
     CertificateArgs, Claim, Signers, TrustArgs, advice_on_committee, advice_on_shards,
     is_about_list, judge_list, judge_snapshot, parse_blob_id, parse_expected_blob_id,

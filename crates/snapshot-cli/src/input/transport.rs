@@ -2,13 +2,16 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::io;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgGroup, Args, ValueHint};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use snapshot_file::{Progress, with_causes};
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{
@@ -20,6 +23,7 @@ use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use crate::args::{ByteSize, threads};
 use crate::error::{CliError, Result};
+use crate::hint::advice_on_access;
 use crate::input::{
     ChainArgs, Signers, parse_expected_blob_id, read_committee, shards, warn_of_low_threshold,
     writing_command_of,
@@ -66,6 +70,20 @@ fn read_only(location: &Location) -> CliError {
         _ => "a Walrus publisher's URL starts with walrus+https://",
     };
     CliError::new("transport", message).advise(advice)
+}
+
+/// Fails if the partial download of `output` exists and this user may not continue it, as after a run with sudo.
+pub(crate) fn require_resumable(output: &Path) -> Result<()> {
+    let mut part = output.as_os_str().to_owned();
+    part.push(".part");
+    let Err(errno @ (Errno::ACCESS | Errno::ROFS)) =
+        access(&part, Access::READ_OK | Access::WRITE_OK)
+    else {
+        return Ok(());
+    };
+    let error = CliError::new("transport", io::Error::from(errno));
+    let error = error.context(format_args!("cannot resume {}", part.display()));
+    Err(error.advise(advice_on_access(part.as_ref(), errno.kind())))
 }
 
 pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {

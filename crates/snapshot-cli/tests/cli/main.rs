@@ -28,9 +28,9 @@ mod publish;
 mod remote_stores;
 mod replace;
 mod report;
-mod same_node;
 #[cfg(feature = "transport")]
 mod retention;
+mod same_node;
 #[cfg(feature = "transport")]
 mod scripted;
 #[cfg(feature = "transport")]

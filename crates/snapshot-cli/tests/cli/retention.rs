@@ -204,3 +204,39 @@ fn publish_prints_a_list_command_that_works_inside_a_database() {
         );
     }
 }
+
+#[test]
+fn files_of_root_do_not_block_the_owner_of_a_store() {
+    let dir = with_store(&[]);
+    let dir = dir.path();
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: two users are needed, so this test requires root");
+    }
+    for epoch in 11..=15 {
+        of_epoch(dir, epoch);
+    }
+    let setup = "cp \"$0\" tool; chmod -R a+rX .; chown -R 4321:4321 .; umask 077; \
+                 for e in 11 12 13 14 15; do ./tool publish $e.bin --to store; done; \
+                 chown -R 0:0 store/11 store/12; chmod 700 store/12; touch out.bin.part";
+    script(dir, &[], setup).exits(0);
+    let user = ["setpriv", "--reuid=4321", "--regid=4321", "--clear-groups"];
+    let id = &read(dir, "store/catalog.json")["snapshots"][4]["blob_id"];
+    let fetch = format!("./tool fetch --from store --expect-blob-id={id} -o out.bin");
+    for (line, errors) in [("./tool prune store --keep 1", 2), (&fetch, 1)] {
+        script(dir, &user, &format!("{line} --dry-run")).refused(3, &["sudo chown"]);
+        let stderr = script(dir, &user, line).exits(3).stderr;
+        assert_eq!(
+            names(&dir.join("store")).contains(&"11".to_owned()),
+            errors == 2
+        );
+        assert!(!dir.join("store/13").exists() && !dir.join("store/14").exists());
+        let hints: Vec<_> = stderr
+            .split('`')
+            .filter_map(|it| it.strip_prefix("sudo "))
+            .collect();
+        assert_eq!(hints.len(), errors, "{stderr}");
+        script(dir, &[], &hints.join("; ")).exits(0);
+        script(dir, &user, line).exits(0);
+    }
+    assert_eq!(names(&dir.join("store")), ["15", "catalog.json"]);
+}

@@ -11,7 +11,7 @@ use std::{fmt, thread};
 use bytes::Bytes;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use snapshot_file::Progress;
-use snapshot_file::filesystem::{parent, sync_dir};
+use snapshot_file::filesystem::{create_dirs, parent, sync_dir};
 use snapshot_file::publish::{AtomicFile, PublishError, Replace};
 use snapshot_format::Epoch;
 
@@ -122,15 +122,11 @@ impl<'a> DirectoryStore<'a> {
     fn create(&self, name: &str) -> Result<AtomicFile, StoreError> {
         let path = self.root.join(name);
         let directory = parent(&path);
-        let made = match fs::create_dir(directory) {
-            Ok(()) => {
-                self.share(directory);
-                sync_dir(&self.root)
-            }
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            made => made,
-        };
-        self.done("create the directory of", name, made)?;
+        if !directory.is_dir() {
+            let created = create_dirs(directory).and_then(|()| sync_dir(&self.root));
+            self.done("create the directory of", name, created)?;
+            self.share(directory);
+        }
         Ok(AtomicFile::create(&path, Replace::Allow)?)
     }
 
