@@ -434,12 +434,12 @@ fn only_a_key_that_others_cannot_read_signs_and_only_a_sound_file() {
     }
     fs::set_permissions(dir.join("k0"), Permissions::from_mode(0o600)).expect("closed");
     for (contents, word) in [
-        ("", "44 characters"),
+        ("", "is empty"),
         ("AAB7pfLGyRCf5cRKBpbzkzeWB0k6N39SLuJ9mnrjIn2J", "Ed25519"),
-        (&"BAB7".repeat(1000), "44 characters"),
+        (&"BAB7".repeat(1000), "limit of 256 bytes"),
     ] {
         fs::write(dir.join("k1"), contents).expect("written");
-        attest("c.bin", "k1", "").refused(3, &["cannot use k1", word]);
+        attest("c.bin", "k1", "").refused(3, &["k1", word]);
     }
     attest("c.bin", "missing", "").refused(3, &["missing"]);
     attest("k2", "k0", "").refused(3, &["k2"]);
