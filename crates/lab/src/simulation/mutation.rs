@@ -96,7 +96,7 @@ impl Mutation {
                 return node.vote(Duration::ZERO).await.map(|()| handled);
             }
             Self::VoteForPreviousFile if previous.exists() => {
-                vote::cast(&node.chain, epoch, &previous)?
+                vote::cast(&node.chain, epoch, &previous)?;
             }
             _ => {}
         }
