@@ -87,6 +87,7 @@ impl Host {
         };
         host.succeeds(&format!(
             r#"mkdir config bin db/{{blob_info_snapshots,events,event_blob_writer}} "$ROOT/node-b"
+            mkdir -p "$HOME"
             echo MANIFEST-000005 | tee db/events/CURRENT db/event_blob_writer/CURRENT
             cp "$V2" db/blob_info_snapshots/snapshot_epoch_11.bin
             printf 'storage_path: /opt/walrus/db\nsui:\n  rpc: %s\n  system_object: {TESTNET}\n' \
