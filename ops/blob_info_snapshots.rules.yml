@@ -16,7 +16,10 @@ groups:
       - record: blob_info_snapshot:blob_id
         expr: blob_info_snapshot_blob_id or walrus_blob_info_snapshot_blob_id
       - record: blob_info_snapshot:error_total
-        expr: blob_info_snapshot_error_total or walrus_blob_info_snapshot_error_total
+        # The hook uses `hook_error_total` if the node already exports `error_total`.
+        expr: |
+          blob_info_snapshot_error_total or walrus_blob_info_snapshot_error_total
+            or blob_info_snapshot_hook_error_total or walrus_blob_info_snapshot_hook_error_total
       - record: blob_info_snapshot:checkpoint_duration_seconds
         expr: blob_info_snapshot_checkpoint_duration_seconds or walrus_blob_info_snapshot_checkpoint_duration_seconds
       - record: blob_info_snapshot:serialize_duration_seconds

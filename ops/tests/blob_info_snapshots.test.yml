@@ -223,3 +223,16 @@ tests:
               summary: "a: blob info snapshot failed"
               description: "The node keeps running. Search its log for `failed to serialize the blob info snapshot` or, with the hook, `blob info snapshot failed`."
               runbook_url: docs/operations.md#blobinfosnapshoterrors
+
+  - name: the hook's errors count when the node exports its own error counter
+    interval: 1m
+    input_series:
+      - { series: 'walrus_blob_info_snapshot_error_total{instance="a"}', values: '0x500' }
+      - { series: 'walrus_blob_info_snapshot_hook_error_total{instance="a",stage="retention"}', values: '0x70 1x430' }
+    promql_expr_test:
+      - expr: count by (alertname, stage) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{ labels: '{alertname="BlobInfoSnapshotErrors",stage="retention"}', value: 1 }]
+      - expr: count by (alertname, stage) (ALERTS{alertstate="firing"})
+        eval_time: 8h
+        exp_samples: [{ labels: '{alertname="BlobInfoSnapshotPinsDisk",stage="retention"}', value: 1 }]
