@@ -1,4 +1,6 @@
 //! Provokes each message that suggests a command, runs that command as printed, and checks the outcome.
+//!
+//! The `chown`, `mount`, `dmesg` and `chattr` hints do not run here, because they need root and a second user.
 
 use super::host::{Host, Layout};
 use super::{code_spans, source};
@@ -56,7 +58,7 @@ impl Followed {
                 let (Some(name), Some(_)) = (words.next(), words.clone().next()) else {
                     continue;
                 };
-                if name == "help" {
+                if name == "help" || hint.ends_with("--help") {
                     continue;
                 }
                 let mut needed = vec![format!("blob-snapshot {name}")];
@@ -129,89 +131,67 @@ fn invalid_blobs(hints: &mut Followed, host: &Host) {
     let output = host.succeeds("blob-snapshot restore snapshot_epoch_11.bin --db new");
     let fill = [("/path/to/db", "/opt/walrus/db")];
     hints.follow(host, &output, "blob-snapshot invalid-blobs", &fill, 0);
-    host.succeeds("blob-snapshot verify snapshot_epoch_11.invalid-blobs");
+    host.succeeds("blob-snapshot verify snapshot_epoch_11.invalid-blobs; rm snapshot_epoch_11.*");
+
+    // The node's own snapshot is inside the database directory, where the list must not go.
+    let own = "db/blob_info_snapshots/snapshot_epoch_11.bin";
+    let publish = format!("blob-snapshot publish {own} --to $ROOT/node-b");
+    let output = host.succeeds(&format!("cp $V1 {own}; {publish}"));
+    hints.follow(host, &output, "blob-snapshot invalid-blobs", &[], 0);
+    let option = "--invalid-blobs snapshot_epoch_11.invalid-blobs";
+    assert!(output.contains(option), "{output}");
+    host.succeeds(&format!("{publish} {option}"));
+    host.succeeds("test -s $ROOT/node-b/11/snapshot_epoch_11.invalid-blobs");
 }
 
 fn lost_files(hints: &mut Followed, host: &Host) {
     host.succeeds("mv db/CURRENT .");
     let output = host.exits(3, "blob-snapshot restore $V2 --db db --replace-tables");
     host.succeeds("mv CURRENT db");
-    hints.follow(host, &output, "blob-snapshot check", &[("DB", "db")], 0);
+    hints.follow(host, &output, "blob-snapshot check", &[], 0);
 
     host.succeeds("touch db/RESTORE-UNFINISHED");
     let output = host.exits(3, "blob-snapshot check db");
-    hints.follow(
-        host,
-        &output,
-        "blob-snapshot restore",
-        &[("SNAPSHOT", "$V2"), ("DB", "db")],
-        0,
-    );
+    hints.follow(host, &output, "--replace-tables", &[("SNAPSHOT", "$V2")], 0);
     host.succeeds("has_rows_of $V2");
 
     host.succeeds("empty_disk");
     let output = host.exits(3, "blob-snapshot status");
-    hints.follow(
-        host,
-        &output,
-        "blob-snapshot bootstrap",
-        &[("FILE", "config/walrus-node.yaml")],
-        0,
-    );
+    hints.follow(host, &output, "blob-snapshot bootstrap", &[], 0);
     host.succeeds("has_rows_of $V2");
 }
 
 fn proofs(hints: &mut Followed, host: &Host) {
     let output = host.exits(1, "blob-snapshot verify $V1 --certified");
-    hints.follow(
-        host,
-        &output,
-        "blob-snapshot fetch",
-        &[("--certified", "--certified -o snapshot_epoch_11.bin")],
-        0,
-    );
-    host.succeeds("cmp snapshot_epoch_11.bin $V2");
+    hints.follow(host, &output, "blob-snapshot fetch", &[], 0);
+    host.succeeds("cmp certified.bin $V2");
 
-    let (_, output) =
-        host.run("blob-snapshot fetch --certified --from snapshot_epoch_11.bin -o copy.bin");
-    hints.follow(
-        host,
-        &output,
-        "blob-snapshot verify",
-        &[("FILE", "snapshot_epoch_11.bin")],
-        0,
-    );
+    let (_, output) = host.run("blob-snapshot fetch --certified --from certified.bin -o copy.bin");
+    hints.follow(host, &output, "blob-snapshot verify", &[("FILE", "$V2")], 0);
 }
 
 fn files(hints: &mut Followed, host: &Host) {
     checkpoint(&host.home());
+    let (_, output) = host.run("blob-snapshot verify checkpoint_epoch_11");
+    hints.follow(host, &output, "blob-snapshot digest", &[], 0);
+    hints.follow(host, &output, "blob-snapshot create", &[], 0);
+    host.succeeds("blob-snapshot digest snapshot_epoch_11.bin $V1; rm snapshot_epoch_11.bin");
+
     let (_, output) = host.run("blob-snapshot convert $V1 --format-version 2 -o v2.bin");
-    hints.follow(
-        host,
-        &output,
-        "blob-snapshot create",
-        &[("create", "create checkpoint_epoch_11")],
-        0,
-    );
+    let on_checkpoint = [("create", "create checkpoint_epoch_11")];
+    hints.follow(host, &output, "blob-snapshot create", &on_checkpoint, 0);
     host.succeeds("blob-snapshot digest snapshot_epoch_11.bin $V2");
 
     let output = host.exits(2, "blob-snapshot verify $V1 --expect-digest 12");
-    hints.follow(
-        host,
-        &output,
-        "digest --files",
-        &[("--files", "--files $V1")],
-        0,
-    );
+    let on_file = [("--files", "--files $V1")];
+    hints.follow(host, &output, "digest --files", &on_file, 0);
 
-    let (_, output) = host.run("gzip < $V1 > copy.gz; blob-snapshot verify copy.gz");
-    hints.follow(
-        host,
-        &output,
-        "| blob-snapshot",
-        &[("FILE", "copy.gz"), ("...", "verify")],
-        0,
-    );
+    let (_, output) = host.run("gzip < $V1 > 'my copy.gz'; blob-snapshot verify 'my copy.gz'");
+    hints.follow(host, &output, "> ", &[], 0);
+    host.succeeds("cmp 'my copy' $V1; tar -cf 'my.tar' 'my copy'; rm 'my copy'");
+    let (_, output) = host.run("blob-snapshot verify my.tar");
+    hints.follow(host, &output, "tar -x", &[], 0);
+    host.succeeds("cmp 'my copy' $V1");
 }
 
 fn permissions(hints: &mut Followed, host: &Host) {
