@@ -22,9 +22,10 @@ pub(super) const TESTNET: &str =
 const CERTIFIED: &str = "pTkVKWSvL_9qta77yV9Oans8z_Vq7bqWzWUXjnJ4C8c";
 
 /// The directories in the manual that are moved below the temporary directory.
-const DIRECTORIES: [&str; 5] = [
+const DIRECTORIES: [&str; 6] = [
     "/opt/walrus",
     "/srv",
+    "/mnt/disk",
     "/mnt/old",
     "/etc/prometheus",
     "/usr/local/bin",
@@ -71,7 +72,8 @@ impl Host {
         for name in DIRECTORIES {
             fs::create_dir_all(root.join(&name[1..])).expect("created");
         }
-        let (unpacked, db) = (database_with_wal(&root), root.join("opt/walrus/db"));
+        let unpacked = database_with_wal(&root.join("mnt/disk"));
+        let db = root.join("opt/walrus/db");
         match layout {
             Layout::Symlink => symlink(unpacked, db).expect("linked"),
             Layout::Directory | Layout::MountPoint => fs::rename(unpacked, db).expect("moved"),
