@@ -162,10 +162,9 @@ fn errors_hide_secrets_that_a_server_repeats() {
                     .unwrap_or_default()
             };
             let (query, token) = (&request.query, header("x-amz-security-token"));
-            answer(
-                status,
-                &format!("<html>denied {query} {token} {}", header("authorization")),
-            )
+            let page = format!("<html>denied {query} {token} {}", header("authorization"));
+            let headers = "ETag: 1\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n";
+            Answer(status, headers.to_owned(), page.into())
         })
     };
     let servers = [echo(200), echo(403)];
@@ -181,6 +180,12 @@ fn errors_hide_secrets_that_a_server_repeats() {
         format!("WALRUS_PUBLISHER_TOKEN={SECRET} publish 11.bin --to walrus+http://{denial}"),
         format!(
             "AWS_ENDPOINT_URL=http://{denial} {KEYS} AWS_SESSION_TOKEN={SECRET} publish 11.bin --to s3://bucket"
+        ),
+        format!(
+            "AWS_ENDPOINT_URL=http://{page} {KEYS} AWS_SESSION_TOKEN={SECRET} publish 11.bin --to s3://bucket"
+        ),
+        format!(
+            "AWS_ENDPOINT_URL=http://{page} {KEYS} AWS_SESSION_TOKEN={SECRET} {FETCH} s3://bucket"
         ),
         format!("{azure} publish 11.bin --to az://bucket?sig={SECRET}"),
     ] {

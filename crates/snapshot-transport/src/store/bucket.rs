@@ -22,6 +22,7 @@ use crate::bucket::{Bucket, is_absent, is_full, is_unsupported, local};
 use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
 use crate::location::without_secrets;
 use crate::net::{self, runtime};
+use crate::remote::words;
 
 /// Bytes that one request sends. S3 demands 5 MiB or more, and permits 10,000 parts, which hold any blob.
 const PART_SIZE: usize = 8 << 20;
@@ -161,6 +162,10 @@ impl<'a> BucketStore<'a> {
                 bytes.extend_from_slice(&piece);
             }
             bytes.truncate(limit);
+            // Errors quote a web page, which may repeat the request.
+            if words(&bytes).is_some() {
+                bytes = self.bucket.hide(&String::from_utf8_lossy(&bytes)).into();
+            }
             Ok((bytes, version))
         })
     }
