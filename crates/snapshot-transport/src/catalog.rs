@@ -59,7 +59,6 @@ impl Files {
 pub struct Catalog {
     entries: BTreeMap<Epoch, CatalogEntry>,
     invalid_blobs: BTreeMap<Epoch, InvalidBlobsDigest>,
-    /// Epochs that were published after the highest one, as happens when a network is reset.
     pub(crate) out_of_order: BTreeSet<Epoch>,
 }
 
@@ -196,6 +195,19 @@ impl Catalog {
     /// The highest epoch, if it is higher than `epoch`.
     pub(crate) fn highest_above(&self, epoch: Epoch) -> Option<Epoch> {
         self.entries.keys().copied().rfind(|other| *other > epoch)
+    }
+
+    /// The epochs that were published after the highest one, as happens when a network is reset.
+    pub fn out_of_order(&self) -> impl Iterator<Item = Epoch> {
+        self.out_of_order.iter().copied()
+    }
+
+    /// The highest epoch, if publishing this snapshot would be out of order. Publishing a listed one again is not.
+    #[must_use]
+    pub fn ahead_of(&self, epoch: Epoch, blob_id: BlobId) -> Option<Epoch> {
+        let is_new = self.get(epoch).is_none_or(|it| it.blob_id != blob_id);
+        self.highest_above(epoch)
+            .filter(|_| is_new || self.out_of_order.contains(&epoch))
     }
 
     /// The entry of an epoch.

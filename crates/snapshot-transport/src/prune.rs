@@ -27,8 +27,6 @@ pub struct Pruned {
     pub incomplete: Vec<Epoch>,
     /// The epochs whose certified snapshot or its metadata was found to be damaged. An older certified one stays for them.
     pub damaged: Vec<Epoch>,
-    /// The epochs in `kept` that were published after a higher one.
-    pub out_of_order: Vec<Epoch>,
 }
 
 /// Removes all but the newest `keep` snapshots. One that has a [`PIN`] stays, and so does the newest certified one: if older
@@ -117,7 +115,6 @@ pub fn prune_all_possible(
             pruned.damaged.retain(|epoch| *epoch != entry.epoch);
         }
     }
-    pruned.out_of_order.extend(catalog.out_of_order);
     Ok((pruned, errors))
 }
 

@@ -42,14 +42,12 @@ pub struct Options {
 }
 
 /// What was published.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Published {
     /// What was not there yet, in the order in which it was written.
     pub sent: Vec<Sent>,
     /// The blob ID of another snapshot that had this one's place.
     pub replaced: Option<BlobId>,
-    /// The highest epoch of the store, if the snapshot is new there and has a lower one.
-    pub higher_epoch: Option<Epoch>,
 }
 
 /// A file that was written.
@@ -303,17 +301,15 @@ impl Job<'_> {
                 },
             )?;
         }
-        let higher_epoch = catalog.highest_above(epoch);
-        let is_new =
-            listed.is_none() || conflict.is_some() || catalog.out_of_order.contains(&epoch);
-        let restores_order = higher_epoch.is_none() && !catalog.out_of_order.is_empty();
+        let is_new = listed.is_none() || conflict.is_some();
+        let restores_order =
+            catalog.highest_above(epoch).is_none() && !catalog.out_of_order.is_empty();
         if !is_published || restores_order || listed != Some(self.entry()?) {
             steps.step(CATALOG, None, || self.add_to_catalog(is_new))?;
         }
         Ok(Published {
             sent: steps.sent,
             replaced: conflict,
-            higher_epoch: higher_epoch.filter(|_| is_new),
         })
     }
 

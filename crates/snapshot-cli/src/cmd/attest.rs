@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::Read as _;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
@@ -140,7 +140,7 @@ fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
         return Err(unusable(path, "").or_wrong_kind(Some(wrong)));
     }
     let metadata = file.metadata().map_err(|error| unusable(path, error))?;
-    if metadata.mode() & 0o077 != 0 {
+    if metadata.mode() & 0o077 != 0 && !metadata.file_type().is_char_device() {
         let is_of_node = path.extension().is_some_and(|extension| extension == "key")
             && metadata.mode() & 0o777 & !NODE_MODE == 0;
         let path = path.display().to_string();

@@ -53,8 +53,9 @@ struct Removed {
 
 pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     interrupt::clean_up_on_signals();
-    let (pruned, errors) = with_store(&args.location, out, |store| {
-        prune_all_possible(store, args.keep, args.dry_run)
+    let (before, (pruned, errors)) = with_store(&args.location, out, |store| {
+        let before = store.catalog()?;
+        Ok((before, prune_all_possible(store, args.keep, args.dry_run)?))
     })?;
     let location = Escaped(&args.location);
     for epoch in &pruned.incomplete {
@@ -67,10 +68,12 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
             "the certified snapshot of epoch {epoch} in {location} is corrupt: publish it again"
         ));
     }
-    if !pruned.out_of_order.is_empty() {
+    let out_of_order = before.out_of_order().filter(|it| pruned.kept.contains(it));
+    let out_of_order = joined(out_of_order, ", ");
+    if !out_of_order.is_empty() {
         out.warn(format_args!(
-            "keeping epochs that were published after a higher one: {}; if the network was reset, publish to a new, empty store",
-            joined(&pruned.out_of_order, ", ")
+            "keeping epochs that were published after a higher one: {out_of_order}; if the network was reset, publish to a new, \
+             empty store"
         ));
     }
     let would = if args.dry_run {

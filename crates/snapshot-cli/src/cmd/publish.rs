@@ -157,12 +157,6 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
                          ones with --certificate and --invalid-blobs"
                     ));
                 }
-                if let Some(higher) = published.higher_epoch {
-                    out.warn(format_args!(
-                        "{} already has the higher epoch {higher}: if the network was reset, publish to a new, empty store",
-                        Escaped(location)
-                    ));
-                }
                 let sent = describe_sent(&published.sent, args.dry_run);
                 out.line(format_args!("{}: {sent}", Escaped(location)))?;
                 report.sent = Some(published.sent);
@@ -308,10 +302,20 @@ impl Publication<'_> {
     }
 
     fn send(&self, location: &Location, out: &mut Output) -> Result<Published> {
-        let published = match location {
-            Location::Walrus(publisher) => self.store_on_walrus(publisher, out),
-            location => with_store(location, out, |store| self.publish(store)),
-        }?;
+        let (higher, published) = match location {
+            Location::Walrus(publisher) => (None, self.store_on_walrus(publisher, out)?),
+            location => with_store(location, out, |store| {
+                let catalog = store.catalog()?;
+                let higher = catalog.ahead_of(self.epoch, self.metadata.blob_id());
+                Ok((higher, self.publish(store)?))
+            })?,
+        };
+        if let Some(higher) = higher {
+            out.warn(format_args!(
+                "{} already has the higher epoch {higher}: if the network was reset, publish to a new, empty store",
+                Escaped(location)
+            ));
+        }
         // The snapshot was verified before it was sent: a change in between would have gone out unverified.
         self.blob.require_unchanged()?;
         Ok(published)
@@ -346,7 +350,7 @@ impl Publication<'_> {
                 name: blob_id.to_string(),
                 size: Some(size),
             }],
-            ..Published::default()
+            replaced: None,
         };
         if self.args.dry_run {
             return Ok(published);
