@@ -277,7 +277,11 @@ fn no_document_that_is_cut_or_changed_proves_anything() {
         };
         for length in [0, 1, whole.len() / 2, whole.len() - 3] {
             fs::write(dir.join("bad.json"), &whole[..length]).expect("written");
-            verify(certificate, committee).refused(3, &["cannot use bad.json"]);
+            let message = match length {
+                0 => "bad.json is empty",
+                _ => "cannot use bad.json",
+            };
+            verify(certificate, committee).refused(3, &[message]);
         }
         // In each part of the document. What is no JSON any more, or no such document, is refused as that.
         for place in (0..whole.len()).step_by(whole.len() / 24) {

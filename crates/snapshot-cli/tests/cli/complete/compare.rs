@@ -73,7 +73,7 @@ fn other_epochs_are_said_first() {
         .exits(1)
         .text();
     assert!(
-        text.starts_with("the inputs are of different epochs"),
+        text.starts_with("the inputs are from different epochs"),
         "{text}"
     );
     assert!(
