@@ -96,9 +96,8 @@ pub enum WalError {
     /// A write batch starts before the previous one ended: a file or block is there twice, or files of two databases or
     /// of two moments are mixed.
     #[error(
-        "{path} repeats writes: its batch at byte {offset} has sequence number {got}, but \
-         {previous} already reaches {expected}; its .log files are not of one database at one \
-         moment, so copy the database again"
+        "{path} repeats writes: its batch at byte {offset} has sequence number {got}, but {previous} already reaches \
+         {expected}; its .log files are from different databases or points in time, so copy the database again"
     )]
     SequenceOverlap {
         path: PathBuf,
@@ -109,8 +108,8 @@ pub enum WalError {
     },
 
     #[error(
-        "{path} is not named as RocksDB names a log file, which would be {expected}; give it that \
-         name if it belongs to this database, otherwise move it away"
+        "{path} is not a valid name for a write-ahead log, expected {expected}; rename it if it belongs to this \
+         database, otherwise move it elsewhere"
     )]
     FileName { path: PathBuf, expected: String },
 
@@ -121,11 +120,11 @@ pub enum WalError {
     Current { path: PathBuf, got: String },
 
     #[error(
-        "{path} was written by a newer RocksDB: its field {tag} is not known; use a newer release of this program"
+        "{path} was written by a newer RocksDB: its field {tag} is unknown; use a newer release of this tool"
     )]
     UnknownField { path: PathBuf, tag: u32 },
 
-    #[error("{path} holds no record, so no table file is known; copy the database again")]
+    #[error("{path} holds no record, so it lists no SST files; copy the database again")]
     EmptyManifest { path: PathBuf },
 }
 
@@ -151,7 +150,9 @@ pub enum Fault {
     #[error("the file ends after {got} of a record's {expected} bytes")]
     TruncatedPayload { expected: usize, got: usize },
     /// The record claims to be longer than the file, which holds intact records behind its header.
-    #[error("the file has {got} bytes for a record of {expected}, and an intact record among them")]
+    #[error(
+        "a record claims {expected} bytes, but the {got} remaining bytes contain an intact record"
+    )]
     WrongLength { expected: usize, got: usize },
     #[error("a record of {length} bytes where its block has room for {room}")]
     LengthPastBlock { length: usize, room: usize },
@@ -163,14 +164,14 @@ pub enum Fault {
     Zeroed,
     /// The checksum of the last record does not match, and what follows was there before it: zeroes, or the rest of the
     /// older file that this one was recycled from.
-    #[error("the last record was not written to its end")]
+    #[error("the last record was only partly written")]
     Overwritten,
     #[error("the padding of a block is not zero")]
     Padding,
     /// Never returned: a file may end with the padding of a block.
-    #[error("the file ends where a block was padded to make way for a record")]
+    #[error("the file ends after a block's padding, where a record must follow")]
     EndsAfterPadding,
-    #[error("an intact record of unexpected type {got}, perhaps of a newer RocksDB than 8.10")]
+    #[error("an intact record of unexpected type {got}, perhaps from a RocksDB newer than 8.10")]
     UnknownType { got: u8 },
     #[error("records with and without a log number in the same file")]
     MixedHeaders,
@@ -190,7 +191,7 @@ pub enum Fault {
     #[error("sequence number {got}, beyond RocksDB's 56 bits")]
     SequenceTooLarge { got: u64 },
     /// `tag` is 0 if the tag itself does not end.
-    #[error("a change of the file list whose field {tag} does not end")]
+    #[error("a version edit whose field {tag} is truncated")]
     VersionEdit { tag: u32 },
 }
 

@@ -83,33 +83,44 @@ pub fn check_versioned(
     mut on_violation: impl FnMut(&Violation),
 ) -> Result<CheckReport, CheckError> {
     require_files(database)?;
+    check_rows(database, options, version, progress, &mut on_violation)
+}
+
+/// As [`check_versioned`], without checking the files of other column families.
+pub(crate) fn check_rows(
+    database: &Database,
+    options: &CheckOptions,
+    version: FormatVersion,
+    progress: &Progress,
+    on_violation: &mut dyn FnMut(&Violation),
+) -> Result<CheckReport, CheckError> {
     progress.begin(database.estimated_counts().total());
     let mut content = ContentHasher::new();
     content.item(&snapshot_format::Item::Version(version));
-    let mut run = Run {
+    let run = Run {
         version,
         content: Some(content),
-        database,
-        options,
-        progress,
-        report: CheckReport::default(),
-        on_violation: &mut on_violation,
+        ..Run::new(database, options, progress, on_violation)
     };
-    let checked = run.objects().and_then(|sorted| run.aggregate(&sorted));
-    match checked.and_then(|()| run.cursors()) {
-        Ok(()) => Ok(CheckReport {
-            content: run.content.map(ContentHasher::finish),
-            ..run.report
-        }),
-        Err(Cause::Scan(source)) => {
-            let path = database.path().to_path_buf();
-            Err(CheckError::Scan { path, source })
-        }
-        Err(Cause::Sort(source)) => {
-            let dir = options.scratch.clone();
-            Err(CheckError::Spill { dir, source })
-        }
-    }
+    run.finish(|run| {
+        let mut sorter = Sorter::new(&options.scratch, SORT_BUDGET);
+        run.objects(&Table::ALL, |id, object| {
+            sorter.push(&id, &Item::counted(object))
+        })?;
+        run.aggregate(&sorter.finish()?)
+    })
+}
+
+/// Checks only the storage pools, their objects and the event cursors. A restore cannot check these rows while it
+/// writes them, because they depend on each other.
+pub(crate) fn check_pools_and_cursors(
+    database: &Database,
+    options: &CheckOptions,
+    progress: &Progress,
+) -> Result<CheckReport, CheckError> {
+    let tables = [Table::PerObjectPooledBlobInfo, Table::StoragePoolInfo];
+    Run::new(database, options, progress, &mut |_| {})
+        .finish(|run| run.objects(&tables, |_, _| Ok(())))
 }
 
 /// Why a check ended early. The [`CheckError`] names the path as well.
@@ -149,7 +160,45 @@ struct Run<'a> {
     on_violation: &'a mut dyn FnMut(&Violation),
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    fn new(
+        database: &'a Database,
+        options: &'a CheckOptions,
+        progress: &'a Progress,
+        on_violation: &'a mut dyn FnMut(&Violation),
+    ) -> Self {
+        Self {
+            database,
+            options,
+            progress,
+            version: FormatVersion::V1,
+            content: None,
+            report: CheckReport::default(),
+            on_violation,
+        }
+    }
+
+    /// Calls `check_tables`, checks the event cursors, and returns the result.
+    fn finish(
+        mut self,
+        check_tables: impl FnOnce(&mut Self) -> Result<(), Cause>,
+    ) -> Result<CheckReport, CheckError> {
+        match check_tables(&mut self).and_then(|()| self.cursors()) {
+            Ok(()) => Ok(CheckReport {
+                content: self.content.map(ContentHasher::finish),
+                ..self.report
+            }),
+            Err(Cause::Scan(source)) => {
+                let path = self.database.path().to_path_buf();
+                Err(CheckError::Scan { path, source })
+            }
+            Err(Cause::Sort(source)) => {
+                let dir = self.options.scratch.clone();
+                Err(CheckError::Spill { dir, source })
+            }
+        }
+    }
+
     fn found(&mut self, family: ColumnFamily, key: &[u8], problem: Problem) {
         self.report.violations += 1;
         (self.on_violation)(&Violation {
@@ -238,7 +287,7 @@ impl fmt::Display for Violation {
 pub enum Problem {
     #[error("the key has {got} bytes, expected 32")]
     KeyLength { got: usize },
-    #[error("this table has no such key")]
+    #[error("this key does not belong in this table")]
     UnknownKey,
     #[error("the value is not canonical: {0}")]
     Value(ValueError),
@@ -254,7 +303,7 @@ pub enum Problem {
     Deleted { epoch: Epoch },
     #[error("its storage pool {pool} is not in storage_pool_info")]
     NoPool { pool: ObjectId },
-    #[error("{objects} objects stand for this blob, but it has no row here")]
+    #[error("this blob has {objects} objects, but no row")]
     NoAggregate { objects: u64 },
     #[error("{field} is {got}, but the objects give {expected}")]
     Count {
@@ -298,10 +347,15 @@ const REMEMBERED_POOLS: usize = 1 << 16;
 type Pools = HashMap<ObjectId, Option<Epoch>>;
 
 impl Run<'_> {
-    fn objects(&mut self) -> Result<Sorted, Cause> {
-        let mut sorter = Sorter::new(&self.options.scratch, SORT_BUDGET);
-        let mut pools = Pools::new();
-        for table in Table::ALL {
+    /// Checks each row of `tables`, and passes the objects that count in `aggregate_blob_info` to `on_object`.
+    fn objects(
+        &mut self,
+        tables: &[Table],
+        mut on_object: impl FnMut(BlobId, BlobObject) -> io::Result<()>,
+    ) -> Result<(), Cause> {
+        let epoch = self.options.epoch;
+        let mut pools = self.first_pools()?;
+        for &table in tables {
             let family = ColumnFamily::from(table);
             let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
             while let Some((key, value)) = scan.next()? {
@@ -319,101 +373,50 @@ impl Run<'_> {
                 if let Some(content) = &mut self.content {
                     content.row(table, &id, value);
                 }
+                let database = self.database;
+                let mut found = |problem| self.found(family, key, problem);
                 let object = match record {
-                    Record::PerObjectBlobInfo(row) => self.check_owned(id, &row),
+                    Record::PerObjectBlobInfo(row) => {
+                        check_owned(&row, epoch, found);
+                        BlobObject::owned(id, &row)
+                    }
                     Record::PerObjectPooledBlobInfo(row) => {
-                        Some(self.check_pooled(id, &row, &mut pools)?)
+                        let PerObjectPooledBlobInfo::V1(v1) = &row;
+                        check_certification(v1.registered_epoch, v1.certified_epoch, &mut found);
+                        let pool = v1.storage_pool_id;
+                        match end_of_pool(database, pool, &mut pools)? {
+                            Some(end) => check_ended(end, epoch, found),
+                            None => found(Problem::NoPool { pool }),
+                        }
+                        Some(BlobObject::pooled(&row))
                     }
                     Record::StoragePoolInfo(StoragePoolInfo::V1(pool)) => {
-                        self.check_end(family, id, pool.start_epoch, pool.end_epoch);
+                        check_lifetime(pool.start_epoch, pool.end_epoch, epoch, found);
                         None
                     }
                 };
                 if let Some((blob_id, object)) = object {
-                    sorter.push(&blob_id, &Item::counted(object))?;
+                    on_object(blob_id, object)?;
                 }
             }
         }
-        Ok(sorter.finish()?)
+        Ok(())
     }
 
-    fn check_owned(
-        &mut self,
-        id: ObjectId,
-        row: &PerObjectBlobInfo,
-    ) -> Option<(BlobId, BlobObject)> {
-        let family = ColumnFamily::PerObjectBlobInfo;
-        let PerObjectBlobInfo::V1(v1) = row;
-        self.check_end(family, id, v1.registered_epoch, v1.end_epoch);
-        self.check_certification(family, id, v1.registered_epoch, v1.certified_epoch);
-        if let (true, Some(epoch)) = (v1.deleted, self.options.epoch) {
-            self.found(family, id.as_bytes(), Problem::Deleted { epoch });
-        }
-        BlobObject::owned(id, row)
-    }
-
-    fn check_pooled(
-        &mut self,
-        id: ObjectId,
-        row: &PerObjectPooledBlobInfo,
-        pools: &mut Pools,
-    ) -> Result<(BlobId, BlobObject), Cause> {
-        let family = ColumnFamily::PerObjectPooledBlobInfo;
-        let PerObjectPooledBlobInfo::V1(v1) = row;
-        self.check_certification(family, id, v1.registered_epoch, v1.certified_epoch);
-        let pool = v1.storage_pool_id;
-        match (self.end_of_pool(pool, pools)?, self.options.epoch) {
-            (None, _) => self.found(family, id.as_bytes(), Problem::NoPool { pool }),
-            (Some(end), Some(epoch)) if end <= epoch => {
-                self.found(family, id.as_bytes(), Problem::Ended { end, epoch });
-            }
-            _ => {}
-        }
-        Ok(BlobObject::pooled(row))
-    }
-
-    fn check_end(&mut self, family: ColumnFamily, id: ObjectId, begin: Epoch, end: Epoch) {
-        if end <= begin {
-            let problem = Problem::EndsBeforeItBegins { begin, end };
-            self.found(family, id.as_bytes(), problem);
-        }
-        if let Some(epoch) = self.options.epoch.filter(|epoch| end <= *epoch) {
-            self.found(family, id.as_bytes(), Problem::Ended { end, epoch });
-        }
-    }
-
-    fn check_certification(
-        &mut self,
-        family: ColumnFamily,
-        id: ObjectId,
-        registered: Epoch,
-        certified: Option<Epoch>,
-    ) {
-        if let Some(certified) = certified.filter(|certified| *certified < registered) {
-            let problem = Problem::CertifiedBeforeRegistered {
-                certified,
-                registered,
-            };
-            self.found(family, id.as_bytes(), problem);
-        }
-    }
-
-    /// The end epoch of a pool, if it exists. A row that does not decode is reported by itself; its objects are not.
-    fn end_of_pool(&self, pool: ObjectId, pools: &mut Pools) -> Result<Option<Epoch>, Cause> {
-        if let Some(known) = pools.get(&pool) {
-            return Ok(*known);
-        }
+    /// Reads the first pools by one scan. Without a block cache, each lookup would read a whole block.
+    fn first_pools(&self) -> Result<Pools, ScanError> {
         let family = ColumnFamily::StoragePoolInfo;
-        let row = scan::get(self.database, family, pool.as_bytes())?;
-        let end = row.map(|value| match StoragePoolInfo::decode(&value) {
-            Ok(StoragePoolInfo::V1(pool)) => pool.end_epoch,
-            Err(_) => Epoch(u32::MAX),
-        });
-        if pools.len() >= REMEMBERED_POOLS {
-            pools.clear();
+        let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
+        let mut pools = Pools::new();
+        while pools.len() < REMEMBERED_POOLS / 2
+            && let Some((key, value)) = scan.next()?
+        {
+            pools.extend(
+                key.try_into()
+                    .map(|id| (ObjectId::new(id), Some(end_epoch(value)))),
+            );
         }
-        pools.insert(pool, end);
-        Ok(end)
+        Ok(pools)
     }
 
     fn aggregate(&mut self, sorted: &Sorted) -> Result<(), Cause> {
@@ -508,6 +511,65 @@ impl Run<'_> {
             self.report.awaiting_collection += 1;
         }
     }
+}
+
+/// Passes the problems of a row of `per_object_blob_info` to `found`. `epoch` is that of [`CheckOptions`].
+pub(crate) fn check_owned(
+    row: &PerObjectBlobInfo,
+    epoch: Option<Epoch>,
+    mut found: impl FnMut(Problem),
+) {
+    let PerObjectBlobInfo::V1(row) = row;
+    check_lifetime(row.registered_epoch, row.end_epoch, epoch, &mut found);
+    check_certification(row.registered_epoch, row.certified_epoch, &mut found);
+    if let (true, Some(epoch)) = (row.deleted, epoch) {
+        found(Problem::Deleted { epoch });
+    }
+}
+
+fn check_lifetime(begin: Epoch, end: Epoch, epoch: Option<Epoch>, mut found: impl FnMut(Problem)) {
+    if end <= begin {
+        found(Problem::EndsBeforeItBegins { begin, end });
+    }
+    check_ended(end, epoch, found);
+}
+
+fn check_ended(end: Epoch, epoch: Option<Epoch>, found: impl FnOnce(Problem)) {
+    if let Some(epoch) = epoch.filter(|epoch| end <= *epoch) {
+        found(Problem::Ended { end, epoch });
+    }
+}
+
+fn check_certification(registered: Epoch, certified: Option<Epoch>, found: impl FnOnce(Problem)) {
+    if let Some(certified) = certified.filter(|certified| *certified < registered) {
+        found(Problem::CertifiedBeforeRegistered {
+            certified,
+            registered,
+        });
+    }
+}
+
+/// The end epoch of a pool, if it exists.
+fn end_of_pool(
+    database: &Database,
+    pool: ObjectId,
+    pools: &mut Pools,
+) -> Result<Option<Epoch>, ScanError> {
+    if let Some(known) = pools.get(&pool) {
+        return Ok(*known);
+    }
+    let row = scan::get(database, ColumnFamily::StoragePoolInfo, pool.as_bytes())?;
+    let end = row.as_deref().map(end_epoch);
+    if pools.len() >= REMEMBERED_POOLS {
+        pools.clear();
+    }
+    pools.insert(pool, end);
+    Ok(end)
+}
+
+/// The end epoch in a row of `storage_pool_info`. An invalid row is reported once, and not with each of its objects.
+fn end_epoch(row: &[u8]) -> Epoch {
+    StoragePoolInfo::decode(row).map_or(Epoch(u32::MAX), |StoragePoolInfo::V1(pool)| pool.end_epoch)
 }
 
 /// The rows that have not been compared yet. The next one is decoded already.

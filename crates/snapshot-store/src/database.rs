@@ -282,11 +282,21 @@ fn require_database(path: &Path) -> Result<(), OpenError> {
     if is_backup_repository() {
         return Err(OpenError::BackupRepository { path: given });
     }
-    let inner = entries.filter_map(|entry| entry.ok().map(|entry| entry.path()));
-    let databases = inner.filter(|entry| exists(&entry.join("CURRENT")).unwrap_or(false));
+    let inner: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    let is_named = |path: &Path, start: &str| {
+        path.file_name()
+            .is_some_and(|name| name.as_encoded_bytes().starts_with(start.as_bytes()))
+    };
+    // A database that has only lost `CURRENT` is the one that was meant. A node keeps its event databases inside it.
+    let is_meant = inner.iter().any(|it| is_named(it, "MANIFEST-"));
+    let others = inner
+        .into_iter()
+        .filter(|it| !is_meant && !is_named(it, "event"));
     Err(OpenError::NotADatabase {
         path: given,
-        found: databases.max(),
+        found: others
+            .filter(|it| exists(&it.join("CURRENT")).unwrap_or(false))
+            .max(),
     })
 }
 

@@ -23,8 +23,8 @@ const ADDRESS_SPACE: u64 = 512 << 20;
 #[expect(missing_docs, reason = "each message names its fields")]
 pub enum LimitError {
     #[error(
-        "cannot begin {needed} threads: raise the limit on processes (`ulimit -u`, TasksMax of a service, or \
-         pids.max of a container)"
+        "cannot spawn {needed} threads: raise the limit on processes (`ulimit -u`, TasksMax of a service, or pids.max of \
+         a container)"
     )]
     Threads { needed: usize, source: io::Error },
     #[error(
@@ -32,7 +32,7 @@ pub enum LimitError {
     )]
     AddressSpace { limit: u64, needed: u64 },
     #[error(
-        "the limit on the size of a file is {limit} bytes, and one of up to {needed} is written: raise it \
+        "the limit on the size of a file is {limit} bytes, but a restore writes files of up to {needed} bytes: raise it \
          (`ulimit -f`)"
     )]
     FileSize { limit: u64, needed: u64 },

@@ -43,7 +43,7 @@ pub enum ScanError {
     #[error("cannot read {table}: {}", without_compression(method))]
     Compression { table: ColumnFamily, method: String },
     #[error(
-        "cannot read {table} {}; the database is damaged, take another copy of it",
+        "cannot read {table} {}; the database is damaged: copy it again",
         after.map_or_else(|| "from its start".to_owned(), |key| format!("after key {key}"))
     )]
     RocksDb {

@@ -22,7 +22,7 @@ pub use catalog::{CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATAL
 pub use chain::{Chain, ChainError, ChainState};
 pub use fetch::{
     Event, FetchError, FetchOptions, Fetched, FetchedInvalidBlobs, Found, Prefix, PrefixReader,
-    Proof, Refusal, SourceFailure, fetch, fetch_invalid_blobs, find, read_catalog,
+    Proof, Refusal, SourceFailure, fetch, fetch_invalid_blobs, fetch_undecoded, find, read_catalog,
 };
 pub use location::{Location, ParseLocationError};
 pub use prune::{PIN, Pruned, prune, prune_all_possible};

@@ -3,34 +3,33 @@
 use std::cell::RefCell;
 use std::io::BufReader;
 use std::path::{self, Path, PathBuf};
-use std::sync::OnceLock;
 use std::thread::ScopedJoinHandle;
 use std::time::Instant;
 use std::{fs, io, thread};
 
 use clap::Args;
-use node_tables::ColumnFamily;
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::publish::Replace;
-use snapshot_file::{filesystem, space};
+use snapshot_file::{SnapshotReader, filesystem, space};
 use snapshot_format::{BlobId, Epoch, InvalidBlobs, InvalidBlobsDigest};
-use snapshot_store::check::{CheckOptions, CheckReport};
+use snapshot_store::check::CheckReport;
 use snapshot_store::restore::{
-    self, Action, Finding, Plan, RestoreError, RestoreOptions, Source, Tables,
+    self, Action, Finding, Plan, RestoreError, RestoreOptions, RestoreWarning, Source, Tables,
 };
-use snapshot_transport::{Event, FetchError, FetchOptions, Found, PrefixReader, fetch};
+use snapshot_transport::{Event, FetchError, FetchOptions, Found, PrefixReader, fetch_undecoded};
 
-use super::check::check_tables;
-use super::restore::{ListArgs, RestoreResult, RestoreRun, Times, install};
-use crate::args::OpenArgs;
+use super::restore::{
+    ListArgs, RestoreResult, RestoreRun, Times, preflight_passed, stage, warn_of, warn_of_root,
+};
 use crate::error::{Result, with_exit_codes};
-use crate::input::{FetchingArgs, open_families, refusal, require_resumable};
+use crate::input::{FetchingArgs, refusal, require_resumable};
 use crate::interrupt;
-use crate::output::{Escaped, Output, bytes};
+use crate::output::{Escaped, Output, bytes, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Runs `fetch`, `restore` and `check` in one command. No mirror is trusted, and the new tables appear atomically. With ",
+    "Runs `fetch`, `restore` and `check` in one command. No mirror is trusted. The new tables are installed atomically, and ",
+    "only if the check finds no violation. With ",
     "--config, the database directory and the chain come from the node's configuration, and the newest certified snapshot is ",
     "downloaded from the network's public aggregator. Stop the node first, and run this as the node's user.\n",
     "\n",
@@ -53,24 +52,21 @@ pub(crate) const HELP: &str = with_exit_codes!(
 #[derive(Debug, Args)]
 pub(crate) struct BootstrapArgs {
     /// Database to create or repair [default with --config: the node's storage_path]
-    #[arg(long = "db", value_name = "DIR", required_unless_present = "config")]
-    db_option: Option<PathBuf>,
-    /// The database, from the option or from the configuration.
-    #[arg(skip)]
-    db: OnceLock<PathBuf>,
+    #[arg(long, value_name = "DIR", required_unless_present = "config")]
+    db: Option<PathBuf>,
     /// Replace the blob info tables of a stopped node's database, and keep everything else in it
     #[arg(long)]
     replace_tables: bool,
     /// Keep the previous database as <DIR>.old
     #[arg(long, requires = "replace_tables")]
     keep_old: bool,
-    /// Succeed at once, without the network, if there is a database already
+    /// Succeed without contacting the network if the database already exists
     #[arg(long, conflicts_with = "replace_tables")]
     if_absent: bool,
-    /// Index of the first event that your node can still get; older snapshots are not used
+    /// Index of the first event that the node can still fetch; older snapshots are not used
     #[arg(long, value_name = "INDEX")]
     first_available_event: Option<u64>,
-    /// Find and prove the snapshot, and run all preflight checks, but do not download it
+    /// Find the snapshot, verify its origin and run all preflight checks, but do not download it
     #[arg(long)]
     dry_run: bool,
     /// Expected digest of the list of invalid blobs, 64 hex digits; ignored for format version 2
@@ -91,40 +87,54 @@ struct BootstrapReport {
 
 pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     let start = Instant::now();
-    let config = if args.db_option.is_none() {
-        args.fetching.chain.config()?
-    } else {
-        None
+    let db = &match &args.db {
+        Some(db) => db.clone(),
+        None => (args.fetching.chain.config()?)
+            .map(|it| it.storage_path)
+            .unwrap_or_default(),
     };
-    let db = args
-        .db_option
-        .clone()
-        .or(config.map(|config| config.storage_path));
-    let db = args.db.get_or_init(|| db.unwrap_or_default());
     if args.if_absent && db.join("CURRENT").is_file() {
-        snapshot_store::require_finished(db)?;
-        let db = db.display().to_string();
-        out.line(format_args!(
-            "{} has a database already; nothing to do",
-            Escaped(&db)
-        ))?;
-        return out.json_result(&json!({ "db": db, "exists": true }));
+        return keep_existing(db, args.dry_run, out);
     }
     let mut options = args.fetching.options(args.first_available_event, out)?;
     if !args.dry_run {
-        restore::recover(&[], args.db(), &args.restoring())?;
+        restore::recover(&[], db, &args.restoring())?;
     }
     out.if_interrupted(
         "interrupted: no database was created or changed, and the same command resumes the download",
     );
-    while !attempt(args, &mut options, start, out)? {}
+    while !attempt(args, db, &mut options, start, out)? {}
     Ok(())
 }
 
-/// Makes the database of the newest snapshot that `options` allow. If no mirror has that snapshot whole, prints so, makes
-/// `options` ask for an older one, and returns `false`.
+/// Implements `--if-absent` for a database that exists.
+fn keep_existing(db: &Path, dry_run: bool, out: &mut Output) -> Result<()> {
+    if let Some(finding) = restore::unfinished_wipe(db) {
+        return Err(RestoreError::from(finding).into());
+    }
+    snapshot_store::require_finished(db)?;
+    // A run that was killed after it had installed the tables has left its download.
+    let target = db.canonicalize().unwrap_or_else(|_| db.to_path_buf());
+    let download = download_path(db, &target);
+    if !dry_run {
+        remove_download(&target.join(HIDDEN_DOWNLOAD), out);
+        if download.is_file() && SnapshotReader::open(&download).is_ok() {
+            remove_download(&download, out);
+        }
+    }
+    let db = db.display().to_string();
+    out.line(format_args!(
+        "{} has a database already; nothing to do",
+        Escaped(&db)
+    ))?;
+    out.json_result(&json!({ "db": db, "exists": true }))
+}
+
+/// Restores the newest snapshot that `options` allow. If no mirror has an intact copy of it, prints a warning, changes
+/// `options` to ask for an older snapshot, and returns `false`.
 fn attempt(
     args: &BootstrapArgs,
+    db: &Path,
     options: &mut FetchOptions,
     start: Instant,
     out: &mut Output,
@@ -146,14 +156,15 @@ fn attempt(
     };
     args.list
         .warn(found.version, args.expect_invalid_blobs, list.as_ref(), out);
-    let (needed, plan) = preflight(&found, args)?;
-    let (free, db) = (plan.preflight().available, plan.preflight().target.clone());
-    let download = download_path(args.db(), &db);
+    let (needed, plan) = preflight(&found, args, db)?;
+    let download = download_path(db, &plan.preflight().target);
     require_resumable(&download)?;
+    warn_of_root(db, plan.preflight(), out);
     if args.dry_run {
-        args.print_plan(&found, needed, &plan, out)?;
+        args.print_plan(db, &found, needed, &plan, out)?;
         return Ok(true);
     }
+    let free = plan.preflight().available;
     // The plan locks an existing database, and so does building the tables.
     drop(plan);
     let preflight = start.elapsed().as_secs_f64();
@@ -161,7 +172,7 @@ fn attempt(
     let mut only_this = options.clone();
     only_this.epoch = Some(epoch);
     only_this.fallback = false;
-    let tables = build(args, &only_this, list.as_ref(), &download, out);
+    let tables = build(args, db, &only_this, list.as_ref(), &download, out);
     if let Err(error) = &tables
         && let Some(FetchError::Refused(refused)) = error.cause()
         && options.fallback
@@ -186,28 +197,8 @@ fn attempt(
         },
         ..RestoreRun::default()
     };
-    let version = tables.snapshot_versioned().version;
-    let restore = install(run, tables, out)?;
-    let database = open_families(&db, &ColumnFamily::ALL, &OpenArgs::default(), out)?;
-    let options = CheckOptions {
-        epoch: Some(epoch),
-        scratch: db,
-    };
-    let check = check_tables(&database, &options, version, out, |_| {})?;
-    if let Err(error) = fs::remove_file(&download) {
-        let download = download.display();
-        out.warn(format_args!("cannot remove {}: {error}", Escaped(download)));
-    }
-    out.check(check.violations == 0);
-    let objects = check.rows.per_object_blob_info + check.rows.per_object_pooled_blob_info;
-    let outcome = match check.violations {
-        0 => format!("checked: {objects} objects agree with"),
-        violations => format!("check failed: {violations} violations in {objects} objects and"),
-    };
-    out.line(format_args!(
-        "{outcome} {} rows of aggregate_blob_info\n{restore}",
-        check.aggregate_rows
-    ))?;
+    let (restore, check) = install(run, tables, out)?;
+    remove_download(&download, out);
     out.json_result(&BootstrapReport {
         blob_id,
         restore,
@@ -216,16 +207,76 @@ fn attempt(
     Ok(true)
 }
 
+/// Builds the remaining tables, checks all of them, installs them if there is no violation, and prints the summary.
+fn install(
+    mut run: RestoreRun,
+    tables: Tables,
+    out: &mut Output,
+) -> Result<(RestoreResult, CheckReport)> {
+    let snapshot = *tables.snapshot_versioned();
+    let built = stage(
+        out.meter(),
+        &mut run.seconds.aggregate,
+        run.needed,
+        |progress| tables.build_aggregate(progress),
+    )?;
+    let blobs = built.blobs();
+    let mut printed = Ok(());
+    let (mut report, check) = stage(
+        out.meter(),
+        &mut run.seconds.install,
+        run.needed,
+        |progress| {
+            built.install_checked(progress, |violation| {
+                if printed.is_ok() {
+                    printed = out.line(Escaped(violation));
+                }
+            })
+        },
+    )?;
+    printed?;
+    // The missing list was reported before the download.
+    report
+        .warnings
+        .retain(|it| *it != RestoreWarning::NoInvalidBlobs);
+    let report = snapshot.map(|_| report);
+    let objects = check.rows.per_object_blob_info + check.rows.per_object_pooled_blob_info;
+    let (violations, rows) = (check.violations, check.aggregate_rows);
+    out.check(violations == 0);
+    if violations > 0 {
+        let failure = format!(
+            "check failed: the snapshot has {}, so nothing was installed",
+            counted(violations, "violation")
+        );
+        out.line(format_args!(
+            "{failure}\nnext: choose another snapshot with --epoch, or install this one anyway with `fetch` and `restore`"
+        ))?;
+        return Ok((run.rejected(&report, failure), check));
+    }
+    let restore = run.installed(&report, blobs, out);
+    out.line(format_args!(
+        "checked: {objects} objects agree with {rows} rows of aggregate_blob_info\n{restore}"
+    ))?;
+    Ok((restore, check))
+}
+
+fn remove_download(download: &Path, out: &mut Output) {
+    if download.exists()
+        && let Err(error) = fs::remove_file(download)
+    {
+        out.warn(format_args!(
+            "cannot remove {}: {error}",
+            Escaped(download.display())
+        ));
+    }
+}
+
 /// The warning about a list that is not used. After the run there is a database, whose tables have to be replaced.
-const UNPROVEN_LIST: &str = "the mirrors have a list of invalid blobs that nothing proves, so it is not used, and the node may \
-    never become active: get the digest of the list from operators you trust, and run this again with \
-    --expect-invalid-blobs and --replace-tables";
+const UNPROVEN_LIST: &str = "the mirrors' list of invalid blobs is unverified and is not used, so the node may never \
+    become active: get the list's digest from operators you trust, and run this again with --expect-invalid-blobs and \
+    --replace-tables";
 
 impl BootstrapArgs {
-    fn db(&self) -> &Path {
-        self.db.get().expect("`run` sets it first")
-    }
-
     /// The list of invalid blobs for the snapshot of `epoch`, from the command line or else from a mirror.
     fn list(
         &self,
@@ -251,8 +302,18 @@ impl BootstrapArgs {
     }
 
     /// Prints what a run would do with the snapshot `found`.
-    fn print_plan(&self, found: &Found, needed: u64, plan: &Plan, out: &mut Output) -> Result<()> {
-        let (db, free) = (self.db().display().to_string(), plan.preflight().available);
+    fn print_plan(
+        &self,
+        db: &Path,
+        found: &Found,
+        needed: u64,
+        plan: &Plan,
+        out: &mut Output,
+    ) -> Result<()> {
+        for warning in &plan.preflight().warnings {
+            warn_of(warning, found.header.epoch(), self.dry_run, out);
+        }
+        let (db, free) = (db.display().to_string(), plan.preflight().available);
         let shown = Escaped(&db);
         let action = plan.preflight().action;
         if action == Action::Create || self.replace_tables {
@@ -263,12 +324,14 @@ impl BootstrapArgs {
             };
             let free = free.map_or_else(|| "unknown".to_owned(), bytes);
             let needed = bytes(needed);
+            let passed = preflight_passed(out.warning_count());
             out.line(format_args!(
-                "would {verb} the database {shown}: about {needed} needed, {free} free\npreflight passed"
+                "would {verb} the database {shown}: about {needed} needed, {free} free\n{passed}"
             ))?;
         } else {
             out.line(format_args!(
-                "{shown} is a database already: it would stay as it is, and be refused unless it has exactly these tables"
+                "{shown} is a database already: it would not be changed, and the command would fail unless it has \
+                 exactly these tables"
             ))?;
         }
         out.json_result(&json!({
@@ -292,6 +355,9 @@ impl BootstrapArgs {
     }
 }
 
+/// The name of the download inside a database directory.
+const HIDDEN_DOWNLOAD: &str = ".blob-snapshot-bootstrap";
+
 /// The path of the snapshot while the database `db` is made. It is on the same disk as `target`, which is `db` without links.
 fn download_path(db: &Path, target: &Path) -> PathBuf {
     let beside = |db: &Path| {
@@ -310,18 +376,18 @@ fn download_path(db: &Path, target: &Path) -> PathBuf {
     if parent_is_usable || !target.exists() {
         beside(target)
     } else {
-        target.join(".blob-snapshot-bootstrap")
+        target.join(HIDDEN_DOWNLOAD)
     }
 }
 
 /// Refuses to go on if something stands in the way of restoring `found`. Returns the disk space that database and snapshot take
 /// together, in bytes, and the plan.
-fn preflight(found: &Found, args: &BootstrapArgs) -> Result<(u64, Plan), RestoreError> {
+fn preflight(found: &Found, args: &BootstrapArgs, db: &Path) -> Result<(u64, Plan), RestoreError> {
     let source = Source::announced(found.header, found.size);
-    let mut plan = Plan::new(source, args.db(), &args.restoring())?;
+    let mut plan = Plan::new(source, db, &args.restoring())?;
     plan.require_clear()?;
     let needed = plan.preflight().needed + found.size;
-    space::require(args.db(), needed).map_err(|error| RestoreError::Refused {
+    space::require(db, needed).map_err(|error| RestoreError::Refused {
         findings: vec![Finding::Space(error)],
     })?;
     Ok((needed, plan))
@@ -330,6 +396,7 @@ fn preflight(found: &Found, args: &BootstrapArgs) -> Result<(u64, Plan), Restore
 /// Fetches the snapshot to `download`, and meanwhile builds its tables.
 fn build(
     args: &BootstrapArgs,
+    db: &Path,
     options: &FetchOptions,
     list: Option<&InvalidBlobs>,
     download: &Path,
@@ -342,15 +409,20 @@ fn build(
             let on_event = |event: Event<'_>| {
                 if let Event::Found { found, prefix } = &event {
                     let (size, arriving) = (found.size, prefix.reader());
-                    let work = move || build_from(arriving, size, list, args);
+                    let work = move || build_from(arriving, size, list, db, &args.restoring());
                     building.replace(Some(scope.spawn(work)));
                 }
                 on_event(event);
             };
-            fetch(options, download, Replace::Allow, progress, &on_event)
+            fetch_undecoded(options, download, Replace::Allow, progress, &on_event)
         })?;
         let building = building.into_inner().map(ScopedJoinHandle::join);
         match building {
+            Some(Ok(Err(error @ RestoreError::Snapshot(_)))) if error.is_verdict() => {
+                // The blob has the expected ID but is not a valid snapshot, so the next run cannot use it either.
+                remove_download(download, out);
+                Err(error.into())
+            }
             Some(Ok(tables)) => Ok(tables?),
             _ => Err(RestoreError::Thread.into()),
         }
@@ -364,21 +436,22 @@ fn build_from(
     arriving: PrefixReader,
     size: u64,
     list: Option<&InvalidBlobs>,
-    args: &BootstrapArgs,
+    db: &Path,
+    options: &RestoreOptions,
 ) -> Result<Tables, RestoreError> {
-    let name = Path::new("the snapshot that is fetched");
+    let name = Path::new("the downloaded snapshot");
     let failed = |action, error: io::Error| RestoreError::Io {
         action,
         path: name.to_path_buf(),
         source: error.into(),
     };
-    let (pipe, mut feed) = io::pipe().map_err(|error| failed("make a pipe for", error))?;
+    let (pipe, mut feed) = io::pipe().map_err(|error| failed("create a pipe for", error))?;
     thread::scope(|scope| {
         let mut arriving = BufReader::with_capacity(COPY_BUFFER, arriving);
         // If either end of the pipe fails, it is closed, and the other end fails too.
         let feeding = scope.spawn(move || io::copy(&mut arriving, &mut feed));
         let built = Source::pipe(name, pipe, Some(size))
-            .and_then(|source| Plan::new(source, args.db(), &args.restoring()))
+            .and_then(|source| Plan::new(source, db, options))
             .map(|plan| match list {
                 Some(list) => plan.with_invalid_blobs(list.clone()),
                 None => plan,

@@ -9,14 +9,15 @@ use serde::Serialize;
 use serde_json::json;
 use snapshot_file::Unit;
 use snapshot_format::{Epoch, FormatVersion};
-use snapshot_store::check::{CheckOptions, CheckReport, Problem, Violation, check_versioned};
+use snapshot_store::check::{CheckOptions, CheckReport, Problem, check_versioned};
 use snapshot_store::restore::{Condition, RestoreError, condition, unfinished_wipe};
 use snapshot_store::{OpenError, is_collecting};
 
 use crate::args::{DatabaseArg, OpenArgs, format_version};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
-use crate::input::{Database, open_families, recorded_version, temporary_file};
-use crate::output::{Escaped, Output, one_line, require_outside};
+use crate::file_kind::{FileKind, WrongKind};
+use crate::input::{open_families, recorded_version, temporary_file};
+use crate::output::{Escaped, Output, counted, one_line, require_outside};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Validates each row of the three snapshot tables, and compares the objects of each blob ID with its row ",
@@ -28,7 +29,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "  blob-snapshot check /data/blob_info_snapshots/checkpoint_epoch_25 --epoch 25\n",
     "      also reports rows that garbage collection should have deleted\n",
     "  blob-snapshot check /data/db --files\n",
-    "      checks in a moment whether a node can start on the database"
+    "      quickly checks whether a node can start on the database"
 );
 
 #[derive(Debug, Args)]
@@ -98,16 +99,23 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         .or_else(|| recorded_version(args.db.path()))
         .unwrap_or_default();
     let (mut listed, mut only_pools) = (Vec::new(), true);
-    let checked = check_tables(&database, &options, version, out, |violation| {
-        only_pools &= matches!(violation.problem, Problem::NoPool { .. });
-        if listed.len() < MAX_LISTED {
-            listed.push(ViolationReport {
-                table: violation.family.name(),
-                key: violation.family.key_text(&violation.key),
-                problem: violation.problem.to_string(),
-            });
-        }
+    let mut printed = Ok(());
+    let checked = out.meter().during("checking", Unit::Rows, |progress| {
+        check_versioned(&database.opened, &options, version, progress, |violation| {
+            if printed.is_ok() {
+                printed = out.line(Escaped(violation));
+            }
+            only_pools &= matches!(violation.problem, Problem::NoPool { .. });
+            if listed.len() < MAX_LISTED {
+                listed.push(ViolationReport {
+                    table: violation.family.name(),
+                    key: violation.family.key_text(&violation.key),
+                    problem: violation.problem.to_string(),
+                });
+            }
+        })
     })?;
+    printed?;
     let ok = checked.violations == 0;
     let (db, rows) = (args.db.path().display().to_string(), &checked.rows);
     if let Some(content) = checked.content {
@@ -126,8 +134,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         Escaped(&db),
         match checked.violations {
             0 => "ok".to_owned(),
-            1 => "1 violation".to_owned(),
-            several => format!("{several} violations"),
+            violations => counted(violations, "violation"),
         },
         rows.per_object_blob_info + rows.per_object_pooled_blob_info,
         rows.storage_pool_info,
@@ -149,32 +156,11 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
     // Garbage collection removes storage pools before their objects.
     if !ok && only_pools && is_collecting(args.db.path()).unwrap_or(false) {
         out.note(
-            "the node was stopped in its garbage collection, and completes it at its next start: check again after that",
+            "the node was stopped during garbage collection, and completes it at its next start: check again afterwards",
         );
     }
     out.check(ok);
     Ok(())
-}
-
-/// Checks the tables of `database`. Violations are printed as they are found, and go to `on_violation`.
-pub(super) fn check_tables(
-    database: &Database,
-    options: &CheckOptions,
-    version: FormatVersion,
-    out: &mut Output,
-    mut on_violation: impl FnMut(&Violation),
-) -> Result<CheckReport> {
-    let mut printed = Ok(());
-    let checked = out.meter().during("checking", Unit::Rows, |progress| {
-        check_versioned(&database.opened, options, version, progress, |violation| {
-            if printed.is_ok() {
-                printed = out.line(Escaped(violation));
-            }
-            on_violation(violation);
-        })
-    });
-    let checked = checked?;
-    printed.map(|()| checked)
 }
 
 /// Tells whether a node can start on the database `db`, without opening it.
@@ -188,7 +174,11 @@ fn check_files(db: &Path, out: &mut Output) -> Result<()> {
             }
             ("complete", "complete")
         }
-        Ok(Condition::Absent) => ("missing", "there is no database"),
+        Ok(Condition::Absent) => {
+            let kind = FileKind::of(db).filter(|_| db.is_file());
+            problem = WrongKind::new(db, kind, FileKind::Database).map(|it| it.to_string());
+            ("missing", "there is no database")
+        }
         Ok(Condition::Restoring) => (
             "restoring",
             "a restore is running: wait until it has finished",

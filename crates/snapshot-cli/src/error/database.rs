@@ -78,6 +78,15 @@ impl From<RestoreError> for CliError {
                 ChunkFileError::Read(error) => WrongKind::of_snapshot(error),
                 _ => None,
             },
+            RestoreError::Refused { findings } => match &findings[..] {
+                [
+                    Finding::Path {
+                        path,
+                        what: Obstacle::NotADirectory,
+                    },
+                ] => WrongKind::new(path, FileKind::of(path), FileKind::Database),
+                _ => None,
+            },
             _ => None,
         };
         Self::new(kind, error)
@@ -93,10 +102,10 @@ impl CliError {
         match &error {
             RestoreError::Io { source, .. } if is_full(source) => Self::new("restore", error)
                 .context(format_args!(
-                    "the disk became full: a restore needs about {needed} free; what it had written is removed, and \
+                    "the disk became full: a restore needs about {needed} free; its partial output was removed, and \
                      nothing else was changed"
                 ))
-                .advise("free that much on the disk, and run the same command again"),
+                .advise("free enough disk space, and run the same command again"),
             _ => error.into(),
         }
     }
@@ -185,13 +194,14 @@ fn advice_on_finding(finding: &Finding) -> String {
 }
 
 fn advice_on_replacing(error: &OpenError) -> String {
-    const LOST: &str = "if there is no other copy, no node can open this database: restore to a directory without one";
+    const LOST: &str =
+        "if there is no other copy, no node can open this database: restore to a new directory";
     let further = match error {
         // RocksDB opens a blob file when one of its values is read.
         OpenError::MissingFile { file, .. } | OpenError::WrongSize { file, .. }
             if file.extension().is_some_and(|it| it == "blob") =>
         {
-            "if there is no other copy, only the slivers in that file are lost: the node starts on this database"
+            "if there is no other copy, only the slivers in that file are lost: the node can still start on this database"
         }
         OpenError::MissingFile { .. }
         | OpenError::WrongSize { .. }
@@ -205,7 +215,7 @@ fn advice_on_replacing(error: &OpenError) -> String {
         }
         // The node would go on without the log, and its last writes would be lost.
         OpenError::Log(WalError::NoLog { .. } | WalError::MissingLog { .. }) => {
-            "look for the log first, in a `wal_dir` or a backup: the last writes are in it"
+            "first look for the log in a `wal_dir` or a backup, because it has the last writes"
         }
         OpenError::Log(error) if is_about_logs(error) => {
             "or start the node once and stop it, so that it recovers its log as far as it can, and run this again"
@@ -248,7 +258,8 @@ fn advice_on_opening(error: &OpenError) -> String {
             "--wal-recovery tolerate-torn-tail drops that record, with a warning"
         }
         OpenError::Log(error) if is_about_logs(error) => {
-            "--wal-recovery point-in-time drops every write from there on, if RocksDB can recover the rest, with a warning"
+            "--wal-recovery point-in-time drops all writes from that point on, with a warning, if RocksDB can recover \
+             the rest"
         }
         OpenError::RocksDb { path, source } => &advice_on_limits(path, source),
         OpenError::AheadOfLogs { torn: true, .. } => {
@@ -277,8 +288,8 @@ fn has_manifest(database: &Path) -> bool {
     entries.any(|entry| entry.file_name().to_string_lossy().starts_with("MANIFEST-"))
 }
 
-const MISSING: &str = "the file is missing, or a link that leads nowhere: look for it in a backup, or where the database \
-    was copied from";
+const MISSING: &str = "the file is missing or is a dangling symlink: look for it in a backup, or where the database was \
+    copied from";
 
 const fn is_about_logs(error: &WalError) -> bool {
     matches!(

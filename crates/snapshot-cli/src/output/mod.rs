@@ -182,6 +182,10 @@ impl Output {
         self.warn(hint.map_or_else(|| message.to_owned(), |hint| format!("{message}; {hint}")));
     }
 
+    pub(crate) const fn warning_count(&self) -> usize {
+        self.warnings.len()
+    }
+
     /// Prints a note that helps to interpret the result, unless `--quiet` or `--json` is given.
     pub(crate) fn note(&self, message: impl Display) {
         if !self.quiet && !self.is_json {

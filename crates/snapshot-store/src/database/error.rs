@@ -18,15 +18,15 @@ use snapshot_format::Digest;
 pub enum OpenWarning {
     #[error("the database is in use{}: results may be inconsistent, so do not compare its digest", by(*pid))]
     Live { pid: Option<u32> },
-    #[error("rows may be missing, as the write-ahead log is damaged: {cause}")]
+    #[error("rows may be missing because the write-ahead log is damaged: {cause}")]
     DamagedWal { cause: String },
     #[error(
-        "the last record of {log} is incomplete, as a killed node leaves it, and is dropped, as the node would; if this is \
-         a copy, make sure that the original has {bytes} bytes, too"
+        "the last record of {log} is incomplete and is ignored, which is normal after a node was killed; if this is a \
+         copy, make sure that the original also has {bytes} bytes"
     )]
     KilledWrite { log: PathBuf, bytes: u64 },
     #[error(
-        "rows may be missing if {manifest} was cut: it does not know {}; a node that was killed leaves such files too, so \
+        "rows may be missing if {manifest} was truncated: it does not list {}; a killed node also leaves such files, so \
          compare the digest with another node's or use a checkpoint",
         listed(files)
     )]
@@ -35,7 +35,8 @@ pub enum OpenWarning {
         files: Vec<PathBuf>,
     },
     #[error(
-        "whether {manifest} was cut could not be checked: it has a field {tag}, perhaps of a newer RocksDB than 8.10"
+        "cannot check whether {manifest} was truncated: it has the unknown field {tag}, perhaps from a RocksDB newer \
+         than 8.10"
     )]
     UncheckedManifest { manifest: PathBuf, tag: u32 },
 }
@@ -51,7 +52,7 @@ pub enum OpenError {
         "{path} is not a RocksDB database: it has no file CURRENT; {}",
         match found {
             Some(found) => format!("did you mean {}?", found.display()),
-            None => "give the checkpoint's or database's own directory".to_owned(),
+            None => "specify the directory of a database or checkpoint".to_owned(),
         }
     )]
     NotADatabase {
@@ -59,11 +60,11 @@ pub enum OpenError {
         found: Option<PathBuf>,
     },
     #[error(
-        "{path} is a RocksDB backup repository (meta, shared_checksum, private), not a database: restore \
-         a backup from it first, then give the restored directory"
+        "{path} is a RocksDB backup repository (meta, shared_checksum, private), not a database: restore a backup from \
+         it first, then specify the restored directory"
     )]
     BackupRepository { path: PathBuf },
-    #[error("{path} is in use{}: stop the node, or give a checkpoint of it", by(*pid))]
+    #[error("{path} is in use{}: stop the node, or use a checkpoint", by(*pid))]
     InUse { path: PathBuf, pid: Option<u32> },
     /// An earlier version was interrupted when it replaced tables of the database.
     #[error(
@@ -81,8 +82,8 @@ pub enum OpenError {
     #[error(transparent)]
     Log(#[from] WalError),
     #[error(
-        "{manifest} ends before {} were added: it was cut, or is older than they are; take another \
-         checkpoint, or copy the database again",
+        "{manifest} ends before {} were added: it was truncated, or is older than these files; take another checkpoint, \
+         or copy the database again",
         listed(files)
     )]
     UnreferencedFiles {
@@ -90,8 +91,7 @@ pub enum OpenError {
         files: Vec<PathBuf>,
     },
     #[error(
-        "{path} has no column family {}: it is not a storage node's database, or one of an older node \
-         (it has: {})",
+        "{path} has no column family {}: it is not a storage node's database, or the node is too old (it has: {})",
         missing.join(", "),
         present.join(", ")
     )]
@@ -101,8 +101,8 @@ pub enum OpenError {
         present: Vec<String>,
     },
     #[error(
-        "{path} has its write-ahead logs in {wal_dir}, as {options} says (wal_dir), and cannot be read there: stop the \
-         node and copy both into one directory, without the OPTIONS files, or give a checkpoint"
+        "{path} keeps its write-ahead logs in {wal_dir} (wal_dir in {options}), which is not supported: stop the node \
+         and copy both into one directory, without the OPTIONS files, or use a checkpoint"
     )]
     LogsElsewhere {
         path: PathBuf,
@@ -110,8 +110,8 @@ pub enum OpenError {
         options: PathBuf,
     },
     #[error(
-        "{path} has files of {family} in another directory (number {path_id} of its db_paths or cf_paths): a \
-         database over several directories cannot be read"
+        "{path} has files of {family} in another directory (number {path_id} of its db_paths or cf_paths): databases \
+         that span several directories are not supported"
     )]
     OtherPath {
         path: PathBuf,
@@ -119,14 +119,14 @@ pub enum OpenError {
         path_id: u32,
     },
     #[error(
-        "{file} is missing{}, which holds rows of {family}: take another checkpoint, or copy the database again \
-         with all its files",
+        "{file} is missing{}, and it holds rows of {family}: take another checkpoint, or copy the database again with \
+         all its files",
         fs::read_link(file).map_or_else(|_| String::new(), |to| format!(" (it is a link to {})", to.display()))
     )]
     MissingFile { file: PathBuf, family: String },
     #[error(
-        "{file} has {got} bytes, and the manifest says {expected}: it was cut or is another file, and holds rows of \
-         {family}; take another checkpoint, or copy the database again"
+        "{file} has {got} bytes, but the manifest records {expected}: this file of {family} was truncated or replaced; \
+         take another checkpoint, or copy the database again"
     )]
     WrongSize {
         file: PathBuf,
@@ -135,17 +135,17 @@ pub enum OpenError {
         got: u64,
     },
     #[error(
-        "{file} does not end as a table file does, and holds rows of {family}: its end was lost, as in a power cut; take \
+        "{file} has no valid SST footer: the end of this file of {family} was lost, for example in a power failure; take \
          another checkpoint, or copy the database again"
     )]
     CutTable { file: PathBuf, family: String },
     #[error(
-        "{path} is no path for RocksDB, since it is not UTF-8: rename it, or give a link to it by another name"
+        "{path} is not UTF-8, which RocksDB requires: rename it, or use a symlink with another name"
     )]
     NotUtf8 { path: PathBuf },
     #[error(
-        "{path} changed while it was opened: a node started meanwhile, so what was read is no database of one \
-         moment; stop the node, or give a checkpoint of it"
+        "{path} changed while it was being opened because a node started, so the data may be inconsistent; stop the \
+         node, or use a checkpoint"
     )]
     Changed { path: PathBuf },
     #[error(
@@ -157,8 +157,8 @@ pub enum OpenError {
     #[error(transparent)]
     Limit(#[from] LimitError),
     #[error(
-        "RocksDB cannot open all files of {path}: this process may have {limit} open, as `ulimit -n` says; \
-         raise that, to {needed} at the least"
+        "too many open files for {path}: the limit is {limit}; raise it to at least {needed} (`ulimit -n {needed}`, or \
+         LimitNOFILE in a systemd unit)"
     )]
     TooManyFiles {
         path: PathBuf,
@@ -168,8 +168,8 @@ pub enum OpenError {
     /// The log is damaged at a place from where on other tables already hold rows. With `torn`, its last record is
     /// incomplete and nothing else is wrong.
     #[error(
-        "{path} cannot be recovered: its write-ahead log is damaged, and tables hold rows from after the damage; copy the \
-         database again with all its .log files, or give a checkpoint"
+        "{path} cannot be recovered: its write-ahead log is damaged, and tables hold rows from after the damage; copy \
+         the database again with all its .log files, or use a checkpoint"
     )]
     AheadOfLogs {
         path: PathBuf,
@@ -179,14 +179,14 @@ pub enum OpenError {
     #[error("cannot read {path}: {}", without_compression(method))]
     Compression { path: PathBuf, method: String },
     #[error(
-        "{path} was written by a newer RocksDB: its tables have format {format}, which {} read; build this program with \
-         such a release of the crate `rocksdb`",
+        "{path} was written by a newer RocksDB: its tables have format {format}, which {} read; rebuild with a newer \
+         release of the `rocksdb` crate",
         if *format == 7 { "RocksDB 10.4 and later" } else { "only later releases" }
     )]
     NewerTables { path: PathBuf, format: u32 },
     #[error(
-        "cannot make links to the files of {path} in a temporary directory, without which RocksDB would delete some or fail; \
-         set TMPDIR to a directory that can be written to"
+        "cannot create temporary symlinks to the files of {path}, which are needed to open it without changing it; set \
+         TMPDIR to a writable directory"
     )]
     Links { path: PathBuf, source: io::Error },
     #[error("RocksDB cannot open {path}")]

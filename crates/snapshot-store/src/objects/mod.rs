@@ -21,7 +21,7 @@ use snapshot_format::BlobId;
 
 pub(crate) use item::{Item, Known};
 use merge::merge;
-pub(crate) use sorted::Sorted;
+pub(crate) use sorted::{Checksum, Sorted};
 use sorted::{FIRST_BYTES, Place, Run, first_byte, sort};
 
 /// Bytes of memory in which all threads together sort objects, and later merge runs.

@@ -17,21 +17,24 @@ pub(super) const FIRST_BYTES: usize = 256;
 /// A checksum of any number of items, whatever their order. If it is the same for the items that were written and for
 /// those that were read, none was lost or changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Checksum {
-    objects: u64,
+pub(crate) struct Checksum {
+    pub(crate) items: u64,
     checks: u64,
 }
 
 impl Checksum {
     pub(super) fn add(&mut self, item: &[u8]) {
-        self.join(Self {
-            objects: 1,
-            checks: XxHash3_64::oneshot(item),
-        });
+        let checks = XxHash3_64::oneshot(item);
+        self.join(Self { items: 1, checks });
     }
 
-    pub(super) fn join(&mut self, other: Self) {
-        self.objects += other.objects;
+    pub(crate) fn add_row(&mut self, key: &[u8], value: &[u8]) {
+        let checks = XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(key), value);
+        self.join(Self { items: 1, checks });
+    }
+
+    pub(crate) fn join(&mut self, other: Self) {
+        self.items += other.items;
         self.checks = self.checks.wrapping_add(other.checks);
     }
 }
@@ -71,7 +74,7 @@ impl Sorted {
     }
 
     pub(crate) fn objects(&self) -> u64 {
-        self.sums.iter().map(|sum| sum.objects).sum()
+        self.sums.iter().map(|sum| sum.items).sum()
     }
 }
 

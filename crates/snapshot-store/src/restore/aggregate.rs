@@ -13,7 +13,7 @@ use super::error::{RestoreError, cannot};
 use super::sst::{SstDir, SstFile, SstWriter};
 use crate::database::OpenError;
 use crate::limits;
-use crate::objects::{Known, SORT_BUDGET, Sorted, groups};
+use crate::objects::{Checksum, Known, SORT_BUDGET, Sorted, groups};
 use node_tables::{BlobInfo, ColumnFamily, Tally};
 use snapshot_file::Progress;
 
@@ -65,6 +65,8 @@ pub(super) struct Rebuilt {
     pub(super) files: Vec<SstFile>,
     pub(super) summary: AggregateSummary,
     pub(super) blobs: BlobCounts,
+    /// The checksum of the rows of `aggregate_blob_info`.
+    pub(super) checksum: Checksum,
 }
 
 impl Rebuilt {
@@ -87,12 +89,13 @@ impl Rebuilt {
                 let mut unreported = 0;
                 groups(sorted, part, budget, &failed, |blob_id, tally, known| {
                     progress.check().map_err(&failed)?;
-                    let row = rebuilt.row(*blob_id, tally, known)?;
+                    let row = rebuilt.row(*blob_id, tally, known)?.encode();
+                    rebuilt.checksum.add_row(blob_id.as_bytes(), &row);
                     unreported += tally.objects();
                     if unreported >= PROGRESS_STEP {
                         progress.advance(mem::take(&mut unreported));
                     }
-                    writer.put(FAMILY, blob_id.as_bytes(), &row.encode())
+                    writer.put(FAMILY, blob_id.as_bytes(), &row)
                 })?;
                 progress.advance(unreported);
                 rebuilt.files.extend(writer.finish()?);
@@ -137,6 +140,7 @@ impl Rebuilt {
 
     fn join(&mut self, other: Self) {
         self.files.extend(other.files);
+        self.checksum.join(other.checksum);
         let (summary, more) = (&mut self.summary, other.summary);
         summary.rows += more.rows;
         summary.pooled_rows += more.pooled_rows;

@@ -12,14 +12,15 @@ use crate::files::exists;
 #[non_exhaustive]
 pub enum Condition {
     /// All files that the manifest names are there, with the right lengths, and the logs are intact as far as the node
-    /// needs them.
+    /// needs them. The node can start.
     Whole {
         /// Which writes the node will drop from its logs, and which files it does not need.
         warnings: Vec<OpenWarning>,
     },
-    /// There is neither a database nor an interrupted restore. A node would make an empty database.
+    /// There is neither a database nor an interrupted restore. A node would create an empty database, so restore
+    /// first unless the node is to replay all events.
     Absent,
-    /// A restore is running. A node that starts now has no database, or one that is being replaced.
+    /// A restore is running. A node that starts now has no database, or one that is being replaced, so wait.
     Restoring,
     /// A restore was killed before the database was complete, or in earlier versions before it had its name. A node
     /// would make an empty database, so restore again first.

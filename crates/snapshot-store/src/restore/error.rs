@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use snapshot_format::{BlobId, Digest, Epoch};
 
 use super::options::CursorError;
+use crate::check::CheckError;
 use crate::database::OpenError;
 use crate::writer::CreateError;
 use node_tables::TooManyObjects;
@@ -46,13 +47,12 @@ pub enum RestoreError {
     #[error("the restored tables cannot be read back")]
     ReadBack(#[source] CreateError),
     #[error(
-        "the restored tables have digest {got}, but the snapshot has {expected}; do not trust this \
-         disk or memory"
+        "the restored tables have digest {got}, but the snapshot has {expected}; the disk or memory may be faulty"
     )]
     InstalledDiffers { expected: Digest, got: Digest },
     #[error(
-        "the working copy {path} has other files than the database in {}; the database was not touched, and this is a \
-         bug, please report it", families.join(", ")
+        "the working copy {path} differs from the database in the column families {}; the database was not changed; this \
+         is a bug, please report it", families.join(", ")
     )]
     Differs {
         path: PathBuf,
@@ -69,6 +69,8 @@ pub enum RestoreError {
     Unfinished { path: PathBuf, source: Box<Self> },
     #[error(transparent)]
     Publish(#[from] PublishError),
+    #[error(transparent)]
+    Check(#[from] CheckError),
 }
 
 impl From<Finding> for RestoreError {
@@ -96,7 +98,9 @@ impl RestoreError {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each message names its fields")]
 pub enum Finding {
-    #[error("the snapshot's {what} is {got}, expected {expected}: get the trusted one")]
+    #[error(
+        "the snapshot's {what} is {got}, expected {expected}: get the expected snapshot, or check the expected value"
+    )]
     Unexpected {
         what: &'static str,
         expected: String,
@@ -105,12 +109,13 @@ pub enum Finding {
     #[error(transparent)]
     Cursor(#[from] CursorError),
     #[error(
-        "the snapshot ends before event {next}, but the first event that is still there is {first}: \
-         get the snapshot of a later epoch"
+        "the node would resume at event {next}, but the first available event is {first}: get the snapshot of a later \
+         epoch"
     )]
     EventsGone { first: u64, next: u64 },
     #[error(
-        "the list of invalid blobs is of epoch {list}, but the snapshot of epoch {snapshot}: get the list of that epoch"
+        "the list of invalid blobs is for epoch {list}, but the snapshot is for epoch {snapshot}: get the list for epoch \
+         {snapshot}"
     )]
     InvalidBlobsEpoch { list: Epoch, snapshot: Epoch },
     #[error("{path} {what}")]
@@ -118,22 +123,22 @@ pub enum Finding {
     #[error(transparent)]
     Database(Box<OpenError>),
     #[error(
-        "an interrupted restore to {path} left the database {old}, but something else is at {path} now: move that away \
-         and restore again; if that is refused too, rename {old} to {path}"
+        "an interrupted restore to {path} left the database {old}, but something else is at {path} now: move it aside \
+         and restore again; if that fails too, rename {old} to {path}"
     )]
     Displaced { path: PathBuf, old: PathBuf },
     #[error(
-        "files of {path} cannot be hard-linked beside it: {}",
+        "cannot hard-link the files of {path} to keep the previous database: {}",
         if source.kind() == io::ErrorKind::CrossesDevices {
-            "it is a subvolume, has a quota of its own, or lies on a lower layer of an overlay: copy the database to a \
-             plain directory first"
+            "it is a subvolume, has a separate quota, or is on a lower overlayfs layer: copy the database to a plain \
+             directory first"
         } else {
-            "run as root or as their owner, and make those that are immutable or append-only (`lsattr`) plain files first"
+            "run as root or as their owner, and clear any immutable or append-only attributes (`lsattr`) first"
         }
     )]
     CannotLink { path: PathBuf, source: io::Error },
     #[error(
-        "column family {family} of {path} has the comparator {comparator}, which only the node has"
+        "column family {family} of {path} uses the custom comparator {comparator}, which only the node implements"
     )]
     Comparator {
         path: PathBuf,
@@ -164,29 +169,29 @@ macro_rules! obstacles {
 }
 
 obstacles! {
-    ReadOnce: "can be read only once, and chunks are looked at before they are read, to put them in order: save \
-        it to a file first",
-    Temporary: "is in the temporary directory of a restore, which is removed: move it away",
+    ReadOnce: "is a stream, but chunks are read twice to put them in order: save it to a file first",
+    Temporary: "is in the restore's temporary directory, which will be removed: move it elsewhere",
     NoParent: "is not a directory: create it first, or check the path",
-    NoPermission: "may not be written to by this user: run as the user that the node runs as",
+    NoPermission: "is not writable by this user: run as the node's user",
     ReadOnly: "is on a file system that is mounted read-only",
-    Dangling: "is a link that leads nowhere: mount the disk that it leads to, or remove the link",
-    IsDatabase: "is a database, and no other belongs inside of it: choose a path outside of it",
-    Exists: "already holds a database: name a directory without one",
-    NotUtf8: "is no path for RocksDB, since it is not UTF-8: choose another",
-    NotADirectory: "is not a directory: name one, or a path that does not exist",
-    NotEmpty: "is not empty and holds no database: name a directory that does not exist, or has only directories in it",
-    NoCurrent: "is a file of a database whose file CURRENT is missing: move the files of that database away, or name \
+    Dangling: "is a dangling symlink: mount the disk that it points to, or remove the link",
+    IsDatabase: "is a database, and another database cannot be created inside it: choose a path outside it",
+    Exists: "already holds a database: specify a directory without a database",
+    NotUtf8: "is not UTF-8, which RocksDB requires: choose another path",
+    NotADirectory: "is not a directory: specify a directory, or a path that does not exist",
+    NotEmpty: "is not empty and holds no database: specify a directory that does not exist or contains only directories",
+    NoCurrent: "belongs to a database whose CURRENT file is missing: move that database's files elsewhere, or specify \
         another directory",
-    Interrupted: "has the database that an interrupted restore was replacing: run the same command without a dry run, \
-        which puts it back first",
+    Interrupted: "contains the database that an interrupted restore was replacing: run the same command without a dry \
+        run to move it back",
     NothingToReplace: "holds no database, so there are no tables to replace: check the path",
-    AheadOfLog: "is damaged, and column families that are not replaced have later rows than those before the damage, so \
-        that no node opens the database: copy it again with all its .log files, or restore to a new directory",
-    Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: change that (`chattr -i -a`)",
-    Kept: "has the name under which the old database is to be kept: move it away",
-    Busy: "is held by another restore, which is running: wait until it is done",
-    Started: "was opened by a node while it was restored: stop the node, and restore again",
+    AheadOfLog: "is damaged, and other column families have flushed rows from after the damage, so no node can open the \
+        database: copy it again with all its .log files, or restore to a new directory",
+    Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: clear the attribute \
+        (`chattr -i -a`)",
+    Kept: "already exists, so the previous database cannot be kept there: move it aside",
+    Busy: "is locked by another restore that is still running: wait until it has finished",
+    Started: "was opened by a node during the restore: stop the node, and restore again",
     #[deprecated = "never returned: the directory may be a mount point"]
     MountPoint: "is a mount point",
     #[deprecated = "never returned: other directories stay"]

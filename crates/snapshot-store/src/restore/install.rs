@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::num::NonZeroUsize;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
@@ -21,15 +20,12 @@ use super::sst::SstFile;
 use super::staging::Staging;
 use super::state::{self, BYTEWISE};
 use super::target::Target;
-use crate::create_versioned;
 use crate::database::{Damage, Database, OpenError, WalRecovery, explain};
 use crate::files::if_exists;
 use crate::options::scan_options;
 use crate::rocks::{Db, limit_open_files, options_with};
-use crate::writer::{CreateOptions, MAX_THREADS};
 use node_tables::ColumnFamily;
-use snapshot_file::{Progress, SnapshotSummary, filesystem, publish};
-use snapshot_format::Versioned;
+use snapshot_file::{Progress, filesystem, publish};
 
 /// The number of levels that a column family has by default.
 const LEVELS: i32 = 7;
@@ -75,36 +71,15 @@ impl<'a> WorkingCopy<'a> {
         })
     }
 
-    /// Creates a snapshot from the ingested tables, and fails unless it has the digest of `snapshot`. In version 2
-    /// that covers the marks.
-    pub(super) fn read_back(
-        &self,
-        snapshot: &Versioned<SnapshotSummary>,
-        progress: &Progress,
-    ) -> Result<(), RestoreError> {
+    /// Opens the ingested tables for reading as the node will, with its write-ahead logs.
+    pub(super) fn open(&self) -> Result<Database, RestoreError> {
         link_default_family(self.target, &self.path, &self.manifest)
             .map_err(cannot("read", self.target))?;
-        let database = Database::open_with_logs(&self.path, self.target, &ColumnFamily::ALL)?;
-        // With more threads than CPUs, some scan while others wait for the disk.
-        let options = CreateOptions {
-            threads: NonZeroUsize::new(MAX_THREADS),
-            ..CreateOptions::default()
-        };
-        let created = create_versioned(
-            &database,
-            &snapshot.header,
-            snapshot.version,
-            io::sink(),
-            None,
-            &options,
-            progress,
-        );
-        let got = created.map_err(RestoreError::ReadBack)?.digest;
-        let expected = snapshot.digest;
-        if got != expected {
-            return Err(RestoreError::InstalledDiffers { expected, got });
-        }
-        Ok(())
+        Ok(Database::open_with_logs(
+            &self.path,
+            self.target,
+            &ColumnFamily::ALL,
+        )?)
     }
 
     /// Moves the new files into the database, calls `before_switch`, and renames `CURRENT`. Returns whether all files got

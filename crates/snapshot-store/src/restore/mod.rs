@@ -9,6 +9,9 @@
 //!    tables, the remaining stages write none.
 //! 4. [`Tables::build_aggregate`] writes the derived tables.
 //! 5. [`Built::install`] reads the tables back and switches the database to them. Only this stage changes the target.
+//!
+//! A node that links this crate calls [`condition`] before it opens its database, and passes the options of column
+//! families with a custom comparator as [`RestoreOptions::other_families`].
 
 mod aggregate;
 mod build;
@@ -19,6 +22,7 @@ mod legacy;
 mod logs;
 mod options;
 mod preflight;
+mod read_back;
 mod report;
 mod source;
 mod sst;
@@ -46,13 +50,14 @@ use self::install::WorkingCopy;
 pub use self::options::{CursorError, MAX_THREADS, OtherFamilies, RestoreOptions, ToldCursor};
 pub use self::preflight::Preflight;
 pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
-use self::report::{INSTALLING, READING};
+use self::report::{CHECKING, INSTALLING, READING};
 pub use self::source::Source;
 use self::source::{Counts, Row};
 pub use self::staging::kept;
 use self::staging::{OLD, Staging};
 use self::target::Target;
 pub use self::target::unfinished_wipe;
+use crate::check::{CheckOptions, CheckReport, Violation, check_versioned};
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all chunks of one snapshot.
 ///
@@ -496,13 +501,75 @@ impl Built {
     /// not appear, and an existing one is as it was. After [`RestoreError::NotDurable`] and
     /// [`RestoreError::Unfinished`] the tables are there.
     pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
+        let is_read_back = self.scope == Scope::AllTables;
+        self.install_if(progress, |verified, staged| {
+            if let Some((copy, _)) = staged.filter(|_| is_read_back) {
+                read_back::require_digest(&copy.open()?, &verified.snapshot, progress)?;
+            }
+            Ok(true)
+        })
+    }
+
+    /// As [`Self::install`], but first checks the tables as [`check_versioned`] does for the snapshot's epoch, at a
+    /// fraction of the cost. If there are violations, they are passed to `on_violation`, and nothing is installed.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::install`]. Violations are not errors.
+    pub fn install_checked(
+        self,
+        progress: &Progress,
+        mut on_violation: impl FnMut(&Violation),
+    ) -> Result<(RestoreReport, CheckReport), RestoreError> {
+        let mut checked = CheckReport::default();
+        let report = self.install_if(progress, |verified, staged| {
+            let snapshot = &verified.snapshot;
+            let options = CheckOptions {
+                epoch: Some(snapshot.header.epoch()),
+                scratch: verified.run.target.path.clone(),
+            };
+            checked = if let Some((copy, rebuilt)) = staged {
+                let written = (&verified.counts, rebuilt);
+                read_back::check(
+                    &copy.open()?,
+                    snapshot,
+                    written,
+                    &options,
+                    progress,
+                    &mut on_violation,
+                )?
+            } else {
+                progress.enter(CHECKING, 0);
+                let database = state::open_restored(&options.scratch)?;
+                check_versioned(
+                    &database,
+                    &options,
+                    snapshot.version,
+                    progress,
+                    on_violation,
+                )?
+            };
+            Ok(checked.violations == 0)
+        })?;
+        Ok((report, checked))
+    }
+
+    /// Installs the tables if `approve` returns `true`. It gets the working copy, unless the target has these tables.
+    fn install_if(
+        self,
+        progress: &Progress,
+        approve: impl FnOnce(
+            &Verified,
+            Option<(&WorkingCopy<'_>, &Rebuilt)>,
+        ) -> Result<bool, RestoreError>,
+    ) -> Result<RestoreReport, RestoreError> {
         let verified = &self.verified;
         let target = &verified.run.target;
         let action = verified.preflight().action;
         let rename_stale = || stale::rename(&target.path, &verified.preflight().warnings);
         let report = match self.work {
             Work::Unneeded => {
-                if target.may_change(action) {
+                if approve(verified, None)? && target.may_change(action) {
                     rename_stale()?;
                 }
                 verified.report()
@@ -510,8 +577,8 @@ impl Built {
             Work::Staged(staging, rebuilt) => {
                 progress.enter(INSTALLING, 0);
                 let copy = WorkingCopy::ingest(target, action, &staging, &rebuilt.files, progress)?;
-                if self.scope == Scope::AllTables {
-                    copy.read_back(&verified.snapshot, progress)?;
+                if !approve(verified, Some((&copy, &rebuilt)))? {
+                    return Ok(verified.report());
                 }
                 // Stale files go first, so that a node never finds them next to the new tables.
                 let has_owner = copy.switch(staging, rename_stale, progress)?;

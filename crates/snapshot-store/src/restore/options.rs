@@ -89,13 +89,13 @@ pub struct ToldCursor {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each message names its fields")]
 pub enum CursorError {
-    #[error("the snapshot has another event cursor than the one given: leave the given one out")]
+    #[error("the given event cursor differs from the snapshot's: omit it")]
     Contradicts,
     #[error("the snapshot has no event index: give the index of the next event as well")]
     NoIndex,
     #[error(
-        "the snapshot has no event cursor: the node would lose its own with the tables, and could not resume from \
-         those restored"
+        "the snapshot has no event cursor: replacing the tables would delete the node's cursor, and the node could not \
+         resume"
     )]
     Unknown,
     #[error("the snapshot has no event ID: give the event's transaction digest and number as well")]

@@ -16,6 +16,7 @@ pub(super) const BUILDING: Stage = stage("building", Unit::Bytes);
 pub(super) const COMPARING: Stage = stage("comparing", Unit::Rows);
 pub(super) const COMPARING_FILE: Stage = stage("comparing", Unit::Bytes);
 pub(super) const AGGREGATING: Stage = stage("aggregating", Unit::Rows);
+pub(super) const CHECKING: Stage = stage("checking", Unit::Rows);
 pub(super) const INSTALLING: Stage = stage("installing", Unit::Rows);
 
 const fn stage(name: &'static str, unit: Unit) -> Stage {

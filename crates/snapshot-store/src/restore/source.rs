@@ -10,6 +10,7 @@ use snapshot_format::{
 };
 
 use super::error::{Obstacle, RestoreError};
+use crate::check::check_owned;
 use node_tables::BlobObject;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::{Hashing, Progress, SnapshotReader, SnapshotSummary, chunks, filesystem};
@@ -167,6 +168,8 @@ pub(super) struct Counts {
     pub(super) deleted: u64,
     /// Objects that were certified before they were registered, which is impossible.
     pub(super) contradictory: u64,
+    /// The violations that `check` finds in the rows of `per_object_blob_info`.
+    pub(super) violations: u64,
 }
 
 impl Counts {
@@ -179,6 +182,7 @@ impl Counts {
                 let PerObjectBlobInfo::V1(row) = &info;
                 self.ended += u64::from(row.end_epoch <= epoch);
                 self.deleted += u64::from(row.deleted);
+                check_owned(&info, Some(epoch), |_| self.violations += 1);
                 let object = BlobObject::owned(entry.key, &info);
                 (row.registered_epoch, row.certified_epoch, object)
             }
@@ -199,6 +203,7 @@ impl Counts {
     pub(super) const fn join(&mut self, other: Self) {
         self.ended += other.ended;
         self.later += other.later;
+        self.violations += other.violations;
         self.deleted += other.deleted;
         self.contradictory += other.contradictory;
     }

@@ -28,6 +28,8 @@ pub(super) struct Target {
     /// The database, if its tables can be replaced.
     pub(super) previous: Option<Previous>,
     pub(super) sample: BlobSample,
+    /// The number of shards whose status is replaced.
+    shards: usize,
 }
 
 impl Target {
@@ -42,11 +44,15 @@ impl Target {
             lock: None,
             previous: None,
             sample: BlobSample::default(),
+            shards: 0,
         };
-        // Each thread has a file of sorted objects and an SST file open.
-        let files = database::OTHER_FILES + 2 * options.threads().max(MAX_THREADS) as u64;
-        preflight.note(database::require_open_files(&target.path, files));
         target.check_directory(preflight)?;
+        // Each thread has a file of sorted objects and an SST file open, and each new column family has its directory open.
+        let files = 2 * options.threads().max(MAX_THREADS) + target.shards;
+        preflight.note(database::require_open_files(
+            &target.path,
+            database::OTHER_FILES + files as u64,
+        ));
         preflight.findings.extend(unfinished_wipe(&target.path));
         preflight.check_space();
         if preflight.action == Action::Replace && preflight.findings.is_empty() {
@@ -173,7 +179,7 @@ impl Target {
         Ok(())
     }
 
-    fn check_replacement(&self, preflight: &mut Preflight) -> Result<(), OpenError> {
+    fn check_replacement(&mut self, preflight: &mut Preflight) -> Result<(), OpenError> {
         let path = &self.path;
         let current = path.join("CURRENT");
         if is_immutable(&current) {
@@ -189,6 +195,7 @@ impl Target {
         }
         let mut newest_format = 0;
         for family in manifest.families.into_values() {
+            self.shards += usize::from(state::is_shard_status(&family.name));
             match database::require_family_files(path, &family) {
                 // The restore replaces this column family, so its files are not needed.
                 Err(

@@ -143,8 +143,8 @@ fn the_error_names_the_manifest_and_the_first_files() {
     assert_eq!(
         error.to_string(),
         format!(
-            "{} ends before 000036.sst, 000037.sst, 000038.sst and 3 more were added: it was cut, \
-             or is older than they are; take another checkpoint, or copy the database again",
+            "{} ends before 000036.sst, 000037.sst, 000038.sst and 3 more were added: it was truncated, \
+             or is older than these files; take another checkpoint, or copy the database again",
             manifest.display()
         )
     );
@@ -170,8 +170,8 @@ fn files_a_killed_node_left_are_a_warning_where_there_is_a_log() {
     assert_eq!(
         database.warnings().first().map(ToString::to_string),
         Some(format!(
-            "rows may be missing if {}/MANIFEST-000005 was cut: it does not know 000099.sst; a \
-             node that was killed leaves such files too, so compare the digest with another node's \
+            "rows may be missing if {}/MANIFEST-000005 was truncated: it does not list 000099.sst; a \
+             killed node also leaves such files, so compare the digest with another node's \
              or use a checkpoint",
             fixture.unflushed().display()
         ))

@@ -4,6 +4,7 @@
 
 mod aggregate;
 mod check;
+mod checked;
 mod chunks;
 mod fixtures;
 mod marks;

@@ -15,7 +15,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use snapshot_file::publish::Replace;
+use snapshot_file::publish::{PublishWarning, Replace};
 use snapshot_file::{Hashing, Progress, decode_versioned, with_causes};
 use snapshot_format::{BlobId, Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_trust::{
@@ -54,7 +54,32 @@ pub fn fetch(
     on_event: &dyn Fn(Event<'_>),
 ) -> Result<Fetched, FetchError> {
     let session = Session::new(options, progress, on_event)?;
-    session.with_best(|candidate| session.deliver(candidate, path, replace))
+    let decode = |arrived| session.finish(arrived);
+    let (fetched, warnings) = session.with_best(|it| session.deliver(it, path, replace, decode))?;
+    Ok(Fetched {
+        warnings,
+        ..fetched
+    })
+}
+
+/// As [`fetch`], for a caller that decodes the snapshot itself. Every byte is verified against the blob ID, but only the
+/// header is decoded, so the blob may not be a valid snapshot.
+///
+/// # Errors
+///
+/// As [`fetch`].
+pub fn fetch_undecoded(
+    options: &FetchOptions,
+    path: &Path,
+    replace: Replace,
+    progress: &Progress,
+    on_event: &dyn Fn(Event<'_>),
+) -> Result<Found, FetchError> {
+    let session = Session::new(options, progress, on_event)?;
+    let found = |arrived: Arrived| Ok(arrived.found);
+    Ok(session
+        .with_best(|it| session.deliver(it, path, replace, found))?
+        .0)
 }
 
 /// Does what [`fetch`] does before the bulk, without writing: finds a proven snapshot, and verifies its first row.
@@ -179,27 +204,23 @@ impl Session<'_> {
         }
     }
 
-    /// Fetches a blob to the file at `path`, unless it is there already.
-    fn deliver(
+    /// Fetches a blob to the file at `path`, unless it is there already. Calls `finish` before the file is renamed into
+    /// place.
+    fn deliver<T>(
         &self,
         candidate: &Candidate,
         path: &Path,
         replace: Replace,
-    ) -> Result<Fetched, FetchError> {
+        finish: impl FnOnce(Arrived) -> Result<T, FetchError>,
+    ) -> Result<(T, Vec<PublishWarning>), FetchError> {
         let metadata = self.metadata(candidate)?;
         if let Some(existing) = self.find_existing(candidate, metadata.as_ref(), path)? {
-            return self.finish(existing);
+            return Ok((finish(existing)?, Vec::new()));
         }
         let part = Part::open(path, replace)?;
         let (error, can_continue) = match self.arrive(candidate, metadata.as_ref(), &part) {
-            Ok(arrived) => match self.finish(arrived) {
-                Ok(fetched) => {
-                    let warnings = part.commit()?;
-                    return Ok(Fetched {
-                        warnings,
-                        ..fetched
-                    });
-                }
+            Ok(arrived) => match finish(arrived) {
+                Ok(finished) => return Ok((finished, part.commit()?)),
                 // All bytes have arrived. They are of use to the next run, unless they are no snapshot.
                 Err(error @ FetchError::Unsound { .. }) => (error, false),
                 Err(error) => (error, true),

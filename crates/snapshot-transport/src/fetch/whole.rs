@@ -1,12 +1,15 @@
-//! Fetches a blob in order, from one source after another, where its rows cannot be verified one by one. The blob ID shows at
-//! the end whether the bytes are right.
+//! Fetches a blob from one source at a time if its rows cannot be verified individually. The blob ID is verified at the
+//! end.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, select, try_join_all};
 use snapshot_file::with_causes;
 use snapshot_format::{FormatVersion, Header};
 use tokio::time::{sleep, timeout};
@@ -18,8 +21,8 @@ use super::select::Candidate;
 use super::session::{Arrived, HEADER_LENGTH, Place, Session, header_in, refuse_if_damaged};
 use crate::remote::{SourceError, refuse_text};
 
-/// Bytes that a source is asked for at a time, if it serves ranges.
-const PIECE: u64 = 8 << 20;
+/// The size of a range request in bytes. An aggregator rebuilds each range before it answers, so few requests are best.
+const PIECE: u64 = 16 << 20;
 
 /// Over how long the speed of a source is measured.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -40,8 +43,6 @@ impl Session<'_> {
         known: Option<u64>,
         part: &Part,
     ) -> Result<Arrived, FetchError> {
-        // Each source continues where the previous one, or an earlier run, ended.
-        let position = Cell::new(part.leftover);
         let (mut refusal, mut no_room) = (None, None);
         // A slow source gets another turn after the others, with a lower limit on its speed.
         let mut turns: VecDeque<usize> = (0..self.mirrors.len()).collect();
@@ -73,9 +74,8 @@ impl Session<'_> {
                 no_room = Some(error.into());
                 continue;
             }
-            position.set(position.get().min(size));
             let least = if turns.is_empty() { 0 } else { min_speed };
-            match self.receive_proven(candidate, &offer, part, &position, least)? {
+            match self.receive_proven(candidate, &offer, part, least)? {
                 Ok(resumed) => {
                     let name = self.mirrors.name(source).to_owned();
                     arrived.resumed = resumed;
@@ -135,14 +135,12 @@ impl Session<'_> {
         candidate: &Candidate,
         offer: &Offer<'_>,
         part: &Part,
-        position: &Cell<u64>,
         min_speed: u64,
     ) -> Result<Result<u64, SourceError>, FetchError> {
         loop {
             self.enter("fetching", offer.size);
-            self.progress.advance(position.get());
             let received = async {
-                let received = self.receive(offer, part, position);
+                let received = self.receive(offer, part);
                 match select(pin!(received), pin!(self.too_slow(min_speed))).await {
                     Either::Left((received, _)) => received,
                     Either::Right(_) => Ok(Err(SourceError::Slow)),
@@ -157,7 +155,6 @@ impl Session<'_> {
                 return Ok(Ok(resumed));
             }
             part.file.set_len(0)?;
-            position.set(0);
             // If this source did not send all of it, the wrong bytes may be from others: it sends the whole blob once more.
             if resumed == 0 {
                 let shards = candidate.shards;
@@ -166,49 +163,71 @@ impl Session<'_> {
         }
     }
 
-    /// Fetches a blob from byte `position` on, and returns where that began: a source that serves no ranges sends it from the
-    /// beginning. The outer error is one of this machine.
+    /// Fetches the missing parts of a blob, and returns the number of bytes that were not fetched again. The outer error
+    /// is a local one.
     async fn receive(
         &self,
         offer: &Offer<'_>,
         part: &Part,
-        position: &Cell<u64>,
     ) -> Result<Result<u64, SourceError>, FetchError> {
-        let (place, size) = (&offer.place, offer.size);
+        let size = offer.size;
+        let missing = missing_ranges(part, size)?;
+        let resumed = size - missing.iter().map(|it| it.end - it.start).sum::<u64>();
+        self.progress.advance(resumed);
+        let missing = RefCell::new(missing);
+        let connections = 0..self.options.parallel.get();
+        let connections = connections.map(|_| self.receive_ranges(offer, part, &missing));
+        let ended: Result<(), _> = try_join_all(connections).await?.into_iter().collect();
+        match ended {
+            // A source may serve fewer connections than were opened.
+            _ if missing.borrow().is_empty() => return Ok(Ok(resumed)),
+            // A server that keeps the file compressed may answer 416 for a range that is inside the blob.
+            Ok(()) | Err(SourceError::NoRanges(_) | SourceError::Status { status: 416, .. }) => {}
+            Err(error) => return Ok(Err(error)),
+        }
         let mut backoff = self.mirrors.backoff();
-        let (mut begun, mut serves_ranges) = (position.get(), true);
-        while position.get() < size {
-            let before = position.get();
-            let end = match serves_ranges {
-                true => size.min(before + PIECE),
-                false => size,
+        loop {
+            self.progress.begin(size);
+            let (position, count) = (Cell::new(0), |bytes| self.progress.advance(bytes));
+            let Err(error) = offer
+                .place
+                .receive(part, &position, size, size, count)
+                .await?
+            else {
+                return Ok(Ok(0));
             };
-            let count = |bytes| self.progress.advance(bytes);
-            let Err(error) = place.receive(part, position, end, size, count).await? else {
-                backoff.reset();
-                continue;
-            };
-            // A server that keeps the file compressed may find a range to lie behind the end, and answer 416.
-            let refuses_range = matches!(
-                error,
-                SourceError::NoRanges(_) | SourceError::Status { status: 416, .. }
-            );
-            let is_first_refusal = refuses_range && serves_ranges;
-            serves_ranges &= !refuses_range;
-            if !serves_ranges {
-                begun = 0;
-                position.set(0);
-                self.progress.begin(size);
-            } else if position.get() > before {
-                backoff.reset();
-            }
-            if !is_first_refusal
-                && let Err(error) = self.mirrors.pause(offer.source, &mut backoff, error).await
-            {
+            if let Err(error) = self.mirrors.pause(offer.source, &mut backoff, error).await {
                 return Ok(Err(error));
             }
         }
-        Ok(Ok(begun))
+    }
+
+    /// Fetches `missing` ranges on one of several connections, until none is left or the retries are used up.
+    async fn receive_ranges(
+        &self,
+        offer: &Offer<'_>,
+        part: &Part,
+        missing: &RefCell<VecDeque<Range<u64>>>,
+    ) -> Result<Result<(), SourceError>, FetchError> {
+        let mut backoff = self.mirrors.backoff();
+        let next = || missing.borrow_mut().pop_front();
+        while let Some(Range { start, end }) = next() {
+            let (position, count) = (Cell::new(start), |bytes| self.progress.advance(bytes));
+            let received = offer
+                .place
+                .receive(part, &position, end, offer.size, count)
+                .await?;
+            if position.get() > start {
+                backoff.reset();
+            }
+            if let Err(error) = received {
+                missing.borrow_mut().push_front(position.get()..end);
+                if let Err(error) = self.mirrors.pause(offer.source, &mut backoff, error).await {
+                    return Ok(Err(error));
+                }
+            }
+        }
+        Ok(Ok(()))
     }
 
     /// Ends once less than `min_speed` bytes per second arrive.
@@ -222,6 +241,29 @@ impl Session<'_> {
             }
         }
     }
+}
+
+/// The ranges of a blob of `size` bytes that an earlier run or another source has not written to `part`.
+///
+/// Each piece is written from its start, so an incomplete piece ends in a hole or at the end of the file. A wrong guess
+/// only costs time, because the blob ID is verified afterwards.
+fn missing_ranges(part: &Part, size: u64) -> io::Result<VecDeque<Range<u64>>> {
+    const HOLE: [u8; 64] = [0; 64];
+
+    let length = part.file.metadata()?.len();
+    let mut missing = VecDeque::new();
+    for start in (0..size).step_by(PIECE as usize) {
+        let end = size.min(start + PIECE);
+        if length < end {
+            missing.push_back(start.max(length)..end);
+        } else if end < length {
+            let mut last = HOLE;
+            part.file
+                .read_exact_at(&mut last, end.saturating_sub(HOLE.len() as u64))?;
+            missing.extend((last == HOLE).then_some(start..end));
+        }
+    }
+    Ok(missing)
 }
 
 /// Fetches the length of a blob, if the source says it, and its first bytes.

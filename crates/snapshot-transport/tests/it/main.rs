@@ -10,6 +10,7 @@ mod invalid_blobs;
 mod location;
 mod odd_answers;
 mod publish;
+mod ranges;
 mod resume;
 mod select;
 mod server;

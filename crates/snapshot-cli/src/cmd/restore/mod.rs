@@ -11,9 +11,11 @@ use snapshot_file::naming::invalid_blobs_path;
 use snapshot_file::{Progress, SnapshotReader, filesystem};
 use snapshot_format::{FormatVersion, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::restore;
-use snapshot_store::restore::{Plan, RestoreError, RestoreOptions, Source, Tables, ToldCursor};
+use snapshot_store::restore::{Plan, RestoreError, RestoreOptions, Source, ToldCursor};
 
-pub(super) use self::report::{RestoreResult, RestoreRun, Times};
+pub(super) use self::report::{
+    RestoreResult, RestoreRun, Times, preflight_passed, warn_of, warn_of_root,
+};
 use crate::args::{WalMode, threads};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
@@ -21,20 +23,19 @@ use crate::input::{
     mismatch, read_list, writing_command_of,
 };
 use crate::interrupt;
-use crate::output::{Escaped, OUTPUT_DISK, Output, bytes};
+use crate::output::{Escaped, Meter, OUTPUT_DISK, Output, bytes};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The snapshot is read once, and verified to its last byte before anything is installed, so a pipe is as good as ",
-    "a file. The database directory may be a mount point, and have other directories in it. One rename of a file in it ",
-    "switches from the previous tables to the complete new ones; --keep-old keeps the previous database. If interrupted, ",
-    "run the same command again.\n",
+    "The snapshot is read once and completely verified before anything is installed, so it can come from a pipe. The ",
+    "database directory may be a mount point and may contain other directories. The new tables are installed atomically; ",
+    "--keep-old keeps the previous database. If the command is interrupted, run it again.\n",
     "\n",
-    "The node trusts every row. Verify a file from another operator with --certified, which asks the chain, with a blob ID ",
-    "or a certificate (docs/trust.md), or at least with the content digest of operators you trust. The first three read the ",
-    "snapshot more than once.\n",
+    "The node trusts every row. Verify a snapshot from another operator with --certified (which asks the chain), a blob ID ",
+    "or a certificate (docs/certificates.md), or at least with a content digest from operators you trust. The first three ",
+    "read the snapshot more than once.\n",
     "\n",
     "A snapshot of format version 2 has the marks of all invalid blobs, and the database gets exactly these. Version 1 also ",
-    "needs the list of invalid blobs, which `invalid-blobs --all` writes from any healthy node while it runs. If the snapshot ",
+    "needs the list of invalid blobs, which `invalid-blobs --all` reads from any healthy, running node. If the snapshot ",
     "is verified, its list must be verified too.\n",
     "\n",
     "A node resumes from the event cursor. If neither the snapshot nor the options provide it, a new ",
@@ -44,25 +45,25 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "Examples:\n",
     "  blob-snapshot restore snapshot_epoch_25.bin --db /data/db \\\n",
     "      --expect-content <HEX>\n",
-    "      creates a database in the directory /data/db, which has none yet\n",
+    "      creates a database in the directory /data/db\n",
     "  blob-snapshot restore snapshot_epoch_25.bin --db /data/db \\\n",
     "      --invalid-blobs snapshot_epoch_25.invalid-blobs --expect-content <HEX>\n",
     "      does the same for a snapshot of format version 1\n",
     "  blob-snapshot restore snapshot_epoch_25.bin --db /data/db \\\n",
     "      --certificate certificate.json --committee committee.json\n",
-    "      does the same if storage nodes with a quorum signed for this file\n",
+    "      does the same if a quorum of storage nodes signed the snapshot\n",
     "  blob-snapshot restore snapshot_epoch_25.bin --db db --replace-tables --dry-run\n",
     "      checks whether a stopped node's tables can be replaced\n",
     "  blob-snapshot restore snapshot_epoch_25.chunk-*-of-3.bin --db /data/db\n",
     "      restores from all chunks of one snapshot, in any order\n",
     "  blob-snapshot restore - --db /data/db\n",
-    "      restores what a download writes to the pipe, while it arrives"
+    "      restores from standard input, for example during a download"
 );
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// Snapshot file, `-` for standard input, or all chunks of one snapshot, whose expected digests are those of the
-    /// complete one
+    /// Snapshot file, `-` for standard input, or all chunks of one snapshot (expected digests then apply to the
+    /// complete snapshot)
     #[arg(required = true, value_name = "SNAPSHOT")]
     snapshot: Vec<PathBuf>,
     /// Database to create, or with --replace-tables the database of a stopped node
@@ -82,10 +83,10 @@ pub(crate) struct RestoreArgs {
     /// Run all preflight checks, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Index of the first event that the node can still fetch: check that no event is missing
+    /// Index of the first event that the node can still fetch; fail if the snapshot is older
     #[arg(long, value_name = "N")]
     first_available_event: Option<u64>,
-    /// Number of worker threads; does not affect the output [default: one per CPU, at most 4]
+    /// Number of worker threads; does not affect the output [default: CPUs + 1, at most 4]
     #[arg(long, value_name = "N", value_parser = threads())]
     threads: Option<NonZeroUsize>,
     #[command(flatten)]
@@ -102,7 +103,7 @@ pub(crate) struct RestoreArgs {
 struct ResumeArgs {
     #[command(flatten)]
     cursor: CursorArgs,
-    /// Replace the tables without an event cursor: the node loses its own, and cannot resume
+    /// Replace the tables without an event cursor: the node loses its cursor and cannot resume
     #[arg(long, conflicts_with_all = ["event_tx_digest", "event_seq", "next_event_index"])]
     without_cursor: bool,
 }
@@ -114,10 +115,10 @@ pub(super) struct ListArgs {
     /// List of the blobs that were found invalid before the snapshot, as `invalid-blobs --all` writes it
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(super) invalid_blobs: Option<PathBuf>,
-    /// Certificate of the list, made by `certify`, which the committee must have signed
+    /// Certificate of the list, created by `certify` and signed by the committee
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires_all = ["invalid_blobs", "committee"])]
     invalid_blobs_certificate: Option<PathBuf>,
-    /// Use the list although nothing proves it, as against the snapshot
+    /// Accept an unverified list of invalid blobs, even though the snapshot is verified
     #[arg(long)]
     pub(super) unproven_invalid_blobs: bool,
 }
@@ -135,7 +136,7 @@ impl ListArgs {
         let Some(path) = &self.invalid_blobs else {
             return match expected {
                 Some(_) => Err(CliError::usage(
-                    "--expect-invalid-blobs is for a list of invalid blobs: name it with --invalid-blobs",
+                    "--expect-invalid-blobs needs a list of invalid blobs: pass it with --invalid-blobs",
                 )),
                 None => Ok(None),
             };
@@ -146,7 +147,7 @@ impl ListArgs {
             differences.extend(signers.uncertified(certificate, &name, &list, out)?);
         } else if snapshot_is_proven && expected.is_none() && !self.unproven_invalid_blobs {
             differences.push(CliError::unexpected(format!(
-                "nothing proves {name}, and a wrong list of invalid blobs makes the node ignore good blobs: pass \
+                "{name} is unverified, and a wrong list of invalid blobs makes the node ignore valid blobs: pass \
                  --expect-invalid-blobs or --invalid-blobs-certificate, or accept it with --unproven-invalid-blobs"
             )));
         }
@@ -227,6 +228,7 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     if let Some(list) = list {
         plan = plan.with_invalid_blobs(list);
     }
+    warn_of_root(&args.db, plan.preflight(), out);
     let mut run = RestoreRun {
         dry_run: args.dry_run,
         keep_old: args.keep_old,
@@ -240,21 +242,41 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     let first = args.snapshot.first().map(|path| path.display().to_string());
     let name = first.unwrap_or_default();
     if args.dry_run {
-        let verified = stage(out, &mut run.seconds.verify, run.needed, |progress| {
-            plan.verify(progress)
-        })?;
+        let verified = stage(
+            out.meter(),
+            &mut run.seconds.verify,
+            run.needed,
+            |progress| plan.verify(progress),
+        )?;
         return run.print_plan(&name, verified, out);
     }
     interrupt::clean_up_on_signals();
-    let tables = stage(out, &mut run.seconds.build, run.needed, |progress| {
-        plan.build(progress)
-    })?;
+    let tables = stage(
+        out.meter(),
+        &mut run.seconds.build,
+        run.needed,
+        |progress| plan.build(progress),
+    )?;
     let report = tables.snapshot_versioned().map(|_| tables.report());
     out.require_expected(run.corruption(&name, &report))?;
     if let Some(blob) = &proven {
         blob.require_unchanged()?;
     }
-    let result = install(run, tables, out)?;
+    let snapshot = *tables.snapshot_versioned();
+    let built = stage(
+        out.meter(),
+        &mut run.seconds.aggregate,
+        run.needed,
+        |progress| tables.build_aggregate(progress),
+    )?;
+    let blobs = built.blobs();
+    let report = stage(
+        out.meter(),
+        &mut run.seconds.install,
+        run.needed,
+        |progress| built.install(progress),
+    )?;
+    let result = run.installed(&snapshot.map(|_| report), blobs, out);
     out.result(&result)
 }
 
@@ -278,43 +300,24 @@ fn list(args: &RestoreArgs, out: &mut Output) -> Result<Option<InvalidBlobs>> {
     if let Some(path) = beside.filter(|path| list.is_none() && path.exists()) {
         let path = Escaped(path.display());
         out.warn(format_args!(
-            "{path}, which lies beside the snapshot, is not used: pass it with --invalid-blobs, and its digest from an operator \
-             you trust with --expect-invalid-blobs"
+            "{path} is next to the snapshot but is not used: pass it with --invalid-blobs, and its digest from an \
+             operator you trust with --expect-invalid-blobs"
         ));
     }
     Ok(list)
 }
 
-/// Derives the remaining tables from those of the snapshot, and installs all of them.
-pub(super) fn install(
-    mut run: RestoreRun,
-    tables: Tables,
-    out: &mut Output,
-) -> Result<RestoreResult> {
-    let snapshot = *tables.snapshot_versioned();
-    let built = stage(out, &mut run.seconds.aggregate, run.needed, |progress| {
-        tables.build_aggregate(progress)
-    })?;
-    let blobs = built.blobs();
-    let report = stage(out, &mut run.seconds.install, run.needed, |progress| {
-        built.install(progress)
-    })?;
-    let report = snapshot.map(|_| report);
-    out.completed("the tables are in the database; only the summary could not be printed");
-    run.warn(&report, &[], out);
-    Ok(RestoreResult::new(&run, report.action, &report, blobs))
-}
-
 /// Runs one stage of a restore that needs `needed` bytes of disk, and stores its seconds in `time`.
-fn stage<T>(
-    out: &Output,
+pub(super) fn stage<T>(
+    meter: Meter,
     time: &mut f64,
     needed: u64,
     job: impl FnOnce(&Progress) -> Result<T, RestoreError>,
 ) -> Result<T> {
     let start = Instant::now();
-    let result = out.meter().stages(job);
-    let done = result.map_err(|error| CliError::restoring(error, bytes(needed)))?;
+    let done = meter
+        .stages(job)
+        .map_err(|error| CliError::restoring(error, bytes(needed)))?;
     *time = start.elapsed().as_secs_f64();
     Ok(done)
 }
@@ -324,11 +327,11 @@ fn warn_of_origin(args: &RestoreArgs, out: &mut Output) {
         return;
     }
     out.warn(if args.expect.expect_digest.is_some() {
-        "a file digest shows that the copy is complete, but is no defence against forgery: unless you trust where the file \
-         is from, pass --certified, its --expect-blob-id, or --certificate with --committee"
+        "a file digest shows that the copy is complete, but does not protect against forgery: unless you trust the \
+         file's source, pass --certified, --expect-blob-id, or --certificate with --committee"
     } else {
-        "nothing shows who made this snapshot, and the node will believe every row of it: pass --certified, --expect-blob-id, \
-         --certificate with --committee, or the --expect-content of operators you trust"
+        "the snapshot's origin is unknown, and the node trusts every row: pass --certified, --expect-blob-id, \
+         --certificate with --committee, or --expect-content with a digest from operators you trust"
     });
 }
 

@@ -1,18 +1,23 @@
 //! The result of `restore`, and of its dry run.
 
 use std::fmt::{self, Display, Formatter};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{self, Path};
+use std::{fs, iter};
 
 use serde::Serialize;
+use snapshot_file::filesystem;
 use snapshot_format::{Epoch, EventId, Framing, Versioned};
 use snapshot_store::restore;
 use snapshot_store::restore::{
-    Action, AggregateSummary, BlobCounts, FamilySummary, Finding, Obstacle, RestoreReport,
-    RestoreWarning, Verified,
+    Action, AggregateSummary, BlobCounts, FamilySummary, Finding, Obstacle, Preflight,
+    RestoreReport, RestoreWarning, Verified,
 };
 
 use crate::error::{CliError, Result};
+use crate::hint::quoted_path;
 use crate::input::{ExpectArgs, Proof, Summary, writing_command_of};
-use crate::output::{Escaped, Output, SnapshotReport, bytes, one_line, seconds};
+use crate::output::{Escaped, Output, SnapshotReport, bytes, counted, one_line, seconds};
 
 /// The library's report, with the format version of the snapshot.
 type Report = Versioned<RestoreReport>;
@@ -45,6 +50,9 @@ pub(crate) struct RestoreResult {
     proof: &'static str,
     #[serde(skip)]
     has_cursor: bool,
+    /// The number of warnings that were printed.
+    #[serde(skip)]
+    warnings: usize,
 }
 
 #[derive(Debug, Serialize)]
@@ -99,7 +107,7 @@ impl RestoreRun {
         (rows > 0 && !is_proven).then(|| {
             CliError::unexpected(format!(
                 "{name}: in {rows} rows, an object was certified before it was registered, so the snapshot is probably \
-                 corrupt: get it from another node, or pass the content digest that other nodes have"
+                 corrupt: get it from another node, or pass other nodes' content digest with --expect-content"
             ))
         })
     }
@@ -119,19 +127,41 @@ impl RestoreRun {
         let database_exists = |finding: &Finding| matches!(finding, Finding::Path { what, .. } if *what == Obstacle::Exists);
         if findings.iter().any(database_exists) {
             planned.action = "nothing";
-            planned.would = "change nothing without --replace-tables, as there is a database in";
+            planned.would =
+                "change nothing without --replace-tables, because there is a database in";
         }
         let findings = findings.iter().map(|finding| one_line(finding));
         planned.findings = findings
             .chain(corruption.iter().map(ToString::to_string))
             .collect();
+        planned.warnings = out.warning_count();
         out.result(&planned)?;
         plan.require_clear()?;
         out.require_expected(corruption)
     }
 
+    /// Prints the warnings of a restore that has succeeded, and returns its result.
+    pub(crate) fn installed(
+        &self,
+        report: &Report,
+        blobs: BlobCounts,
+        out: &mut Output,
+    ) -> RestoreResult {
+        out.completed("the tables are in the database; only the summary could not be printed");
+        self.warn(report, &[], out);
+        RestoreResult::new(self, report.action, report, blobs)
+    }
+
+    /// The result of a restore that changed nothing because of `finding`.
+    pub(crate) fn rejected(&self, report: &Report, finding: String) -> RestoreResult {
+        RestoreResult {
+            findings: vec![finding],
+            ..RestoreResult::new(self, Action::Nothing, report, BlobCounts::default())
+        }
+    }
+
     /// Prints warnings about the database and the restored tables. `findings` are what prevents the restore.
-    pub(super) fn warn(&self, report: &Report, findings: &[Finding], out: &mut Output) {
+    fn warn(&self, report: &Report, findings: &[Finding], out: &mut Output) {
         if report.contradictory_objects > 0 && self.proof(report).is_some() {
             out.warn(format_args!(
                 "objects were certified before they were registered (rows: {}): the snapshot is probably corrupt; get it \
@@ -167,38 +197,77 @@ impl RestoreRun {
     }
 }
 
-fn warn_of(warning: &RestoreWarning, epoch: Epoch, dry_run: bool, out: &mut Output) {
+/// The last line of a dry run that succeeds.
+pub(crate) fn preflight_passed(warnings: usize) -> String {
+    match warnings {
+        0 => "preflight passed".to_owned(),
+        _ => format!(
+            "preflight passed with {}",
+            counted(warnings as u64, "warning")
+        ),
+    }
+}
+
+/// Warns if a new database in `db` will belong to root by accident. It gets the owner of its directory, and the root
+/// directory of a new file system belongs to root.
+pub(crate) fn warn_of_root(db: &Path, preflight: &Preflight, out: &mut Output) {
+    let target = &preflight.target;
+    let dir = if target.exists() {
+        target
+    } else {
+        filesystem::parent(target)
+    };
+    let owner = |path: &Path| fs::metadata(path).ok().map(|it| (it.uid(), it.gid()));
+    // Root owns `/proc/self` if this process runs as root.
+    let is_root = |path: &Path| owner(path).is_some_and(|(uid, _)| uid == 0);
+    if preflight.action != Action::Create || !is_root(dir) || !is_root("/proc/self".as_ref()) {
+        return;
+    }
+    let given = path::absolute(db).unwrap_or_default();
+    let above = given.ancestors().chain(iter::once(filesystem::parent(dir)));
+    let user = match above.filter_map(owner).find(|(uid, _)| *uid != 0) {
+        Some((uid, gid)) => format!("{uid}:{gid}"),
+        None if filesystem::is_mount_point(dir).unwrap_or(false) => "walrus:walrus".to_owned(),
+        None => return,
+    };
+    out.warn(format_args!(
+        "the new database will belong to root, like {}, so a node that runs as another user cannot open it: before you \
+         start such a node, run `sudo chown -R {user} {}`",
+        Escaped(dir.display()),
+        Escaped(quoted_path(target)),
+    ));
+}
+
+pub(crate) fn warn_of(warning: &RestoreWarning, epoch: Epoch, dry_run: bool, out: &mut Output) {
     match warning {
         RestoreWarning::TakenLate { objects } => out.warn(format_args!(
-            "{objects} objects are from after the epoch began: the snapshot was taken too late, and a node that goes on \
-             from it gets their events again, and may stop at them; use a snapshot that was taken at the boundary"
+            "{objects} objects are from after the epoch began: the snapshot was taken too late, so a node that resumes \
+             from it processes their events twice and may crash; use a snapshot that was taken at the epoch boundary"
         )),
         RestoreWarning::Owner { path } => out.warn(format_args!(
-            "files of {} get another owner or group, as this user is not allowed to keep the previous one: use \
-             chown to give them to the user that the node runs as",
-            Escaped(path.display())
+            "the new files of {} cannot get the database's owner and group, because this user may not change them: run \
+             `sudo chown -R walrus:walrus {}`, with the node's user and group",
+            Escaped(path.display()),
+            Escaped(quoted_path(path))
         )),
         RestoreWarning::Database(warning) => out.warn(warning),
         RestoreWarning::Unread {
             family: "metadata",
             cause,
         } => out.warn(format_args!(
-            "metadata of the previous database cannot be read to its end either ({cause}): the data of expired blobs \
-             stays on disk until somebody deletes it, and as a restore does not replace metadata, the node may fail \
-             there; restore to a new directory if it does",
+            "metadata of the previous database cannot be read completely either ({cause}): the node will not delete the \
+             data of some expired blobs, and may fail when it reads metadata, which a restore does not replace; if it \
+             fails, restore to a new directory",
         )),
         RestoreWarning::Unread { family, cause } => out.warn(format_args!(
-            "{family} of the previous database cannot be read to its end ({cause}): the blobs whose data the node has \
-             were found by its metadata instead, and blobs that only {family} listed as invalid are known only if \
+            "{family} of the previous database cannot be read completely ({cause}): the node's blobs were listed from \
+             the metadata column family instead, and its marks of invalid blobs are lost unless the snapshot or \
              --invalid-blobs has them",
         )),
         RestoreWarning::GoesBack { database, snapshot } => out.warn(format_args!(
-            "the snapshot is of epoch {snapshot}, and the node was in epoch {database}: it goes back by {}, fetches and \
-             replays all events since, and is not Active before it has; the snapshot of epoch {database} saves that",
-            match database.0.saturating_sub(snapshot.0) {
-                1 => "one epoch".to_owned(),
-                epochs => format!("{epochs} epochs"),
-            }
+            "the snapshot is from epoch {snapshot}, but the node was in epoch {database}: the node goes back by {}, and \
+             must replay all later events before it is Active; use the snapshot of epoch {database} to avoid this",
+            counted(database.0.saturating_sub(snapshot.0).into(), "epoch")
         )),
         RestoreWarning::NoInvalidBlobs => out.warn(format_args!(
             "no list of invalid blobs was given, and snapshots of version 1 have none: the node will keep requesting the \
@@ -207,8 +276,8 @@ fn warn_of(warning: &RestoreWarning, epoch: Epoch, dry_run: bool, out: &mut Outp
             writing_command_of(epoch)
         )),
         RestoreWarning::OtherBlobs { known, found } => out.warn(format_args!(
-            "of {known} blobs that the node's database knows, only {found} are in the snapshot, which may be of another \
-             network: compare its content digest with other nodes before this one starts"
+            "only {found} of {known} sampled blobs of the node's database are in the snapshot, which may be from another \
+             network: compare its content digest with other nodes before you start this node"
         )),
         RestoreWarning::StaleArtifact { path, renamed } => out.warn(format_args!(
             "{} {} renamed to {}, so that the node does not use it: it may come from wrong tables; remove it when the node \
@@ -256,12 +325,7 @@ const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str
 
 impl RestoreResult {
     /// The result of a restore that did `action`, or would do it in a dry run.
-    pub(super) fn new(
-        run: &RestoreRun,
-        action: Action,
-        report: &Report,
-        blobs: BlobCounts,
-    ) -> Self {
+    fn new(run: &RestoreRun, action: Action, report: &Report, blobs: BlobCounts) -> Self {
         let (word, would) = match action {
             Action::Create => ("create", "create the database"),
             Action::Replace => ("replace", "replace the blob info tables of"),
@@ -302,6 +366,7 @@ impl RestoreResult {
             would,
             proof: described,
             has_cursor: report.next_event_index.is_some(),
+            warnings: 0,
         }
     }
 
@@ -319,11 +384,12 @@ impl RestoreResult {
                 "its previous tables would be removed when the node starts; --keep-old keeps the previous database"
             )?;
         }
-        f.write_str(match (self.findings.is_empty(), self.has_cursor) {
-            (true, true) => "preflight passed",
-            (true, false) => "preflight passed, but no node can resume from the result",
-            (false, _) => "",
-        })
+        let passed = preflight_passed(self.warnings);
+        match (self.findings.is_empty(), self.has_cursor) {
+            (true, true) => f.write_str(&passed),
+            (true, false) => write!(f, "{passed}, but no node can resume from the result"),
+            (false, _) => f.write_str("preflight failed"),
+        }
     }
 
     fn write_restored(&self, restored: &Restored, f: &mut Formatter<'_>) -> fmt::Result {
@@ -343,8 +409,7 @@ impl RestoreResult {
         let (blobs, old) = (&restored.blobs, restored.blobs.without_objects);
         write!(
             f,
-            "blobs: {} certified, whose slivers the node fetches for each of its shards that lacks them; {} known to be \
-             invalid",
+            "blobs: {} certified, whose missing slivers the node will fetch; {} known to be invalid",
             blobs.certified, blobs.invalid
         )?;
         if old > 0 {
@@ -393,7 +458,7 @@ impl Display for RestoreResult {
                 Some(_) => writeln!(f, "the previous database is kept as {kept}"),
                 None => writeln!(
                     f,
-                    "{kept} was there before: see what it is before you go back to it"
+                    "{kept} was there before this run: check what it contains before you go back to it"
                 ),
             }?;
         }

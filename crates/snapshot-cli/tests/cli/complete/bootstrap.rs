@@ -65,7 +65,7 @@ fn an_empty_machine_gets_the_database_of_the_snapshot() {
     let dir = mirror();
     let plan = run(bootstrap(dir.path(), NEXT).arg("--dry-run")).exits(0);
     assert!(
-        plan.text().ends_with("preflight passed\n"),
+        plan.text().ends_with("preflight passed with 1 warning\n"),
         "{}",
         plan.text()
     );

@@ -134,7 +134,7 @@ fn pools_that_garbage_collection_removed_are_no_lasting_violation() {
     node.delete_range_cf(pools, [0; 32], [0xff; 32])
         .expect("deleted");
     drop(node);
-    let note = "stopped in its garbage collection";
+    let note = "stopped during garbage collection";
     let stderr = check(&db, &[]).exits(1).stderr;
     assert!(!stderr.contains(note), "{stderr}");
 

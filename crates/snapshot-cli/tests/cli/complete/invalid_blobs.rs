@@ -152,7 +152,7 @@ fn a_proven_snapshot_takes_a_proven_list_only() {
     .exits(0);
     let restore = "restore c.bin --db db --certificate c.json --committee committee.json \
                    --invalid-blobs list";
-    command(dir, restore).refused(1, &["nothing proves list", "--unproven-invalid-blobs"]);
+    command(dir, restore).refused(1, &["list is unverified", "--unproven-invalid-blobs"]);
     // Nor one that the certificate of the snapshot is passed for, or that too few signed.
     command(dir, "attest list --key k1 --network testnet -o l1.json").exits(0);
     for (certificate, code) in [("c.json", 3), ("l1.json", 1)] {
@@ -232,7 +232,7 @@ fn a_snapshot_of_another_network_gives_its_empty_list_with_a_warning() {
 fn a_snapshot_that_is_older_than_the_database_is_restored_with_a_warning() {
     let dir = prepared();
     let dir = dir.path();
-    let warning = "the node was in epoch 7: it goes back by one epoch";
+    let warning = "the node was in epoch 7: the node goes back by 1 epoch";
     for (name, goes_back) in [("unfinished", true), ("healthy", false), ("behind", false)] {
         if name != "healthy" {
             unpack(name, dir);

@@ -24,7 +24,7 @@ fn too_few_open_files_are_named_with_their_limit() {
     let db = checkpoint(dir.path());
     let db = db.to_str().expect("UTF-8");
     run(&mut limited("ulimit -n 12", dir.path(), &["digest", db]))
-        .refused(3, &["may have 12 open", "ulimit -n"]);
+        .refused(3, &["the limit is 12", "ulimit -n"]);
 }
 
 #[test]

@@ -32,6 +32,8 @@ mod proven;
 mod replace;
 mod report;
 mod restore;
+#[cfg(feature = "transport")]
+mod restore_service;
 mod restore_v2;
 mod service_user;
 mod stored;

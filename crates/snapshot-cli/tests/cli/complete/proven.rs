@@ -106,10 +106,10 @@ fn what_shows_no_origin_is_warned_of() {
     let mut next = || digests.next().expect("a digest").to_owned();
     let (content, file) = (next(), next());
     for (expected, warning) in [
-        (String::new(), "nothing shows who made this snapshot"),
+        (String::new(), "the snapshot's origin is unknown"),
         (
             format!(" --expect-digest {file}"),
-            "no defence against forgery",
+            "does not protect against forgery",
         ),
         (format!(" --expect-content {content}"), ""),
     ] {

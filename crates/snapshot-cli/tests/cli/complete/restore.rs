@@ -179,7 +179,7 @@ fn a_node_never_loses_its_event_cursor_unasked() {
     };
     for args in [&[][..], &["--dry-run"]] {
         let said = [
-            "would lose its own",
+            "would delete the node's cursor",
             "--event-tx-digest",
             "--without-cursor",
         ];
@@ -239,7 +239,7 @@ fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
         let mut command = as_nobody(dir.path());
         command.arg("restore").arg(&file).args(dry).arg("--db");
         let said = run(command.arg(dir.path().join("new"))).exits(0).stderr;
-        let warned = said.contains("new get another owner or group");
+        let warned = said.contains("new cannot get the database's owner");
         assert_eq!(warned, is_root, "{said}");
     }
     // The file that new ones are like is root's.
@@ -256,7 +256,7 @@ fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
             .exits(0)
             .stderr;
         assert_eq!(
-            said.contains("get another owner or group"),
+            said.contains("cannot get the database's owner"),
             is_root,
             "{said}"
         );
@@ -287,10 +287,10 @@ fn what_another_user_owns_is_said_to_be_so() {
         }
     };
     // The directory, its lock file alone, and one above.
-    refused(&db, &["may not be written to", "sudo -u walrus"]);
+    refused(&db, &["is not writable", "sudo -u walrus"]);
     chown(&db, Some(65534), None).expect("given away");
     set_mode(&db.join("LOCK"), 0o600);
-    refused(&db, &["LOCK may not be written to", "sudo -u walrus"]);
+    refused(&db, &["LOCK is not writable", "sudo -u walrus"]);
     let closed = dir.path().join("closed");
     fs::create_dir(&closed).expect("mkdir");
     set_mode(&closed, 0o700);
@@ -345,7 +345,7 @@ fn the_path_of_the_database_is_explained_where_it_cannot_be_used() {
     }
     let link = dir.path().join("link");
     symlink("/nowhere/db", &link).expect("linked");
-    run(&mut restore(&file, &link)).refused(3, &["is a link that leads nowhere", "mount the disk"]);
+    run(&mut restore(&file, &link)).refused(3, &["is a dangling symlink", "mount the disk"]);
 }
 
 #[test]
@@ -359,10 +359,10 @@ fn a_missing_file_of_the_database_is_named_with_what_to_do() {
     let replace = || run(restore(&fixture("counted.bin"), &db).arg("--replace-tables"));
     let words = [
         "MANIFEST-",
-        "is missing, or a link that leads nowhere",
+        "is missing or is a dangling symlink",
         "in a backup",
     ];
-    let lost = "restore to a directory without one";
+    let lost = "restore to a new directory";
     fs::rename(&manifest, dir.path().join("manifest")).expect("moved");
     let said = replace().refused(3, &words);
     assert!(said.stderr.contains(lost), "{}", said.stderr);
@@ -373,7 +373,7 @@ fn a_missing_file_of_the_database_is_named_with_what_to_do() {
     let current = db.join("CURRENT");
     fs::remove_file(&current).expect("removed");
     symlink("/nowhere/current", &current).expect("linked");
-    let words = ["CURRENT", "a link that leads nowhere"];
+    let words = ["CURRENT", "a dangling symlink"];
     check(&db).refused(3, &words);
     replace().refused(3, &words);
 }
@@ -436,7 +436,7 @@ fn a_database_is_never_overwritten_unasked() {
         "{dry}"
     );
     run(&mut restore(&file, &db.join("below")))
-        .refused(3, &["is a database", "choose a path outside of it"]);
+        .refused(3, &["is a database", "choose a path outside it"]);
     run(restore(&file, &dir.path().join("none")).arg("--replace-tables"))
         .refused(3, &["holds no database"]);
     assert_eq!(snapshot_of(&db), before);
@@ -522,7 +522,11 @@ fn no_damaged_table_stops_its_own_replacement() {
         command.args(["--replace-tables", "--without-cursor"]);
         let outcome = run(&mut command).exits(0);
         assert!(outcome.text().contains("restored "), "{table} stays");
-        warned += usize::from(outcome.stderr.contains("found by its metadata instead"));
+        warned += usize::from(
+            outcome
+                .stderr
+                .contains("listed from the metadata column family"),
+        );
         check(&db).exits(0);
         damaged += 1;
     }
