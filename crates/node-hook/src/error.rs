@@ -51,7 +51,7 @@ pub enum BuildError {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum SnapshotFileError {
-    /// The node should not vote. This is not a failure.
+    /// The boundary was skipped, and no earlier run left its file. This is not a failure.
     #[error("no snapshot is taken because {0}")]
     Skipped(SkipReason),
     /// The hook has logged and counted the cause.
@@ -68,10 +68,12 @@ pub enum SnapshotFileError {
         "the hook has no snapshot of this epoch: it is not the latest boundary, or its file was lost"
     )]
     NotFound,
-    #[error("mode checkpoint writes no snapshot file; set mode to snapshot")]
+    #[error(
+        "mode checkpoint writes no snapshot file; set blob_info_snapshot_hook.mode to snapshot or live"
+    )]
     CheckpointMode,
     #[error(
-        "the snapshot is sealed, but the committee votes for counted files; set framing to counted"
+        "the snapshot is sealed, but the committee votes for counted files; set blob_info_snapshot_hook.framing to counted"
     )]
     Sealed,
 }

@@ -9,7 +9,8 @@ use std::path::Path;
 
 use crate::common::signer::with_blob_ids;
 use crate::common::{Node, scraped};
-use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome};
+use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, SnapshotHook};
+use prometheus::{IntCounter, Registry};
 use snapshot_format::{FormatVersion, Framing};
 
 #[tokio::test]
@@ -29,6 +30,20 @@ async fn the_listing_has_every_metric() {
             assert_eq!(hook.boundary_versioned(7, version).await, Outcome::Taken);
             text += &scraped(&hook.registry);
         }
+        // The hook adds a counter if the node owns the usual one.
+        let registry = Registry::new();
+        let taken = IntCounter::new("blob_info_snapshot_error_total", "the node's own");
+        registry
+            .register(Box::new(taken.expect("valid")))
+            .expect("a free name");
+        let builder = SnapshotHook::builder(config, node.storage(), &registry, node.store());
+        let _hook = builder.build().expect("the name is skipped");
+        let fallback = scraped(&registry);
+        text.extend(
+            fallback
+                .split_inclusive('\n')
+                .filter(|line| line.contains("_hook_")),
+        );
         let mut kind = String::new();
         for line in text.lines() {
             if let Some(comment) = line.strip_prefix('#') {

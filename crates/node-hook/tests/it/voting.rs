@@ -221,8 +221,8 @@ fn voting_with_a_wrong_setting_is_reported_at_startup() {
     for (section, enabled, fix) in [
         ("{}", true, None),
         ("mode: live", true, None),
-        ("mode: checkpoint", true, Some("set mode to snapshot")),
-        ("framing: sealed", true, Some("set framing to counted")),
+        ("mode: checkpoint", true, Some("_hook.mode to snapshot")),
+        ("framing: sealed", true, Some("_hook.framing to counted")),
         ("{}", false, Some("blob_info_snapshot.enabled")),
     ] {
         let section: SnapshotHookConfig = serde_yaml_ng::from_str(section).expect("valid");
