@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, Write as _};
 use std::os::fd::AsRawFd as _;
+use std::panic::resume_unwind;
 use std::path::Path;
+use std::thread;
 
 use serde::{Deserialize, Serialize};
-use snapshot_file::Hashing;
+use snapshot_file::{Hashing, Progress, decode_file_versioned};
 use snapshot_format::{
-    BlobId, ContentDigest, ContentHasher, Digest, Epoch, EventCursor, FormatVersion, Header,
-    SealedHeader,
+    BlobId, ContentDigest, Digest, Epoch, Event, EventCursor, FormatVersion, Header, Item,
+    PerTable, RangeHasher, SealedHeader,
 };
 use snapshot_trust::ShardCount;
 
@@ -68,14 +70,35 @@ impl Record {
     ) -> Result<Self> {
         let mut input = open(path, None, out)?;
         let (name, stage, meter) = (input.source.name(), input.stage(), out.meter());
-        let mut tables = input.version.has_marks().then(ContentHasher::new);
-        let summary = meter.stage(stage, |progress| {
-            input.read(Hashing::FileAndContent, progress, |item| {
-                if let (Some(tables), Some(event)) = (&mut tables, item.event()) {
-                    tables.event(&event);
-                }
-            })
-        })?;
+        let encode = |source: &Source| -> Result<Vec<BlobId>> {
+            let Some(first) = shards.first() else {
+                return Ok(Vec::new());
+            };
+            let blob = Blob::open(source, *first, out)?;
+            let id = |shards: &ShardCount| Ok(blob.encode(*shards, out)?.blob_id());
+            shards.iter().map(id).collect()
+        };
+        let mut rows = RowHasher::new();
+        let on_item = |item: Item<'_>| rows.item(&item);
+        // For each framing, the blob ID for each of `shards`.
+        let mut encodings = Vec::new();
+        let mut summary = if let Source::File(file) = &input.source {
+            // Decoding uses only one core, so the file is encoded concurrently.
+            let (decoded, ids) = thread::scope(|scope| {
+                let decoder = scope.spawn(|| {
+                    decode_file_versioned(file, Hashing::File, &Progress::new(), on_item)
+                });
+                let ids = encode(&input.source);
+                (decoder.join(), ids)
+            });
+            let summary = decoded.unwrap_or_else(|panic| resume_unwind(panic))?;
+            encodings.push(ids?);
+            summary
+        } else {
+            meter.stage(stage, |it| input.read(Hashing::File, it, on_item))?
+        };
+        let content = rows.digest(summary.version);
+        summary.base.content = Some(content);
         require_whole(&summary.header, &name)?;
         let (found, version) = (summary.header.epoch(), summary.version);
         if found != epoch {
@@ -83,7 +106,7 @@ impl Record {
             return Err(CliError::unexpected(message));
         }
         let has_cursor = summary.header.event_cursor().event_id.is_some();
-        let (mut digests, mut blobs) = (vec![summary.digest], Vec::new());
+        let mut digests = vec![summary.digest];
         if let (Header::Sealed(header), true) = (summary.header, has_cursor) {
             let event_cursor = EventCursor::default();
             let header = Some(Header::Sealed(SealedHeader {
@@ -92,7 +115,7 @@ impl Record {
             }));
             let other = meter.stage(stage, |it| input.summarize_as(header, &summary, it))?;
             digests.extend(other.map(|other| other.digest));
-            if let Some(first) = shards.first() {
+            if !shards.is_empty() {
                 let counted = HeaderArgs::default().converted(&summary.header)?;
                 let (file, _) = temporary_file()?;
                 meter.stage(stage, |progress| -> Result<()> {
@@ -101,21 +124,16 @@ impl Record {
                     Ok(writer.flush()?)
                 })?;
                 let copy = Source::File(format!("/proc/self/fd/{}", file.as_raw_fd()).into());
-                blobs.push(Blob::open(&copy, *first, out)?);
+                encodings.insert(0, encode(&copy)?);
             }
         }
-        if let (Source::File(_), Some(shards)) = (&input.source, shards.first()) {
-            blobs.push(Blob::open(&input.source, *shards, out)?);
-        }
-        let mut blob_ids = BTreeMap::new();
-        for &shards in shards {
-            let id = |blob: &Blob| Ok(blob.encode(shards, out)?.blob_id());
-            blob_ids.insert(shards.get(), blobs.iter().map(id).collect::<Result<_>>()?);
-        }
-        let content = summary.content.expect("the content was hashed");
+        let ids = |index: usize| encodings.iter().map(|ids| ids[index]).collect();
+        let blob_ids = (shards.iter().enumerate())
+            .map(|(index, shards)| (shards.get(), ids(index)))
+            .collect();
         Ok(Self {
             content,
-            tables: tables.map_or(content, ContentHasher::finish),
+            tables: rows.digest(FormatVersion::V1),
             version,
             rows: SnapshotReport::from(&summary).rows,
             digests,
@@ -152,5 +170,40 @@ impl Record {
                 (is_own || self.has_cursor).then_some(is_own)
             }),
         }
+    }
+}
+
+/// Hashes each row once, for the content digests of both format versions. Each section has a row count and a hasher.
+struct RowHasher {
+    tables: PerTable<(u64, RangeHasher)>,
+    marks: (u64, RangeHasher),
+}
+
+impl RowHasher {
+    fn new() -> Self {
+        Self {
+            tables: PerTable::from_fn(|table| (0, RangeHasher::new(table, &[]))),
+            marks: (0, RangeHasher::of_marks(&[])),
+        }
+    }
+
+    fn item(&mut self, item: &Item<'_>) {
+        if let Item::Event(Event::Entry(entry)) = item {
+            let (count, hasher) = &mut self.tables[entry.table];
+            *count += 1;
+            hasher.row(&entry.key, entry.value);
+        } else if let Item::Mark(mark) = item {
+            self.marks.0 += 1;
+            self.marks.1.row(&mark.key(), &mark.value());
+        }
+    }
+
+    fn digest(&self, version: FormatVersion) -> ContentDigest {
+        let finish = |(count, hasher): &(u64, RangeHasher)| (*count, hasher.finalize());
+        let tables = PerTable::from_fn(|table| finish(&self.tables[table]));
+        ContentDigest::of_tables_and_marks(
+            &tables,
+            version.has_marks().then(|| finish(&self.marks)),
+        )
     }
 }
