@@ -1,8 +1,8 @@
-//! A small but fair copy of what the released node does, for this project to be measured against.
+//! The baseline: our reimplementation of how upstream's node writes and reads a snapshot, and a loader in the same style.
 //!
 //! Writing: rows are merged and decoded with `bcs`, as a typed table does it, encoded again with two allocations, and go one by
 //! one through a 1 MiB `BufWriter`. Reading allocates and decodes each entry. Loading uses write batches. There is one thread.
-//! The baseline leaves out three steps of the released node that are not needed: a second pass for the digest, renaming the
+//! The baseline leaves out three steps of upstream's node that are not needed: a second pass for the digest, renaming the
 //! file, and collecting rows that were read. Only the sealed framing is written, so that both sides write the same bytes.
 
 use std::fs::{self, File};
@@ -34,7 +34,7 @@ const WRITE_BUFFER: usize = 1 << 20;
 
 const BATCH: usize = 10_000;
 
-const MAGIC: u32 = 0xb10b_1f05;
+pub(super) const MAGIC: u32 = 0xb10b_1f05;
 const VERSION: u32 = 1;
 const ENTRY: u8 = 1;
 const END: u8 = 0;
@@ -50,20 +50,42 @@ pub struct Outcome {
 
 /// Opens the database in `dir` with a node's own options, read-only.
 pub fn open(dir: &Path) -> Result<Db> {
-    open_with(dir, node_options)
+    open_with(dir, &Table::ALL.map(ColumnFamily::from), node_options)
 }
 
-pub(crate) fn open_with(dir: &Path, options: FamilyOptions) -> Result<Db> {
-    let families = Table::ALL.map(|table| descriptor(table.into(), options));
-    let database = Db::open_cf_descriptors_read_only(&Options::default(), dir, families, false);
-    Ok(database?)
+pub(super) fn open_with(
+    dir: &Path,
+    families: &[ColumnFamily],
+    options: FamilyOptions,
+) -> Result<Db> {
+    let families = families.iter().map(|&it| descriptor(it, options));
+    Ok(Db::open_cf_descriptors_read_only(
+        &Options::default(),
+        dir,
+        families,
+        false,
+    )?)
+}
+
+/// Creates an empty database with a node's own options.
+pub(super) fn create_database(dir: &Path, families: &[ColumnFamily]) -> Result<Db> {
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.create_missing_column_families(true);
+    let families = families.iter().map(|&it| descriptor(it, node_options));
+    Ok(Db::open_cf_descriptors(&options, dir, families)?)
+}
+
+pub(super) fn handle(db: &Db, family: impl Into<ColumnFamily>) -> Result<&rocksdb::ColumnFamily> {
+    db.cf_handle(family.into().name())
+        .context("a column family was not opened")
 }
 
 fn descriptor(family: ColumnFamily, options: FamilyOptions) -> ColumnFamilyDescriptor {
     ColumnFamilyDescriptor::new(family.name(), options(family, &MergeFailures::new()))
 }
 
-/// The node's own options for a column family. The released merge operator decodes the row and all operands with `bcs`, and
+/// The node's own options for a column family. Upstream's merge operator decodes the row and all operands with `bcs`, and
 /// formats the key for its log, even if nothing is logged (`merge_mergeable`).
 fn node_options(family: ColumnFamily, failures: &MergeFailures) -> Options {
     let mut options = options::writer_options(family, failures);
@@ -120,8 +142,7 @@ pub fn create(db: &Db, header: &SealedHeader, path: &Path) -> Result<Outcome> {
 }
 
 fn write_table(db: &Db, table: Table, tag: u8, out: &mut impl Write) -> Result<u64> {
-    let family = db.cf_handle(table.name());
-    let mut iterator = db.raw_iterator_cf(family.context("a table was not opened")?);
+    let mut iterator = db.raw_iterator_cf(handle(db, table)?);
     iterator.seek_to_first();
     out.write_all(&[tag])?;
     let (mut count, mut previous) = (0_u64, None);
@@ -147,7 +168,7 @@ fn write_bytes(out: &mut impl Write, bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-fn decode(table: Table, value: &[u8]) -> Result<Record> {
+pub(super) fn decode(table: Table, value: &[u8]) -> Result<Record> {
     Ok(match table {
         Table::PerObjectBlobInfo => Record::PerObjectBlobInfo(bcs::from_bytes(value)?),
         Table::PerObjectPooledBlobInfo => Record::PerObjectPooledBlobInfo(bcs::from_bytes(value)?),
@@ -166,16 +187,11 @@ pub fn read(path: &Path) -> Result<Outcome> {
 /// Loads the snapshot `path` through the write path into a new database in `dir` with these tables, and flushes it. If
 /// `aggregate_blob_info` is one of them, it gets the merge operands that a node writes beside each row.
 pub fn load(path: &Path, dir: &Path, families: &[ColumnFamily]) -> Result<Outcome> {
-    let mut settings = Options::default();
-    settings.create_if_missing(true);
-    settings.create_missing_column_families(true);
-    let descriptors = families.iter().map(|&it| descriptor(it, node_options));
-    let db = Db::open_cf_descriptors(&settings, dir, descriptors)?;
-    let handle = |name| db.cf_handle(name).context("a table was not created");
+    let db = create_database(dir, families)?;
     let aggregate = db.cf_handle(ColumnFamily::AggregateBlobInfo.name());
     let mut batch = WriteBatch::default();
     let outcome = read_rows(path, |table, key, record| {
-        let family = handle(table.name())?;
+        let family = handle(&db, table)?;
         batch.put_cf(family, bcs::to_bytes(key)?, bcs::to_bytes(record)?);
         if let Some(aggregate) = aggregate
             && let Some((blob_id, operands)) = aggregate_operands(record)
@@ -191,13 +207,15 @@ pub fn load(path: &Path, dir: &Path, families: &[ColumnFamily]) -> Result<Outcom
     })?;
     db.write(batch)?;
     for family in families {
-        db.flush_cf(handle(family.name())?)?;
+        db.flush_cf(handle(&db, *family)?)?;
     }
     Ok(outcome)
 }
 
 /// The blob of an object, and the merge operands of the events that registered and certified the object.
-fn aggregate_operands(record: &Record) -> Option<(BlobId, impl Iterator<Item = BlobInfoOperand>)> {
+pub(super) fn aggregate_operands(
+    record: &Record,
+) -> Option<(BlobId, impl Iterator<Item = BlobInfoOperand>)> {
     let (blob_id, certified, operands) = match record {
         Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) => {
             let info = ChangeInfo {
@@ -239,7 +257,7 @@ fn read_rows(
     ensure!(is_whole, "the checksum does not match");
     let preamble = [number::<4>(&mut input)?, number::<4>(&mut input)?];
     let is_snapshot = preamble == [MAGIC, VERSION].map(u64::from);
-    ensure!(is_snapshot, "this is no snapshot");
+    ensure!(is_snapshot, "the file is not a version 1 snapshot");
     bcs::from_bytes::<SealedHeader>(&field(&mut input)?)?;
     let mut rows = 0;
     for (tag, table) in (1..).zip(Table::ALL) {
@@ -261,7 +279,7 @@ fn read_rows(
     Ok(Outcome { digest, rows })
 }
 
-/// Reads a length and that many bytes, into a new vector as the released node does.
+/// Reads a length and that many bytes, into a new vector as upstream's node does.
 fn field(input: &mut &[u8]) -> Result<Vec<u8>> {
     let len = number::<4>(input)? as usize;
     let field = input.split_off(..len);
@@ -269,7 +287,7 @@ fn field(input: &mut &[u8]) -> Result<Vec<u8>> {
 }
 
 /// Reads a big-endian number of `LEN` bytes.
-fn number<const LEN: usize>(input: &mut &[u8]) -> Result<u64> {
+pub(super) fn number<const LEN: usize>(input: &mut &[u8]) -> Result<u64> {
     let bytes = input.split_off(..LEN).context("the file ends early")?;
     let add = |number, byte: &u8| number << 8 | u64::from(*byte);
     Ok(bytes.iter().fold(0, add))

@@ -1,55 +1,38 @@
 //! Measures how a difference of one bit between two snapshots is found: the bytes that nodes exchange to locate it, and the
-//! memory that a comparison row by row takes. Both must name the row and the field, or the benchmark fails.
+//! memory that a comparison row by row takes. Both must name the row, or the benchmark fails.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use snapshot_file::{Hashing, Progress, decode_file};
-use snapshot_format::{Event, ObjectId, Table};
+use snapshot_format::{Event, ObjectId};
 use snapshot_tools::compare::{Located, compare};
-use snapshot_tools::fields::FieldName;
 use snapshot_tools::fingerprint::{Digests, Fingerprint, Fingerprinter, Focus, InputKind};
 use twox_hash::XxHash64;
 
-use crate::bench::report::{Figure, Row, Unit};
-use crate::bench::steps::row_of_peaks;
-use crate::bench::{Bench, remove, tasks};
+use crate::bench::Bench;
+use crate::bench::files::memory_row;
+use crate::bench::report::{Row, Unit};
+use crate::bench::tasks::{Program, Task};
 
-/// The sizes at which memory is measured, in quarters of the number of rows.
-const QUARTERS: [u64; 3] = [1, 4, 8];
-
-/// The offset of `registered_epoch` behind a key of `per_object_blob_info`: after length, variant and blob ID.
+/// The offset of `registered_epoch` after a key of `per_object_blob_info`: after length, variant and blob ID.
 const REGISTERED_EPOCH: usize = 4 + 1 + 32;
 
 /// Rounds after which an exchange has failed.
 const MAX_ROUNDS: usize = 8;
 
 impl Bench {
-    /// Finds one bit by fingerprints alone, and by walking over both snapshots.
+    /// Finds one flipped bit by fingerprints alone, and with `diff`.
     pub(super) fn divergence(&self) -> Result<Vec<Row>> {
-        let (a, b) = (self.dir.join("a.bin"), self.dir.join("a.bin.other"));
-        let (mut table, mut peaks) = (Vec::new(), Vec::new());
-        for quarters in QUARTERS {
-            let rows = self.rows * quarters / 4;
-            tasks::create_sealed(&self.database(rows, 0.0)?, &a)?;
-            let key = plant(&a, &b, rows / 2)?;
-            if quarters == 4 {
-                table.push(exchange(&a, &b, rows, key)?);
-            }
-            let summary = tasks::diff(&a, &b)?;
-            let fields = &summary.tables[Table::PerObjectBlobInfo].fields;
-            ensure!(
-                summary.differences() == 1 && fields.contains_key(&FieldName::RegisteredEpoch),
-                "the planted bit was not found: {summary:?}"
-            );
-            peaks.push(self.peak(rows, &a, "diff IN IN.other", "nothing")?);
-        }
-        remove(&a)?;
-        remove(&b)?;
-        let on = "two sealed files";
-        table.push(row_of_peaks("peak memory of diff", on, &peaks));
-        Ok(table)
+        let a = self.sealed_snapshot()?;
+        let b = self.dir.join("divergent.bin");
+        let key = plant(&a, &b, self.rows / 2)?;
+        let mut diff = Program::new(&[&"diff", &a, &b]);
+        diff.expected_exit_code = 1;
+        diff.expected_output = key.to_string();
+        let peak = self.measure(&a, &Task::Program(diff))?.peak_mib;
+        Ok(vec![exchange(&a, &b, key)?, memory_row("diff", peak)])
     }
 }
 
@@ -76,7 +59,7 @@ fn plant(from: &Path, to: &Path, number: u64) -> Result<ObjectId> {
 }
 
 /// Exchanges fingerprints of both snapshots, as two nodes would, until the row is located.
-fn exchange(a: &Path, b: &Path, rows: u64, key: ObjectId) -> Result<Row> {
+fn exchange(a: &Path, b: &Path, key: ObjectId) -> Result<Row> {
     let (mut focus, mut sent) = (Focus::All, Vec::new());
     for _ in 0..MAX_ROUNDS {
         let documents = [fingerprint(a, focus)?, fingerprint(b, focus)?];
@@ -91,14 +74,12 @@ fn exchange(a: &Path, b: &Path, rows: u64, key: ObjectId) -> Result<Row> {
             (Located::Row { key: at, .. }, None) => {
                 ensure!(*at == key, "{at} was found, {key} differs");
                 let each: Vec<String> = sent.iter().map(|kib| format!("{kib:.1}")).collect();
-                let cells = [
-                    format!("{} rounds of {} KiB", sent.len(), each.join(", ")),
-                    "-".to_owned(),
-                    "256 counts and digests of 4 bytes in each of the first rounds".to_owned(),
-                ];
-                let figure = Figure::new("digest exchange to locate a divergence", Unit::Kib);
-                let on = format!("1 of {:.1} M rows", rows as f64 / 1e6);
-                return Ok(figure.goal(64.0, 16.0).row(&on, sent.iter().sum(), cells));
+                let row = Row::new(
+                    "fingerprints to locate one row",
+                    sent.iter().sum(),
+                    Unit::Kib,
+                );
+                return Ok(row.details(each.join(" + ")).targets(64.0, 16.0));
             }
             (_, Some(next)) => focus = next,
             (located, None) => bail!("the exchange ends with {located:?}"),

@@ -1,9 +1,10 @@
-//! The benchmark: databases to measure with, the baseline to compare with, and the table of results.
+//! The benchmark: its options, its steps, and the databases and files that they share (`docs/performance.md`).
 //!
-//! A speed below its bar is a line in the table and never an error.
+//! A missed target is a line in the table, never an error.
 
 pub mod baseline;
 mod divergence;
+mod files;
 mod growth;
 mod loopback;
 pub mod machine;
@@ -11,106 +12,121 @@ pub mod measure;
 mod node;
 #[path = "../../../snapshot-trust/tests/blob_id/plain.rs"]
 mod plain_blob_id;
+mod recovery;
 pub mod report;
-mod steps;
 pub mod tasks;
+pub mod upstream;
 
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use anyhow::Result;
 use clap::ValueEnum as _;
+use snapshot_format::{FormatVersion, Framing};
 
 use crate::bench::machine::Machine;
+use crate::bench::measure::{Samples, Usage, in_rounds};
 use crate::bench::report::Report;
+use crate::bench::tasks::Task;
 use crate::node::bench_db::{BenchPlan, make_bench_db};
 use crate::remove;
 
-/// A part of the table, in its order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+/// A part of the table. The steps up to `Live` run by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 enum Step {
-    /// Database to file, fsynced: against the baseline, and against writing the same bytes.
+    /// Creating a snapshot, against the baseline; format version 2 against version 1
     Create,
-    /// Database to /dev/null, against bare iteration.
-    Null,
-    /// File to verdict, against the baseline.
+    /// Verifying a snapshot
     Verify,
-    /// File to restored tables, against the baseline.
-    Restore,
-    /// A mirror on this machine to a durable file, against writing the same bytes, and its memory.
-    Fetch,
-    /// The pause at an epoch boundary, against a checkpoint alone.
-    Pause,
-    /// The pause in mode `live`, with many column families that have much in memory.
-    Live,
-    /// A node's writes while snapshots are written in mode `live`.
-    Writer,
-    /// The pause while a client writes as fast as it can, in each mode: up to ten minutes, and only if asked for.
-    FullRate,
-    /// Peak memory of create, verify and restore.
-    Memory,
-    /// The cost of locating one row in which two snapshots differ.
-    Divergence,
-    /// The blob ID of a file against a plain program, its rows one by one, and its memory.
+    /// The blob ID of a snapshot, against a plain program
     BlobId,
-    /// Cost for each row, and memory, as the number of rows grows.
+    /// Restoring into a new database, against the baseline
+    Restore,
+    /// Commands on nodes with many shards and many table files
+    Shards,
+    /// `bootstrap` from a local aggregator, against its parts and against upstream's way of loading
+    Bootstrap,
+    /// The first and later runs of `status`
+    Status,
+    /// The pause at an epoch boundary in mode `live`, against a checkpoint
+    Live,
+    /// Creating a snapshot to /dev/null, against a bare scan
+    Null,
+    /// Fetching from a local mirror, against writing the same bytes
+    Fetch,
+    /// The pause in the modes that take a checkpoint, against a checkpoint alone
+    Pause,
+    /// A node's writes while snapshots are written in mode `live`
+    Writer,
+    /// Peak memory of create, verify and restore at three sizes
+    Memory,
+    /// The cost of locating one row in which two snapshots differ
+    Divergence,
+    /// The pause in each mode while a client writes at full rate; takes up to ten minutes
+    FullRate,
+    /// Cost per row and memory as the number of rows grows
     Growth,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct Bench {
-    /// Rows of per_object_blob_info in the databases that are measured
-    #[arg(long, default_value_t = 2_000_000)]
+    /// Rows of per_object_blob_info; the large database has one sliver file for every 40 rows
+    #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     rows: u64,
-    /// Runs of each side; at least 5 for figures that are to be quoted
+    /// Runs of each side of a comparison; use at least 5 for results that you quote
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
-    /// Only this step (may be given several times)
+    /// Run only this step, including the rows that the default run skips; can be repeated
     #[arg(long, value_enum, value_name = "NAME")]
     only: Vec<Step>,
-    /// Also measure the cost for each row at 1/2, 1, 5/2, 5 and 10 times as many rows
+    /// Run all steps except full-rate and growth, including the rows that the default run skips
+    #[arg(long, conflicts_with = "only")]
+    all: bool,
+    /// Also measure the cost per row at 0.5, 1, 2.5, 5 and 10 times --rows
     #[arg(long)]
     growth: bool,
-    /// Measure the growth of this command only (may be given several times)
-    #[arg(long, value_name = "COMMAND", value_parser = ["create", "digest", "verify", "diff", "restore", "check"])]
-    growth_of: Vec<String>,
-    /// Measure growth only from the usual size to ten times that size
+    /// Measure the growth of this command only; can be repeated
+    #[arg(long, value_enum, value_name = "COMMAND")]
+    growth_of: Vec<growth::Command>,
+    /// Measure growth only at --rows and at 10 times that
     #[arg(long)]
     ten_times: bool,
-    /// A directory on a disk, for databases and snapshots.
+    /// The directory for databases and snapshots.
     #[arg(skip)]
     dir: PathBuf,
 }
 
 impl Bench {
-    /// Runs the chosen steps in `dir`, in the order of the table, and names each on standard error.
+    /// Runs the selected steps in `dir`, and reports progress on standard error.
     pub fn run(mut self, dir: &Path) -> Result<Report> {
         self.dir = dir.to_path_buf();
         if !self.growth && (self.ten_times || !self.growth_of.is_empty()) {
             self.only.push(Step::Growth);
         }
-        let is_chosen = |step: &&Step| match step {
-            _ if self.only.contains(step) => true,
-            Step::Growth => self.growth,
-            Step::FullRate => false,
-            _ => self.only.is_empty(),
-        };
+        let start = Instant::now();
         let noise = machine::watch();
         let mut table = Vec::new();
-        for step in Step::value_variants().iter().filter(is_chosen) {
-            eprintln!("{step:?}");
+        for &step in Step::value_variants() {
+            if !self.is_selected(step) {
+                continue;
+            }
+            eprintln!("{:>4} s  {step:?}", start.elapsed().as_secs());
             table.extend(match step {
-                Step::Create => self.on_databases(Self::CREATE)?,
-                Step::Null => self.on_databases(Self::NULL)?,
-                Step::Verify => self.on_file(&self.snapshot()?, Self::VERIFY)?,
-                Step::Restore => self.on_file(&self.snapshot()?, Self::RESTORE)?,
+                Step::Create => self.create()?,
+                Step::Verify => self.verify()?,
+                Step::BlobId => self.blob_id()?,
+                Step::Restore => self.restore()?,
+                Step::Shards => self.shards()?,
+                Step::Bootstrap => self.bootstrap()?,
+                Step::Status => self.status()?,
+                Step::Live => self.live()?,
+                Step::Null => self.null()?,
                 Step::Fetch => self.fetch()?,
                 Step::Pause => self.pause()?,
-                Step::Live => self.live()?,
                 Step::Writer => self.writer()?,
-                Step::FullRate => self.full_rate()?,
                 Step::Memory => self.memory()?,
                 Step::Divergence => self.divergence()?,
-                Step::BlobId => self.blob_id()?,
+                Step::FullRate => self.full_rate()?,
                 Step::Growth => self.growth()?,
             });
         }
@@ -119,18 +135,101 @@ impl Bench {
             noise: noise(),
             rows: self.rows,
             runs: self.runs,
+            seconds: start.elapsed().as_secs(),
             table,
         })
     }
 
-    /// Makes a database, and removes the one that was measured before.
-    fn database(&self, rows: u64, unmerged_share: f64) -> Result<PathBuf> {
-        let scratch = self.dir.join("scratch");
-        remove(&scratch)?;
+    fn is_selected(&self, step: Step) -> bool {
+        let last = if self.all {
+            Step::Divergence
+        } else {
+            Step::Live
+        };
+        self.only.contains(&step)
+            || self.only.is_empty() && step <= last
+            || self.growth && step == Step::Growth
+    }
+
+    /// Whether steps also measure the rows for which the default run has no time.
+    const fn is_thorough(&self) -> bool {
+        self.all || !self.only.is_empty()
+    }
+
+    /// Measures the tasks in alternation. All of them read `input`.
+    fn compare<const N: usize>(&self, input: &Path, tasks: [Task; N]) -> Result<[Samples; N]> {
+        self.compare_in(self.runs, input, tasks)
+    }
+
+    /// As [`Self::compare`], but only once in the default run. For slow rows that have no target or are far from it.
+    fn compare_briefly<const N: usize>(
+        &self,
+        input: &Path,
+        tasks: [Task; N],
+    ) -> Result<[Samples; N]> {
+        let rounds = if self.is_thorough() { self.runs } else { 1 };
+        self.compare_in(rounds, input, tasks)
+    }
+
+    fn compare_in<const N: usize>(
+        &self,
+        rounds: u16,
+        input: &Path,
+        tasks: [Task; N],
+    ) -> Result<[Samples; N]> {
+        let samples = in_rounds(N, rounds, move |side| self.measure(input, &tasks[side]))?;
+        Ok(std::array::from_fn(|side| samples[side].clone()))
+    }
+
+    /// Runs a task once, with `input` in the page cache, no [output](Self::output) yet, and no pending writes.
+    fn measure(&self, input: &Path, task: &Task) -> Result<Usage> {
+        remove(&self.output())?;
+        machine::sync(&self.dir)?;
+        machine::warm(input)?;
+        task.run_in_child()
+    }
+
+    /// The path to which tasks write their file or directory.
+    fn output(&self) -> PathBuf {
+        self.dir.join("output")
+    }
+
+    /// Creates a database in the directory `name`, which replaces an earlier one.
+    fn new_database(&self, name: &str, rows: u64, unmerged_share: f64) -> Result<PathBuf> {
+        let dir = self.dir.join(name);
+        remove(&dir)?;
         let plan = BenchPlan {
             unmerged_share,
             ..BenchPlan::new(rows.max(1), 5)
         };
-        Ok(make_bench_db(&scratch, &plan)?.database)
+        Ok(make_bench_db(&dir, &plan)?.database)
+    }
+
+    /// The compacted database with `--rows` rows, which steps share and do not modify.
+    fn database(&self) -> Result<PathBuf> {
+        let path = self.dir.join("database");
+        if !path.exists() {
+            std::fs::rename(self.new_database("scratch", self.rows, 0.0)?, &path)?;
+        }
+        Ok(path)
+    }
+
+    /// A snapshot of that database, created on first use.
+    fn snapshot(&self, framing: Framing, version: FormatVersion) -> Result<PathBuf> {
+        let path = self.dir.join(format!("{framing:?}-{version:?}.bin"));
+        if !path.exists() {
+            tasks::create_snapshot(&self.database()?, framing, version, &path)?;
+        }
+        Ok(path)
+    }
+
+    /// The snapshot in the format that the baseline reads.
+    fn sealed_snapshot(&self) -> Result<PathBuf> {
+        self.snapshot(Framing::Sealed, FormatVersion::V1)
+    }
+
+    /// The snapshot in the format that nodes certify.
+    fn node_snapshot(&self) -> Result<PathBuf> {
+        self.snapshot(Framing::Counted, FormatVersion::V2)
     }
 }

@@ -1,387 +1,289 @@
-//! The tasks that are measured. Each runs in a process of its own, which reports its time and peak memory.
+//! The work that is measured. Each task runs in a separate process, which reports its time, peak memory and reads.
 //!
-//! Inputs are read or opened before the time of a task begins.
+//! A task opens its database or prepares its input before its clock starts, unless it runs `blob-snapshot`.
 
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
-use std::hash::Hasher as _;
 use std::hint::black_box;
-use std::io::{self, BufReader, Read as _, Write as _};
-use std::num::NonZeroUsize;
-use std::os::fd::AsRawFd as _;
-use std::path::Path;
-use std::thread;
+use std::io::{Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, thread};
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use blake2b_simd::Params;
-use blake2b_simd::many::{HashManyJob, hash_many};
+use anyhow::{Context as _, Result, ensure};
+use nix::sys::resource::{UsageWho, getrusage};
 use node_tables::ColumnFamily;
-use reed_solomon_simd::ReedSolomonEncoder;
 use rocksdb::ReadOptions;
 use serde::{Deserialize, Serialize};
 use snapshot_file::publish::Replace;
-use snapshot_file::{
-    Hashing, Progress, SnapshotSummary, VerifyError, decode_file, encode_blob, verify_file,
-};
+use snapshot_file::{Hashing, Progress, decode_file, encode_blob};
 use snapshot_format::{
-    CountedHeader, Epoch, EventId, Framing, Header, SealedHeader, Table, TransactionDigest,
+    BlobId, CountedHeader, EventId, FormatVersion, Framing, Header, SealedHeader, Table,
+    TransactionDigest,
 };
-use snapshot_store::check::{CheckOptions, Problem, check};
 use snapshot_store::load::bulk_load;
-use snapshot_store::restore::{RestoreOptions, restore as restore_files};
-use snapshot_store::{
-    CreateOptions, Database, Db, OpenOptions, create as create_stream, create_file, options,
-};
-use snapshot_tools::diff::{Collector, DiffSummary, diff as diff_rows};
-use snapshot_tools::header::Origin;
-use snapshot_tools::rows::{RowSender, side_by_side};
-use snapshot_tools::side::Sides;
-use snapshot_transport::{FetchOptions, Proof, fetch};
+use snapshot_store::restore::{RestoreOptions, restore};
+use snapshot_store::{CreateOptions, Database, OpenOptions, create_file_versioned, options};
 use snapshot_trust::{BlobMetadata, RowVerifier, ShardCount};
-use twox_hash::XxHash64;
 
-use crate::bench::measure::{Took, time};
-use crate::bench::{baseline, machine, plain_blob_id};
+use crate::bench::measure::{Usage, time};
+use crate::bench::{baseline, machine, plain_blob_id, upstream};
+use crate::node::bench_db::EPOCH;
 
 /// An event ID for headers. No measurement depends on it.
-pub(crate) const EVENT: EventId = EventId {
+pub(super) const EVENT: EventId = EventId {
     tx_digest: TransactionDigest::new([1; 32]),
     event_seq: 0,
 };
 
-/// Bytes written or hashed at a time where only that is measured.
-const PIECE: usize = 1 << 20;
+pub(super) const MIB: f64 = (1 << 20) as f64;
 
-/// The number of shards of Mainnet, and how many symbols of a row and of a column are the blob's own.
-const SHARDS: usize = 1000;
-const COLUMNS: usize = 667;
-const ROWS: usize = 334;
-
-/// The length in bytes of a node in a Merkle tree.
-const NODE: usize = 65;
-
-/// Time and peak memory of a task.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Measured {
-    pub took: Took,
-    pub peak_mib: f64,
+/// A task with two paths reads the first one and creates the second one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Task {
+    Nothing,
+    Open(PathBuf),
+    Create(PathBuf, PathBuf, Framing),
+    BaselineCreate(PathBuf, PathBuf),
+    /// Iterates over the three tables of a snapshot.
+    ScanTables(PathBuf),
+    ScanAggregate(PathBuf),
+    /// Writes and syncs a file of the same size.
+    Write(PathBuf, PathBuf),
+    Verify(PathBuf),
+    VerifyContent(PathBuf),
+    BaselineVerify(PathBuf),
+    /// Restores the three tables of a snapshot.
+    Load(PathBuf, PathBuf),
+    BaselineLoad(PathBuf, PathBuf),
+    /// Restores all tables, and reads them back.
+    Restore(PathBuf, PathBuf),
+    BaselineRestore(PathBuf, PathBuf),
+    UpstreamLoad(PathBuf, PathBuf, BlobId),
+    PlainBlobId(PathBuf),
+    /// Verifies each row of the blob's matrix against the blob's metadata.
+    VerifyRows(PathBuf),
+    Program(Program),
 }
 
-/// Does a task in this process, which must do nothing else: the peak memory is that of the whole process.
-pub fn run(task: &[String]) -> Result<Measured> {
-    let words: Vec<&str> = task.iter().map(String::as_str).collect();
-    let took = measure(&words)?;
-    let status = fs::read_to_string("/proc/self/status")?;
-    let peak = machine::kib(&status, "VmHWM:").context("/proc/self/status has no VmHWM")?;
-    let peak_mib = peak as f64 / 1024.0;
-    Ok(Measured { took, peak_mib })
+/// A run of `blob-snapshot --json`, which must succeed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Program {
+    args: Vec<OsString>,
+    /// A file that is piped to standard input.
+    pub(super) stdin: Option<PathBuf>,
+    /// A database that the program modifies, and the path to which it is cloned first.
+    pub(super) clone: Option<(PathBuf, PathBuf)>,
+    /// Text in the output that shows that the program did the intended work.
+    pub(super) expected_output: String,
+    pub(super) expected_exit_code: i32,
 }
 
-fn measure(task: &[&str]) -> Result<Took> {
-    let progress = Progress::new();
-    match *task {
-        ["nothing"] => time(|| Ok(())),
-        ["open", db] => time(|| open(db)),
-        ["create", framing, db, to, ref threads @ ..] => {
-            let threads = threads.first().map(|count| count.parse()).transpose()?;
-            let database = open(db)?;
-            time(|| create(&database, framing.parse()?, to.as_ref(), threads))
+impl Program {
+    pub(super) fn new(args: &[&dyn AsRef<OsStr>]) -> Self {
+        Self {
+            args: args.iter().map(|arg| arg.as_ref().into()).collect(),
+            ..Self::default()
         }
-        ["baseline-create", db, to] => {
-            let database = baseline::open(db.as_ref())?;
-            time(|| baseline::create(&database, &header(), to.as_ref()))
+    }
+
+    fn run(&self) -> Result<Usage> {
+        if let Some((from, to)) = &self.clone {
+            clone_database(from, to)?;
+            machine::sync(to)?;
         }
-        ["iterate", db] => {
-            let database = baseline::open_with(db.as_ref(), options::reader_options)?;
-            time(|| iterate(&database))
-        }
-        ["write", from, to] => write_and_sync(from, to),
-        ["write-again", from, to] => {
-            // The first file leaves its memory to the second one.
-            write_and_sync(from, to)?;
-            fs::remove_file(to)?;
-            machine::settle(Path::new(from))?;
-            write_and_sync(from, to)
-        }
-        ["digest", db] => {
-            let (database, header) = (open(db)?, Header::Sealed(header()));
-            let options = CreateOptions {
-                content: true,
-                ..CreateOptions::default()
-            };
-            let digest = || create_stream(&database, &header, io::sink(), &options, &progress);
-            time(|| Ok(digest()?))
-        }
-        ["check", db] => {
-            let (db, options) = (Path::new(db), OpenOptions::default());
-            let database = Database::open_column_families(db, &ColumnFamily::ALL, &options)?;
-            time(|| check_all_rows(&database))
-        }
-        ["verify", file] => time(|| Ok(verify_file(file.as_ref(), &progress)?)),
-        ["verify-content", file] => {
-            let hashing = Hashing::FileAndContent;
-            time(|| Ok(decode_file(file.as_ref(), hashing, &progress, |_| {})?))
-        }
-        ["baseline-read", file] => time(|| baseline::read(file.as_ref())),
-        ["read", file] => time(|| read_through(file)),
-        ["hash", file] => {
-            let bytes = fs::read(file)?;
-            time(|| {
-                let mut hasher = XxHash64::with_seed(0);
-                bytes.chunks(PIECE).for_each(|piece| hasher.write(piece));
-                Ok(black_box(hasher.finish()))
-            })
-        }
-        ["load", file, db] => time(|| Ok(bulk_load(file.as_ref(), db.as_ref(), &progress)?)),
-        ["baseline-load", file, db] => {
-            let tables = Table::ALL.map(ColumnFamily::from);
-            time(|| baseline::load(file.as_ref(), db.as_ref(), &tables))
-        }
-        ["restore", file, db] => time(|| restore(file.as_ref(), db)),
-        ["restore-pipe", file, db] => time(|| piped(file, |pipe| restore(pipe, db))),
-        ["baseline-restore", file, db] => {
-            time(|| baseline::load(file.as_ref(), db.as_ref(), &ColumnFamily::ALL))
-        }
-        ["diff", a, b] => time(|| diff(a.as_ref(), b.as_ref())),
-        ["fetch", source, blob_id, to] => {
-            let proof = Proof::BlobId {
-                blob_id: blob_id.parse()?,
-                shards: ShardCount::MAINNET,
-            };
-            let options = FetchOptions::new(vec![source.parse()?], proof);
-            let replace = Replace::Refuse;
-            time(|| Ok(fetch(&options, to.as_ref(), replace, &progress, &|_| {})?))
-        }
-        ["blob-id", blob] => time(|| blob_metadata(blob.as_ref())),
-        ["plain-blob-id", blob] => {
-            let bytes = fs::read(blob)?;
-            time(|| Ok(plain_blob_id::blob_id(&bytes, SHARDS)))
-        }
-        ["blob-rows", blob] => {
-            let (metadata, bytes) = (blob_metadata(blob.as_ref())?, fs::read(blob)?);
-            time(|| verify_rows(&metadata, &bytes))
-        }
-        ["blob-id-bound", blob] => {
-            let symbol = symbol(blob)?;
-            time(|| {
-                times(ROWS, encoding(COLUMNS, symbol)?)?;
-                times(SHARDS, encoding(ROWS, symbol)?)?;
-                // Each symbol is in two trees, but is hashed once.
-                times(SHARDS, hashing(1 + symbol))?;
-                times(2 * SHARDS, hashing(NODE))
-            })
-        }
-        ["blob-rows-bound", blob] => {
-            let symbol = symbol(blob)?;
-            time(|| {
-                times(ROWS, encoding(COLUMNS, symbol)?)?;
-                times(ROWS, hashing(1 + symbol))?;
-                times(ROWS, hashing(NODE))
-            })
-        }
-        _ => bail!("{task:?} is no task"),
+        let mut command = Command::new(env::current_exe()?.with_file_name("blob-snapshot"));
+        command.arg("--json").args(&self.args);
+        let read_before = read_mib()?;
+        let usage = time(|| {
+            let cat = |file| Command::new("cat").arg(file).stdout(Stdio::piped()).spawn();
+            let mut cat = self.stdin.as_ref().map(cat).transpose()?;
+            let pipe = cat.as_mut().and_then(|cat| cat.stdout.take());
+            command.stdin(pipe.map_or_else(Stdio::null, Stdio::from));
+            let output = command
+                .output()
+                .with_context(|| format!("cannot run {command:?}"))?;
+            ensure!(
+                output.status.code() == Some(self.expected_exit_code)
+                    && String::from_utf8_lossy(&output.stdout).contains(&self.expected_output),
+                "unexpected result of {command:?}: {output:?}"
+            );
+            Ok(cat.map(|mut cat| cat.wait()).transpose()?)
+        })?;
+        Ok(Usage {
+            peak_mib: getrusage(UsageWho::RUSAGE_CHILDREN)?.max_rss() as f64 / 1024.0,
+            read_mib: read_mib()? - read_before,
+            ..usage
+        })
     }
 }
 
-pub(crate) fn header() -> SealedHeader {
-    SealedHeader::offline(Epoch(31))
+impl Task {
+    pub(super) fn program(args: &[&dyn AsRef<OsStr>]) -> Self {
+        Self::Program(Program::new(args))
+    }
+
+    pub(super) fn run_in_child(&self) -> Result<Usage> {
+        let mut child = Command::new(env::current_exe()?);
+        child.arg("child").arg(serde_json::to_string(self)?);
+        Ok(serde_json::from_str(&crate::output(&mut child)?)?)
+    }
+
+    fn run(&self) -> Result<Usage> {
+        let progress = Progress::new();
+        let tables = Table::ALL.map(ColumnFamily::from);
+        let verify = |file, hashing| time(|| Ok(decode_file(file, hashing, &progress, |_| {})?));
+        let usage = match self {
+            Self::Program(program) => return program.run(),
+            Self::Nothing => time(|| Ok(())),
+            Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
+            Self::Create(db, to, framing) => create_snapshot(db, *framing, FormatVersion::V1, to),
+            Self::BaselineCreate(db, to) => {
+                let db = baseline::open(db)?;
+                time(|| baseline::create(&db, &SealedHeader::offline(EPOCH), to))
+            }
+            Self::ScanTables(db) => scan(db, &tables),
+            Self::ScanAggregate(db) => scan(db, &[ColumnFamily::AggregateBlobInfo]),
+            Self::Write(from, to) => write_and_sync(from, to),
+            Self::Verify(file) => verify(file, Hashing::File),
+            Self::VerifyContent(file) => verify(file, Hashing::FileAndContent),
+            Self::BaselineVerify(file) => time(|| baseline::read(file)),
+            Self::Load(file, db) => time(|| Ok(bulk_load(file, db, &progress)?)),
+            Self::BaselineLoad(file, db) => time(|| baseline::load(file, db, &tables)),
+            Self::Restore(file, db) => {
+                let files = [file.clone()];
+                time(|| Ok(restore(&files, db, &RestoreOptions::default(), &progress)?))
+            }
+            Self::BaselineRestore(file, db) => {
+                time(|| baseline::load(file, db, &ColumnFamily::ALL))
+            }
+            Self::UpstreamLoad(file, db, blob_id) => time(|| upstream::load(file, blob_id, db)),
+            Self::PlainBlobId(file) => {
+                let shards = ShardCount::MAINNET.get().into();
+                time(|| Ok(plain_blob_id::blob_id(&fs::read(file)?, shards)))
+            }
+            Self::VerifyRows(file) => verify_rows(file),
+        }?;
+        let peak_mib = machine::proc_value("/proc/self/status", "VmHWM:")? / 1024.0;
+        Ok(Usage { peak_mib, ..usage })
+    }
 }
 
-fn open(db: impl AsRef<Path>) -> Result<Database> {
-    Ok(Database::open(db.as_ref(), &OpenOptions::default())?)
+/// Runs a task, given as JSON. This process must do nothing else, since its peak memory is reported.
+pub fn run(task: &str) -> Result<Usage> {
+    serde_json::from_str::<Task>(task)?.run()
 }
 
-/// Writes a snapshot, with as many threads as the machine has processors unless told otherwise.
-fn create(
-    database: &Database,
+/// All reads of this process and of the children that it has waited for.
+fn read_mib() -> Result<f64> {
+    Ok(machine::proc_value("/proc/self/io", "rchar:")? / MIB)
+}
+
+/// Copies a closed database. Table files never change, so hard links suffice for them.
+pub(super) fn clone_database(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let copy = to.join(entry.file_name());
+        if copy.extension() == Some("sst".as_ref()) {
+            fs::hard_link(entry.path(), copy)?;
+        } else {
+            fs::copy(entry.path(), copy)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn create_snapshot(
+    db: &Path,
     framing: Framing,
+    version: FormatVersion,
     to: &Path,
-    threads: Option<NonZeroUsize>,
-) -> Result<SnapshotSummary> {
+) -> Result<Usage> {
     let header = match framing {
-        Framing::Sealed => Header::Sealed(header()),
+        Framing::Sealed => Header::Sealed(SealedHeader::offline(EPOCH)),
         Framing::Counted => Header::Counted(CountedHeader {
-            epoch: header().epoch,
+            epoch: EPOCH,
             event_id: EVENT,
-            next_event_index: 1,
+            // Later than the cursor of any database here, so that a restore always has work to do.
+            next_event_index: 1 << 40,
         }),
     };
+    let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
+    families.extend(
+        version
+            .has_marks()
+            .then_some(ColumnFamily::AggregateBlobInfo),
+    );
+    let db = Database::open_column_families(db, &families, &OpenOptions::default())?;
     let options = CreateOptions {
         replace: Replace::Allow,
-        threads,
         ..CreateOptions::default()
     };
     let progress = Progress::new();
-    Ok(create_file(database, &header, to, &options, &progress)?)
+    time(|| {
+        Ok(create_file_versioned(
+            &db, &header, version, to, &options, &progress,
+        )?)
+    })
 }
 
-pub(crate) fn create_sealed(db: &Path, to: &Path) -> Result<SnapshotSummary> {
-    create(&open(db)?, Framing::Sealed, to, None)
-}
-
-/// Checks the tables of a restored database. Temporary files lie beside it.
-fn check_all_rows(database: &Database) -> Result<()> {
-    let options = CheckOptions {
-        epoch: None,
-        scratch: database.path().with_file_name(""),
-    };
-    let mut unexpected = 0;
-    let report = check(database, &options, &Progress::new(), |violation| {
-        // The pooled objects of the benchmark's databases name pools that do not exist.
-        unexpected += u64::from(!matches!(violation.problem, Problem::NoPool { .. }));
-    })?;
-    ensure!(unexpected == 0, "the tables disagree: {report:?}");
-    Ok(())
-}
-
-/// The least work that reads a database: one iterator for each table, which touches each key and value.
-fn iterate(db: &Db) -> Result<()> {
-    for table in Table::ALL {
-        let family = db.cf_handle(table.name());
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        let family = family.context("a table was not opened")?;
-        let mut iterator = db.raw_iterator_cf_opt(family, options);
-        iterator.seek_to_first();
-        while let Some((key, value)) = iterator.item() {
-            black_box((key.first(), value.last()));
-            iterator.next();
+/// The least work that reads column families: one thread that touches each key and value.
+fn scan(db: &Path, families: &[ColumnFamily]) -> Result<Usage> {
+    let db = baseline::open_with(db, families, options::reader_options)?;
+    time(|| {
+        for family in families {
+            let mut options = ReadOptions::default();
+            options.fill_cache(false);
+            let mut iterator = db.raw_iterator_cf_opt(baseline::handle(&db, *family)?, options);
+            iterator.seek_to_first();
+            while let Some((key, value)) = iterator.item() {
+                black_box((key.first(), value.last()));
+                iterator.next();
+            }
+            iterator.status()?;
         }
-        iterator.status()?;
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
-/// Measures writing and syncing a file as long as `from`, which repeats its first piece. Holding all of `from` would take the
-/// free memory that is quickest to get, and then leave it to the other side of the comparison.
-fn write_and_sync(from: &str, to: &str) -> Result<Took> {
-    let (length, mut piece) = (fs::metadata(from)?.len() as usize, Vec::new());
-    File::open(from)?
-        .take(PIECE as u64)
-        .read_to_end(&mut piece)?;
+/// Writes the first MiB of `from` repeatedly, so that the task needs no memory besides the page cache.
+fn write_and_sync(from: &Path, to: &Path) -> Result<Usage> {
+    let length = fs::metadata(from)?.len() as usize;
+    let mut piece = Vec::new();
+    File::open(from)?.take(1 << 20).read_to_end(&mut piece)?;
     time(|| {
         let mut file = File::create_new(to)?;
-        for start in (0..length).step_by(PIECE) {
-            file.write_all(&piece[..PIECE.min(length - start)])?;
+        for start in (0..length).step_by(piece.len()) {
+            file.write_all(&piece[..piece.len().min(length - start)])?;
         }
         Ok(file.sync_all()?)
     })
 }
 
-/// Reads a file as fast as the machine can. The buffer is aligned to pages: to where a large vector usually begins, 16 bytes
-/// into a page, the kernel copies three times as slowly (AMD Zen 3).
-fn read_through(path: &str) -> Result<()> {
-    #[repr(align(4096))]
-    struct Pages([u8; 256 << 10]);
-    let mut pages = Box::new(Pages([0; 256 << 10]));
-    let mut file = File::open(path)?;
-    while file.read(&mut pages.0)? > 0 {}
-    Ok(())
-}
-
-/// Restores a snapshot, which may be a pipe, to a new database with all its tables.
-fn restore(snapshot: &Path, db: &str) -> Result<()> {
-    let (files, options) = ([snapshot.to_path_buf()], RestoreOptions::default());
-    restore_files(&files, db.as_ref(), &options, &Progress::new())?;
-    Ok(())
-}
-
-/// Writes the file at `path` into a pipe, which `work` reads.
-fn piped(path: &str, work: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
-    let (reader, mut writer) = io::pipe()?;
-    // `cat` writes pieces of this size.
-    let mut file = BufReader::with_capacity(128 << 10, File::open(path)?);
-    thread::scope(|scope| {
-        let writing = scope.spawn(move || io::copy(&mut file, &mut writer));
-        let done = work(format!("/dev/fd/{}", reader.as_raw_fd()).as_ref());
-        // If `work` failed, the writer must not wait for the rest to be read.
-        drop(reader);
-        done?;
-        let written = writing.join();
-        written.map_err(|_| anyhow!("the writer panicked"))??;
-        Ok(())
-    })
-}
-
-/// Compares two sealed snapshot files row by row.
-pub(crate) fn diff(a: &Path, b: &Path) -> Result<DiffSummary> {
-    let feed = |path| {
-        move |mut rows: RowSender| -> Result<SnapshotSummary, VerifyError> {
-            let progress = Progress::new();
-            let summary = decode_file(path, Hashing::File, &progress, |event| {
-                rows.event(&event, &Table::ALL);
-            })?;
-            rows.finish();
-            Ok(summary)
-        }
-    };
-    let (read, result) = side_by_side(feed(a), feed(b), |a, b| -> Result<DiffSummary> {
-        let headers = Sides {
-            a: (a.header()?, Origin::Found),
-            b: (b.header()?, Origin::Found),
-        };
-        let mut collector = Collector::new(headers, Framing::Sealed);
-        diff_rows(a, b, Framing::Sealed, &mut collector, |_| {
-            Ok::<(), io::Error>(())
-        })?;
-        Ok(collector.finish())
-    })?;
-    read.a?;
-    read.b?;
-    result
-}
-
-/// Encodes a file for Mainnet on all processors, the temporary space beside it.
-pub(crate) fn blob_metadata(blob: &Path) -> Result<BlobMetadata> {
+/// Encodes a file for Mainnet's number of shards.
+pub(super) fn blob_metadata(blob: &Path) -> Result<BlobMetadata> {
     let scratch = blob.parent().context("the file has no directory")?;
-    let (file, threads) = (File::open(blob)?, thread::available_parallelism()?);
-    let (shards, progress) = (ShardCount::MAINNET, Progress::new());
-    Ok(encode_blob(&file, shards, scratch, threads, &progress)?)
+    let file = File::open(blob)?;
+    let threads = thread::available_parallelism()?;
+    Ok(encode_blob(
+        &file,
+        ShardCount::MAINNET,
+        scratch,
+        threads,
+        &Progress::new(),
+    )?)
 }
 
-fn verify_rows(metadata: &BlobMetadata, bytes: &[u8]) -> Result<()> {
-    let mut verifier = RowVerifier::new(metadata);
-    for row in 0..verifier.rows() {
-        let range = verifier.range(row).context("a row")?;
-        let bytes = bytes.get(range.start as usize..range.end as usize);
-        verifier.verify(row, bytes.context("the file is short")?)?;
-    }
-    Ok(())
-}
-
-/// The length in bytes of a symbol of a blob.
-fn symbol(blob: &str) -> Result<usize> {
-    let symbols = (ROWS * COLUMNS) as u64;
-    let length = fs::metadata(blob)?.len().div_ceil(symbols);
-    Ok(length.next_multiple_of(2) as usize)
-}
-
-fn times(count: usize, mut work: impl FnMut() -> Result<()>) -> Result<()> {
-    (0..count).try_for_each(|_| work())
-}
-
-/// Hashes one message of `length` bytes for each shard: always the same ones, which stay in the processor's cache.
-fn hashing(length: usize) -> impl FnMut() -> Result<()> {
-    let mut params = Params::new();
-    params.hash_length(32);
-    let messages = vec![1; SHARDS * length];
-    move || {
-        let jobs = messages.chunks(length);
-        let mut jobs: Vec<_> = jobs.map(|job| HashManyJob::new(&params, job)).collect();
-        hash_many(&mut jobs);
-        black_box(&jobs);
-        Ok(())
-    }
-}
-
-/// Encodes `originals` symbols of `length` bytes to as many as there are shards.
-fn encoding(originals: usize, length: usize) -> Result<impl FnMut() -> Result<()>> {
-    let symbol = vec![1; length];
-    let mut encoder = ReedSolomonEncoder::new(originals, SHARDS - originals, length)?;
-    Ok(move || {
-        for _ in 0..originals {
-            encoder.add_original_shard(&symbol)?;
+fn verify_rows(blob: &Path) -> Result<Usage> {
+    let metadata = blob_metadata(blob)?;
+    let bytes = fs::read(blob)?;
+    time(|| {
+        let mut verifier = RowVerifier::new(&metadata);
+        for row in 0..verifier.rows() {
+            let range = verifier.range(row).context("a row has no range")?;
+            verifier.verify(row, &bytes[range.start as usize..range.end as usize])?;
         }
-        black_box(encoder.encode()?.recovery(0));
         Ok(())
     })
 }

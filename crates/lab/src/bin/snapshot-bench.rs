@@ -1,6 +1,6 @@
-//! `snapshot-bench`: prints the table of the whole job, and writes it as JSON.
+//! `snapshot-bench`: prints the benchmark's table, and writes it as JSON.
 //!
-//! It fails when something cannot be measured, never because of a figure.
+//! It fails if something cannot be measured, never because of a missed target.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
 use lab::bench::{Bench, machine};
 
-/// Measures the whole job against the way the released node does it, in one run.
+/// Measures the commands and the hook, and compares them with their targets (docs/performance.md)
 #[derive(Debug, Parser)]
 #[command(
     name = "snapshot-bench",
@@ -21,7 +21,7 @@ use lab::bench::{Bench, machine};
 struct Args {
     #[command(flatten)]
     bench: Bench,
-    /// Where databases and snapshots are made, on a disk; by default beside this program
+    /// Directory on a disk for databases and snapshots [default: the directory of this binary]
     #[arg(long)]
     dir: Option<PathBuf>,
     /// Also write the table as JSON to this file
@@ -33,9 +33,9 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// One task in this process; prints what it took as JSON
+    /// Run one task in this process, and print its time and memory as JSON
     #[command(hide = true)]
-    Child { task: Vec<String> },
+    Child { task: String },
 }
 
 fn main() -> ExitCode {
@@ -45,8 +45,8 @@ fn main() -> ExitCode {
 fn run(args: Args) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if let Some(Command::Child { task }) = args.command {
-        let took = lab::bench::tasks::run(&task)?;
-        return Ok(serde_json::to_writer(out, &took)?);
+        let usage = lab::bench::tasks::run(&task)?;
+        return Ok(serde_json::to_writer(out, &usage)?);
     }
     let program = env::current_exe()?;
     let parent = args.dir.unwrap_or_else(|| program.with_file_name(""));
@@ -54,9 +54,9 @@ fn run(args: Args) -> Result<()> {
     let dir = tempfile::Builder::new()
         .prefix("snapshot-bench-")
         .tempdir_in(&parent)
-        .with_context(|| format!("cannot make a directory in {}", parent.display()))?;
+        .with_context(|| format!("cannot create a directory in {}", parent.display()))?;
     let report = args.bench.run(dir.path())?;
-    out.write_all(report.text().as_bytes())?;
+    write!(out, "{report}")?;
     if let Some(path) = args.json {
         fs::write(&path, serde_json::to_string_pretty(&report)? + "\n")
             .with_context(|| format!("cannot write {}", path.display()))?;

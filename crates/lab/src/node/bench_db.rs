@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
+use nix::libc::{SYS_fdatasync, SYS_fsync};
 use node_tables::merge::{
     BlobInfoOperand, ChangeInfo, ChangeType, PooledInfo, StoragePoolOperand, merge,
 };
@@ -13,6 +14,7 @@ use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY, NodeStatus};
 use rand::{RngCore as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter, WriteBatch};
+use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, PerTable, Table, TransactionDigest};
 use snapshot_store::merge::MergeFailures;
@@ -249,26 +251,41 @@ pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
         sliver_families.extend([primary, secondary]);
     }
 
-    // RocksDB syncs each file that it writes, so one file is written for each key, and copied for the other families.
     let scratch = tempfile::tempdir_in(path)?;
-    let mut copies = vec![Vec::new(); sliver_families.len()];
-    let template = scratch.path().join("template.sst");
-    for number in 0..files {
-        let family = number % copies.len();
-        if family == 0 {
-            let mut key = [0; 32];
-            key[..8].copy_from_slice(&(number as u64).to_be_bytes());
-            write_sst(&template, &options, [(key, key.to_vec())])?;
+    without_syncs(|| {
+        for (first, family) in sliver_families.iter().enumerate() {
+            let mut written = Vec::new();
+            for number in (first..files).step_by(sliver_families.len()) {
+                let mut key = [0; 32];
+                key[..8].copy_from_slice(&(number as u64).to_be_bytes());
+                let file = scratch.path().join(format!("{number}.sst"));
+                write_sst(&file, &options, [(key, key.to_vec())])?;
+                written.push(file);
+            }
+            move_into(&db, family, written)?;
         }
-        let copy = scratch.path().join(format!("{number}.sst"));
-        fs::copy(&template, &copy)?;
-        copies[family].push(copy);
-    }
-    rustix::fs::syncfs(fs::File::open(path)?)?;
-    for (family, copies) in sliver_families.iter().zip(copies) {
-        move_into(&db, family, copies)?;
-    }
-    Ok(())
+        Ok(())
+    })?;
+    Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
+}
+
+/// Runs `work` on a thread whose `fsync` and `fdatasync` do nothing. RocksDB has no option for that, and syncs each file when it
+/// writes it and again when it ingests it, which takes minutes for 50,000 files.
+fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
+    let filter: BpfProgram = SeccompFilter::new(
+        [(SYS_fsync, Vec::new()), (SYS_fdatasync, Vec::new())].into(),
+        SeccompAction::Allow,
+        SeccompAction::Errno(0),
+        std::env::consts::ARCH.try_into()?,
+    )?
+    .try_into()?;
+    thread::scope(|scope| {
+        let worker = scope.spawn(|| {
+            seccompiler::apply_filter(&filter)?;
+            work()
+        });
+        worker.join().expect("a writer does not panic")
+    })
 }
 
 /// Writes the operands of the unmerged rows into files of level 0, and returns how many rows that are.
@@ -407,7 +424,11 @@ impl Row {
             epoch: self.info.epoch,
             status_event: self.info.status_event,
         });
-        let operands: Vec<_> = life.iter().chain(&mark).map(|it| it.encode()).collect();
+        let operands: Vec<_> = life
+            .iter()
+            .chain(&mark)
+            .map(BlobInfoOperand::encode)
+            .collect();
         merged(ColumnFamily::AggregateBlobInfo, &operands)
     }
 

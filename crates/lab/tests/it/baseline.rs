@@ -1,14 +1,20 @@
 //! Tests that the baseline does the same work as the code that is compared with it.
 
 use std::fs;
+use std::num::NonZeroUsize;
 use std::path::Path;
 
-use lab::bench::baseline;
-use lab::node::bench_db::{BenchDb, BenchPlan, make_bench_db};
+use lab::bench::{baseline, upstream};
+use lab::node::bench_db::{BenchDb, BenchPlan, EPOCH, make_bench_db};
 use node_tables::ColumnFamily;
-use snapshot_file::{Progress, SnapshotSummary, verify_file};
-use snapshot_format::{Epoch, Header, SealedHeader, Table};
-use snapshot_store::{CreateOptions, Database, OpenOptions, create_file};
+use snapshot_file::{Progress, SnapshotSummary, encode_blob, verify_file};
+use snapshot_format::{
+    BlobId, CountedHeader, Epoch, EventId, FormatVersion, Header, SealedHeader, Table,
+    TransactionDigest,
+};
+use snapshot_store::check::{CheckOptions, check_versioned};
+use snapshot_store::{CreateOptions, Database, OpenOptions, create_file, create_file_versioned};
+use snapshot_trust::ShardCount;
 
 const ROWS: u64 = 12_345;
 
@@ -104,4 +110,60 @@ fn a_damaged_snapshot_is_refused_by_the_baseline_too() {
         .expect_err("a flipped bit")
         .to_string();
     assert_eq!(error, "the checksum does not match");
+}
+
+#[test]
+fn upstream_loader_verifies_the_blob_id_and_builds_the_same_tables() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let progress = Progress::new();
+    let open = |db: &Path| {
+        Database::open_column_families(db, &ColumnFamily::ALL, &OpenOptions::default())
+            .expect("the database opens")
+    };
+    let check = |db: &Database| {
+        let options = CheckOptions {
+            epoch: Some(EPOCH),
+            scratch: dir.path().to_path_buf(),
+        };
+        check_versioned(db, &options, FormatVersion::V2, &progress, |it| {
+            panic!("{it}")
+        })
+        .expect("the tables are readable")
+    };
+    let source = open(&make(&dir.path().join("db"), ROWS, 0.0).database);
+    let header = Header::Counted(CountedHeader {
+        epoch: EPOCH,
+        event_id: EventId {
+            tx_digest: TransactionDigest::new([1; 32]),
+            event_seq: 0,
+        },
+        next_event_index: 2 * ROWS,
+    });
+    let path = dir.path().join("snapshot.bin");
+    create_file_versioned(
+        &source,
+        &header,
+        FormatVersion::V2,
+        &path,
+        &CreateOptions::default(),
+        &progress,
+    )
+    .expect("a snapshot");
+    let file = fs::File::open(&path).expect("a file");
+    let metadata = encode_blob(
+        &file,
+        ShardCount::MAINNET,
+        dir.path(),
+        NonZeroUsize::MIN,
+        &progress,
+    )
+    .expect("a blob");
+
+    let loaded = dir.path().join("loaded");
+    let error = upstream::load(&path, &BlobId::new([0; 32]), &loaded).expect_err("another blob");
+    assert_eq!(error.to_string(), "the blob ID does not match");
+    drop(upstream::load(&path, &metadata.blob_id(), &loaded).expect("the snapshot loads"));
+    let expected = check(&source);
+    assert_eq!(expected.invalid_rows, 2);
+    assert_eq!(check(&open(&loaded)), expected);
 }

@@ -1,31 +1,62 @@
 //! Tests the arithmetic of the benchmark.
 
-use lab::bench::measure::{Took, percentile, take_turns};
-use lab::bench::report::{Figure, Unit};
+use lab::bench::measure::{Samples, Usage, in_rounds, percentile};
+use lab::bench::report::{Row, Unit, Verdict};
 
-#[test]
-fn medians_are_in_the_middle() {
-    assert_eq!(percentile(&[3.0, 1.0, 2.0], 0.5), 2.0);
-    assert_eq!(percentile(&[4.0, 1.0, 2.0, 3.0], 0.5), 2.5);
-    assert_eq!(percentile(&[7.0, 8.0], 1.0), 8.0);
-    assert!(percentile(&[], 0.5).is_nan());
+fn samples(seconds: &[f64]) -> Samples {
+    let usage = |&seconds: &f64| Usage {
+        seconds,
+        ..Usage::default()
+    };
+    Samples(seconds.iter().map(usage).collect())
 }
 
 #[test]
-fn sides_take_turns_and_each_begins_once() {
-    let (sides, mut order) = (["a", "b"], String::new());
-    let measured = take_turns(&sides, 3, |side| {
-        order += sides[side];
-        let (wall, cpu) = ([1.0, 4.0][side], 2.0);
-        Ok(Took { wall, cpu })
-    });
-    let measured = measured.expect("neither fails");
-    assert_eq!(order, "ab".to_owned() + "abbaab");
-    let figure = Figure::new("x", Unit::TimesAsFast).goal(2.0, 5.0);
-    let row = figure.compare(&measured, [0, 1], "y", 8.0);
-    let rate = Figure::new("x", Unit::MibPerSecond).compare(&measured, [1, 1], "y", 8.0);
-    assert_eq!((row.ratio, row.met, row.samples.len()), (4.0, "met", 2));
-    assert_eq!(row.bound_by, "2.0 processors busy");
-    assert_eq!((rate.ratio, rate.met), (2.0, "informative"));
-    assert_eq!(rate.bound_by, "0.5 processors busy; a: 1000.0 ms");
+fn percentile_interpolates_between_values() {
+    assert_eq!(percentile([3.0, 1.0, 2.0], 0.5), 2.0);
+    assert_eq!(percentile([4.0, 1.0, 2.0, 3.0], 0.5), 2.5);
+    assert_eq!(percentile([7.0, 8.0], 1.0), 8.0);
+    assert!(percentile([], 0.5).is_nan());
+}
+
+#[test]
+fn rounds_start_with_each_side_in_turn() {
+    let mut order = String::new();
+    let measured = in_rounds(2, 3, |side| {
+        order += ["a", "b"][side];
+        Ok(samples(&[1.0, 4.0]).0[side])
+    })
+    .expect("no side fails");
+    assert_eq!(order, "abbaab");
+    let row = Row::as_fast("x", &measured[0], &measured[1]).targets(2.0, 5.0);
+    assert_eq!((row.value, row.verdict), (4.0, Verdict::Met));
+    assert_eq!(row.details, "1.00 s vs 4.00 s");
+}
+
+#[test]
+fn ratio_is_unaffected_by_a_machine_that_slows_down() {
+    let ours = samples(&[3., 3., 6., 6., 6.]);
+    let other = samples(&[2., 2., 2., 4., 4.]);
+    assert_eq!(ours.seconds() / other.seconds(), 3.0);
+    assert_eq!(ours.times_as_long_as(&other), 1.5);
+    assert_eq!(ours.plus(0.5, &other).seconds(), 7.0);
+}
+
+#[test]
+fn verdict_allows_ten_percent_for_ratios_only() {
+    use Verdict::{Met, Missed, NoTarget, Stretch, WithinTolerance};
+    let verdicts = |unit, target, stretch, values: [f64; 4]| {
+        values.map(|value| Row::new("x", value, unit).targets(target, stretch).verdict)
+    };
+    let all = [Missed, WithinTolerance, Met, Stretch];
+    assert_eq!(
+        verdicts(Unit::TimesAsFast, 5.0, 8.0, [4.4, 4.6, 5.0, 8.1]),
+        all
+    );
+    assert_eq!(verdicts(Unit::Times, 1.5, 1.2, [1.66, 1.64, 1.5, 0.9]), all);
+    assert_eq!(
+        verdicts(Unit::Mib, 64.0, 32.0, [f64::NAN, 65.0, 64.0, 32.0]),
+        [Missed, Missed, Met, Stretch]
+    );
+    assert_eq!(Row::new("x", 70.0, Unit::Mib).verdict, NoTarget);
 }

@@ -1,142 +1,183 @@
-//! Tests that `snapshot-bench` prints every row of its table, whatever the figures are.
+//! Tests that `snapshot-bench` prints every row of its table, whatever the times are.
 
 use std::fs;
 use std::process::Command;
 
-fn bench(args: &[&str]) -> (bool, String, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_snapshot-bench"))
-        .args(["--rows", "2000", "--runs", "1"])
+use serde_json::Value;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_snapshot-bench");
+
+/// Runs a small benchmark. Returns the rows of its JSON, after checking that the text has each of them too.
+fn bench(args: &[&str]) -> Vec<Value> {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let json = dir.path().join("table.json");
+    let output = Command::new(PROGRAM)
+        .args(["--runs", "1", "--dir"])
+        .arg(dir.path())
+        .arg("--json")
+        .arg(&json)
         .args(args)
         .output()
         .expect("the program runs");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    (
+    assert!(
         output.status.success(),
-        text(output.stdout),
-        text(output.stderr),
-    )
-}
-
-#[test]
-fn every_row_is_in_the_table_and_in_the_json() {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let scratch = dir.path().to_str().expect("text");
-    let json = dir.path().join("table.json");
-    let json_arg = json.to_str().expect("text");
-    let (ok, text, errors) = bench(&["--dir", scratch, "--json", json_arg, "--growth"]);
-    assert!(ok, "{errors}");
-    let report: serde_json::Value =
-        serde_json::from_str(&fs::read_to_string(&json).expect("a file")).expect("JSON");
-    let rows = report["table"].as_array().expect("rows");
-    for (what, count) in [
-        ("create, fsynced, vs baseline", 2),
-        ("create, fsynced, vs write + fsync", 2),
-        ("create to /dev/null vs bare iteration", 2),
-        ("verify from page cache, one core", 1),
-        ("restore, three tables, verified, vs baseline", 1),
-        ("  all tables, read back, vs baseline", 1),
-        ("pause at the boundary, mode checkpoint", 3),
-        ("pause at the boundary, mode snapshot", 3),
-        ("peak memory of create", 2),
-        ("peak memory of verify", 1),
-        ("digest exchange to locate a divergence", 1),
-        ("peak memory of diff", 1),
-        ("peak memory of restore", 1),
-        ("fetch from loopback, fsynced, vs write + fsync", 1),
-        ("peak memory of fetch", 1),
-        ("blob ID vs a plain program", 1),
-        ("rows of a blob verified by one core", 1),
-        ("peak memory of blob-id", 1),
-        ("growth of create, fsynced", 1),
-        ("growth of create to /dev/null", 1),
-        ("growth of digest of a checkpoint", 1),
-        ("growth of verify", 1),
-        ("growth of diff", 1),
-        ("growth of restore", 1),
-        ("growth of check", 1),
-        ("a row of restore at ten times the size", 1),
-        ("  more memory than at the usual size", 7),
-        ("  the same, into memory that was just freed", 3),
-    ] {
-        let found: Vec<_> = rows.iter().filter(|row| row["what"] == what).collect();
-        assert_eq!(found.len(), count, "{what} in {text}");
-        for row in found {
-            assert!(row["ratio"].as_f64().is_some_and(f64::is_finite), "{row}");
-            assert!(row["met"].is_string(), "{row}");
-            assert!(
-                row["bound_by"]
-                    .as_str()
-                    .is_some_and(|text| !text.is_empty()),
-                "{row}"
-            );
-        }
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let left = fs::read_dir(dir.path()).expect("a directory").count();
+    assert_eq!(left, 1, "only the JSON file is left");
+    let text = String::from_utf8(output.stdout).expect("text");
+    let report: Value = serde_json::from_slice(&fs::read(json).expect("a file")).expect("JSON");
+    let rows = report["table"].as_array().expect("rows").clone();
+    for (row, what) in rows.iter().zip(names(&rows)) {
+        assert!(row["value"].as_f64().is_some_and(f64::is_finite), "{row}");
         assert!(text.contains(what), "{what} in {text}");
     }
-    let left: Vec<_> = fs::read_dir(dir.path()).expect("a directory").collect();
-    assert_eq!(left.len(), 1, "only the JSON file is left");
+    let targets = rows.iter().filter(|row| row["target"].is_number()).count();
+    assert!(
+        text.ends_with(&format!(" of {targets} targets met\n")),
+        "{text}"
+    );
+    rows
+}
+
+fn names(rows: &[Value]) -> Vec<&str> {
+    rows.iter()
+        .map(|row| row["what"].as_str().expect("a name"))
+        .collect()
+}
+
+#[track_caller]
+fn assert_targets(rows: &[Value], expected: &[(&str, Option<f64>)]) {
+    let targets = rows.iter().map(|row| row["target"].as_f64());
+    let found: Vec<_> = names(rows).into_iter().zip(targets).collect();
+    assert_eq!(found, expected);
 }
 
 #[test]
-fn one_step_alone_can_be_asked_for() {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let (ok, text, errors) = bench(&[
-        "--dir",
-        dir.path().to_str().expect("text"),
-        "--only",
-        "verify",
-    ]);
-    assert!(ok, "{errors}");
-    assert!(
-        text.contains("verify from page cache") && !text.contains("create"),
-        "{text}"
+fn bench_default_prints_the_headline_rows() {
+    assert_targets(
+        &bench(&["--rows", "2000"]),
+        &[
+            ("create vs baseline", Some(5.0)),
+            (
+                "create version 2 vs version 1 + 1.1 aggregate scans",
+                Some(1.0),
+            ),
+            ("verify, one core", Some(2048.0)),
+            ("blob-id vs a plain program", Some(2.0)),
+            ("memory of blob-id", Some(64.0)),
+            ("restore three tables vs baseline", Some(5.0)),
+            ("restore --replace-tables, 100 shards vs 3", Some(1.5)),
+            ("restore --replace-tables, per file of 50", None),
+            ("check, per file of 50", None),
+            ("create, per file of 50", None),
+            ("invalid-blobs, per file of 50", None),
+            ("bootstrap vs blob-id + restore", Some(1.5)),
+            ("bootstrap, 1 s per request vs none", None),
+            ("memory of bootstrap", Some(96.0)),
+            ("bootstrap vs upstream's loader (reimplemented)", Some(5.0)),
+            ("memory of bootstrap vs that loader", Some(0.1)),
+            ("status, first run vs blob-id", Some(1.15)),
+            ("status, later runs: bytes read vs snapshot", Some(0.01)),
+            ("pause in mode live, median", Some(1.0)),
+            ("pause in mode live, 99th percentile", Some(25.0)),
+            ("pause in mode live vs a checkpoint", Some(0.001)),
+        ],
     );
 }
 
 #[test]
-fn the_growth_of_one_command_can_be_asked_for_at_two_sizes() {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let scratch = dir.path().to_str().expect("text");
-    let (ok, text, errors) = bench(&["--dir", scratch, "--ten-times", "--growth-of", "check"]);
-    assert!(ok, "{errors}");
-    assert!(text.contains("a row of check at ten times"), "{text}");
-    assert!(text.contains(" of 2 bars met"), "{text}");
-    assert_eq!(errors.matches("making a database").count(), 2, "{errors}");
+fn bench_all_prints_the_other_rows() {
+    let rows = bench(&["--rows", "2000", "--all", "--growth"]);
+    for (start, count) in [
+        ("create vs baseline", 2),
+        ("create vs write + fsync", 2),
+        ("create counted vs sealed", 2),
+        ("create to /dev/null vs bare scan", 2),
+        ("verify with content digest vs without", 1),
+        ("verify vs baseline", 1),
+        ("verify the rows of a blob", 1),
+        ("restore all tables vs baseline", 1),
+        ("restore from a pipe vs a file", 1),
+        ("checkpoint after prepare vs without", 1),
+        ("shutdown in mode live", 1),
+        ("fetch vs write + fsync", 1),
+        ("pause in mode checkpoint", 3),
+        ("pause in mode snapshot", 3),
+        ("2000 writes/s with mode live", 2),
+        ("fingerprints to locate one row", 1),
+        ("memory of create", 3),
+        ("memory of verify", 3),
+        ("memory of restore", 3),
+        ("memory of diff", 1),
+        ("memory of fetch", 1),
+        ("create, highest vs lowest cost per row", 1),
+        ("digest, highest vs lowest cost per row", 1),
+        ("verify, highest vs lowest cost per row", 1),
+        ("diff, highest vs lowest cost per row", 1),
+        ("restore, highest vs lowest cost per row", 1),
+        ("check, highest vs lowest cost per row", 1),
+        ("restore, cost per row at 10 times the rows", 1),
+        ("restore, additional memory", 1),
+        ("pause during writes at full rate", 0),
+    ] {
+        let names = names(&rows);
+        let found = names.iter().filter(|name| name.starts_with(start)).count();
+        assert_eq!(found, count, "{start} in {names:#?}");
+    }
+}
+
+/// The snapshot has 12 MiB, several times as much as everything else that `status` reads.
+#[test]
+fn bench_shows_that_later_status_runs_skip_the_snapshot() {
+    let rows = bench(&["--rows", "100000", "--only", "status"]);
+    assert_eq!(
+        names(&rows),
+        [
+            "status, first run vs blob-id",
+            "status, later runs: bytes read vs snapshot"
+        ]
+    );
+    let share = rows[1]["value"].as_f64().expect("a number");
+    assert!(share > 0.0 && share < 0.5, "{}", rows[1]);
 }
 
 #[test]
-fn the_pause_is_measured_at_three_sizes_and_needs_no_other_database() {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let (ok, text, errors) = bench(&[
-        "--dir",
-        dir.path().to_str().expect("text"),
-        "--only",
-        "pause",
-    ]);
-    assert!(ok, "{errors}");
-    let lines = |what| text.lines().filter(|line| line.starts_with(what)).count();
-    assert_eq!(lines("pause at the boundary, mode checkpoint"), 3, "{text}");
-    assert_eq!(lines("pause at the boundary, mode snapshot"), 3, "{text}");
-    assert!(!errors.contains("making a database"), "{errors}");
+fn bench_growth_can_be_limited_to_one_command_and_two_sizes() {
+    assert_targets(
+        &bench(&["--rows", "2000", "--ten-times", "--growth-of", "check"]),
+        &[
+            ("check, cost per row at 10 times the rows", Some(1.1)),
+            ("check, additional memory", Some(32.0)),
+        ],
+    );
 }
 
 #[test]
-fn the_pause_beside_a_busy_client_is_measured_in_each_mode() {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let scratch = dir.path().to_str().expect("text");
-    let (ok, text, errors) = bench(&["--dir", scratch, "--only", "full-rate"]);
-    assert!(ok, "{errors}");
-    for mode in ["mode live", "mode snapshot", "after `prepare`"] {
-        let mut rows = text.lines().filter(|line| line.contains(mode));
-        assert!(rows.any(|row| row.contains("slowest write: ")), "{text}");
+fn bench_full_rate_measures_each_mode() {
+    let rows = bench(&["--rows", "2000", "--only", "full-rate"]);
+    let modes = ["mode live", "mode snapshot", "mode snapshot after prepare"];
+    let expected = modes.map(|mode| format!("pause during writes at full rate, {mode}"));
+    assert_eq!(names(&rows), expected);
+    for row in &rows {
+        assert!(
+            row["details"].to_string().contains("slowest write: "),
+            "{row}"
+        );
     }
 }
 
 #[test]
-fn memory_is_no_disk() {
+fn bench_rejects_a_directory_in_memory() {
     if !fs::exists("/dev/shm").expect("a file system") {
         return;
     }
-    let (ok, _, errors) = bench(&["--dir", "/dev/shm"]);
-    assert!(!ok);
+    let output = Command::new(PROGRAM)
+        .args(["--dir", "/dev/shm"])
+        .output()
+        .expect("the program runs");
+    assert!(!output.status.success());
+    let errors = String::from_utf8_lossy(&output.stderr);
     assert!(errors.contains("give --dir on a disk"), "{errors}");
 }

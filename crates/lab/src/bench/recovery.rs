@@ -1,0 +1,198 @@
+//! The steps that measure what an operator waits for, by running `blob-snapshot`: commands on a large node, `bootstrap` and
+//! `status`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use snapshot_format::BlobId;
+
+use crate::bench::Bench;
+use crate::bench::loopback::{self, FullNode};
+use crate::bench::measure::{Samples, percentile};
+use crate::bench::report::{Row, Unit};
+use crate::bench::tasks::{self, MIB, Program, Task};
+use crate::node::bench_db::{EPOCH, add_shards};
+
+/// The large database has one sliver file for this many of `--rows`: 50,000 files by default.
+const ROWS_PER_SLIVER_FILE: u64 = 40;
+
+/// The time that a real aggregator may need to rebuild a range before it responds.
+const AGGREGATOR_DELAY: Duration = Duration::from_secs(1);
+
+impl Bench {
+    /// The cost of shards for `restore --replace-tables`, and the cost of other families' files for four commands.
+    pub(super) fn shards(&self) -> Result<Vec<Row>> {
+        let snapshot = self.node_snapshot()?;
+        let files = (self.rows / ROWS_PER_SLIVER_FILE).max(1);
+        let few = self.node_database(3, 0)?;
+        let many = self.node_database(100, 0)?;
+        let large = self.node_database(100, files)?;
+        let output = self.output();
+        let replace = |db: &Path| {
+            let mut restore =
+                Program::new(&[&"restore", &snapshot, &"--replace-tables", &"--db", &output]);
+            restore.clone = Some((db.to_path_buf(), output.clone()));
+            restore.expected_output = r#""replace""#.to_owned();
+            Task::Program(restore)
+        };
+        let [on_few, on_many] = self.compare(&snapshot, [replace(&few), replace(&many)])?;
+        let what = "restore --replace-tables, 100 shards vs 3";
+        let mut table = vec![Row::as_long(what, &on_many, &on_few).targets(1.5, 1.2)];
+
+        let epoch = format!("--epoch={EPOCH}");
+        let check = |db| Task::program(&[&"check", &db, &epoch, &"--scratch-dir", &self.dir]);
+        let create = |db| self.create_command(db, 2);
+        let list = |db| Task::program(&[&"invalid-blobs", &db, &epoch, &"--all", &"-o", &output]);
+        let databases = [large.as_path(), &many];
+        for (command, input, tasks) in [
+            (
+                "restore --replace-tables",
+                &snapshot,
+                databases.map(replace),
+            ),
+            ("check", &many, databases.map(check)),
+            ("create", &many, databases.map(create)),
+            ("invalid-blobs", &many, databases.map(list)),
+        ] {
+            let times = self.compare_briefly(input, tasks)?;
+            table.push(Row {
+                value: (times[0].seconds() - times[1].seconds()) / files as f64 * 1e6,
+                unit: Unit::Micros,
+                ..Row::as_long(
+                    format!("{command}, per file of {files}"),
+                    &times[0],
+                    &times[1],
+                )
+            });
+        }
+        Ok(table)
+    }
+
+    /// A clone of the shared database, with shards and sliver files.
+    fn node_database(&self, shards: u16, files: u64) -> Result<PathBuf> {
+        let path = self.dir.join(format!("node-{shards}-{files}"));
+        tasks::clone_database(&self.database()?, &path)?;
+        add_shards(&path, shards, files as usize)?;
+        Ok(path)
+    }
+
+    pub(super) fn bootstrap(&self) -> Result<Vec<Row>> {
+        let snapshot = self.node_snapshot()?;
+        let (full_node, blob_id) = self.certify(&snapshot)?;
+        let aggregator = self.dir.join("aggregator");
+        let blobs = aggregator.join("v1/blobs");
+        fs::create_dir_all(&blobs)?;
+        fs::hard_link(&snapshot, blobs.join(blob_id.to_string()))?;
+        // The download is stored next to the database, and removed after a successful run.
+        let db = self.output();
+        let bootstrap = |delay| -> Result<Task> {
+            let address = loopback::serve(aggregator.clone(), delay)?;
+            Ok(Task::program(&[
+                &"bootstrap",
+                &"--certified",
+                &"--network=testnet",
+                &format!("--sui-rpc={}", full_node.url),
+                &format!("--from=walrus+http://{address}"),
+                &"--db",
+                &db,
+            ]))
+        };
+        let tasks = [
+            bootstrap(Duration::ZERO)?,
+            Task::program(&[&"blob-id", &snapshot]),
+            Task::program(&[&"restore", &snapshot, &"--db", &db]),
+            Task::UpstreamLoad(snapshot.clone(), db.clone(), blob_id),
+        ];
+        let [ours, encode, restore, upstream] = self.compare(&snapshot, tasks)?;
+        // The delays dominate this time, so one run suffices.
+        let delayed = self.measure(&snapshot, &bootstrap(AGGREGATOR_DELAY)?)?;
+        let delayed = Samples(vec![delayed; ours.0.len()]);
+        let peak = ours.peak_mib().max(delayed.peak_mib());
+        let upstream_peak = upstream.peak_mib();
+        Ok(vec![
+            Row::as_long(
+                "bootstrap vs blob-id + restore",
+                &ours,
+                &encode.plus(1.0, &restore),
+            )
+            .details(format!("{ours} vs {encode} + {restore}"))
+            .targets(1.5, 1.2),
+            Row::as_long("bootstrap, 1 s per request vs none", &delayed, &ours),
+            Row::new("memory of bootstrap", peak, Unit::Mib).target(96.0),
+            Row::as_fast(
+                "bootstrap vs upstream's loader (reimplemented)",
+                &ours,
+                &upstream,
+            )
+            .targets(5.0, 8.0),
+            Row::new(
+                "memory of bootstrap vs that loader",
+                peak / upstream_peak,
+                Unit::Times,
+            )
+            .details(format!("{peak:.0} MiB vs {upstream_peak:.0} MiB"))
+            .target(0.1),
+        ])
+    }
+
+    pub(super) fn status(&self) -> Result<Vec<Row>> {
+        let snapshot = self.node_snapshot()?;
+        let (full_node, _) = self.certify(&snapshot)?;
+        let snapshots = self.dir.join("snapshots");
+        fs::create_dir(&snapshots)?;
+        fs::hard_link(
+            &snapshot,
+            snapshots.join(format!("snapshot_epoch_{EPOCH}.bin")),
+        )?;
+        let status = |state: PathBuf| {
+            let mut status = Program::new(&[
+                &"status",
+                &"--no-diff",
+                &"--network=testnet",
+                &format!("--sui-rpc={}", full_node.url),
+                &"--snapshot-dir",
+                &snapshots,
+                &"--state",
+                &state,
+            ]);
+            status.expected_output = r#""agrees""#.to_owned();
+            Task::Program(status)
+        };
+        // The output is removed before each run, so a run with its state there is always a first run.
+        let first = status(self.output());
+        let later = status(self.dir.join("state"));
+        let size = fs::metadata(&snapshot)?.len() as f64 / MIB;
+        let first_read = later.run_in_child()?.read_mib;
+        ensure!(
+            first_read >= size,
+            "the kernel does not count reads in /proc/self/io"
+        );
+        let tasks = [first, later, Task::program(&[&"blob-id", &snapshot])];
+        let [first, later, encode] = self.compare(&snapshot, tasks)?;
+        let later_read = percentile(later.0.iter().map(|run| run.read_mib), 1.0);
+        Ok(vec![
+            Row::as_long("status, first run vs blob-id", &first, &encode).target(1.15),
+            // The limit leaves room for CA certificates and the state file, but not for a pass over the snapshot.
+            Row::new(
+                "status, later runs: bytes read vs snapshot",
+                later_read / size,
+                Unit::Times,
+            )
+            .details(format!("{later_read:.1} of {size:.0} MiB, in {later}"))
+            .target(0.01),
+        ])
+    }
+
+    /// Starts a full node whose chain has certified `snapshot`.
+    fn certify(&self, snapshot: &Path) -> Result<(FullNode, BlobId)> {
+        let blob_id = tasks::blob_metadata(snapshot)?.blob_id();
+        let certified = json!({ "epoch": EPOCH, "blob_id": blob_id, "end_epoch": EPOCH.0 + 53 });
+        let chain = json!({ "epoch": EPOCH, "certified": [certified] });
+        let description = self.dir.join("chain.json");
+        fs::write(&description, chain.to_string())?;
+        Ok((FullNode::start(&description)?, blob_id))
+    }
+}
