@@ -2,7 +2,7 @@
 //!
 //! This is the only crate that opens a socket, and nothing that a node links depends on it. Whatever a store or
 //! mirror says is a hint: bytes are checked against a blob ID that the caller has from elsewhere: the chain, a
-//! certificate or an operator. `docs/bootstrap.md` in the repository is the operator's side.
+//! certificate or an operator. `docs/publishing.md` in the repository is the operator's side.
 
 mod bucket;
 mod catalog;

@@ -1,4 +1,4 @@
-//! Getting a snapshot and its list of invalid blobs from mirrors that nobody has to trust (`docs/bootstrap.md`, "How a snapshot is fetched").
+//! Getting a snapshot and its list of invalid blobs from mirrors that nobody has to trust (`docs/publishing.md`, "How a snapshot is fetched").
 //!
 //! The proof comes first (`select`), then the first row, and only then everything else: by `rows` where a source has the
 //! metadata for that and serves ranges, as a `whole` otherwise.
