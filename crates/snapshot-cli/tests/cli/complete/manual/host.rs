@@ -143,7 +143,8 @@ impl Host {
 
         let mut command = cleaned(Command::new("env"));
         if self.layout == Layout::MountPoint {
-            let mount = "mount --bind db db && exec \"$@\"";
+            // Only the mount needs root. The script runs as an ordinary user.
+            let mount = "mount --bind db db && exec unshare --map-user=900 --map-group=900 \"$@\"";
             command.args(["unshare", "--mount", "--map-root-user"]);
             command.args(["sh", "-c", mount, "sh"]);
         }
