@@ -11,8 +11,9 @@ use crate::location::Location;
 use crate::secrets::Secrets;
 
 /// Settings of Amazon's tools that have no effect here, by their names in a profile, and what to use instead.
-const IGNORED: [(&str, &str); 5] = [
+const IGNORED: [(&str, &str); 6] = [
     ("ca_bundle", "set SSL_CERT_FILE"),
+    ("proxy_ca_certificate", "set SSL_CERT_FILE"),
     ("use_fips_endpoint", "set AWS_ENDPOINT_URL"),
     ("use_dualstack_endpoint", "set AWS_ENDPOINT_URL"),
     ("ignore_configured_endpoint_urls", "unset the endpoint URLs"),
