@@ -152,7 +152,7 @@ fn succeeds(sh: &Shell, probe: &str) -> bool {
 
 /// Names the programs whose tests did not run. Outside CI, the test runner counts such a test as passed.
 fn missing_programs(sh: &Shell) -> Option<String> {
-    let mut missing = vec!["nginx", "rclone", "moto_server", "chromium"];
+    let mut missing = vec!["nginx", "rclone", "moto_server", "chromium", "fish", "zsh"];
     missing.retain(|program| !succeeds(sh, &format!("command -v {program}")));
     let names = missing.join(", ");
     (!missing.is_empty()).then(|| {
@@ -194,10 +194,13 @@ mod tests {
         sh.set_var("PATH", dir.path());
         install("rclone");
         let line = missing_programs(&sh).unwrap();
-        assert!(line.contains(": nginx, moto_server, chromium."), "{line}");
-        install("nginx");
-        install("moto_server");
-        install("chromium");
+        assert!(
+            line.contains(": nginx, moto_server, chromium, fish, zsh."),
+            "{line}"
+        );
+        for program in ["nginx", "moto_server", "chromium", "fish", "zsh"] {
+            install(program);
+        }
         assert_eq!(missing_programs(&sh), None);
     }
 

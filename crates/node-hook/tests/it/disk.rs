@@ -36,7 +36,7 @@ fn is_child(test: &str, megabytes: u32) -> bool {
     };
     let probe = unshare(Path::new("true")).output();
     if !probe.is_ok_and(|output| output.status.success()) {
-        println!("not tested, since a file system cannot be mounted here");
+        test_support::skip("mounting is not permitted");
         return false;
     }
     let mut child = unshare(&env::current_exe().expect("this binary"));

@@ -67,7 +67,7 @@ fn a_storage_path_on_another_file_system() {
     let device = |path: &Path| fs::metadata(path).expect("there").dev();
     let other = tempfile::tempdir_in("/dev/shm").ok();
     let Some(other) = other.filter(|other| device(other.path()) != device(node.storage())) else {
-        println!("not tested, since there is only one file system");
+        test_support::skip("there is only one file system");
         return;
     };
     for mode in [Mode::Checkpoint, Mode::Snapshot] {

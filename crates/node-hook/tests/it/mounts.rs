@@ -36,7 +36,7 @@ async fn another_mount_of_the_same_file_system_is_refused_before_all_is_copied()
     fs::create_dir(&directory).expect("made");
     let hooks = [Mode::Checkpoint, Mode::Snapshot].map(|mode| (mode, node.hook(mode)));
     let Some(bound) = Bound::new(&directory) else {
-        println!("not tested, since a directory cannot be mounted here");
+        test_support::skip("mounting is not permitted");
         return;
     };
     let device = |path: &Path| fs::metadata(path).expect("there").dev();

@@ -360,18 +360,12 @@ fn a_browser_shows_it() {
     let dir = with_fixture();
     report(dir.path(), &["sealed.bin"]).exits(0);
     let Some(browser) = browser() else {
-        println!("no chromium here, so no browser has looked at the page");
+        test_support::skip("chromium is not installed");
         return;
     };
     let [light, dark] = [("light.png", "1"), ("dark.png", "0")].map(|(name, scheme)| {
-        let mut command = Command::new(&browser);
-        command.current_dir(dir.path()).env("HOME", dir.path());
-        command.args([
-            "--headless",
-            "--no-sandbox",
-            "--disable-gpu",
-            "--hide-scrollbars",
-        ]);
+        let mut command = headless(&browser, dir.path());
+        command.arg("--hide-scrollbars");
         command.arg(format!("--blink-settings=preferredColorScheme={scheme}"));
         command
             .arg(format!("--screenshot={name}"))
@@ -402,7 +396,7 @@ fn it_fits_a_narrow_window() {
     fs::write(dir.path().join("next.bin"), later(12, |_, row| Some(*row))).expect("written");
     report(dir.path(), &["sealed.bin", "less.bin", long, "next.bin"]).exits(1);
     let Some(browser) = browser() else {
-        println!("no chromium here, so no browser has measured the page");
+        test_support::skip("chromium is not installed");
         return;
     };
     let frame = "<iframe src=page.html width=500 height=900></iframe><script>onload = () => {\
@@ -411,9 +405,7 @@ fn it_fits_a_narrow_window() {
         document.title = 'needs ' + page.documentElement.scrollWidth;\
         }</script>";
     fs::write(dir.path().join("frame.html"), frame).expect("written");
-    let mut command = Command::new(browser);
-    command.current_dir(dir.path()).env("HOME", dir.path());
-    command.args(["--headless", "--no-sandbox", "--disable-gpu"]);
+    let mut command = headless(&browser, dir.path());
     command.args(["--allow-file-access-from-files", "--dump-dom"]);
     command.arg(format!(
         "file://{}",
@@ -426,6 +418,29 @@ fn it_fits_a_narrow_window() {
     let width: u32 = width.parse().expect("a number");
     // A frame of 500 has some for its scroll bar.
     assert!(width <= 500, "{width}");
+}
+
+/// Starts `browser` in `dir`, without a window and without access to the network.
+fn headless(browser: &Path, dir: &Path) -> Command {
+    let mut command = Command::new(browser);
+    command.current_dir(dir).env("HOME", dir).args([
+        "--headless",
+        "--disable-gpu",
+        "--disable-background-networking",
+        "--disable-component-update",
+        "--disable-quic",
+        "--disable-sync",
+        "--host-resolver-rules=MAP * ~NOTFOUND",
+        "--no-first-run",
+        "--no-proxy-server",
+    ]);
+    // Chromium's sandbox does not work for root.
+    command.args(
+        rustix::process::geteuid()
+            .is_root()
+            .then_some("--no-sandbox"),
+    );
+    command
 }
 
 /// A browser of this machine.

@@ -159,7 +159,7 @@ fn prune_frees_a_full_disk() {
         .status()
         .is_ok_and(|it| it.success())
     {
-        return eprintln!("skipped: no file system can be mounted");
+        return test_support::skip("no file system can be mounted");
     }
     let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat /dev/zero >full/other; \
                  blob-snapshot prune full --keep 1; cp -r full after";
@@ -210,7 +210,7 @@ fn files_of_root_do_not_block_the_owner_of_a_store() {
     let dir = with_store(&[]);
     let dir = dir.path();
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("skipped: two users are needed, so this test requires root");
+        return test_support::skip("two users are needed, so this test requires root");
     }
     for epoch in 11..=15 {
         of_epoch(dir, epoch);

@@ -36,7 +36,7 @@ fn completed(shell: &str, file: &str) -> TempDir {
 /// The command, at home in `dir`, if it is installed.
 fn shell(name: &str, dir: &Path) -> Option<Command> {
     if Command::new(name).arg("--version").output().is_err() {
-        println!("{name} is not installed, so its completions are not tried");
+        test_support::skip(&format!("{name} is not installed"));
         return None;
     }
     let mut command = cleaned(Command::new(name));

@@ -393,7 +393,7 @@ fn a_key_whose_mode_cannot_be_changed_signs_with_a_warning() {
     ]);
     let outcome = run_unjudged(command.current_dir(dir.path()));
     if outcome.code == Some(77) || outcome.stderr.contains("unshare") {
-        println!("no right to mount a file system here: {}", outcome.stderr);
+        test_support::skip(&format!("mounting is not permitted: {}", outcome.stderr));
         return;
     }
     let outcome = outcome.exits(0);

@@ -50,7 +50,7 @@ fn nothing_is_removed_through_a_mount_point() {
         let (from, to) = (dir.path().join(from), dir.path().join(to));
         let mounted = Command::new("mount").arg("-B").args([&from, &to]).status();
         if !mounted.is_ok_and(|status| status.success()) {
-            return eprintln!("skipped: mounting is not permitted here");
+            return test_support::skip("mounting is not permitted here");
         }
         let removed = remove_tree(&tree).map_err(|error| error.to_string());
         let unmounted = Command::new("umount").arg(&to).status();

@@ -69,7 +69,7 @@ fn a_restore_leaves_its_tables_out_of_the_page_cache() {
     let was_cached = is_cached(&control);
     fadvise(&control, 0, None, Advice::DontNeed).expect("the advice is valid");
     if !was_cached || is_cached(&control) {
-        return eprintln!("skipped: this file system does not tell what is cached");
+        return test_support::skip("this file system does not tell what is cached");
     }
     let options = RestoreOptions::default();
     restore(&[snapshot], &target, &options, &Progress::new()).expect("the snapshot is sound");

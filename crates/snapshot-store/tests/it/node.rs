@@ -116,7 +116,7 @@ fn another_file_system_is_refused_before_all_is_copied() {
         .ok()
         .filter(|other| device(other.path()) != device(dir.path()))
     else {
-        println!("not tested, since there is only one file system");
+        test_support::skip("there is only one file system");
         return;
     };
     let store = RocksDbStore::new(Arc::new(create_database(&dir.path().join("db"))));

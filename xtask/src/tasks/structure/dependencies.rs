@@ -76,9 +76,10 @@ fn judge(map: &BTreeMap<&str, Vec<&str>>, package: &Package) -> Vec<String> {
     }
     for dependency in &package.dependencies {
         let used = dependency.name.as_str();
+        let is_dev = dependency.kind.as_deref() == Some("dev");
         let is_permitted = if dependency.path.is_some() {
-            reaches(map, name, used)
-        } else if dependency.kind.as_deref() == Some("dev") {
+            reaches(map, name, used) || is_dev && used == "test-support"
+        } else if is_dev {
             true
         } else if name == "snapshot-format" {
             PURE.contains(&used)

@@ -324,7 +324,7 @@ fn signal_ends_process_1_with_its_exit_code() {
         .expect("env")
         .success()
     {
-        return eprintln!("skipped: no permission to create a PID namespace");
+        return test_support::skip("no permission to create a PID namespace");
     }
     let lines = [
         "verify pipe",

@@ -101,7 +101,7 @@ fn a_full_disk_is_refused_and_nothing_is_left() {
         .arg(&db);
     let outcome = crate::common::run_unjudged(&mut command);
     if outcome.code == Some(77) || outcome.stderr.contains("unshare") {
-        println!("no right to mount a file system here: {}", outcome.stderr);
+        test_support::skip(&format!("mounting is not permitted: {}", outcome.stderr));
         return;
     }
     let outcome = outcome.refused(3, &["o.bin", "free"]);

@@ -65,7 +65,7 @@ fn the_disk_of_the_output_is_taken_if_no_temporary_directory_can_be_written() {
     command.args(["--mount", "--map-root-user", "sh", "-c", script, binary]);
     let outcome = run_unjudged(command.arg(dir).arg(blob_id(dir, "s.bin")));
     if outcome.code == Some(77) || outcome.stderr.contains("unshare") {
-        println!("no right to mount a file system here: {}", outcome.stderr);
+        test_support::skip(&format!("mounting is not permitted: {}", outcome.stderr));
         return;
     }
     outcome.exits(0);

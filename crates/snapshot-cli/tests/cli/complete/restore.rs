@@ -267,7 +267,7 @@ fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
 fn what_another_user_owns_is_said_to_be_so() {
     let dir = temp_dir();
     if fs::metadata("/proc/self").expect("/proc").uid() != 0 {
-        return eprintln!("skipped: only root can run this as another user");
+        return test_support::skip("only root can run this as another user");
     }
     set_mode(dir.path(), 0o755);
     let file = dir.path().join("c.bin");
@@ -311,7 +311,7 @@ fn a_file_system_that_is_mounted_read_only_is_said_to_be_so() {
         status.is_ok_and(|status| status.success())
     };
     if !mount(&["-t", "tmpfs", "none"]) {
-        return eprintln!("skipped: mounting is not permitted here");
+        return test_support::skip("mounting is not permitted here");
     }
     let db = database_with_wal(&disk);
     let is_read_only = mount(&["-o", "remount,ro"]);

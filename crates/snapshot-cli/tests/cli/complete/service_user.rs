@@ -19,7 +19,7 @@ fn home() -> Option<TempDir> {
     if chown(&dir, Some(NOBODY), Some(NOBODY)).is_err()
         || !probe.is_ok_and(|it| it.status.success())
     {
-        eprintln!("skipped: this test needs root");
+        test_support::skip("this test needs root");
         return None;
     }
     fs::copy(fixture("sealed.bin"), dir.path().join("s.bin")).expect("copied");

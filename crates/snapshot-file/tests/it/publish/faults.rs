@@ -180,7 +180,7 @@ fn a_full_disk_is_reported_with_what_is_free() {
         .arg("true")
         .output();
     if !probe.is_ok_and(|output| output.status.success()) {
-        println!("not tested, since a file system cannot be mounted here");
+        test_support::skip("mounting is not permitted");
         return;
     }
     let path = dir.path().join("out.bin");

@@ -76,7 +76,7 @@ fn an_immutable_file_is_named_before_anything_is_done() {
     ] {
         let path = target.join(name);
         if !chattr("+i", &path) {
-            return eprintln!("skipped: files cannot be made immutable here");
+            return test_support::skip("files cannot be made immutable here");
         }
         let verified = Source::open(slice::from_ref(&file)).unwrap();
         let plan = Plan::new(verified, &target, options).unwrap();

@@ -86,7 +86,7 @@ fn a_mount_point_is_as_good_as_any_directory() {
         .arg(&disk)
         .status();
     if !mount.is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: mounting is not permitted here");
+        return test_support::skip("mounting is not permitted here");
     }
     let outcome = std::panic::catch_unwind(|| {
         restored(&file, &disk, &options(false)).unwrap();

@@ -42,8 +42,8 @@ fn certify(dir: &Path) -> bool {
         command.current_dir(dir).output()
     };
     match openssl("ca", &[]) {
-        Err(error) if std::env::var_os("CI").is_none() => {
-            eprintln!("skipped: openssl: {error}");
+        Err(error) => {
+            test_support::skip(&format!("openssl: {error}"));
             return false;
         }
         made => assert!(made.expect("started").status.success()),

@@ -109,11 +109,10 @@ fn start(command: &mut Command, address: &dyn Fn(&str) -> Option<String>) -> Opt
     let started = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     let mut process = match started {
         Ok(process) => process,
-        Err(error) if std::env::var_os("CI").is_none() => {
-            eprintln!("skipped: {name}: {error}; `.ci/run` brings it");
+        Err(error) => {
+            test_support::skip(&format!("{name} cannot start: {error}"));
             return None;
         }
-        Err(error) => panic!("{name}: {error}"),
     };
     let lines = BufReader::new(process.stderr.take().expect("piped")).lines();
     let (sender, receiver) = mpsc::channel();

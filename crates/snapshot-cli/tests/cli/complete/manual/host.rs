@@ -51,7 +51,7 @@ impl Layout {
         if probe.code == Some(0) {
             layouts.push(Self::MountPoint);
         } else {
-            eprintln!("skipped: no right to mount: {}", probe.stderr);
+            test_support::skip(&format!("no right to mount: {}", probe.stderr));
         }
         layouts
     }
