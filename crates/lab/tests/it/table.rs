@@ -171,7 +171,7 @@ fn bench_full_rate_measures_each_mode() {
 #[test]
 fn bench_rejects_a_directory_in_memory() {
     if !fs::exists("/dev/shm").expect("a file system") {
-        return;
+        return test_support::skip("there is no /dev/shm");
     }
     let output = Command::new(PROGRAM)
         .args(["--dir", "/dev/shm"])

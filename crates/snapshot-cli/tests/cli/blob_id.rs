@@ -101,7 +101,7 @@ fn metadata_is_what_storage_nodes_serve() {
     let again = command("blob-id", dir.path(), &[&file, "--metadata", "m.bcs"]);
     again.refused(3, &["m.bcs", "--force"]);
     let args = [&file, &file, "--metadata", "n.bcs"];
-    command("blob-id", dir.path(), &args).refused(2, &["one file"]);
+    command("blob-id", dir.path(), &args).refused(2, &["exactly one input file"]);
     assert_eq!(names(dir.path()), ["m.bcs"]);
 }
 

@@ -57,7 +57,8 @@ fn with_bucket(name: &str, endpoint: &str) -> Command {
 pub(crate) fn sent(command: &mut Command) -> usize {
     let output = command.output().expect("started");
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{text}");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{text}{errors}");
     let (_, rest) = text.split_once("sent=").expect("a number");
     rest.split_whitespace()
         .next()
