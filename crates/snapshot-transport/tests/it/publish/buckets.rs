@@ -198,7 +198,8 @@ fn publishers_at_the_same_time_lose_no_entry() {
 
 #[test]
 fn whenever_it_is_killed_the_catalog_is_true_and_the_next_run_completes_it() {
-    let Some(bucket) = on_disk(KEY) else { return };
+    // Like S3, moto discards a truncated request. rclone 1.73 stores it as the object.
+    let Some(bucket) = in_memory() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), SIZE, 1);
     // The first publication also looks for files that the empty catalog may lack.
