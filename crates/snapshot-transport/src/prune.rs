@@ -32,7 +32,7 @@ pub struct Pruned {
 /// Removes all but the newest `keep` snapshots. One that has a [`PIN`] stays, and so does the newest certified one: if older
 /// certified ones are to go, it is verified, and they stay down to the first that is valid. The files in the store decide: a
 /// snapshot that the catalog does not list is added to it, and a listed one counts only if its files are complete. Epochs that
-/// were published after the highest one may belong to a network that was reset, so these rules apply to them separately. After
+/// were published after the highest one may belong to a network that was reset, so they all stay. After
 /// an interruption, the same call removes the rest. With `dry_run`, nothing is changed.
 ///
 /// # Errors
@@ -57,21 +57,17 @@ pub fn prune_all_possible(
     let mut catalog = store.catalog()?;
     let unlisted = listing.unlisted(&catalog)?;
     catalog.add_missing(&unlisted);
-    let certified = certified(&listing)?;
+    let mut certified = certified(&listing)?;
+    certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
     let mut pruned = Pruned::default();
     let mut spared = BTreeSet::new();
-    for out_of_order in [false, true] {
-        let old = dispensable(&listing, &catalog, out_of_order, &certified, keep);
-        if old.iter().any(|epoch| certified.contains_key(epoch)) {
-            let mut series = certified.clone();
-            series.retain(|epoch, _| catalog.out_of_order.contains(epoch) == out_of_order);
-            spared.extend(last_resorts(&listing, &series, &mut pruned.damaged)?);
-        }
+    let old = dispensable(&listing, &catalog, &certified, keep);
+    if old.iter().any(|epoch| certified.contains_key(epoch)) {
+        spared.extend(last_resorts(&listing, &certified, &mut pruned.damaged)?);
     }
     let thin_out = |catalog: &mut Catalog| {
         catalog.add_missing(&unlisted);
-        let [a, b] = [false, true].map(|it| dispensable(&listing, catalog, it, &certified, keep));
-        let old = &(&a | &b) - &spared;
+        let old = &dispensable(&listing, catalog, &certified, keep) - &spared;
         for epoch in &old {
             catalog.remove(*epoch);
         }
@@ -159,7 +155,7 @@ fn certified(listing: &Listing<'_>) -> Result<Certified, StoreError> {
 }
 
 /// The certified epochs that must stay: from the newest down to the first with a valid snapshot. A store knows no committee, so
-/// a certificate with at most half as many signatures as another may prove nothing, and does not replace that one.
+/// a certificate with fewer signatures than another may prove nothing, and does not replace that one.
 fn last_resorts(
     listing: &Listing<'_>,
     certified: &Certified,
@@ -168,7 +164,7 @@ fn last_resorts(
     let most = certified.values().map(|it| it.1).max().unwrap_or(0);
     let (mut spared, mut has_sound) = (Vec::new(), false);
     for (&epoch, &(blob_id, signatures)) in certified.iter().rev() {
-        let is_weak = signatures <= most / 2;
+        let is_weak = signatures < most;
         if is_weak && has_sound {
             continue;
         }
@@ -210,17 +206,16 @@ fn is_sound(listing: &Listing<'_>, epoch: Epoch, blob_id: BlobId) -> Result<bool
     Ok(true)
 }
 
-/// The epochs to remove, among those that are `out_of_order` or among the others: those older than the newest `keep` complete
+/// The epochs to remove, among the epochs that were published in order: those older than the newest `keep` complete
 /// snapshots, unless a rule below keeps them. Newer epochs stay even if they are incomplete, as they may be being published.
 fn dispensable(
     listing: &Listing<'_>,
     catalog: &Catalog,
-    out_of_order: bool,
     certified: &Certified,
     keep: NonZeroUsize,
 ) -> BTreeSet<Epoch> {
     let complete = |epoch| catalog.get(epoch).filter(|it| listing.is_complete(it));
-    let in_series = |epoch: &Epoch| catalog.out_of_order.contains(epoch) == out_of_order;
+    let in_series = |epoch: &Epoch| !catalog.out_of_order.contains(epoch);
     let entries = catalog
         .entries()
         .rev()

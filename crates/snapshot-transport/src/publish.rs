@@ -301,10 +301,10 @@ impl Job<'_> {
                 },
             )?;
         }
-        let is_new = listed.is_none() || conflict.is_some();
-        let restores_order =
-            catalog.highest_above(epoch).is_none() && !catalog.out_of_order.is_empty();
-        if !is_published || restores_order || listed != Some(self.entry()?) {
+        // Repairing a snapshot unlists it, and must not lose its mark.
+        let is_new =
+            listed.is_none() || conflict.is_some() || catalog.out_of_order.contains(&epoch);
+        if !is_published || listed != Some(self.entry()?) {
             steps.step(CATALOG, None, || self.add_to_catalog(is_new))?;
         }
         Ok(Published {
@@ -384,10 +384,10 @@ impl Job<'_> {
                 });
             }
             catalog.insert(self.entry()?);
-            if catalog.highest_above(self.parcel.epoch).is_none() {
-                catalog.out_of_order.clear();
-            } else if is_new {
-                catalog.out_of_order.insert(self.parcel.epoch);
+            match catalog.highest_above(self.parcel.epoch) {
+                _ if !is_new => {}
+                None => catalog.out_of_order.clear(),
+                Some(_) => _ = catalog.out_of_order.insert(self.parcel.epoch),
             }
             Ok(())
         })

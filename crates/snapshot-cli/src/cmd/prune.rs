@@ -14,7 +14,7 @@ use crate::output::{Escaped, Output, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Keeps the newest --keep snapshots and the newest certified snapshot. To keep another epoch, create a file named PIN in ",
-    "its directory. Epochs that were published after a higher one, as after a network reset, are counted separately.\n",
+    "its directory. Epochs that were published after a higher one, as after a network reset, are all kept.\n",
     "\n",
     "If the command is interrupted, run it again: it removes the remaining files.\n",
     "\n",

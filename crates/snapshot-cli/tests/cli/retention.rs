@@ -96,19 +96,25 @@ fn publish_never_loses_a_signature() {
 
 #[test]
 fn prune_does_not_trust_a_weak_certificate() {
-    for kind in ["attestation", "one signature", "forged"] {
+    for kind in ["attestation", "one signature", "two signatures", "forged"] {
         let dir = with_store(&[11, 12, 13]);
         let dir = dir.path();
         attested(dir);
-        combine(dir, &["a0.json", "a1.json"]);
+        combine(dir, &["a0.json", "a1.json", "a2.json"]);
         command(dir, "publish 11.bin --to store --certificate cert.json").exits(0);
         command(
             dir,
             "attest 12.bin --key k0 --network testnet --n-shards 10 -o mine.json",
         )
         .exits(0);
-        let signers = ["mine.json", "a1.json", "a2.json"];
-        combine(dir, &signers[..if kind == "forged" { 3 } else { 1 }]);
+        let second = "attest 12.bin --key k1 --network testnet --n-shards 10 -o second.json";
+        command(dir, second).exits(0);
+        let signers: &[&str] = match kind {
+            "forged" => &["mine.json", "a1.json", "a2.json"],
+            "two signatures" => &["mine.json", "second.json"],
+            _ => &["mine.json"],
+        };
+        combine(dir, signers);
         let name = if kind == "attestation" {
             "mine.json"
         } else {
@@ -138,13 +144,20 @@ fn prune_keeps_new_epochs_of_a_reset_network() {
     for (epoch, kept) in [
         (1, json!([1, 501, 502])),
         (2, json!([1, 2, 501, 502])),
-        (3, json!([2, 3, 501, 502])),
+        (3, json!([1, 2, 3, 501, 502])),
     ] {
         assert!(publish(dir, epoch).stderr.contains("higher epoch 502"));
         let pruned = command(dir, "prune store --keep 2 --json").exits(0);
         assert!(pruned.stderr.contains("reset"), "{}", pruned.stderr);
         assert_eq!(pruned.json()["kept"], kept);
     }
+    // The marks survive a repeated publication of the highest epoch, a repair, and a second reset.
+    publish(dir, 502);
+    fs::write(dir.join("store/1/snapshot_epoch_1.bin"), "truncated").expect("written");
+    publish(dir, 1);
+    publish(dir, 0);
+    let pruned = command(dir, "prune store --keep 2 --json").exits(0);
+    assert_eq!(pruned.json()["kept"], json!([0, 1, 2, 3, 501, 502]));
     // A higher epoch shows that the low ones were only published late.
     publish(dir, 503);
     command(dir, "prune store --keep 2").exits(0);
