@@ -8,6 +8,7 @@ use snapshot_format::{BlobId, Epoch};
 use url::Url;
 
 use crate::catalog::CATALOG;
+use crate::secrets::is_token;
 
 /// The prefix of addresses that speak Walrus's own HTTP interface.
 const WALRUS: &str = "walrus+";
@@ -118,13 +119,13 @@ impl fmt::Display for Location {
 pub(crate) fn without_secrets(url: &Url) -> String {
     let mut url = url.clone();
     // The setters fail only for an address without a host, which has no user or password either.
-    let _ = if url.password().is_some() {
-        url.set_password(Some("***"))
-    } else if !url.username().is_empty() {
-        url.set_username("***")
-    } else {
-        Ok(())
-    };
+    let (user, has_password) = (url.username(), url.password().is_some());
+    if is_token(user) || !has_password && !user.is_empty() {
+        let _ = url.set_username("***");
+    }
+    if has_password {
+        let _ = url.set_password(Some("***"));
+    }
     url.set_query(None);
     url.set_fragment(None);
     url.as_str().trim_end_matches('/').to_owned()

@@ -23,6 +23,9 @@ impl Secrets {
         for value in values.chain([password.unwrap_or(user)]) {
             secrets.add(value);
         }
+        if is_token(user) {
+            secrets.add(user);
+        }
         let basic = decoded(&format!("{user}:{}", password.unwrap_or_default()));
         secrets.add(STANDARD.encode(basic).trim_end_matches('='));
         secrets
@@ -37,10 +40,21 @@ impl Secrets {
         self.0.sort_by_key(|secret| Reverse(secret.len()));
     }
 
+    /// Whether `text` contains a secret, which may be percent-encoded once more.
+    pub(crate) fn are_in(&self, text: &str) -> bool {
+        let decoded = decoded(text);
+        self.0.iter().any(|secret| decoded.contains(secret))
+    }
+
     pub(crate) fn hide(&self, text: &str) -> String {
         let secrets = self.0.iter();
         secrets.fold(text.to_owned(), |text, it| text.replace(it, "***"))
     }
+}
+
+/// Whether a user name is long enough to be a token, as in `TOKEN:x-oauth-basic@`.
+pub(crate) fn is_token(user: &str) -> bool {
+    user.len() >= 20
 }
 
 fn decoded(text: &str) -> String {

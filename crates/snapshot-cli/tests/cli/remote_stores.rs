@@ -108,7 +108,8 @@ fn mirror_redirect_sends_no_secret_to_another_host() {
         _ if request.header("authorization") != Some(&format!("Basic {BASIC}")) => answer(401, ""),
         Some(name) => with_header(
             302,
-            &format!("Location: {target}/{name}?{}&own=1", request.query),
+            // The query is reordered, embedded in another parameter, and part of the target's own parameter.
+            &format!("Location: {target}/{name}?n=1&rd=%2F%3Fkey%3D{SECRET}&own=1&key={SECRET}"),
         ),
         None => with_header(
             301,
@@ -117,7 +118,10 @@ fn mirror_redirect_sends_no_secret_to_another_host() {
     });
     shell(
         &dir,
-        &format!("{FETCH} http://user:{SECRET}@{}/?key={SECRET}", mirror.host),
+        &format!(
+            "{FETCH} http://user:{SECRET}@{}/?key={SECRET}&n=1",
+            mirror.host
+        ),
     )
     .exits(0);
     assert!(other.heads().iter().all(|head| head.contains("?own=1 ")));

@@ -12,6 +12,7 @@ use super::answer::{Encoding, Part, Stream};
 use super::error::{Asked, SourceError};
 use crate::location::Location;
 use crate::net::{self, Obstacle, retry_after};
+use crate::secrets::Secrets;
 
 /// How long an aggregator may send nothing: it reads from storage nodes first.
 const AGGREGATOR_SILENCE: Duration = Duration::from_secs(28);
@@ -132,9 +133,12 @@ impl Http {
             next.set_username(base.username()).ok()?;
             next.set_password(base.password()).ok()?;
         } else if let Some((ours, query)) = base.query().zip(next.query()) {
-            // Servers often append the query of the request to the new location.
-            let query = query.replace(ours, "");
-            next.set_query(Some(query.trim_matches('&')).filter(|it| !it.is_empty()));
+            // Servers often append the query of the request to the new location, or embed the request's URL in a parameter.
+            let secrets = Secrets::of(base);
+            let mut pairs: Vec<&str> = query.split('&').collect();
+            pairs.retain(|pair| !ours.split('&').any(|it| it == *pair) && !secrets.are_in(pair));
+            let query = pairs.join("&");
+            next.set_query(Some(&*query).filter(|it| !it.is_empty()));
         }
         ["http", "https"].contains(&next.scheme()).then_some(next)
     }
