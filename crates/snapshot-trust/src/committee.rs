@@ -148,7 +148,7 @@ impl Committee {
         network: Network,
         epoch: Epoch,
     ) -> Result<Self, CommitteeError> {
-        let info: Info = document::read(document, "the output of `walrus info committee --json`")?;
+        let info: Info = document::read(document, "the JSON output of `walrus info committee`")?;
         let mut seen = BTreeSet::new();
         let mut members = Vec::new();
         for node in info.current_storage_nodes {

@@ -3,24 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use clap::ValueEnum;
+use clap::ValueEnum as _;
 use snapshot_format::{FormatVersion, Framing};
 
 use crate::bench::Bench;
 use crate::bench::measure::{Samples, in_rounds, percentile};
 use crate::bench::report::{Row, Unit};
-use crate::bench::tasks::{self, Task};
+use crate::bench::tasks::{self, GrowthCommand as Command, Task};
 use crate::node::bench_db::EPOCH;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Command {
-    Create,
-    Digest,
-    Verify,
-    Diff,
-    Restore,
-    Check,
-}
 
 struct Size {
     rows: u64,

@@ -10,8 +10,6 @@ mod loopback;
 pub mod machine;
 pub mod measure;
 mod node;
-#[path = "../../../snapshot-trust/tests/blob_id/plain.rs"]
-mod plain_blob_id;
 mod recovery;
 pub mod report;
 pub mod tasks;
@@ -27,7 +25,7 @@ use snapshot_format::{FormatVersion, Framing};
 use crate::bench::machine::Machine;
 use crate::bench::measure::{Samples, Usage, in_rounds};
 use crate::bench::report::Report;
-use crate::bench::tasks::Task;
+use crate::bench::tasks::{GrowthCommand, Task};
 use crate::node::bench_db::{BenchPlan, make_bench_db};
 use crate::remove;
 
@@ -87,7 +85,7 @@ pub struct Bench {
     growth: bool,
     /// Measure the growth of this command only; can be repeated
     #[arg(long, value_enum, value_name = "COMMAND")]
-    growth_of: Vec<growth::Command>,
+    growth_of: Vec<GrowthCommand>,
     /// Measure growth only at --rows and at 10 times that
     #[arg(long)]
     ten_times: bool,

@@ -27,7 +27,8 @@ use snapshot_store::{CreateOptions, Database, OpenOptions, create_file_versioned
 use snapshot_trust::{BlobMetadata, RowVerifier, ShardCount};
 
 use crate::bench::measure::{Usage, time};
-use crate::bench::{baseline, machine, plain_blob_id, upstream};
+use crate::bench::upstream::{self, plain_blob_id};
+use crate::bench::{baseline, machine};
 use crate::node::bench_db::EPOCH;
 
 /// An event ID for headers. No measurement depends on it.
@@ -37,6 +38,16 @@ pub(super) const EVENT: EventId = EventId {
 };
 
 pub(super) const MIB: f64 = (1 << 20) as f64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum GrowthCommand {
+    Create,
+    Digest,
+    Verify,
+    Diff,
+    Restore,
+    Check,
+}
 
 /// A task with two paths reads the first one and creates the second one.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -19,7 +19,9 @@ use snapshot_store::Db;
 use snapshot_trust::ShardCount;
 
 use crate::bench::baseline::{MAGIC, aggregate_operands, create_database, decode, handle, number};
-use crate::bench::plain_blob_id;
+
+#[path = "../../../snapshot-trust/tests/blob_id/plain.rs"]
+pub(super) mod plain_blob_id;
 
 /// The tag of the section with the marks of invalid blobs.
 const MARKS: u64 = 4;

@@ -220,7 +220,11 @@ fn node_config_errors_never_quote_the_file() {
             "full node 1",
         ),
         ("storage_path: db\n", 2, "the network is unknown"),
-        (&"# SECRET\n".repeat(1 << 17), 3, "larger than 1 MiB, the limit"),
+        (
+            &"# SECRET\n".repeat(1 << 17),
+            3,
+            "larger than 1 MiB, the limit",
+        ),
     ] {
         fs::write(
             network.path().join("node.yaml"),

@@ -403,9 +403,9 @@ fn files_to_keep(target: &Path) -> io::Result<Vec<PathBuf>> {
         let path = entry?.path();
         let extension = path.extension().and_then(OsStr::to_str);
         let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-        // The second kind includes the download of `bootstrap`.
+        // The prefix includes the download of `bootstrap`.
         let is_temporary =
-            matches!(extension, Some("trash" | "dbtmp")) || name.starts_with(b".blob-snapshot-");
+            name.starts_with(b".blob-snapshot-") || matches!(extension, Some("trash" | "dbtmp"));
         if !is_temporary && !path.ends_with("LOCK") && fs::metadata(&path)?.is_file() {
             files.push(path);
         }
