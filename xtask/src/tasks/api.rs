@@ -12,7 +12,7 @@ use xshell::cmd;
 use crate::{cargo, print, repo};
 
 /// The crates that others link.
-const CRATES: [&str; 8] = [
+const CRATES: [&str; 9] = [
     "node-hook",
     "node-tables",
     "rocksdb-logs",
@@ -21,6 +21,7 @@ const CRATES: [&str; 8] = [
     "snapshot-format",
     "snapshot-store",
     "snapshot-tools",
+    "snapshot-transport",
 ];
 
 /// Writes the listings, or with `check` compares them.
