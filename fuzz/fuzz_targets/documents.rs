@@ -2,7 +2,11 @@
 #![no_main]
 
 #[path = "../../crates/snapshot-transport/src/catalog.rs"]
-#[allow(dead_code, reason = "publishing changes catalogs")]
+#[allow(
+    dead_code,
+    unfulfilled_lint_expectations,
+    reason = "only reading and writing is used"
+)]
 mod catalog;
 
 use fuzz as _;
@@ -60,7 +64,21 @@ fuzz_target!(init: check_seeds(), |data: &[u8]| {
     }
     if let Ok(committee) = Committee::from_json(data) {
         let written = serde_json::to_vec(&committee).expect("a document");
-        is_kept(&written);
+        // Members that share a key are merged, and keep their total weight.
+        let members = document.get("members").or(document.get(3));
+        let members = members.and_then(Value::as_array).expect("a list");
+        if members.len() == committee.members().len() {
+            is_kept(&written);
+        }
+        let field = |member: &Value, name, index: usize| member.get(name).or(member.get(index)).cloned();
+        for member in committee.members() {
+            let has_key = |it: &&Value| {
+                let key = field(it, "public_key", 1).expect("a key");
+                serde_json::from_value(key).ok() == Some(member.public_key)
+            };
+            let weights = members.iter().filter(has_key).filter_map(|it| field(it, "weight", 2)?.as_u64());
+            assert_eq!(weights.sum::<u64>(), u64::from(member.weight), "{document}");
+        }
         let again = Committee::from_json(&written).expect("its own document");
         assert_eq!(again, committee);
     }
@@ -76,7 +94,7 @@ fuzz_target!(init: check_seeds(), |data: &[u8]| {
         let shards = nodes.into_iter().flatten().map(|node| &node["shardIds"]);
         let shards = shards.filter_map(|shards| Some(shards.as_array()?.len()));
         let shards: Vec<usize> = shards.filter(|count| *count > 0).collect();
-        assert_eq!(committee.members().len(), shards.len());
+        assert!(committee.members().len() <= shards.len());
         assert_eq!(
             usize::from(committee.n_shards()),
             shards.iter().sum::<usize>()

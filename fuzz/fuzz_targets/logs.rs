@@ -20,6 +20,9 @@ const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
 
+/// The type and payload of a fragment, and the number of its block.
+type Fragment = (u8, Vec<u8>, usize);
+
 fuzz_target!(|data: &[u8]| {
     let mut choices = Choices::new(data);
     if choices.byte() % 2 == 0 {
@@ -85,7 +88,7 @@ fn write_ahead_log(choices: &mut Choices<'_>) {
 /// Appends a batch in fragments of any length, rarely of a wrong type.
 fn put_batch(
     file: &mut Vec<u8>,
-    fragments: &mut Vec<(u8, Vec<u8>)>,
+    fragments: &mut Vec<Fragment>,
     mut rest: &[u8],
     choices: &mut Choices<'_>,
 ) {
@@ -109,8 +112,8 @@ fn put_batch(
             (false, false) => MIDDLE,
             (false, true) => LAST,
         };
+        fragments.push((type_byte, payload.to_vec(), file.len() / BLOCK));
         put_fragment(file, type_byte, payload);
-        fragments.push((type_byte, payload.to_vec()));
         (rest, is_first) = (after, false);
         if rest.is_empty() {
             return;
@@ -119,12 +122,12 @@ fn put_batch(
 }
 
 /// Counts the batches and operations in the fragments. Returns `None` if these are no sequence of valid batches.
-fn batches(mut fragments: &[(u8, Vec<u8>)]) -> Option<(u64, u64)> {
+fn batches(mut fragments: &[Fragment]) -> Option<(u64, u64)> {
     let (mut batches, mut operations, mut next) = (0, 0, None);
-    while let Some((type_byte, _)) = fragments.first() {
+    while let Some((type_byte, _, block)) = fragments.first() {
         let length = match *type_byte {
             FULL => 1,
-            FIRST => 2 + fragments[1..].iter().position(|(of, _)| *of != MIDDLE)?,
+            FIRST => 2 + fragments[1..].iter().position(|(of, ..)| *of != MIDDLE)?,
             _ => return None,
         };
         let (of_batch, rest) = fragments.split_at(length);
@@ -133,15 +136,18 @@ fn batches(mut fragments: &[(u8, Vec<u8>)]) -> Option<(u64, u64)> {
         }
         let bytes: Vec<u8> = of_batch
             .iter()
-            .flat_map(|(_, part)| part)
+            .flat_map(|(_, part, _)| part)
             .copied()
             .collect();
         let sequence = u64::from_le_bytes(*bytes.first_chunk()?);
         let count = u64::from(u32::from_le_bytes(*bytes.get(8..)?.first_chunk()?));
-        if next.is_some_and(|next| next != sequence) {
+        // Only entire blocks get lost, so a gap between two batches that start in the same block is an ingested file.
+        if next
+            .is_some_and(|(next, previous)| sequence < next || sequence > next && previous != block)
+        {
             return None;
         }
-        next = Some(sequence + count);
+        next = Some((sequence + count, block));
         batches += 1;
         operations += count;
         fragments = rest;
