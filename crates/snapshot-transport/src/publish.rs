@@ -301,9 +301,9 @@ impl Job<'_> {
                 },
             )?;
         }
-        // Repairing a snapshot unlists it, and must not lose its mark.
-        let is_new =
-            listed.is_none() || conflict.is_some() || catalog.out_of_order.contains(&epoch);
+        // A lost catalog does not make a snapshot new. Repairing a snapshot unlists it, and must not lose its mark.
+        let is_known = listed.is_some() || is_published && catalog == Catalog::default();
+        let is_new = !is_known || conflict.is_some() || catalog.out_of_order.contains(&epoch);
         if !is_published || listed != Some(self.entry()?) {
             steps.step(CATALOG, None, || self.add_to_catalog(is_new))?;
         }
