@@ -3,13 +3,16 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Either, select, try_join_all};
+use futures_util::StreamExt as _;
+use futures_util::future::{Either, select};
+use futures_util::stream::FuturesUnordered;
 use snapshot_file::with_causes;
 use snapshot_format::{FormatVersion, Header};
 use tokio::time::{sleep, timeout};
@@ -174,13 +177,27 @@ impl Session<'_> {
         let missing = missing_ranges(part, size)?;
         let resumed = size - missing.iter().map(|it| it.end - it.start).sum::<u64>();
         self.progress.advance(resumed);
-        let missing = RefCell::new(missing);
-        let connections = 0..self.options.parallel.get();
-        let connections = connections.map(|_| self.receive_ranges(offer, part, &missing));
-        let ended: Result<(), _> = try_join_all(connections).await?.into_iter().collect();
+        let ranges = Ranges {
+            unfinished: Cell::new(missing.len()),
+            waiting: RefCell::new(missing),
+        };
+        let (total, mut ended) = (ranges.unfinished.get(), Ok(()));
+        let mut connections: FuturesUnordered<_> = (0..self.options.parallel.get())
+            .map(|_| self.receive_ranges(offer, part, &ranges))
+            .collect();
+        // Once the blob is complete, connections that pause before a retry are dropped.
+        while ranges.unfinished.get() > 0
+            && let Some(connection) = connections.next().await
+        {
+            ended = ended.and(connection?);
+        }
+        drop(connections);
+        // A source may serve fewer connections than were opened, and reject the others after the last good one has ended.
+        if (1..total).contains(&ranges.unfinished.get()) {
+            ended = self.receive_ranges(offer, part, &ranges).await?;
+        }
         match ended {
-            // A source may serve fewer connections than were opened.
-            _ if missing.borrow().is_empty() => return Ok(Ok(resumed)),
+            _ if ranges.unfinished.get() == 0 => return Ok(Ok(resumed)),
             // A server that keeps the file compressed may answer 416 for a range that is inside the blob.
             Ok(()) | Err(SourceError::NoRanges(_) | SourceError::Status { status: 416, .. }) => {}
             Err(error) => return Ok(Err(error)),
@@ -202,15 +219,15 @@ impl Session<'_> {
         }
     }
 
-    /// Fetches `missing` ranges on one of several connections, until none is left or the retries are used up.
+    /// Fetches `ranges` on one of several connections, until none is left or the retries are used up.
     async fn receive_ranges(
         &self,
         offer: &Offer<'_>,
         part: &Part,
-        missing: &RefCell<VecDeque<Range<u64>>>,
+        ranges: &Ranges,
     ) -> Result<Result<(), SourceError>, FetchError> {
         let mut backoff = self.mirrors.backoff();
-        let next = || missing.borrow_mut().pop_front();
+        let next = || ranges.waiting.borrow_mut().pop_front();
         while let Some(Range { start, end }) = next() {
             let (position, count) = (Cell::new(start), |bytes| self.progress.advance(bytes));
             let received = offer
@@ -221,10 +238,12 @@ impl Session<'_> {
                 backoff.reset();
             }
             if let Err(error) = received {
-                missing.borrow_mut().push_front(position.get()..end);
+                ranges.waiting.borrow_mut().push_front(position.get()..end);
                 if let Err(error) = self.mirrors.pause(offer.source, &mut backoff, error).await {
                     return Ok(Err(error));
                 }
+            } else {
+                ranges.unfinished.set(ranges.unfinished.get() - 1);
             }
         }
         Ok(Ok(()))
@@ -241,6 +260,13 @@ impl Session<'_> {
             }
         }
     }
+}
+
+/// The missing ranges of a blob, which the connections to one source share.
+struct Ranges {
+    waiting: RefCell<VecDeque<Range<u64>>>,
+    /// The number of ranges that are waiting or being received.
+    unfinished: Cell<usize>,
 }
 
 /// The ranges of a blob of `size` bytes that an earlier run or another source has not written to `part`.
@@ -260,10 +286,27 @@ fn missing_ranges(part: &Part, size: u64) -> io::Result<VecDeque<Range<u64>>> {
             let mut last = HOLE;
             part.file
                 .read_exact_at(&mut last, end.saturating_sub(HOLE.len() as u64))?;
-            missing.extend((last == HOLE).then_some(start..end));
+            if last == HOLE {
+                missing.push_back(end_of_data(&part.file, start..end)?..end);
+            }
         }
     }
     Ok(missing)
+}
+
+/// The offset after the last byte in `range` that is not zero, or the start of `range`.
+fn end_of_data(file: &File, mut range: Range<u64>) -> io::Result<u64> {
+    let mut buffer = vec![0; 64 << 10];
+    while !range.is_empty() {
+        let length = (range.end - range.start).min(buffer.len() as u64);
+        let block = &mut buffer[..length as usize];
+        range.end -= length;
+        file.read_exact_at(block, range.end)?;
+        if let Some(last) = block.iter().rposition(|byte| *byte != 0) {
+            return Ok(range.end + last as u64 + 1);
+        }
+    }
+    Ok(range.start)
 }
 
 /// Fetches the length of a blob, if the source says it, and its first bytes.

@@ -67,8 +67,13 @@ fn fetch_resumes_only_incomplete_ranges() {
     let options = options(&[format!("walrus+{}", server.url())], made.pinned());
     let fetched = fetch_to(&options, &path).0.unwrap();
     assert!(fs::read(path).unwrap() == made.bytes);
-    assert_eq!(fetched.resumed, PIECE as u64 + 100);
+    let half = &made.bytes[..PIECE / 2];
+    let kept = half.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+    assert_eq!(fetched.resumed, (kept + PIECE + 100) as u64);
     let mut requested: Vec<_> = server.requests().iter().filter_map(piece).collect();
     requested.sort_unstable();
-    assert_eq!(requested, [(0, PIECE), (2 * PIECE + 100, made.bytes.len())]);
+    assert_eq!(
+        requested,
+        [(kept, PIECE), (2 * PIECE + 100, made.bytes.len())]
+    );
 }
