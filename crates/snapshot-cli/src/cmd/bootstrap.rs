@@ -119,6 +119,10 @@ fn keep_existing(db: &Path, dry_run: bool, out: &mut Output) -> Result<()> {
     if !dry_run {
         remove_download(&target.join(HIDDEN_DOWNLOAD), out);
         if download.is_file() && SnapshotReader::open(&download).is_ok() {
+            out.warn(format_args!(
+                "removing {}, the download of an earlier run",
+                download.display()
+            ));
             remove_download(&download, out);
         }
     }
@@ -249,7 +253,7 @@ fn install(
             counted(violations, "violation")
         );
         out.line(format_args!(
-            "{failure}\nnext: choose another snapshot with --epoch, or install this one anyway with `fetch` and `restore`"
+            "{failure}\nnext: choose another snapshot with --epoch or another blob ID, or install this one anyway with `fetch` and `restore`"
         ))?;
         return Ok((run.rejected(&report, failure), check));
     }

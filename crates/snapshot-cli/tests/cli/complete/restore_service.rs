@@ -111,7 +111,8 @@ fn bootstrap_if_absent_removes_leftover_download_and_rejects_unfinished_wipe() {
     }
     command(dir.path(), &format!("{bootstrap} --dry-run")).exits(0);
     assert!(left.iter().all(|path| path.exists()));
-    command(dir.path(), &bootstrap).exits(0);
+    let outcome = command(dir.path(), &bootstrap).exits(0);
+    assert!(outcome.stderr.contains("db.snapshot"), "{}", outcome.stderr);
     assert!(!left.iter().any(|path| path.exists()));
 
     fs::write(&left[1], "not a download").expect("written");
