@@ -99,8 +99,8 @@ pub(crate) fn framing() -> impl TypedValueParser<Value = Framing> {
 
 pub(crate) fn format_version() -> impl TypedValueParser<Value = FormatVersion> {
     PossibleValuesParser::new([
-        PossibleValue::new("1").help("The three tables"),
-        PossibleValue::new("2").help("The three tables, and the marks of invalid blobs"),
+        PossibleValue::new("1").help("Blob objects, pooled blobs and storage pools"),
+        PossibleValue::new("2").help("The same, and the marks of invalid blobs"),
     ])
     .try_map(|number| number.parse::<FormatVersion>())
 }

@@ -13,7 +13,7 @@ use crate::output::{Content, Destination, Escaped, ForceArg, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the blob ID and the path, separated by two spaces. The ID commits to every byte of the file, and ",
-    "Walrus finds the file by it; nodes log the blob ID of each snapshot. Files can be of any kind. A file that is compressed ",
+    "Walrus uses it as the file's address; nodes log the blob ID of each snapshot. Files can be of any kind. A file that is compressed ",
     "with Zstandard is decompressed first, because nodes store snapshots uncompressed.\n",
     "\n",
     "Temporary files take up to 1.5 times the size of the file, in TMPDIR or /tmp.\n",

@@ -34,7 +34,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "      writes snapshot_epoch_11.bin to the current directory\n",
     "  blob-snapshot create checkpoint_epoch_11 --output snapshot_epoch_11.bin.zst\n",
     "  blob-snapshot create checkpoint_epoch_11 --framing counted\n",
-    "      writes the format that nodes write since v1.51\n",
+    "      writes the same framing as nodes; needs BOUNDARY or the cursor options\n",
     "  blob-snapshot create checkpoint_epoch_11 --format-version 2\n",
     "      includes the marks of invalid blobs, so a restore needs no separate list\n",
     "  blob-snapshot create db --epoch 11 --event-tx-digest <BASE58> --event-seq 1 \\\n",

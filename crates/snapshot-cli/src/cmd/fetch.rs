@@ -46,7 +46,7 @@ pub(crate) struct FetchArgs {
     /// Find the snapshot and check its proof, but do not download it
     #[arg(long)]
     dry_run: bool,
-    /// Index of the first event that your node can still get; older snapshots are not used
+    /// Skip snapshots that resume before this event, the first that your node can still get
     #[arg(long, value_name = "INDEX")]
     first_available_event: Option<u64>,
     /// Expected digest of the list of invalid blobs, 64 hex digits

@@ -18,7 +18,7 @@ use crate::output::{Escaped, Output, one_line};
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Header options")]
 pub(crate) struct HeaderArgs {
-    /// Snapshot format [default: sealed; for `convert`: the other format]
+    /// Framing of the snapshot [default: sealed; for `convert`: the other framing]
     #[arg(long, value_parser = framing())]
     pub(crate) framing: Option<Framing>,
     /// Format version [default: the version of the input files or in the checkpoint's BOUNDARY, or else 1]

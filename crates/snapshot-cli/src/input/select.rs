@@ -54,10 +54,10 @@ pub(crate) struct FilterArgs {
     /// Only rows of this table; can be repeated
     #[arg(long = "table", value_name = "TABLE", value_parser = table())]
     pub(crate) tables: Vec<AnyTable>,
-    /// Only rows with an (exclusive) end epoch below this; leaves out pooled blobs and marks, which have none
+    /// Only rows whose end epoch is less than this; leaves out pooled blobs and marks, which have none
     #[arg(long, value_name = "EPOCH")]
     expiring_before: Option<Epoch>,
-    /// Only rows with an (exclusive) end epoch above this; leaves out pooled blobs and marks, which have none
+    /// Only rows whose end epoch is greater than this; leaves out pooled blobs and marks, which have none
     #[arg(long, value_name = "EPOCH")]
     expiring_after: Option<Epoch>,
     /// Only blob objects that are certified, or that are not; leaves out storage pools and marks

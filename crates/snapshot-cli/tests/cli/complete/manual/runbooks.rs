@@ -135,6 +135,8 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     assert_eq!(host.succeeds("files_in db/discarded"), repaired);
     assert_eq!(host.succeeds("files_in db"), before);
     host.succeeds("has_rows_of db/blob_info_snapshots/*.before-restore; has_events");
+    // Going back leaves nothing that prevents another repair.
+    page.run(host, "Wrong tables", 1);
 }
 
 fn lost_database(page: &mut Page, host: &Host) {
