@@ -27,10 +27,10 @@ pub enum PublishError {
         "another run is writing {path} and has locked {tmp}; wait until it is done, or choose another path"
     )]
     Busy { path: PathBuf, tmp: PathBuf },
-    #[error("cannot write {path}: {tmp} is in the way and is not a regular file; move it away")]
+    #[error("cannot write {path}: {tmp} exists and is not a regular file; move it elsewhere")]
     Occupied { path: PathBuf, tmp: PathBuf },
     #[error(
-        "cannot write the chunks of {path}: {stage} is in the way and was not created by this tool; move it away"
+        "cannot write the chunks of {path}: {stage} exists and was not created by this tool; move it elsewhere"
     )]
     NotStage { path: PathBuf, stage: PathBuf },
     /// There is not enough space. This was found before anything was written.

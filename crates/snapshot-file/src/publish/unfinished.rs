@@ -2,13 +2,13 @@
 //!
 //! If possible the file has no name (`O_TMPFILE`), so that a killed run leaves nothing. When it is complete, it is
 //! linked to its final path. A link cannot replace an existing file, but a rename can; then the file is first linked to
-//! a hidden name, `.<name>.<inode>-<random>.tmp`, and renamed.
+//! a hidden name, `.<name>.<inode>-<random>.tmp`, and renamed. If links are forbidden, the file is copied to a hidden name.
 //!
 //! If the file system has no files without a name, the file has a hidden name from the beginning. A killed run leaves
 //! it, and the next run with the same output removes it. The inode number in the name, and a lock that every living run
 //! holds, make sure that only such a leftover is removed.
 //!
-//! The caller may also choose a fixed name. It is used only if it is free or that of a leftover.
+//! The caller may also choose a fixed name, which is used only if it is free or belongs to a leftover.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -24,16 +24,14 @@ use rustix::io::Errno;
 
 use super::destination::Replace;
 use super::error::PublishError;
-use crate::filesystem::{if_exists, inherit_owner, is_same, parent, rename_new};
+use crate::filesystem::{if_exists, inherit_owner, is_same, is_unsupported, parent, rename_new};
 
 /// The number of attempts, if other processes take the same name or remove the file at the same moment.
 const ROUNDS: u32 = 8;
 
 /// Creates the unfinished file of `path` in `dir`, the directory of `path`. Returns its name, if it has one.
 pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBuf>)> {
-    if let Some(file) = anonymous(dir)?
-        && can_be_named(path, dir)?
-    {
+    if let Some(file) = anonymous(dir)? {
         // Some file systems have no locks. Leftovers then remain, because nothing removes a file without locking it.
         let _ = try_lock(&file);
         return Ok((file, None));
@@ -42,7 +40,7 @@ pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBu
 }
 
 /// Creates the unfinished file with a hidden name.
-fn hidden(path: &Path) -> io::Result<(File, PathBuf)> {
+pub(super) fn hidden(path: &Path) -> io::Result<(File, PathBuf)> {
     let (file, first) = with_hidden_name(path, 0, |tmp| File::create_new(tmp))?;
     let _ = try_lock(&file);
     // The inode number is known only now. If the rename fails, a leftover of this file is never removed.
@@ -108,20 +106,10 @@ fn anonymous(dir: &File) -> io::Result<Option<File>> {
     }
 }
 
-/// Whether a file without a name can get one in `dir`, the directory of `path`. This tries it with an empty file,
-/// because finding it out when the output is complete would waste the whole run.
-///
-/// Fails if the empty file cannot be removed again, because it would remain for ever.
-fn can_be_named(path: &Path, dir: &File) -> io::Result<bool> {
-    let Ok(Some(probe)) = anonymous(dir) else {
-        return Ok(false);
-    };
-    let _ = try_lock(&probe);
-    let inode = probe.metadata().map_or(0, |probe| probe.ino());
-    let Ok(((), tmp)) = with_hidden_name(path, inode, |tmp| link_open(&probe, tmp)) else {
-        return Ok(false);
-    };
-    if_exists(fs::remove_file(tmp)).map(|_| true)
+/// Whether `error` means that the file system or a security policy forbids hard links.
+pub(super) fn forbids_links(error: &io::Error) -> bool {
+    use io::ErrorKind::{CrossesDevices, PermissionDenied};
+    is_unsupported(error) || matches!(error.kind(), PermissionDenied | CrossesDevices)
 }
 
 /// A path that leads to an open file, even if it has no name.

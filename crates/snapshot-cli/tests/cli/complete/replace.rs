@@ -87,7 +87,7 @@ fn chunks_that_cannot_be_written_leave_those_that_were_there() {
     let one = fs::read(dir.join("one.bin")).expect("read");
     fs::write(dir.join(STAGE), "a user's").expect("write");
     run(split(dir, "two.bin").arg("--force"))
-        .refused(3, &[STAGE, "in the way", "not created by this tool"]);
+        .refused(3, &[STAGE, "exists and was not created by this tool"]);
     assert_eq!(joined(dir), Some(one));
     assert_eq!(fs::read(dir.join(STAGE)).expect("read"), b"a user's");
 }

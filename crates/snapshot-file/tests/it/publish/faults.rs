@@ -69,6 +69,22 @@ fn a_file_system_without_links_and_special_renames_will_do() {
 }
 
 #[test]
+fn output_has_no_name_at_any_time_before_commit() {
+    use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+
+    let (dir, path) = output();
+    let watch = inotify::init(CreateFlags::NONBLOCK).unwrap();
+    inotify::add_watch(&watch, dir.path(), WatchFlags::CREATE).unwrap();
+    let has_new_name = || rustix::io::read(&watch, &mut [0; 1024]).is_ok();
+    let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
+    file.append(b"whole").unwrap();
+    file.sync().unwrap();
+    assert!(!has_new_name());
+    file.commit().unwrap();
+    assert!(has_new_name());
+}
+
+#[test]
 fn two_runs_with_one_output_do_not_mix() {
     let (dir, path) = output();
     let mut first = AtomicFile::create(&path, Replace::Refuse).unwrap();
