@@ -43,12 +43,14 @@ macro_rules! id32 {
 
             /// Creates an identifier from its bytes.
             #[must_use]
+            #[inline]
             pub const fn new(bytes: [u8; 32]) -> Self {
                 Self(bytes)
             }
 
             /// The raw bytes.
             #[must_use]
+            #[inline]
             pub const fn as_bytes(&self) -> &[u8; 32] {
                 &self.0
             }
@@ -67,6 +69,7 @@ macro_rules! id32 {
         }
 
         impl From<[u8; 32]> for $name {
+            #[inline]
             fn from(bytes: [u8; 32]) -> Self {
                 Self(bytes)
             }

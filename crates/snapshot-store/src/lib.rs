@@ -21,6 +21,7 @@
 //! does the reverse, and [`mod@check`] checks whether the tables of a database agree. [`node_tables`] knows what the
 //! rows mean, [`snapshot_format`] the bytes of a snapshot, and [`snapshot_file`] its files.
 
+mod blocks;
 pub mod check;
 #[deprecated = "use `node_tables` or `snapshot_file`, which have this now"]
 #[doc(hidden)]
@@ -46,9 +47,9 @@ mod writer;
 /// apply to imports of the function with the same name.
 #[doc(hidden)]
 pub mod create {
+    pub use crate::blocks::BUFFER_BUDGET;
     pub use crate::writer::{
-        BUFFER_BUDGET, CreateError, CreateOptions, MAX_THREADS, WriteSink, create, create_file,
-        row, write_error,
+        CreateError, CreateOptions, MAX_THREADS, WriteSink, create, create_file, row, write_error,
     };
 }
 

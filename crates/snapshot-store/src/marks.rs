@@ -48,16 +48,69 @@ pub enum InvalidBlobsScanError {
 pub fn for_each_mark<E: From<InvalidBlobsScanError>>(
     view: &dyn TableView,
     progress: &Progress,
+    on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
+) -> Result<(), E> {
+    scan(view, progress, |_, _| {}, on_mark)
+}
+
+fn scan<E: From<InvalidBlobsScanError>>(
+    view: &dyn TableView,
+    progress: &Progress,
+    mut on_row: impl FnMut(&[u8], &[u8]),
     mut on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut rows = view.scan_aggregate().map_err(scan_error(view))?;
     while let Some((key, value)) = rows.next().map_err(scan_error(view))? {
         progress.check().map_err(InvalidBlobsScanError::from)?;
+        on_row(key, value);
         if let Some(mark) = invalid(key, value).map_err(row_error(view, FAMILY, key))? {
             on_mark(mark)?;
         }
     }
     Ok(())
+}
+
+/// The marks of a view, read ahead of the time at which they are written.
+#[derive(Default)]
+pub(crate) struct Marks {
+    pub(crate) count: u64,
+    /// All marks, unless there are more than [`Self::KEPT`].
+    kept: Vec<InvalidBlob>,
+}
+
+impl Marks {
+    /// The maximum number of marks in memory, about 1 MiB. More marks need a second scan.
+    const KEPT: usize = 1 << 14;
+
+    /// Scans `aggregate_blob_info`, and also passes the key and value of every row to `on_row`.
+    pub(crate) fn scan(
+        view: &dyn TableView,
+        progress: &Progress,
+        on_row: impl FnMut(&[u8], &[u8]),
+    ) -> Result<Self, InvalidBlobsScanError> {
+        let mut marks = Self::default();
+        scan(view, progress, on_row, |mark| {
+            marks.count += 1;
+            if marks.kept.len() < Self::KEPT {
+                marks.kept.push(mark);
+            }
+            Ok::<_, InvalidBlobsScanError>(())
+        })?;
+        Ok(marks)
+    }
+
+    /// As [`for_each_mark`], for the `view` that was scanned.
+    pub(crate) fn for_each<E: From<InvalidBlobsScanError>>(
+        self,
+        view: &dyn TableView,
+        progress: &Progress,
+        on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if self.count > self.kept.len() as u64 {
+            return for_each_mark(view, progress, on_mark);
+        }
+        self.kept.into_iter().try_for_each(on_mark)
+    }
 }
 
 /// Reads the mark of a single blob; `None` if the blob is not invalid.

@@ -1,30 +1,25 @@
 //! Creates a snapshot from the tables of a database.
 //!
-//! Several threads scan key ranges, and validate and copy each row into a block. The calling thread passes the blocks
-//! to the encoder in key order. So the bytes of a snapshot depend only on the rows, and not on the number of threads.
-//! At most 16 MiB of rows are in memory.
+//! [`blocks`](crate::blocks) scans the tables, and the calling thread passes the blocks to the encoder.
 
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, Receiver, SyncSender};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::{mem, thread, vec};
 
 pub use snapshot_file::WriteSink;
 use snapshot_file::compression::OutputFile;
 use snapshot_file::publish::Replace;
 use snapshot_file::{ContentWriter, OutputError, Progress, SnapshotSummary, with_causes};
 use snapshot_format::{
-    AmendableSink, EncodeError, Encoder, EntryBlock, EntryError, FormatVersion, Framing, Header,
-    ObjectId, PerTable, Record, Sink, Table, Versioned,
+    AmendableSink, Digest, EncodeError, Encoder, EntryBlock, EntryError, FormatVersion, Framing,
+    Header, ObjectId, PerTable, Record, Sink, Table, Versioned,
 };
 
+use crate::blocks::Rows;
 use crate::database::Database;
-use crate::limits::{self, LimitError};
-use crate::marks::{InvalidBlobsScanError, for_each_mark};
-use crate::plan::{self, KeyRange};
+use crate::limits::LimitError;
+use crate::marks::{InvalidBlobsScanError, Marks};
 use crate::read_again::WrittenPart;
 use crate::scan::{ScanError, TableView, get};
 
@@ -142,15 +137,13 @@ pub fn create_versioned(
     let rows = Rows::of(view, options.threads())?;
     let estimate = view.estimated_counts().total();
     progress.begin(estimate);
-    let out = Output {
-        out: ContentWriter::new(out, options.content),
-        file,
-        written: 0,
-        progress,
-    };
-    let advance = |block: &EntryBlock| {
-        progress.advance(block.count());
-        progress.check().map_err(write_error)
+    let out = Output::new(out, options.content, file, progress);
+    let scan_marks = || {
+        if version.has_marks() {
+            Ok(Marks::scan(view, progress, |_, _| {})?)
+        } else {
+            Ok(Marks::default())
+        }
     };
     let encoder = match header {
         Header::Sealed(sealed) => Encoder::sealed_versioned(out, sealed, version),
@@ -159,30 +152,56 @@ pub fn create_versioned(
         }
         Header::Counted(counted) => {
             progress.begin(estimate * 2);
-            let mut counts = Versioned::new(PerTable::default(), version, 0);
-            rows.blocks(Framing::Counted, |block| {
-                counts.base[block.table()] += block.count();
-                advance(block)
+            let mut counts = PerTable::default();
+            let marks = rows.blocks(Framing::Counted, scan_marks, |block| {
+                counts[block.table()] += block.count();
+                advance(progress, block)
             })?;
-            if version.has_marks() {
-                for_each_mark(view, progress, |_| {
-                    counts.marks += 1;
-                    Ok::<_, CreateError>(())
-                })?;
-            }
-            Encoder::counted_versioned(out, counted, counts)
+            Encoder::counted_versioned(out, counted, Versioned::new(counts, version, marks.count))
         }
     };
-    let mut encoder = encoder.map_err(|error| CreateError::encode(view, error))?;
-    rows.blocks(encoder.framing(), |block| {
-        let appended = encoder.append(block);
-        appended.map_err(|error| CreateError::encode(view, error))?;
-        advance(block)
+    encode(&rows, encoder, header, scan_marks, progress)
+}
+
+/// The file digest of the rows in `view`, under the header and counts of `snapshot`. Reads the rows once in either framing.
+///
+/// Fails with [`OutputError::Encode`] if the rows do not match the counts of a counted snapshot.
+pub(crate) fn digest_like(
+    view: &dyn TableView,
+    snapshot: &Versioned<SnapshotSummary>,
+    threads: usize,
+    scan_marks: impl FnOnce() -> Result<Marks, CreateError> + Send,
+    progress: &Progress,
+) -> Result<Digest, CreateError> {
+    let rows = Rows::of(view, threads)?;
+    progress.begin(snapshot.counts.total());
+    let out = Output::new(io::sink(), false, None, progress);
+    let encoder = match &snapshot.header {
+        Header::Sealed(sealed) => Encoder::sealed_versioned(out, sealed, snapshot.version),
+        Header::Counted(counted) => {
+            Encoder::counted_versioned(out, counted, snapshot.map(|it| it.counts))
+        }
+    };
+    Ok(encode(&rows, encoder, &snapshot.header, scan_marks, progress)?.digest)
+}
+
+/// Passes `rows` and then the marks to `encoder`, and finishes the snapshot.
+fn encode<W: Write>(
+    rows: &Rows<'_>,
+    encoder: Result<Encoder<Output<'_, W>>, EncodeError<io::Error>>,
+    header: &Header,
+    scan_marks: impl FnOnce() -> Result<Marks, CreateError> + Send,
+    progress: &Progress,
+) -> Result<Versioned<SnapshotSummary>, CreateError> {
+    let failed = |error| CreateError::encode(rows.view, error);
+    let mut encoder = encoder.map_err(failed)?;
+    let marks = rows.blocks(encoder.framing(), scan_marks, |block| {
+        encoder.append(block).map_err(failed)?;
+        advance(progress, block)
     })?;
-    let failed = |error| CreateError::encode(view, error);
-    if version.has_marks() {
-        for_each_mark(view, progress, |mark| encoder.mark(&mark).map_err(failed))?;
-    }
+    marks.for_each(rows.view, progress, |mark| {
+        encoder.mark(&mark).map_err(failed)
+    })?;
     let mut encoded = encoder.finish_versioned().map_err(failed)?;
     encoded.base.sink.out.flush().map_err(write_error)?;
     Ok(encoded.map(|encoded| SnapshotSummary {
@@ -192,6 +211,11 @@ pub fn create_versioned(
         size: encoded.size,
         counts: encoded.counts,
     }))
+}
+
+fn advance(progress: &Progress, block: &EntryBlock) -> Result<(), CreateError> {
+    progress.advance(block.count());
+    progress.check().map_err(write_error)
 }
 
 /// Writes a version 1 snapshot of the rows in `view` to the file `path`. The file appears complete and durable, or not at
@@ -244,7 +268,16 @@ struct Output<'a, W> {
     progress: &'a Progress,
 }
 
-impl<'a, W> Output<'a, W> {
+impl<'a, W: Write> Output<'a, W> {
+    fn new(out: W, content: bool, file: Option<&'a dyn FileExt>, progress: &'a Progress) -> Self {
+        Self {
+            out: ContentWriter::new(out, content),
+            file,
+            written: 0,
+            progress,
+        }
+    }
+
     fn file(&self) -> io::Result<&'a dyn FileExt> {
         self.file.ok_or_else(|| io::ErrorKind::NotSeekable.into())
     }
@@ -315,12 +348,12 @@ impl From<InvalidBlobsScanError> for CreateError {
 }
 
 impl CreateError {
-    fn scan(view: &dyn TableView, source: ScanError) -> Self {
+    pub(crate) fn scan(view: &dyn TableView, source: ScanError) -> Self {
         let path = view.path().to_path_buf();
         Self::Scan { path, source }
     }
 
-    fn entry(view: &dyn TableView, source: EntryError) -> Self {
+    pub(crate) fn entry(view: &dyn TableView, source: EntryError) -> Self {
         let path = view.path().to_path_buf();
         Self::Entry { path, source }
     }
@@ -338,193 +371,4 @@ impl CreateError {
 /// Converts an error of writing a snapshot.
 pub fn write_error(error: io::Error) -> CreateError {
     OutputError::from(error).into()
-}
-
-/// The maximum size of all entries that wait for the writer, in bytes.
-pub const BUFFER_BUDGET: usize = 16 * 1024 * 1024;
-
-/// The size of the entries in a block, in bytes: large enough that passing a block on costs next to nothing, and small
-/// enough that it is still in the cache when it is hashed and written.
-const BLOCK_BYTES: usize = 256 * 1024;
-
-/// Additional capacity of a block, in bytes, for the entry with which it reaches its size.
-const BLOCK_SLACK: usize = 4 * 1024;
-
-/// The number of ranges in progress for each thread: it may be one range ahead.
-const RANGES_PER_THREAD: usize = 2;
-
-/// The minimum number of blocks in a range. With a single one, each block would cost a seek.
-const BLOCKS_PER_RANGE: usize = 2;
-
-/// The most threads among which [`BUFFER_BUDGET`] is divided. The writer is the bottleneck long before.
-const THREAD_LIMIT: usize = BUFFER_BUDGET / BLOCK_BYTES / BLOCKS_PER_RANGE / RANGES_PER_THREAD;
-
-/// An estimate of the size of an entry, in bytes. It is rather too high, so that the blocks of a range fit its channel.
-const ENTRY_BYTES: usize = 160;
-
-struct Job {
-    table: Table,
-    range: KeyRange,
-}
-
-/// The blocks of a range, or why it cannot be read.
-type Blocks = Receiver<Result<EntryBlock, CreateError>>;
-
-/// The jobs that no thread has taken yet.
-struct Queue {
-    jobs: vec::IntoIter<Job>,
-    /// Sends the consumer the channel of each job that is taken. `None` after the last job, so that the consumer ends.
-    channels: Option<SyncSender<Blocks>>,
-}
-
-/// The rows of a view, divided into ranges.
-///
-/// Threads take the ranges in order. Each range has a channel for its blocks of entries, and the consumer empties these
-/// channels one after the other. The number of ranges in progress is limited, so a thread that is too far ahead waits.
-/// This cannot deadlock: the range that the consumer needs next waits for no later one. Emptied blocks are used again.
-struct Rows<'a> {
-    view: &'a dyn TableView,
-    threads: usize,
-    /// The number of blocks that may wait in the channel of a range.
-    waiting: usize,
-    ranges: PerTable<Vec<KeyRange>>,
-}
-
-/// The state that scanning threads and the consumer share.
-struct Shared<'a> {
-    rows: &'a Rows<'a>,
-    framing: Framing,
-    queue: Mutex<Queue>,
-    spare: Mutex<Vec<EntryBlock>>,
-}
-
-impl<'a> Rows<'a> {
-    /// Divides the rows of `view` into ranges for this number of threads.
-    fn of(view: &'a dyn TableView, threads: usize) -> Result<Self, CreateError> {
-        let threads = threads.min(THREAD_LIMIT);
-        let waiting = BUFFER_BUDGET / BLOCK_BYTES / (threads * RANGES_PER_THREAD);
-        let rows_per_range = (waiting * BLOCK_BYTES / ENTRY_BYTES) as u64;
-        let extents = view.extents();
-        let extents = extents.map_err(|source| CreateError::scan(view, source))?;
-        Ok(Self {
-            view,
-            threads,
-            waiting,
-            ranges: PerTable::from_fn(|table| plan::cut(&extents[table], rows_per_range)),
-        })
-    }
-
-    /// Passes all rows to `consume` in blocks, in the order of `framing`.
-    fn blocks(
-        &self,
-        framing: Framing,
-        mut consume: impl FnMut(&EntryBlock) -> Result<(), CreateError>,
-    ) -> Result<(), CreateError> {
-        let jobs = framing.tables().into_iter().flat_map(|table| {
-            let ranges = self.ranges[table].iter().cloned();
-            ranges.map(move |range| Job { table, range })
-        });
-        // The consumer has one more channel, which it empties.
-        let (sender, channels) = mpsc::sync_channel(self.threads * RANGES_PER_THREAD - 1);
-        let shared = Shared {
-            rows: self,
-            framing,
-            queue: Mutex::new(Queue {
-                jobs: jobs.collect::<Vec<_>>().into_iter(),
-                channels: Some(sender),
-            }),
-            spare: Mutex::new(Vec::new()),
-        };
-        // The call drops all channels when it returns, so that every thread ends.
-        let mut consume_all = |channels: Receiver<Blocks>| {
-            for block in channels.into_iter().flatten() {
-                let block = block?;
-                consume(&block)?;
-                lock(&shared.spare).push(block);
-            }
-            Ok(())
-        };
-        thread::scope(|scope| {
-            let workers = limits::spawn_up_to(scope, self.threads, || shared.work())?;
-            let consumed = consume_all(channels);
-            let ended = workers.into_iter().map(thread::ScopedJoinHandle::join);
-            // A thread that panicked left out rows of its range.
-            let panicked = ended.filter(Result::is_err).count() > 0;
-            consumed.and(if panicked {
-                Err(CreateError::Thread)
-            } else {
-                Ok(())
-            })
-        })
-    }
-}
-
-impl Shared<'_> {
-    /// Scans ranges until there are no more, or the consumer has ended.
-    fn work(&self) {
-        while let Some((job, channel)) = self.take_job() {
-            if let Err(error) = self.scan(&job, &channel) {
-                // Nobody receives it if the consumer has ended.
-                let _ = channel.send(Err(error));
-            }
-        }
-    }
-
-    /// Takes the next job, and sends its channel to the consumer under the same lock, so that channels come in the
-    /// order of the jobs. Waits while too many ranges are in progress.
-    fn take_job(&self) -> Option<(Job, SyncSender<Result<EntryBlock, CreateError>>)> {
-        let mut queue = lock(&self.queue);
-        let Some(job) = queue.jobs.next() else {
-            queue.channels = None;
-            return None;
-        };
-        let (sender, receiver) = mpsc::sync_channel(self.rows.waiting);
-        queue.channels.as_ref()?.send(receiver).ok()?;
-        Some((job, sender))
-    }
-
-    /// Scans a range and sends its rows in blocks. Returns early if the consumer has ended.
-    fn scan(
-        &self,
-        job: &Job,
-        channel: &SyncSender<Result<EntryBlock, CreateError>>,
-    ) -> Result<(), CreateError> {
-        let view = self.rows.view;
-        let scan_error = |source| CreateError::scan(view, source);
-        let mut scan = view.scan(job.table, &job.range).map_err(scan_error)?;
-        let (mut block, mut last_sent) = (self.empty_block(job.table), None);
-        while let Some((key, value)) = scan
-            .next()
-            .map_err(|error| scan_error(error.after(block.last_key().or(last_sent))))?
-        {
-            let pushed = block.push(key, value);
-            pushed.map_err(|source| CreateError::entry(view, source))?;
-            if block.as_bytes().len() >= BLOCK_BYTES {
-                last_sent = block.last_key();
-                let full = mem::replace(&mut block, self.empty_block(job.table));
-                if channel.send(Ok(full)).is_err() {
-                    return Ok(());
-                }
-            }
-        }
-        if !block.is_empty() {
-            let _ = channel.send(Ok(block));
-        }
-        Ok(())
-    }
-
-    fn empty_block(&self, table: Table) -> EntryBlock {
-        match lock(&self.spare).pop() {
-            Some(mut block) => {
-                block.reset(table);
-                block
-            }
-            None => EntryBlock::with_capacity(self.framing, table, BLOCK_BYTES + BLOCK_SLACK),
-        }
-    }
-}
-
-/// Locks `mutex`. A thread that panics leaves the values behind these locks whole, so poisoning does not matter.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

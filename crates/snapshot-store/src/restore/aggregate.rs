@@ -86,10 +86,11 @@ impl Rebuilt {
             let failed = sort_error(dir.path);
             while let Some(part) = parts.get(next_part.fetch_add(1, Ordering::Relaxed)) {
                 let mut writer = SstWriter::new(dir);
-                let mut unreported = 0;
+                let (mut unreported, mut row) = (0, Vec::new());
                 groups(sorted, part, budget, &failed, |blob_id, tally, known| {
                     progress.check().map_err(&failed)?;
-                    let row = rebuilt.row(*blob_id, tally, known)?.encode();
+                    row.clear();
+                    rebuilt.row(*blob_id, tally, known)?.encode_into(&mut row);
                     rebuilt.checksum.add_row(blob_id.as_bytes(), &row);
                     unreported += tally.objects();
                     if unreported >= PROGRESS_STEP {

@@ -172,7 +172,7 @@ obstacles! {
     ReadOnce: "is a stream, but chunks are read twice to put them in order: save it to a file first",
     Temporary: "is in the restore's temporary directory, which will be removed: move it elsewhere",
     NoParent: "is not a directory: create it first, or check the path",
-    NoPermission: "is not writable by this user: run as the node's user",
+    NoPermission: "is not writable by this user: the node's user must own it and run the restore",
     ReadOnly: "is on a file system that is mounted read-only",
     Dangling: "is a dangling symlink: mount the disk that it points to, or remove the link",
     IsDatabase: "is a database, and another database cannot be created inside it: choose a path outside it",

@@ -57,6 +57,7 @@ pub use self::staging::kept;
 use self::staging::{OLD, Staging};
 use self::target::Target;
 pub use self::target::unfinished_wipe;
+use crate::Database;
 use crate::check::{CheckOptions, CheckReport, Violation, check_versioned};
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all chunks of one snapshot.
@@ -501,13 +502,7 @@ impl Built {
     /// not appear, and an existing one is as it was. After [`RestoreError::NotDurable`] and
     /// [`RestoreError::Unfinished`] the tables are there.
     pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
-        let is_read_back = self.scope == Scope::AllTables;
-        self.install_if(progress, |verified, staged| {
-            if let Some((copy, _)) = staged.filter(|_| is_read_back) {
-                read_back::require_digest(&copy.open()?, &verified.snapshot, progress)?;
-            }
-            Ok(true)
-        })
+        self.install_if(progress, |_, _| Ok(true))
     }
 
     /// As [`Self::install`], but first checks the tables as [`check_versioned`] does for the snapshot's epoch, at a
@@ -528,10 +523,10 @@ impl Built {
                 epoch: Some(snapshot.header.epoch()),
                 scratch: verified.run.target.path.clone(),
             };
-            checked = if let Some((copy, rebuilt)) = staged {
+            checked = if let Some((database, rebuilt)) = staged {
                 let written = (&verified.counts, rebuilt);
                 read_back::check(
-                    &copy.open()?,
+                    database,
                     snapshot,
                     written,
                     &options,
@@ -554,14 +549,12 @@ impl Built {
         Ok((report, checked))
     }
 
-    /// Installs the tables if `approve` returns `true`. It gets the working copy, unless the target has these tables.
+    /// Reads the new tables back, and installs them if `approve` returns `true`. `approve` gets the open working copy,
+    /// unless the target already has these tables.
     fn install_if(
         self,
         progress: &Progress,
-        approve: impl FnOnce(
-            &Verified,
-            Option<(&WorkingCopy<'_>, &Rebuilt)>,
-        ) -> Result<bool, RestoreError>,
+        approve: impl FnOnce(&Verified, Option<(&Database, &Rebuilt)>) -> Result<bool, RestoreError>,
     ) -> Result<RestoreReport, RestoreError> {
         let verified = &self.verified;
         let target = &verified.run.target;
@@ -577,8 +570,18 @@ impl Built {
             Work::Staged(staging, rebuilt) => {
                 progress.enter(INSTALLING, 0);
                 let copy = WorkingCopy::ingest(target, action, &staging, &rebuilt.files, progress)?;
-                if !approve(verified, Some((&copy, &rebuilt)))? {
-                    return Ok(verified.report());
+                if self.scope == Scope::AllTables {
+                    let (database, threads) = (copy.open()?, target.options.threads());
+                    read_back::require_written(
+                        &database,
+                        &verified.snapshot,
+                        rebuilt.checksum,
+                        threads,
+                        progress,
+                    )?;
+                    if !approve(verified, Some((&database, &rebuilt)))? {
+                        return Ok(verified.report());
+                    }
                 }
                 // Stale files go first, so that a node never finds them next to the new tables.
                 let has_owner = copy.switch(staging, rename_stale, progress)?;

@@ -1,55 +1,71 @@
 //! Reads the new tables back from the working copy, before the database is switched to them.
 
-use std::num::NonZeroUsize;
-use std::{io, thread};
+use std::io;
 
-use snapshot_file::{Progress, SnapshotSummary};
+use snapshot_file::{OutputError, Progress, SnapshotSummary};
 use snapshot_format::Versioned;
 
 use super::aggregate::Rebuilt;
 use super::error::{RestoreError, cannot};
 use super::report::CHECKING;
 use super::source::Counts;
-use crate::check::{
-    CheckError, CheckOptions, CheckReport, Violation, check_pools_and_cursors, check_rows,
-};
-use crate::database::{Database, OpenError};
-use crate::limits;
+use crate::check::{CheckOptions, CheckReport, Violation, check_pools_and_cursors, check_rows};
+use crate::database::Database;
+use crate::marks::Marks;
 use crate::objects::Checksum;
-use crate::scan::TableView as _;
-use crate::writer::{CreateOptions, MAX_THREADS, create_versioned};
+use crate::writer::{CreateError, CreateOptions, create_versioned, digest_like};
 
-/// Creates a snapshot from `database`, and fails unless it has the digest of `snapshot`. In version 2 that covers the
-/// marks.
-pub(super) fn require_digest(
+/// Fails unless `database` yields a snapshot with the digest of `snapshot`, which in version 2 covers the marks, and the
+/// rows of `aggregate_blob_info` have the checksum `aggregate`. Each row is read once.
+pub(super) fn require_written(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
+    aggregate: Checksum,
+    threads: usize,
     progress: &Progress,
 ) -> Result<(), RestoreError> {
-    // With more threads than CPUs, some scan while others wait for the disk.
-    let options = CreateOptions {
-        threads: NonZeroUsize::new(MAX_THREADS),
-        ..CreateOptions::default()
-    };
     let (header, version) = (&snapshot.header, snapshot.version);
-    let created = create_versioned(
-        database,
-        header,
-        version,
-        io::sink(),
-        None,
-        &options,
-        progress,
-    );
-    let got = created.map_err(RestoreError::ReadBack)?.digest;
-    let expected = snapshot.digest;
+    let mut read = Checksum::default();
+    let scan_marks = || {
+        let marks = Marks::scan(database, progress, |key, value| read.add_row(key, value))?;
+        Ok(if version.has_marks() {
+            marks
+        } else {
+            Marks::default()
+        })
+    };
+    let digest = match digest_like(database, snapshot, threads, scan_marks, progress) {
+        // The number of rows differs. The error names the digest, which takes another pass.
+        Err(CreateError::Output(OutputError::Encode(_))) => {
+            let options = CreateOptions::default();
+            create_versioned(
+                database,
+                header,
+                version,
+                io::sink(),
+                None,
+                &options,
+                progress,
+            )
+            .map(|it| it.digest)
+        }
+        digest => digest,
+    };
+    let (expected, got) = (snapshot.digest, digest.map_err(RestoreError::ReadBack)?);
     if got != expected {
         return Err(RestoreError::InstalledDiffers { expected, got });
+    }
+    if read != aggregate {
+        let cause =
+            "the rows differ from the rows that were written; the disk or memory may be faulty";
+        return Err(cannot("verify aggregate_blob_info in", database.path())(
+            cause,
+        ));
     }
     Ok(())
 }
 
-/// As [`require_digest`], and returns the result of a full check of `database` without sorting its objects again.
+/// The result of a full check of `database`, which has passed [`require_written`], without sorting its objects again.
 ///
 /// The rows of `per_object_blob_info` were checked while they were written, and the digest shows that the table has
 /// exactly these rows. The rows of `aggregate_blob_info` were derived from the objects, so their checksum shows that they
@@ -62,13 +78,6 @@ pub(super) fn check(
     progress: &Progress,
     on_violation: &mut dyn FnMut(&Violation),
 ) -> Result<CheckReport, RestoreError> {
-    thread::scope(|scope| {
-        let aggregate = || require_aggregate(database, rebuilt.checksum, progress);
-        let mut threads = limits::spawn_up_to(scope, 1, aggregate).map_err(OpenError::from)?;
-        require_digest(database, snapshot, progress)?;
-        let joined = threads.pop().and_then(|thread| thread.join().ok());
-        joined.unwrap_or(Err(RestoreError::Thread))
-    })?;
     progress.enter(CHECKING, 0);
     let rest = check_pools_and_cursors(database, options, progress)?;
     if counts.violations + rest.violations > 0 {
@@ -88,29 +97,4 @@ pub(super) fn check(
         awaiting_collection: rebuilt.blobs.without_objects,
         ..rest
     })
-}
-
-/// Fails unless the rows of `aggregate_blob_info` have the checksum `written`.
-fn require_aggregate(
-    database: &Database,
-    written: Checksum,
-    progress: &Progress,
-) -> Result<(), RestoreError> {
-    let unreadable = |source| {
-        let path = database.path().to_path_buf();
-        CheckError::Scan { path, source }
-    };
-    let failed = cannot("verify aggregate_blob_info in", database.path());
-    let mut rows = database.scan_aggregate().map_err(unreadable)?;
-    let mut read = Checksum::default();
-    while let Some((key, value)) = rows.next().map_err(unreadable)? {
-        progress.check().map_err(&failed)?;
-        read.add_row(key, value);
-    }
-    if read != written {
-        let cause =
-            "the rows differ from the rows that were written; the disk or memory may be faulty";
-        return Err(failed(io::Error::other(cause)));
-    }
-    Ok(())
 }

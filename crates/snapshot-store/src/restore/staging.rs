@@ -117,6 +117,13 @@ pub(super) fn is_left(target: &Path) -> io::Result<bool> {
     exists(&target.join(NAME))
 }
 
+/// The obstacle if this user may not remove the working directory that another user's killed restore left in `target`.
+pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
+    let path = target.join(NAME);
+    let error = filesystem::require_writable_dir(&path).err()?;
+    (error.kind() == io::ErrorKind::PermissionDenied).then(|| Obstacle::NoPermission.at(&path))
+}
+
 /// Finds an obstacle to a new database in `target`, which has no `CURRENT`. That is a file of another database, unless
 /// a killed restore left it, or any other file: the directory is then used for something else. Hidden files do not
 /// count, nor do other files in the root of a file system.

@@ -137,6 +137,8 @@ impl Target {
         };
         if let Some(obstacle) = obstacle {
             found.push(obstacle.at(dir));
+        } else if let Some(leftover) = staging::find_foreign_leftover(&target) {
+            found.push(leftover);
         } else if has_current.map_err(&unreadable)? {
             let checked = self.check_database(preflight);
             preflight.note(checked);

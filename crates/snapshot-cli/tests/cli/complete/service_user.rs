@@ -54,6 +54,29 @@ fn follow_chown(dir: &Path, outcome: &Outcome) {
 }
 
 #[test]
+fn restore_dry_run_reports_leftover_of_killed_root_run() {
+    let Some(dir) = home() else { return };
+    let dir = dir.path();
+    as_service(dir, "restore s.bin --db db").exits(0);
+    as_root(
+        dir,
+        "mkdir db/.blob-snapshot-restore; echo 99999 > db/.blob-snapshot-restore/restore",
+    )
+    .exits(0);
+    let line = "restore s.bin --db db --replace-tables --without-cursor";
+    let dry_run = as_service(dir, &format!("{line} --dry-run")).exits(3);
+    assert!(
+        dry_run
+            .stderr
+            .contains(".blob-snapshot-restore is not writable"),
+        "{}",
+        dry_run.stderr
+    );
+    follow_chown(dir, &dry_run);
+    as_service(dir, line).exits(0);
+}
+
+#[test]
 fn outputs_of_root_get_owner_of_their_directory() {
     let Some(dir) = home() else { return };
     let script =

@@ -6,11 +6,14 @@ use std::path::{Path, PathBuf};
 use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily};
 use snapshot_file::{Hashing, Progress, decode_file_versioned};
 use snapshot_format::{
-    BlobId, Encoder, Epoch, FormatVersion, InvalidBlob, InvalidBlobs, Record, SealedHeader,
+    BlobId, CountedHeader, Encoder, Epoch, FormatVersion, InvalidBlob, InvalidBlobs, PerTable,
+    Record, SealedHeader, Versioned,
 };
 use snapshot_store::check::{CheckOptions, check_versioned};
 use snapshot_store::load::bulk_load;
-use snapshot_store::restore::{Action, Plan, RestoreError, RestoreReport, RestoreWarning, Source};
+use snapshot_store::restore::{
+    Action, Plan, RestoreError, RestoreOptions, RestoreReport, RestoreWarning, Source,
+};
 use snapshot_store::{Database, OpenOptions};
 
 use super::model::{self, Numbers};
@@ -160,47 +163,120 @@ fn restore_v1_adds_a_complete_list_to_the_old_marks() {
     assert_eq!(marks_in(&db), marks);
 }
 
+/// Restores `file`, but puts the file of `aggregate_blob_info` of `other` in place of its own before it is installed.
+fn install_with_aggregate_of(file: &[u8], other: &[u8], row: &[u8; 32]) -> RestoreError {
+    let dir = tempfile::tempdir().unwrap();
+    let progress = Progress::new();
+    let build = |name: &str, bytes: &[u8]| {
+        let (db, file) = (
+            dir.path().join(name),
+            dir.path().join(format!("{name}.bin")),
+        );
+        fs::write(&file, bytes).unwrap();
+        let plan = Plan::new(
+            Source::open(&[file]).unwrap(),
+            &db,
+            &RestoreOptions::default(),
+        )
+        .unwrap();
+        let tables = plan.build(&progress).unwrap();
+        let work = db.join(".blob-snapshot-restore");
+        let files = || {
+            fs::read_dir(&work)
+                .unwrap()
+                .map(|file| file.unwrap().path())
+        };
+        let before = Vec::from_iter(files());
+        let built = tables.build_aggregate(&progress).unwrap();
+        let has_row = |path: &PathBuf| {
+            !before.contains(path)
+                && fs::read(path)
+                    .unwrap()
+                    .windows(32)
+                    .any(|bytes| bytes == row)
+        };
+        (built, files().find(has_row).unwrap())
+    };
+    let (built, aggregate) = build("db", file);
+    let (_other, other_aggregate) = build("other", other);
+    fs::copy(other_aggregate, aggregate).unwrap();
+    let error = built.install(&progress).unwrap_err();
+    assert!(!dir.path().join("db").exists());
+    error
+}
+
 #[test]
 fn restore_v2_read_back_detects_a_changed_mark() {
     let dir = tempfile::tempdir().unwrap();
-    let progress = Progress::new();
-    let build = |name: &str, marks: &[InvalidBlob]| {
-        let db = dir.path().join(name);
-        let source = Source::open(&[snapshot_v2(dir.path(), marks)]).unwrap();
-        let tables = Plan::new(source, &db, &options(false))
-            .unwrap()
-            .build(&progress)
-            .unwrap();
-        let built = tables.build_aggregate(&progress).unwrap();
-        let files = fs::read_dir(db.join(".blob-snapshot-restore")).unwrap();
-        let has_mark = |path: &PathBuf| {
-            let digest = marks[0].event_id.tx_digest;
-            fs::read(path)
-                .unwrap()
-                .windows(32)
-                .any(|bytes| bytes == digest.as_bytes())
-        };
-        (
-            built,
-            files
-                .map(|file| file.unwrap().path())
-                .find(has_mark)
-                .unwrap(),
-        )
-    };
-    let [first, second] = [1 << 40, 1 << 41].map(|number| InvalidBlob {
-        event_id: event(number),
-        ..mark(1)
+    let [first, second] = [1 << 40, 1 << 41].map(|number| {
+        let event_id = event(number);
+        fs::read(snapshot_v2(
+            dir.path(),
+            &[InvalidBlob {
+                event_id,
+                ..mark(1)
+            }],
+        ))
+        .unwrap()
     });
-    let (built, aggregate) = build("db", &[first]);
-    let (_other, other_aggregate) = build("other", &[second]);
-    fs::copy(other_aggregate, aggregate).unwrap();
-    let error = built.install(&progress).unwrap_err();
+    let error = install_with_aggregate_of(&first, &second, mark(1).blob_id.as_bytes());
     assert!(
         matches!(error, RestoreError::InstalledDiffers { .. }),
         "{error:?}"
     );
-    assert!(!dir.path().join("db").exists());
+}
+
+fn counted(version: FormatVersion, rows: &[([u8; 32], Record)], marks: &[InvalidBlob]) -> Vec<u8> {
+    let header = CountedHeader {
+        epoch: EPOCH,
+        event_id: event(1),
+        next_event_index: 1000,
+    };
+    let counts =
+        PerTable::from_fn(|table| rows.iter().filter(|it| it.1.table() == table).count() as u64);
+    let counts = Versioned::new(counts, version, marks.len() as u64);
+    let mut encoder = Encoder::counted_versioned(Vec::new(), &header, counts).unwrap();
+    for (key, record) in rows {
+        encoder
+            .entry(record.table(), key, &record.encode())
+            .unwrap();
+    }
+    for mark in marks {
+        encoder.mark(mark).unwrap();
+    }
+    encoder.finish_versioned().unwrap().base.sink
+}
+
+#[test]
+fn restore_v2_read_back_detects_a_missing_or_extra_mark() {
+    let [one, two] =
+        [&[mark(1)][..], &[mark(1), mark(2)]].map(|marks| counted(FormatVersion::V2, &[], marks));
+    for (file, other) in [(&one, &two), (&two, &one)] {
+        let error = install_with_aggregate_of(file, other, mark(1).blob_id.as_bytes());
+        assert!(
+            matches!(error, RestoreError::InstalledDiffers { .. }),
+            "{error:?}"
+        );
+    }
+}
+
+#[test]
+fn restore_read_back_detects_a_changed_aggregate_row() {
+    let (key, record) = objects().remove(0);
+    let Record::PerObjectBlobInfo(snapshot_format::PerObjectBlobInfo::V1(mut row)) = record else {
+        panic!("{record:?}");
+    };
+    row.deleted = false;
+    let record = Record::PerObjectBlobInfo(snapshot_format::PerObjectBlobInfo::V1(row));
+    let rows = [(key, record), ([0xff; 32], record)];
+    for version in [FormatVersion::V1, FormatVersion::V2] {
+        let [file, other] = [&rows[..1], &rows].map(|rows| counted(version, rows, &[]));
+        let error = install_with_aggregate_of(&file, &other, row.blob_id.as_bytes());
+        assert!(
+            error.to_string().contains("verify aggregate_blob_info"),
+            "{error:?}"
+        );
+    }
 }
 
 #[test]

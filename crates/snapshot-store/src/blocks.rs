@@ -1,0 +1,215 @@
+//! Scans the three tables on several threads, and passes their rows on in key order, as blocks of validated entries.
+//!
+//! The order depends only on the rows, and not on the number of threads. At most 16 MiB of rows are in memory.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{mem, thread, vec};
+
+use snapshot_format::{EntryBlock, Framing, PerTable, Table};
+
+use crate::limits;
+use crate::plan::{self, KeyRange};
+use crate::scan::TableView;
+use crate::writer::CreateError;
+
+/// The maximum size of all entries that wait for the writer, in bytes.
+pub const BUFFER_BUDGET: usize = 16 * 1024 * 1024;
+
+/// The size of the entries in a block, in bytes: large enough that passing a block on costs next to nothing, and small
+/// enough that it is still in the cache when it is hashed and written.
+const BLOCK_BYTES: usize = 256 * 1024;
+
+/// Additional capacity of a block, in bytes, for the entry with which it reaches its size.
+const BLOCK_SLACK: usize = 4 * 1024;
+
+/// The number of ranges in progress for each thread: it may be one range ahead.
+const RANGES_PER_THREAD: usize = 2;
+
+/// The minimum number of blocks in a range. With a single one, each block would cost a seek.
+const BLOCKS_PER_RANGE: usize = 2;
+
+/// The most threads among which [`BUFFER_BUDGET`] is divided. The writer is the bottleneck long before.
+const THREAD_LIMIT: usize = BUFFER_BUDGET / BLOCK_BYTES / BLOCKS_PER_RANGE / RANGES_PER_THREAD;
+
+/// An estimate of the size of an entry, in bytes. It is rather too high, so that the blocks of a range fit its channel.
+const ENTRY_BYTES: usize = 160;
+
+struct Job {
+    table: Table,
+    range: KeyRange,
+}
+
+/// The blocks of a range, or why it cannot be read.
+type Blocks = Receiver<Result<EntryBlock, CreateError>>;
+
+/// The jobs that no thread has taken yet.
+struct Queue {
+    jobs: vec::IntoIter<Job>,
+    /// Sends the consumer the channel of each job that is taken. `None` after the last job, so that the consumer ends.
+    channels: Option<SyncSender<Blocks>>,
+}
+
+/// The rows of a view, divided into ranges.
+///
+/// Threads take the ranges in order. Each range has a channel for its blocks of entries, and the consumer empties these
+/// channels one after the other. The number of ranges in progress is limited, so a thread that is too far ahead waits.
+/// This cannot deadlock: the range that the consumer needs next waits for no later one. Emptied blocks are used again.
+pub(crate) struct Rows<'a> {
+    pub(crate) view: &'a dyn TableView,
+    threads: usize,
+    /// The number of blocks that may wait in the channel of a range.
+    waiting: usize,
+    ranges: PerTable<Vec<KeyRange>>,
+}
+
+/// The state that scanning threads and the consumer share.
+struct Shared<'a> {
+    rows: &'a Rows<'a>,
+    framing: Framing,
+    queue: Mutex<Queue>,
+    spare: Mutex<Vec<EntryBlock>>,
+}
+
+impl<'a> Rows<'a> {
+    /// Divides the rows of `view` into ranges for this number of threads.
+    pub(crate) fn of(view: &'a dyn TableView, threads: usize) -> Result<Self, CreateError> {
+        let threads = threads.min(THREAD_LIMIT);
+        let waiting = BUFFER_BUDGET / BLOCK_BYTES / (threads * RANGES_PER_THREAD);
+        let rows_per_range = (waiting * BLOCK_BYTES / ENTRY_BYTES) as u64;
+        let extents = view.extents();
+        let extents = extents.map_err(|source| CreateError::scan(view, source))?;
+        Ok(Self {
+            view,
+            threads,
+            waiting,
+            ranges: PerTable::from_fn(|table| plan::cut(&extents[table], rows_per_range)),
+        })
+    }
+
+    /// Passes all rows to `consume` in blocks, in the order of `framing`, and returns the result of `other_scan`. One of
+    /// the threads runs `other_scan` before it takes a range.
+    pub(crate) fn blocks<T: Send>(
+        &self,
+        framing: Framing,
+        other_scan: impl FnOnce() -> Result<T, CreateError> + Send,
+        mut consume: impl FnMut(&EntryBlock) -> Result<(), CreateError>,
+    ) -> Result<T, CreateError> {
+        let jobs = framing.tables().into_iter().flat_map(|table| {
+            let ranges = self.ranges[table].iter().cloned();
+            ranges.map(move |range| Job { table, range })
+        });
+        // The consumer has one more channel, which it empties.
+        let (sender, channels) = mpsc::sync_channel(self.threads * RANGES_PER_THREAD - 1);
+        let shared = Shared {
+            rows: self,
+            framing,
+            queue: Mutex::new(Queue {
+                jobs: jobs.collect::<Vec<_>>().into_iter(),
+                channels: Some(sender),
+            }),
+            spare: Mutex::new(Vec::new()),
+        };
+        // The call drops all channels when it returns, so that every thread ends.
+        let mut consume_all = |channels: Receiver<Blocks>| {
+            for block in channels.into_iter().flatten() {
+                let block = block?;
+                consume(&block)?;
+                lock(&shared.spare).push(block);
+            }
+            Ok(())
+        };
+        let other_scan = Mutex::new(Some(AssertUnwindSafe(other_scan)));
+        let work = || {
+            let scan = lock(&other_scan).take();
+            // After a panic, this thread must still take ranges, or the consumer could wait forever.
+            let scanned = scan.and_then(|scan| catch_unwind(scan).ok());
+            shared.work();
+            scanned
+        };
+        thread::scope(|scope| {
+            let workers = limits::spawn_up_to(scope, self.threads, work)?;
+            let consumed: Result<(), CreateError> = consume_all(channels);
+            let ended: Vec<_> = workers
+                .into_iter()
+                .map(thread::ScopedJoinHandle::join)
+                .collect();
+            consumed?;
+            // A thread that panicked left out rows of its range.
+            let ended: Result<Vec<_>, _> = ended.into_iter().collect();
+            let scanned = ended.ok().and_then(|it| it.into_iter().flatten().next());
+            scanned.unwrap_or(Err(CreateError::Thread))
+        })
+    }
+}
+
+impl Shared<'_> {
+    /// Scans ranges until there are no more, or the consumer has ended.
+    fn work(&self) {
+        while let Some((job, channel)) = self.take_job() {
+            if let Err(error) = self.scan(&job, &channel) {
+                // Nobody receives it if the consumer has ended.
+                let _ = channel.send(Err(error));
+            }
+        }
+    }
+
+    /// Takes the next job, and sends its channel to the consumer under the same lock, so that channels come in the
+    /// order of the jobs. Waits while too many ranges are in progress.
+    fn take_job(&self) -> Option<(Job, SyncSender<Result<EntryBlock, CreateError>>)> {
+        let mut queue = lock(&self.queue);
+        let Some(job) = queue.jobs.next() else {
+            queue.channels = None;
+            return None;
+        };
+        let (sender, receiver) = mpsc::sync_channel(self.rows.waiting);
+        queue.channels.as_ref()?.send(receiver).ok()?;
+        Some((job, sender))
+    }
+
+    /// Scans a range and sends its rows in blocks. Returns early if the consumer has ended.
+    fn scan(
+        &self,
+        job: &Job,
+        channel: &SyncSender<Result<EntryBlock, CreateError>>,
+    ) -> Result<(), CreateError> {
+        let view = self.rows.view;
+        let scan_error = |source| CreateError::scan(view, source);
+        let mut scan = view.scan(job.table, &job.range).map_err(scan_error)?;
+        let (mut block, mut last_sent) = (self.empty_block(job.table), None);
+        while let Some((key, value)) = scan
+            .next()
+            .map_err(|error| scan_error(error.after(block.last_key().or(last_sent))))?
+        {
+            let pushed = block.push(key, value);
+            pushed.map_err(|source| CreateError::entry(view, source))?;
+            if block.as_bytes().len() >= BLOCK_BYTES {
+                last_sent = block.last_key();
+                let full = mem::replace(&mut block, self.empty_block(job.table));
+                if channel.send(Ok(full)).is_err() {
+                    return Ok(());
+                }
+            }
+        }
+        if !block.is_empty() {
+            let _ = channel.send(Ok(block));
+        }
+        Ok(())
+    }
+
+    fn empty_block(&self, table: Table) -> EntryBlock {
+        match lock(&self.spare).pop() {
+            Some(mut block) => {
+                block.reset(table);
+                block
+            }
+            None => EntryBlock::with_capacity(self.framing, table, BLOCK_BYTES + BLOCK_SLACK),
+        }
+    }
+}
+
+/// Locks `mutex`. A thread that panics leaves the values behind these locks whole, so poisoning does not matter.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
