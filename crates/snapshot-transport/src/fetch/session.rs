@@ -273,17 +273,20 @@ impl<'a> Session<'a> {
     ) -> Result<Option<BlobMetadata>, FetchError> {
         let ask = async |index: usize, remote: &Remote| {
             if remote.has_only_blobs() {
-                return Err(candidate.absent());
+                // An error would be retried, after a pause.
+                return Ok(None);
             }
             let name = &candidate.files(index)?.metadata;
             let bytes = remote.read(name, MAX_METADATA).await?;
             let metadata = BlobMetadata::from_bytes(&bytes, candidate.blob_id);
-            metadata.map_err(|error| SourceError::Wrong(error.to_string()))
+            metadata
+                .map(Some)
+                .map_err(|error| SourceError::Wrong(error.to_string()))
         };
         let mut metadata = None;
-        for (index, answer) in self.wait(self.mirrors.ask(ask, |_| true))? {
+        for (index, answer) in self.wait(self.mirrors.ask(ask, Option::is_some))? {
             match answer {
-                Ok(answer) => metadata = Some(answer),
+                Ok(Some(answer)) => metadata = Some(answer),
                 Err(error) if error.is_wrong() => self.mirrors.lose(index, error),
                 // Other sources may have the metadata, and the blob can be fetched without it.
                 _ => {}

@@ -77,3 +77,26 @@ fn fetch_resumes_only_incomplete_ranges() {
         [(kept, PIECE), (2 * PIECE + 100, made.bytes.len())]
     );
 }
+
+#[test]
+fn fetch_finishes_on_one_connection_after_late_rejections() {
+    let (made, dir) = (large(), tempfile::tempdir().unwrap());
+    let asked = Mutex::new(Vec::new());
+    let server = aggregator(&made, move |request| {
+        let Some((start, _)) = piece(request).filter(|(start, _)| *start > 0) else {
+            return Fault::Nothing;
+        };
+        let mut asked = asked.lock().unwrap();
+        if asked.contains(&start) {
+            return Fault::Nothing;
+        }
+        asked.push(start);
+        // The first piece is usually complete by then. If it is not, its connection fetches the others.
+        drop(Condvar::new().wait_timeout(asked, Duration::from_secs(2)));
+        Fault::Says("403 Forbidden", "")
+    });
+    let path = dir.path().join("s.bin");
+    let options = options(&[format!("walrus+{}", server.url())], made.pinned());
+    fetch_to(&options, &path).0.unwrap();
+    assert!(fs::read(path).unwrap() == made.bytes);
+}
