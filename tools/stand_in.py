@@ -122,6 +122,9 @@ def answer(request: bytes) -> tuple[int, bytes]:
 class FullNode(socketserver.StreamRequestHandler):
     """As much of HTTP/2 as short unary calls need. The headers of requests are not decoded."""
 
+    # As in real gRPC servers. Otherwise each reply waits 40 ms for an acknowledgement.
+    disable_nagle_algorithm = True
+
     def handle(self) -> None:
         self.rfile.read(len(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
         self.send(SETTINGS, 0, 0, b"")

@@ -29,7 +29,8 @@ impl Bench {
         for (db, layout) in self.layouts()? {
             let create = |framing| Task::Create(db.clone(), self.output(), framing);
             let baseline = Task::BaselineCreate(db.clone(), self.output());
-            let [ours, baseline] = self.compare(&db, [create(Framing::Sealed), baseline])?;
+            let [ours, baseline] =
+                self.compare_briefly(3, &db, [create(Framing::Sealed), baseline])?;
             let what = format!("create vs baseline{layout}");
             table.push(Row::as_fast(what, &ours, &baseline).targets(5.0, 7.0));
             if self.is_thorough() {
@@ -103,7 +104,7 @@ impl Bench {
             Task::program(&[&"blob-id", &file]),
             Task::PlainBlobId(file.clone()),
         ];
-        let [ours, plain] = self.compare_briefly(&file, tasks)?;
+        let [ours, plain] = self.compare_briefly(1, &file, tasks)?;
         let mut table = vec![
             Row::as_fast("blob-id vs a plain program", &ours, &plain).targets(2.0, 4.0),
             memory_row("blob-id", ours.peak_mib()),
@@ -120,7 +121,7 @@ impl Bench {
         let file = self.sealed_snapshot()?;
         let db = self.output();
         let tasks = [Task::Load, Task::BaselineLoad].map(|task| task(file.clone(), db.clone()));
-        let [ours, baseline] = self.compare(&file, tasks)?;
+        let [ours, baseline] = self.compare_briefly(3, &file, tasks)?;
         let mut table = vec![
             Row::as_fast("restore three tables vs baseline", &ours, &baseline).targets(5.0, 6.0),
         ];

@@ -159,13 +159,18 @@ impl Bench {
         self.compare_in(self.runs, input, tasks)
     }
 
-    /// As [`Self::compare`], but only once in the default run. For slow rows that have no target or are far from it.
+    /// As [`Self::compare`], but with at most `rounds` rounds in the default run, to save time.
     fn compare_briefly<const N: usize>(
         &self,
+        rounds: u16,
         input: &Path,
         tasks: [Task; N],
     ) -> Result<[Samples; N]> {
-        let rounds = if self.is_thorough() { self.runs } else { 1 };
+        let rounds = if self.is_thorough() {
+            self.runs
+        } else {
+            self.runs.min(rounds)
+        };
         self.compare_in(rounds, input, tasks)
     }
 

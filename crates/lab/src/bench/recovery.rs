@@ -57,7 +57,7 @@ impl Bench {
             ("create", &many, databases.map(create)),
             ("invalid-blobs", &many, databases.map(list)),
         ] {
-            let times = self.compare_briefly(input, tasks)?;
+            let times = self.compare_briefly(1, input, tasks)?;
             table.push(Row {
                 value: (times[0].seconds() - times[1].seconds()) / files as f64 * 1e6,
                 unit: Unit::Micros,
@@ -104,9 +104,11 @@ impl Bench {
             bootstrap(Duration::ZERO)?,
             Task::program(&[&"blob-id", &snapshot]),
             Task::program(&[&"restore", &snapshot, &"--db", &db]),
-            Task::UpstreamLoad(snapshot.clone(), db.clone(), blob_id),
         ];
-        let [ours, encode, restore, upstream] = self.compare(&snapshot, tasks)?;
+        let [ours, encode, restore] = self.compare(&snapshot, tasks)?;
+        let load = Task::UpstreamLoad(snapshot.clone(), db.clone(), blob_id);
+        let [beside, upstream] =
+            self.compare_briefly(1, &snapshot, [bootstrap(Duration::ZERO)?, load])?;
         // The delays dominate this time, so one run suffices.
         let delayed = self.measure(&snapshot, &bootstrap(AGGREGATOR_DELAY)?)?;
         let delayed = Samples(vec![delayed; ours.0.len()]);
@@ -124,7 +126,7 @@ impl Bench {
             Row::new("memory of bootstrap", peak, Unit::Mib).target(96.0),
             Row::as_fast(
                 "bootstrap vs upstream's loader (reimplemented)",
-                &ours,
+                &beside,
                 &upstream,
             )
             .targets(5.0, 8.0),
