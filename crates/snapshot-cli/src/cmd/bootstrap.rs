@@ -7,7 +7,7 @@ use std::thread::ScopedJoinHandle;
 use std::time::Instant;
 use std::{fs, io, thread};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::publish::Replace;
@@ -50,9 +50,10 @@ pub(crate) const HELP: &str = with_exit_codes!(
 );
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("database").args(["config", "db"]).required(true).multiple(true)))]
 pub(crate) struct BootstrapArgs {
     /// Database to create or repair [default with --config: the node's storage_path]
-    #[arg(long, value_name = "DIR", required_unless_present = "config")]
+    #[arg(long, value_name = "DIR")]
     db: Option<PathBuf>,
     /// Replace the blob info tables of a stopped node's database, and keep everything else in it
     #[arg(long)]
@@ -149,9 +150,7 @@ fn attempt(
         "found the snapshot of epoch {epoch}: {size} bytes, blob ID {blob_id}"
     ));
     if !found.rows {
-        out.note(
-            "no mirror has the blob's metadata, so the snapshot is verified when the download is complete",
-        );
+        out.note("the snapshot will be verified after the download, before anything is installed");
     }
     let list = if found.version.has_marks() {
         None
@@ -172,7 +171,7 @@ fn attempt(
     // The plan locks an existing database, and so does building the tables.
     drop(plan);
     let preflight = start.elapsed().as_secs_f64();
-    // The list of invalid blobs is that of this epoch, so no other snapshot will do.
+    // The list of invalid blobs belongs to this epoch, so no other snapshot can be used.
     let mut only_this = options.clone();
     only_this.epoch = Some(epoch);
     only_this.fallback = false;
@@ -384,8 +383,7 @@ fn download_path(db: &Path, target: &Path) -> PathBuf {
     }
 }
 
-/// Refuses to go on if something stands in the way of restoring `found`. Returns the disk space that database and snapshot take
-/// together, in bytes, and the plan.
+/// Runs the preflight checks for `found`. Returns the bytes of disk space for the database and the download, and the plan.
 fn preflight(found: &Found, args: &BootstrapArgs, db: &Path) -> Result<(u64, Plan), RestoreError> {
     let source = Source::announced(found.header, found.size);
     let mut plan = Plan::new(source, db, &args.restoring())?;

@@ -16,7 +16,7 @@ use snapshot_store::{OpenError, is_collecting};
 use crate::args::{DatabaseArg, OpenArgs, format_version};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::file_kind::{FileKind, WrongKind};
-use crate::input::{open_families, recorded_version, temporary_file};
+use crate::input::{note_assumed_version, open_families, recorded_version, temporary_file};
 use crate::output::{Escaped, Output, counted, one_line, require_outside};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -128,6 +128,9 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
             format!("{} rows", rows.total())
         };
         out.line(format_args!("content digest {content} ({covered})"))?;
+        if args.format_version.is_none() {
+            note_assumed_version(args.db.path(), out);
+        }
     }
     out.line(format_args!(
         "{}: {}, {} objects, {} storage pools, {} aggregate rows ({} invalid, {} pending garbage collection)",

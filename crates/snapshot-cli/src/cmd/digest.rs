@@ -12,7 +12,8 @@ use snapshot_tools::header::{HeaderFacts, Origin};
 
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
-    ExpectArgs, InputsArgs, ListReport, Source, known_version, read_if_list, require_whole,
+    ExpectArgs, InputsArgs, ListReport, Source, known_version, note_assumed_version, read_if_list,
+    require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport, joined};
 
@@ -148,6 +149,9 @@ impl DigestArgs {
         }
         let read = &self.inputs.read;
         let mut opened = read.open_like(source, like, out)?;
+        if let (Source::Database(path), None) = (source, read.header.format_version.or(like)) {
+            note_assumed_version(path, out);
+        }
         let hashing = if self.files && self.expect.expect_content.is_none() {
             Hashing::File
         } else {

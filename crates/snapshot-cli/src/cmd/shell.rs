@@ -8,7 +8,7 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use snapshot_file::publish::{AtomicFile, Replace};
 
-use crate::error::{CliError, Result, with_exit_codes};
+use crate::error::{Result, with_exit_codes};
 use crate::interrupt;
 use crate::output::{Escaped, Output};
 
@@ -69,14 +69,32 @@ pub(crate) fn man(args: &ManArgs, command: Command, out: &mut Output) -> Result<
     let all = iter::once(&command).chain(command.get_subcommands());
     for command in all.filter(|command| !command.is_hide_set()) {
         let source = concat!("blob-snapshot ", env!("CARGO_PKG_VERSION"));
-        let man = Man::new(command.clone()).source(source);
+        let man = Man::new(for_man(command.clone())).source(source);
         let path = args.out.join(man.get_filename());
+        let mut page = Vec::new();
+        man.render(&mut page)?;
+        // `clap_mangen` has one fixed heading for all text that follows the options.
+        let page = String::from_utf8_lossy(&page)
+            .replace(".SH EXTRA\nExamples:\n", ".SH EXAMPLES\n")
+            .replace("\nExit codes:\n", ".SH \"EXIT STATUS\"\n");
         let mut file = AtomicFile::create(&path, Replace::Allow)?;
-        man.render(&mut file).map_err(|error| {
-            CliError::new("output", error).context(format_args!("cannot write {}", path.display()))
-        })?;
+        file.append(page.as_bytes())?;
         file.commit()?;
         out.line(format_args!("wrote {}", Escaped(path.display())))?;
     }
     Ok(())
+}
+
+/// Gives `command` the usage line of `--help` as its synopsis, and moves the text before its examples into the description.
+fn for_man(mut command: Command) -> Command {
+    let usage = command.render_usage().to_string();
+    let help = command.get_after_long_help().or(command.get_after_help());
+    let help = help.map(ToString::to_string).unwrap_or_default();
+    let (details, examples) = help.split_at(help.find("Examples:\n").unwrap_or_default());
+    let about = command.get_long_about().or(command.get_about());
+    let about = about.map(ToString::to_string).unwrap_or_default();
+    command
+        .override_usage(usage.trim_start_matches("Usage: ").to_owned())
+        .long_about(format!("{about}\n\n{details}").trim_end().to_owned())
+        .after_long_help(examples.to_owned())
 }

@@ -1,6 +1,7 @@
 //! Errors of databases: their kind, exit code, and what the operator can do.
 
 use std::fmt::Display;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::{fs, io};
 
@@ -139,6 +140,11 @@ fn as_node(path: &Path) -> String {
         || (path.ends_with("db/CURRENT") && parent(path).exists());
     let is_database = |dir: &&Path| dir.join("CURRENT").exists() || is_named_db && dir.is_dir();
     match found.ancestors().find(is_database) {
+        // The root directory of a new file system belongs to root.
+        Some(db) if db.metadata().is_ok_and(|it| it.uid() == 0) => format!(
+            "give the database to the node's user with `sudo chown -R walrus:walrus {}`, then {RUN}",
+            quoted_path(db)
+        ),
         Some(db) => format!(
             "{RUN}; give that user the database with `sudo chown -R walrus:walrus {}`",
             quoted_path(db)

@@ -26,7 +26,7 @@ pub(crate) struct ExpectArgs {
 /// The options as the command line has them: either digest can be given with either option.
 #[derive(Args)]
 struct ExpectOptions {
-    /// Expected content digest, which covers only the rows, 64 hex digits
+    /// Expected content digest (64 hex digits), which covers only the rows; 16 digits are taken as a file digest
     #[arg(long, value_name = "HEX")]
     expect_content: Option<AnyDigest>,
     /// Expected file digest (16 hex digits) or content digest (64 hex digits)

@@ -235,13 +235,24 @@ pub(crate) fn recorded_version(path: &Path) -> Option<FormatVersion> {
     Some(version)
 }
 
+/// Tells the user that version 1 was only assumed for the database at `path`. Checkpoints that record no version are older
+/// than version 2.
+pub(crate) fn note_assumed_version(path: &Path, out: &mut Output) {
+    if epoch_of_checkpoint(path).is_none() {
+        out.note(format_args!(
+            "the digest of {} is for format version 1; to compare it with a version 2 snapshot, pass --format-version 2",
+            Escaped(path.display())
+        ));
+    }
+}
+
 /// The epoch of a checkpoint, by its name or by what the node recorded in it.
 pub(crate) fn epoch_of_checkpoint(path: &Path) -> Option<Epoch> {
     let recorded = || BoundaryRecord::read(path).ok().flatten();
     epoch_from_name(path).or_else(|| Some(recorded()?.epoch))
 }
 
-/// The epoch in the name of a checkpoint. As `.`, `..` and links have none, it can be that of the real directory.
+/// The epoch in the name of a checkpoint. As `.`, `..` and links have none, it can also come from the canonical path.
 fn epoch_from_name(path: &Path) -> Option<Epoch> {
     let epoch = |path: &Path| {
         let name = ArtifactName::parse(path.file_name()?.to_str()?)?;

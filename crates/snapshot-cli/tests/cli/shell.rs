@@ -130,7 +130,8 @@ fn there_is_a_manual_page_for_each_command() {
         let page = dir.path().join(format!("blob-snapshot-{command}.1"));
         let before = std::fs::read_to_string(&page).expect("a page");
         assert!(before.contains(".SH SYNOPSIS"), "{before}");
-        assert!(before.contains("Exit codes"), "{before}");
+        assert!(before.contains(".SH EXAMPLES\n  "), "{before}");
+        assert!(before.contains(".SH \"EXIT STATUS\"\n  0  "), "{before}");
         man();
         assert_eq!(std::fs::read_to_string(&page).expect("a page"), before);
     }

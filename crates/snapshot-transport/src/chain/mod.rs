@@ -71,7 +71,9 @@ pub struct ChainState {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the variants are")]
 pub enum ChainError {
-    #[error("full node {0} is not an http:// or https:// URL")]
+    #[error(
+        "the URL of full node {0} is invalid: write it as https://HOST:PORT or http://HOST:PORT"
+    )]
     Endpoint(usize),
     #[error("no full node is known for the network {0}")]
     NoEndpoint(Network),

@@ -396,16 +396,8 @@ impl RestoreResult {
         for family in &restored.tables {
             writeln!(f, "  {:27} {:>12} rows", family.name, family.rows)?;
         }
-        let aggregate = &restored.aggregate;
-        writeln!(
-            f,
-            "aggregate_blob_info: rebuilt from {} objects; counts and end epochs are exact, but the events of \
-             permanent_total (in {} rows) and permanent_certified (in {} rows) may differ from a node's, which is \
-             harmless",
-            aggregate.objects,
-            aggregate.permanent_total_event_in_doubt,
-            aggregate.permanent_certified_event_in_doubt,
-        )?;
+        let objects = restored.aggregate.objects;
+        writeln!(f, "aggregate_blob_info: rebuilt from {objects} objects")?;
         let (blobs, old) = (&restored.blobs, restored.blobs.without_objects);
         write!(
             f,
@@ -415,7 +407,7 @@ impl RestoreResult {
         if old > 0 {
             write!(
                 f,
-                "; {old} of the previous database are not in the snapshot: they expired, or are newer than it"
+                "; {old} blobs of the previous database are not in the snapshot, because they expired or are newer"
             )?;
         }
         writeln!(f)?;
@@ -439,7 +431,7 @@ impl RestoreResult {
         )?;
         f.write_str(if self.has_cursor {
             "next: start the node, wait until its status is Active (`nodeStatus` in https://<NODE>:9185/v1/health), and \
-             compare its digest with other nodes at the next epoch boundary"
+             run `blob-snapshot status` after the next epoch boundary"
         } else {
             "next: to make a node resume from these tables, restore again with --replace-tables and the event cursor"
         })

@@ -202,7 +202,10 @@ fn diff(
     }
     let found = compared.causes(&Sides { a: "A", b: "B" }, Others::Status { certified });
     lines.extend((found.causes.iter()).map(|it| format!("likely cause: {}", it.text)));
-    let unexplained = format!("unexplained: {}", differences(found.unexplained));
+    let unexplained = format!(
+        "cause unknown for {}; docs/divergence.md lists common causes",
+        differences(found.unexplained)
+    );
     lines.extend((found.unexplained > 0).then_some(unexplained));
     Ok(Diff {
         blob_id,

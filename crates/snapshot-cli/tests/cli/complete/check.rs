@@ -59,6 +59,24 @@ fn a_node_s_database_is_in_order_and_stays_as_it_is() {
 }
 
 #[test]
+fn check_and_digest_note_an_assumed_format_version() {
+    let dir = temp_dir();
+    let db = restored(dir.path());
+    for command in ["check", "digest"] {
+        let notes = |args: &[&str]| {
+            run(blob_snapshot().arg(command).arg(&db).args(args))
+                .exits(0)
+                .stderr
+        };
+        assert!(notes(&[]).contains("is for format version 1"), "{command}");
+        assert!(
+            !notes(&["--format-version=1"]).contains("format version"),
+            "{command}"
+        );
+    }
+}
+
+#[test]
 fn whether_a_node_can_start_is_told_without_opening_the_database() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
