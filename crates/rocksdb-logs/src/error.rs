@@ -36,7 +36,7 @@ pub enum WalError {
     Io { path: PathBuf, source: io::Error },
 
     /// The bytes of a log file are not what RocksDB wrote, from the record at `offset` on.
-    #[error("{path} is damaged at byte {offset}: {fault}; {}", kind.advice())]
+    #[error("{path} is corrupt at byte {offset}: {fault}; {}", kind.advice())]
     Damaged {
         path: PathBuf,
         kind: LogKind,

@@ -38,7 +38,7 @@ pub enum ZstdError {
          being written; copy it again"
     )]
     Truncated { offset: u64 },
-    #[error("the Zstandard data is damaged after {offset} bytes of content; copy the file again")]
+    #[error("the Zstandard data is corrupt after {offset} bytes of content; copy the file again")]
     Damaged { offset: u64, source: io::Error },
     #[error(
         "the Zstandard data needs a window of more than {} MiB, because it was compressed with \

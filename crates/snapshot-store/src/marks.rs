@@ -20,7 +20,7 @@ pub enum InvalidBlobsScanError {
     #[error("cannot read the rows of {path}")]
     Scan { path: PathBuf, source: ScanError },
     #[error(
-        "the row {} of {family} in {path} cannot be read; the database is damaged, or newer software wrote it",
+        "the row {} of {family} in {path} cannot be read; the database is corrupt, or newer software wrote it",
         family.key_text(key)
     )]
     Row {
@@ -33,7 +33,7 @@ pub enum InvalidBlobsScanError {
     Snapshot(#[from] VerifyError),
     #[error("{path}")]
     Chunk { path: PathBuf, source: NotWhole },
-    #[error("the rows of {FAMILY} are out of order; the database is damaged")]
+    #[error("the rows of {FAMILY} are out of order; the database is corrupt")]
     List(#[from] InvalidBlobsError),
     #[error(transparent)]
     Cancelled(#[from] io::Error),

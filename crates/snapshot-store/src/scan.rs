@@ -23,14 +23,14 @@ use node_tables::ColumnFamily;
 pub enum ScanError {
     #[error("table {table} was not opened")]
     NotOpened { table: ColumnFamily },
-    #[error("cannot merge the row {failure}; the database is damaged, or newer software wrote it")]
+    #[error("cannot merge the row {failure}; the database is corrupt, or newer software wrote it")]
     Merge {
         table: ColumnFamily,
         failure: Box<MergeFailure>,
     },
     /// The row differs from that of other nodes, as the node's own merge operator skipped an operand.
     #[error(
-        "the node's merge operator skipped an operand of {table}, {operand}; its tables are damaged, or newer software wrote them"
+        "the node's merge operator skipped an operand of {table}, {operand}; its tables are corrupt, or newer software wrote them"
     )]
     Skipped {
         table: ColumnFamily,
@@ -43,7 +43,7 @@ pub enum ScanError {
     #[error("cannot read {table}: {}", without_compression(method))]
     Compression { table: ColumnFamily, method: String },
     #[error(
-        "cannot read {table} {}; the database is damaged: copy it again",
+        "cannot read {table} {}; the database is corrupt: copy it again",
         after.map_or_else(|| "from its start".to_owned(), |key| format!("after key {key}"))
     )]
     RocksDb {

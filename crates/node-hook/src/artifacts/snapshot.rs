@@ -81,7 +81,7 @@ impl Artifacts {
         cursor.element_index.checked_sub(1)
     }
 
-    /// The snapshot of `epoch`, with the index of its boundary's event. It is an error if it is damaged or was not made
+    /// The snapshot of `epoch`, with the index of its boundary's event. It is an error if it is corrupt or was not made
     /// at a boundary.
     pub(crate) fn valid_snapshot(
         &self,

@@ -164,7 +164,7 @@ fn a_zeroed_block_of_a_real_log_is_rejected() {
     assert_eq!(
         error.to_string(),
         format!(
-            "{} is damaged at byte 0: zeroes instead of a record; copy the database again, \
+            "{} is corrupt at byte 0: zeroes instead of a record; copy the database again, \
              with all its .log files",
             path.display()
         )

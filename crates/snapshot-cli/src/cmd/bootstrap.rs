@@ -129,7 +129,7 @@ fn keep_existing(db: &Path, dry_run: bool, out: &mut Output) -> Result<()> {
     }
     let db = db.display().to_string();
     out.line(format_args!(
-        "{} has a database already; nothing to do",
+        "{} already has a database; nothing to do",
         Escaped(&db)
     ))?;
     out.json_result(&json!({ "db": db, "exists": true }))
@@ -333,7 +333,7 @@ impl BootstrapArgs {
             ))?;
         } else {
             out.line(format_args!(
-                "{shown} is a database already: it would not be changed, and the command would fail unless it has \
+                "{shown} already has a database: it would not be changed, and the command would fail unless it has \
                  exactly these tables"
             ))?;
         }

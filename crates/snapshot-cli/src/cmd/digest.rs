@@ -149,9 +149,6 @@ impl DigestArgs {
         }
         let read = &self.inputs.read;
         let mut opened = read.open_like(source, like, out)?;
-        if let (Source::Database(path), None) = (source, read.header.format_version.or(like)) {
-            note_assumed_version(path, out);
-        }
         let hashing = if self.files && self.expect.expect_content.is_none() {
             Hashing::File
         } else {
@@ -208,6 +205,8 @@ impl DigestArgs {
         let is_default = origin == Origin::Assumed && like.or(read.header.format_version).is_none();
         if is_default && !differences.is_empty() {
             out.note("the database was read as format version 1; if the expected digest belongs to version 2, add --format-version 2");
+        } else if let (true, Source::Database(path)) = (is_default, source) {
+            note_assumed_version(path, out);
         }
         Ok(differences)
     }

@@ -122,8 +122,8 @@ fn damage_is_named_and_never_a_shorter_snapshot() {
     }
     let mut checksum = whole.clone();
     *checksum.last_mut().expect("a checksum") ^= 1;
-    refused(&checksum, &["Zstandard", "damaged"]);
-    refused(&[&whole[..], b"abcd"].concat(), &["Zstandard", "damaged"]);
+    refused(&checksum, &["Zstandard", "corrupt"]);
+    refused(&[&whole[..], b"abcd"].concat(), &["Zstandard", "corrupt"]);
     // A sound frame around what is no snapshot.
     refused(
         &compressed(&fixture_bytes("counted.bin")[..5000]),

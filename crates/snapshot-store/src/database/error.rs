@@ -18,7 +18,7 @@ use snapshot_format::Digest;
 pub enum OpenWarning {
     #[error("the database is in use{}: results may be inconsistent, so do not compare its digest", by(*pid))]
     Live { pid: Option<u32> },
-    #[error("rows may be missing because the write-ahead log is damaged: {cause}")]
+    #[error("rows may be missing because the write-ahead log is corrupt: {cause}")]
     DamagedWal { cause: String },
     #[error(
         "the last record of {log} is incomplete and is ignored, which is normal after a node was killed; if this is a \
@@ -121,7 +121,7 @@ pub enum OpenError {
     #[error(
         "{file} is missing{}, and it holds rows of {family}: take another checkpoint, or copy the database again with \
          all its files",
-        fs::read_link(file).map_or_else(|_| String::new(), |to| format!(" (it is a link to {})", to.display()))
+        fs::read_link(file).map_or_else(|_| String::new(), |to| format!(" (it is a symlink to {})", to.display()))
     )]
     MissingFile { file: PathBuf, family: String },
     #[error(
@@ -168,7 +168,7 @@ pub enum OpenError {
     /// The log is damaged at a place from where on other tables already hold rows. With `torn`, its last record is
     /// incomplete and nothing else is wrong.
     #[error(
-        "{path} cannot be recovered: its write-ahead log is damaged, and tables hold rows from after the damage; copy \
+        "{path} cannot be recovered: its write-ahead log is corrupt, and tables hold rows from after the corruption; copy \
          the database again with all its .log files, or use a checkpoint"
     )]
     AheadOfLogs {

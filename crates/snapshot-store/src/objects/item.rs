@@ -214,7 +214,7 @@ fn take<const N: usize>(from: &mut &[u8]) -> io::Result<[u8; N]> {
 pub(super) fn changed() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        "what was written does not read back; do not trust this disk or memory",
+        "the data read back differs from the data written; check the disk and the memory",
     )
 }
 

@@ -185,7 +185,7 @@ obstacles! {
     Interrupted: "contains the database that an interrupted restore was replacing: run the same command without a dry \
         run to move it back",
     NothingToReplace: "holds no database, so there are no tables to replace: check the path",
-    AheadOfLog: "is damaged, and other column families have flushed rows from after the damage, so no node can open the \
+    AheadOfLog: "is corrupt, and other column families have flushed rows from after the corruption, so no node can open the \
         database: copy it again with all its .log files, or restore to a new directory",
     Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: clear the attribute \
         (`chattr -i -a`)",

@@ -155,7 +155,7 @@ pub fn fetch_invalid_blobs(
         let list = list.map_err(|error| SourceError::Wrong(with_causes(&error)))?;
         if list.epoch() != epoch {
             let got = list.epoch();
-            let error = format!("its list of invalid blobs is of epoch {got}");
+            let error = format!("its list of invalid blobs is for epoch {got}");
             return Err(SourceError::Wrong(error));
         }
         let certificate = read(remote, &names.list_certificate, MAX_CERTIFICATE).await?;

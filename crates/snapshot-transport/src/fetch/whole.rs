@@ -118,7 +118,10 @@ impl Session<'_> {
             };
             refuse_text(&place.name, &beginning)?;
             let header = header_in(&beginning).map_err(|error| {
-                SourceError::Wrong(format!("it sent no snapshot: {}", with_causes(&error)))
+                SourceError::Wrong(format!(
+                    "it did not send a snapshot: {}",
+                    with_causes(&error)
+                ))
             })?;
             Ok((size, header))
         };
@@ -314,7 +317,7 @@ async fn head(place: &Place<'_>, most: u64) -> Result<(Option<u64>, Vec<u8>), So
     let mut body = place.get(Some(0..HEADER_LENGTH)).await?;
     if let Some(size) = body.part.length.filter(|size| *size > most) {
         return Err(body.unexpected(format!(
-            "a file of {size} bytes, and no blob has more than {most}"
+            "a file of {size} bytes, but the largest possible blob has {most}"
         )));
     }
     let mut beginning = Vec::new();
@@ -337,7 +340,9 @@ async fn measure(place: &Place<'_>, most: u64) -> Result<u64, SourceError> {
     while let Some(bytes) = body.next().await? {
         length += bytes.len() as u64;
         if length > most {
-            return Err(body.unexpected(format!("more than {most} bytes, which no blob has")));
+            return Err(body.unexpected(format!(
+                "more than {most} bytes, the size of the largest possible blob"
+            )));
         }
     }
     Ok(length)
