@@ -1,8 +1,7 @@
 //! An output file that appears complete and durable, or not at all.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Seek as _, Write};
-use std::mem;
+use std::io::{self, Write};
 use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -363,14 +362,13 @@ impl AtomicFile {
         self.require_complete()?;
         before(PublishStep::Sync).map_err(PublishError::syncing(&path))?;
         self.sync()?;
-        if let Place::Staged { tmp, .. } = &mut self.place {
+        if let Place::Staged { dir, tmp, stays } = &mut self.place {
             if let Some(tmp) = tmp.take_if(|tmp| !is_name_of(tmp, &self.file)) {
                 return Err(PublishError::Lost { path, tmp });
             }
-            before(PublishStep::Rename).map_err(|source| PublishError::renaming(&path, source))?;
-            self.rename()?;
-        }
-        if let Place::Staged { dir, stays, .. } = &mut self.place {
+            before(PublishStep::Rename)
+                .and_then(|()| unfinished::publish(&self.file, tmp.as_deref(), &path, self.replace))
+                .map_err(|source| PublishError::renaming(&path, source))?;
             *stays = true;
             let synced = before(PublishStep::SyncDirectory).and_then(|()| dir.sync_all());
             match is_synced(synced) {
@@ -379,33 +377,7 @@ impl AtomicFile {
                 Err(source) => return Err(PublishError::SyncDirectory { path, source }),
             }
         }
-        Ok(mem::take(&mut self.warnings))
-    }
-
-    /// Gives the synced file its final name. A file without a name that cannot be linked is copied first. Testing for that
-    /// in advance would need a name in the directory, which a killed run would leave behind.
-    fn rename(&mut self) -> Result<(), PublishError> {
-        let Place::Staged { tmp, .. } = &mut self.place else {
-            return Ok(());
-        };
-        match unfinished::publish(&self.file, tmp.as_deref(), &self.path, self.replace) {
-            Err(error) if tmp.is_none() && unfinished::forbids_links(&error) => {
-                let failed = |error| PublishError::classify("copy", &self.path, 0, error);
-                let (copy, name) = unfinished::hidden(&self.path).map_err(failed)?;
-                *tmp = Some(name);
-                inherit_owner(&copy, parent(&self.path));
-                let mut original = mem::replace(&mut self.file, copy);
-                let copied =
-                    (original.rewind()).and_then(|()| io::copy(&mut original, &mut self.file));
-                copied.map_err(failed)?;
-                self.warnings
-                    .retain(|it| !matches!(it, PublishWarning::Owner { .. }));
-                self.synced = false;
-                self.sync()?;
-                self.rename()
-            }
-            renamed => renamed.map_err(|source| PublishError::renaming(&self.path, source)),
-        }
+        Ok(std::mem::take(&mut self.warnings))
     }
 }
 

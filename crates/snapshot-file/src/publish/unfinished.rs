@@ -2,7 +2,7 @@
 //!
 //! If possible the file has no name (`O_TMPFILE`), so that a killed run leaves nothing. When it is complete, it is
 //! linked to its final path. A link cannot replace an existing file, but a rename can; then the file is first linked to
-//! a hidden name, `.<name>.<inode>-<random>.tmp`, and renamed. If links are forbidden, the file is copied to a hidden name.
+//! a hidden name, `.<name>.<inode>-<random>.tmp`, and renamed.
 //!
 //! If the file system has no files without a name, the file has a hidden name from the beginning. A killed run leaves
 //! it, and the next run with the same output removes it. The inode number in the name, and a lock that every living run
@@ -24,14 +24,20 @@ use rustix::io::Errno;
 
 use super::destination::Replace;
 use super::error::PublishError;
-use crate::filesystem::{if_exists, inherit_owner, is_same, is_unsupported, parent, rename_new};
+use crate::filesystem::{if_exists, inherit_owner, is_immutable, is_same, parent, rename_new};
 
 /// The number of attempts, if other processes take the same name or remove the file at the same moment.
 const ROUNDS: u32 = 8;
 
 /// Creates the unfinished file of `path` in `dir`, the directory of `path`. Returns its name, if it has one.
 pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBuf>)> {
-    if let Some(file) = anonymous(dir)? {
+    // An append-only directory accepts the file, but allows neither renaming nor removing it.
+    if is_immutable(&parent(path).join(".")) {
+        return Err(Errno::PERM.into());
+    }
+    if let Some(file) = anonymous(dir, OFlags::empty())?
+        && can_link(path, dir)
+    {
         // Some file systems have no locks. Leftovers then remain, because nothing removes a file without locking it.
         let _ = try_lock(&file);
         return Ok((file, None));
@@ -40,7 +46,7 @@ pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBu
 }
 
 /// Creates the unfinished file with a hidden name.
-pub(super) fn hidden(path: &Path) -> io::Result<(File, PathBuf)> {
+fn hidden(path: &Path) -> io::Result<(File, PathBuf)> {
     let (file, first) = with_hidden_name(path, 0, |tmp| File::create_new(tmp))?;
     let _ = try_lock(&file);
     // The inode number is known only now. If the rename fails, a leftover of this file is never removed.
@@ -74,7 +80,7 @@ pub(super) fn publish(
 ///
 /// If the file cannot be created.
 pub fn unnamed_file(dir: &Path) -> io::Result<File> {
-    if let Some(file) = anonymous(&File::open(dir)?)? {
+    if let Some(file) = anonymous(&File::open(dir)?, OFlags::empty())? {
         return Ok(file);
     }
     let (file, tmp) = hidden(&dir.join("unnamed"))?;
@@ -91,8 +97,8 @@ pub(super) fn remove(tmp: &Path, file: &File) {
 
 /// Creates a file without a name; `None` if the file system cannot do that, or `/proc` is missing, by which it gets a
 /// name.
-fn anonymous(dir: &File) -> io::Result<Option<File>> {
-    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+fn anonymous(dir: &File, flags: OFlags) -> io::Result<Option<File>> {
+    let flags = flags | OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
     match rustix::fs::openat(dir, ".", flags, Mode::from_raw_mode(0o666)) {
         Ok(file) => {
             let file = File::from(file);
@@ -106,10 +112,20 @@ fn anonymous(dir: &File) -> io::Result<Option<File>> {
     }
 }
 
-/// Whether `error` means that the file system or a security policy forbids hard links.
-pub(super) fn forbids_links(error: &io::Error) -> bool {
-    use io::ErrorKind::{CrossesDevices, PermissionDenied};
-    is_unsupported(error) || matches!(error.kind(), PermissionDenied | CrossesDevices)
+/// Whether the file system and the security policy allow linking an anonymous file into `dir`, the directory of `path`.
+/// Finding that out when the output is complete would waste the run.
+///
+/// The test creates no name, which a kill would leave behind: a file opened with `O_EXCL` can never be linked, but Linux
+/// reports that, as `ENOENT`, only after all permission checks.
+fn can_link(path: &Path, dir: &File) -> bool {
+    let Ok(Some(probe)) = anonymous(dir, OFlags::EXCL) else {
+        return false;
+    };
+    match with_hidden_name(path, 0, |tmp| link_open(&probe, tmp)) {
+        // An emulated kernel may ignore `O_EXCL`.
+        Ok(((), tmp)) => fs::remove_file(tmp).is_ok(),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
 }
 
 /// A path that leads to an open file, even if it has no name.

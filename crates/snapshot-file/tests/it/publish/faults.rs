@@ -85,6 +85,28 @@ fn output_has_no_name_at_any_time_before_commit() {
 }
 
 #[test]
+fn output_in_append_only_directory_fails_at_once() {
+    let (dir, path) = output();
+    let chattr = |change| {
+        let changed = std::process::Command::new("chattr")
+            .arg(change)
+            .arg(dir.path())
+            .output();
+        changed.is_ok_and(|it| it.status.success())
+    };
+    if !chattr("+a") {
+        return test_support::skip("this test needs the right to set file attributes");
+    }
+    let created = AtomicFile::create(&path, Replace::Allow);
+    assert!(chattr("-a"));
+    assert!(
+        matches!(created, Err(PublishError::Permission { .. })),
+        "{created:?}"
+    );
+    assert!(names(dir.path()).is_empty());
+}
+
+#[test]
 fn two_runs_with_one_output_do_not_mix() {
     let (dir, path) = output();
     let mut first = AtomicFile::create(&path, Replace::Refuse).unwrap();
