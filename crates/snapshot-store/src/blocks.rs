@@ -3,6 +3,7 @@
 //! The order depends only on the rows, and not on the number of threads. At most 16 MiB of rows are in memory.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{mem, thread, vec};
@@ -89,11 +90,11 @@ impl<'a> Rows<'a> {
     }
 
     /// Passes all rows to `consume` in blocks, in the order of `framing`, and returns the result of `other_scan`. One of
-    /// the threads runs `other_scan` before it takes a range.
+    /// the threads runs `other_scan` while the others start on the ranges. Its argument is set when its result is no longer needed.
     pub(crate) fn blocks<T: Send>(
         &self,
         framing: Framing,
-        other_scan: impl FnOnce() -> Result<T, CreateError> + Send,
+        other_scan: impl FnOnce(&AtomicBool) -> Result<T, CreateError> + Send,
         mut consume: impl FnMut(&EntryBlock) -> Result<(), CreateError>,
     ) -> Result<T, CreateError> {
         let jobs = framing.tables().into_iter().flat_map(|table| {
@@ -120,8 +121,13 @@ impl<'a> Rows<'a> {
             }
             Ok(())
         };
-        let other_scan = Mutex::new(Some(AssertUnwindSafe(other_scan)));
+        let has_failed = AtomicBool::new(false);
+        let other_scan = Mutex::new(Some(AssertUnwindSafe(|| other_scan(&has_failed))));
         let work = || {
+            // A single thread scans the tables first, so that a failing output is noticed early.
+            if self.threads == 1 {
+                shared.work();
+            }
             let scan = lock(&other_scan).take();
             // After a panic, this thread must still take ranges, or the consumer could wait forever.
             let scanned = scan.and_then(|scan| catch_unwind(scan).ok());
@@ -131,6 +137,7 @@ impl<'a> Rows<'a> {
         thread::scope(|scope| {
             let workers = limits::spawn_up_to(scope, self.threads, work)?;
             let consumed: Result<(), CreateError> = consume_all(channels);
+            has_failed.store(consumed.is_err(), Ordering::Relaxed);
             let ended: Vec<_> = workers
                 .into_iter()
                 .map(thread::ScopedJoinHandle::join)

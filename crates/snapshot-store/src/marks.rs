@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily};
 use snapshot_file::{Progress, VerifyError};
@@ -50,19 +51,17 @@ pub fn for_each_mark<E: From<InvalidBlobsScanError>>(
     progress: &Progress,
     on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
 ) -> Result<(), E> {
-    scan(view, progress, |_, _| {}, on_mark)
+    scan(view, |_, _| progress.check(), on_mark)
 }
 
 fn scan<E: From<InvalidBlobsScanError>>(
     view: &dyn TableView,
-    progress: &Progress,
-    mut on_row: impl FnMut(&[u8], &[u8]),
+    mut on_row: impl FnMut(&[u8], &[u8]) -> io::Result<()>,
     mut on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut rows = view.scan_aggregate().map_err(scan_error(view))?;
     while let Some((key, value)) = rows.next().map_err(scan_error(view))? {
-        progress.check().map_err(InvalidBlobsScanError::from)?;
-        on_row(key, value);
+        on_row(key, value).map_err(InvalidBlobsScanError::from)?;
         if let Some(mark) = invalid(key, value).map_err(row_error(view, FAMILY, key))? {
             on_mark(mark)?;
         }
@@ -82,14 +81,22 @@ impl Marks {
     /// The maximum number of marks in memory, about 1 MiB. More marks need a second scan.
     const KEPT: usize = 1 << 14;
 
-    /// Scans `aggregate_blob_info`, and also passes the key and value of every row to `on_row`.
+    /// Scans `aggregate_blob_info`, and also passes the key and value of every row to `on_row`. Fails once `stop` is set.
     pub(crate) fn scan(
         view: &dyn TableView,
         progress: &Progress,
-        on_row: impl FnMut(&[u8], &[u8]),
+        stop: &AtomicBool,
+        mut on_row: impl FnMut(&[u8], &[u8]),
     ) -> Result<Self, InvalidBlobsScanError> {
         let mut marks = Self::default();
-        scan(view, progress, on_row, |mark| {
+        let on_row = |key: &[u8], value: &[u8]| {
+            if stop.load(Ordering::Relaxed) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            on_row(key, value);
+            progress.check()
+        };
+        scan(view, on_row, |mark| {
             marks.count += 1;
             if marks.kept.len() < Self::KEPT {
                 marks.kept.push(mark);

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::num::NonZeroUsize;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 
 pub use snapshot_file::WriteSink;
 use snapshot_file::compression::OutputFile;
@@ -138,9 +139,9 @@ pub fn create_versioned(
     let estimate = view.estimated_counts().total();
     progress.begin(estimate);
     let out = Output::new(out, options.content, file, progress);
-    let scan_marks = || {
+    let scan_marks = |stop: &AtomicBool| {
         if version.has_marks() {
-            Ok(Marks::scan(view, progress, |_, _| {})?)
+            Ok(Marks::scan(view, progress, stop, |_, _| {})?)
         } else {
             Ok(Marks::default())
         }
@@ -170,7 +171,7 @@ pub(crate) fn digest_like(
     view: &dyn TableView,
     snapshot: &Versioned<SnapshotSummary>,
     threads: usize,
-    scan_marks: impl FnOnce() -> Result<Marks, CreateError> + Send,
+    scan_marks: impl FnOnce(&AtomicBool) -> Result<Marks, CreateError> + Send,
     progress: &Progress,
 ) -> Result<Digest, CreateError> {
     let rows = Rows::of(view, threads)?;
@@ -190,7 +191,7 @@ fn encode<W: Write>(
     rows: &Rows<'_>,
     encoder: Result<Encoder<Output<'_, W>>, EncodeError<io::Error>>,
     header: &Header,
-    scan_marks: impl FnOnce() -> Result<Marks, CreateError> + Send,
+    scan_marks: impl FnOnce(&AtomicBool) -> Result<Marks, CreateError> + Send,
     progress: &Progress,
 ) -> Result<Versioned<SnapshotSummary>, CreateError> {
     let failed = |error| CreateError::encode(rows.view, error);

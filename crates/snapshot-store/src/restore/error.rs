@@ -179,7 +179,7 @@ obstacles! {
     Exists: "already holds a database: specify a directory without a database",
     NotUtf8: "is not UTF-8, which RocksDB requires: choose another path",
     NotADirectory: "is not a directory: specify a directory, or a path that does not exist",
-    NotEmpty: "is not empty and holds no database: specify a directory that does not exist or contains only directories",
+    NotEmpty: "is not empty and holds no database: check the path, or use a new or empty directory",
     NoCurrent: "belongs to a database whose CURRENT file is missing: move that database's files elsewhere, or specify \
         another directory",
     Interrupted: "contains the database that an interrupted restore was replacing: run the same command without a dry \

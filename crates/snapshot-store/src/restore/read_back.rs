@@ -1,6 +1,7 @@
 //! Reads the new tables back from the working copy, before the database is switched to them.
 
 use std::io;
+use std::sync::atomic::AtomicBool;
 
 use snapshot_file::{OutputError, Progress, SnapshotSummary};
 use snapshot_format::Versioned;
@@ -26,8 +27,10 @@ pub(super) fn require_written(
 ) -> Result<(), RestoreError> {
     let (header, version) = (&snapshot.header, snapshot.version);
     let mut read = Checksum::default();
-    let scan_marks = || {
-        let marks = Marks::scan(database, progress, |key, value| read.add_row(key, value))?;
+    let scan_marks = |stop: &AtomicBool| {
+        let marks = Marks::scan(database, progress, stop, |key, value| {
+            read.add_row(key, value);
+        })?;
         Ok(if version.has_marks() {
             marks
         } else {

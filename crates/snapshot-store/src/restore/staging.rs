@@ -121,7 +121,9 @@ pub(super) fn is_left(target: &Path) -> io::Result<bool> {
 pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
     let path = target.join(NAME);
     let error = filesystem::require_writable_dir(&path).err()?;
-    (error.kind() == io::ErrorKind::PermissionDenied).then(|| Obstacle::NoPermission.at(&path))
+    let is_empty = fs::read_dir(&path).is_ok_and(|mut files| files.next().is_none());
+    (error.kind() == io::ErrorKind::PermissionDenied && !is_empty)
+        .then(|| Obstacle::NoPermission.at(&path))
 }
 
 /// Finds an obstacle to a new database in `target`, which has no `CURRENT`. That is a file of another database, unless

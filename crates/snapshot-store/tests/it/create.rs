@@ -209,6 +209,68 @@ fn a_sink_that_fails_ends_the_job_wherever_it_fails() {
 }
 
 #[test]
+fn create_v2_stops_scanning_marks_when_the_output_fails() {
+    use node_tables::{BlobInfo, BlobInfoV1, ValidBlobInfoV1};
+    use snapshot_format::{FormatVersion, PerTable};
+    use snapshot_store::{Extent, KeyRange, Row, RowCursor, TableView, create_versioned};
+
+    /// A database whose `aggregate_blob_info` never ends, so that this test ends only if the scan is stopped.
+    struct Endless(Database);
+    struct Repeat(Vec<u8>);
+
+    impl RowCursor for Repeat {
+        fn next(&mut self) -> Result<Option<Row<'_>>, ScanError> {
+            Ok(Some((&[0; 32], &self.0)))
+        }
+    }
+
+    impl TableView for Endless {
+        fn path(&self) -> &Path {
+            self.0.path()
+        }
+        fn scan<'a>(
+            &'a self,
+            table: Table,
+            range: &KeyRange,
+        ) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
+            self.0.scan(table, range)
+        }
+        fn scan_aggregate<'a>(&'a self) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
+            let row = BlobInfo::V1(BlobInfoV1::Valid(ValidBlobInfoV1::default()));
+            Ok(Box::new(Repeat(row.encode())))
+        }
+        fn extents(&self) -> Result<PerTable<Vec<Extent>>, ScanError> {
+            self.0.extents()
+        }
+        fn estimated_counts(&self) -> PerTable<u64> {
+            self.0.estimated_counts()
+        }
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    write_database(dir.path(), (0..60_000).map(|n| epoch_row(n, n.into())));
+    let (view, header) = (
+        Endless(open(dir.path())),
+        Header::Sealed(SealedHeader::offline(Epoch(1))),
+    );
+    for n in [1, 2] {
+        let created = create_versioned(
+            &view,
+            &header,
+            FormatVersion::V2,
+            Full(1000),
+            None,
+            &threads(n),
+            &Progress::new(),
+        );
+        assert!(
+            matches!(created, Err(CreateError::Output(_))),
+            "{created:?}"
+        );
+    }
+}
+
+#[test]
 fn a_value_that_is_not_canonical_is_named() {
     let dir = tempfile::tempdir().expect("a directory");
     let (table, key, mut value) = epoch_row(7, 7);
