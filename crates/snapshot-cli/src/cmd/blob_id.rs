@@ -32,7 +32,7 @@ pub(crate) struct BlobIdArgs {
     /// Number of shards of the Walrus network, on which blob IDs depend
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards())]
     n_shards: ShardCount,
-    /// Do not decompress files: print the IDs of the compressed ones
+    /// Do not decompress files: compute the ID of the compressed bytes
     #[arg(long)]
     as_is: bool,
     /// Also write the blob's metadata to this file, as storage nodes serve it

@@ -258,7 +258,7 @@ fn install(
     }
     let restore = run.installed(&report, blobs, out);
     out.line(format_args!(
-        "checked: {objects} objects agree with {rows} rows of aggregate_blob_info\n{restore}"
+        "checked: aggregate_blob_info ({rows} rows) is consistent with the {objects} objects\n{restore}"
     ))?;
     Ok((restore, check))
 }

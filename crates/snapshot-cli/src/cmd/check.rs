@@ -39,7 +39,7 @@ pub(crate) struct CheckArgs {
     /// Epoch that has just started: also report rows that garbage collection should have deleted
     #[arg(long, value_name = "N")]
     epoch: Option<Epoch>,
-    /// Format version of the content digest [default: the version in the checkpoint's BOUNDARY, or else 1]
+    /// Format version of the content digest [default: the version in the checkpoint's BOUNDARY file, or else 1]
     #[arg(long, value_name = "VERSION", value_parser = format_version())]
     format_version: Option<FormatVersion>,
     /// Only check that no file is missing and no restore is unfinished, without opening the database

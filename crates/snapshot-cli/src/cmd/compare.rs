@@ -32,7 +32,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "snapshots, `diff` shows all differing rows at once.\n",
     "\n",
     "The marks of format version 2 are the table invalid_blobs. Databases are read in the newest version among the ",
-    "inputs. If the versions differ, the three tables decide which inputs agree, and the exit code is 1.\n",
+    "inputs. If the versions differ, invalid_blobs is not compared, and the exit code is 1.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot compare node-a.json node-b.json node-c.json\n",

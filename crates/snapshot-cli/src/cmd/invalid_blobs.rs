@@ -84,7 +84,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     }
     if retry_while_running(path, || node_status(path))? == Some(NodeStatus::RecoveryCatchUp) {
         out.warn(format_args!(
-            "the node of {} has not caught up after a restore or an outage, so the list may be incomplete: use the \
+            "the node that uses {} has not caught up after a restore or an outage, so the list may be incomplete even if it is labeled complete: use the \
              database of a node that is Active",
             Escaped(path.display())
         ));
@@ -111,7 +111,7 @@ fn require_reached(path: &Path, snapshot: &Path) -> Result<Header> {
 
 fn not_reached(path: &Path, epoch: Epoch) -> CliError {
     CliError::usage(format!(
-        "the node of {} has not reached epoch {epoch}, and may not know all of its invalid blobs: use the database of a \
+        "the node that uses {} has not reached epoch {epoch}, and may not know all of its invalid blobs: use the database of a \
          node that has",
         path.display()
     ))
@@ -183,7 +183,7 @@ impl InvalidBlobsArgs {
                 Some(reached) if reached >= epoch => {}
                 Some(_) if !may_be_at_boundary => return Err(not_reached(path, epoch)),
                 _ => out.warn(format_args!(
-                    "cannot confirm that the node of {} has reached epoch {epoch}, so the list may be incomplete: pass \
+                    "cannot confirm that the node that uses {} has reached epoch {epoch}, so the list may be incomplete: pass \
                      the node's snapshot of that epoch with --snapshot",
                     Escaped(path.display())
                 )),

@@ -2,7 +2,8 @@
 
 use std::num::NonZeroUsize;
 
-use clap::Args;
+use clap::builder::TypedValueParser as _;
+use clap::{Args, value_parser};
 use serde::Serialize;
 use snapshot_format::Epoch;
 use snapshot_transport::{Location, prune_all_possible};
@@ -30,7 +31,7 @@ pub(crate) struct PruneArgs {
     #[arg(value_name = "LOCATION", value_parser = location())]
     location: Location,
     /// Number of newest snapshots to keep
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..).try_map(|it| NonZeroUsize::try_from(it as usize)))]
     keep: NonZeroUsize,
     /// Print what would be removed, without removing it
     #[arg(long)]

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use clap::builder::TypedValueParser as _;
 use clap::{Args, ValueHint};
 use serde::Serialize;
 use snapshot_file::filesystem::{parent, require_writable_dir};
@@ -60,7 +61,7 @@ pub(crate) struct PublishArgs {
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), conflicts_with = "certificate")]
     n_shards: ShardCount,
     /// Number of Walrus epochs for which a publisher stores the snapshot
-    #[arg(long, value_name = "N", default_value = "2")]
+    #[arg(long, value_name = "N", default_value = "2", value_parser = clap::value_parser!(u32).range(1..).try_map(NonZeroU32::try_from))]
     epochs: NonZeroU32,
     /// Replace a different snapshot, list or certificate of the same epoch
     #[arg(long, short)]

@@ -133,7 +133,7 @@ fn advice_on_restoring(error: &RestoreError) -> String {
 /// The advice for a `path` in or of a database that this user may not access.
 fn as_node(path: &Path) -> String {
     const RUN: &str =
-        "run it as the node's user, in the official installation with `sudo -u walrus`";
+        "run this command as the node's user (`sudo -u walrus` in the official installation)";
     // The path is canonical, because `chown -R` does not follow a symlink. It must never be a directory above the database.
     let found = nearest_existing(path).unwrap_or_default();
     let is_named_db = (path.ends_with("db") && path.exists())

@@ -179,7 +179,7 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> Str
              blob ID from operators you trust"
         }
     } else {
-        "check the blob ID and the mirror URLs, or add mirrors with --from; if a mirror has no catalog.json, pass --epoch"
+        "check the blob ID and the mirror URLs, or add mirrors with --from; prefix an aggregator's URL with walrus+; for a mirror without catalog.json, pass --epoch"
     };
     advice.to_owned()
 }

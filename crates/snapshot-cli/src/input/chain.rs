@@ -127,9 +127,9 @@ impl ChainArgs {
             Some(_) => "its nodes have not certified any snapshot yet",
             None => "its contract does not certify snapshots",
         };
-        Err(CliError::new("chain", format!("the chain of {} cannot verify a snapshot: {cause}", chain.network)).advise(
-            "instead of --certified, pass --expect-blob-id with the blob ID that operators you trust report; or pass their \
-             certificate's --committee (docs/certificates.md)",
+        Err(CliError::new("chain", format!("there is no certified snapshot on {}: {cause}", chain.network)).advise(
+            "get the blob ID from operators you trust, and pass it with --expect-blob-id, without --certified: see \
+             \"Without the chain\" in docs/recovery.md; for a certificate, pass --committee",
         ))
     }
 }

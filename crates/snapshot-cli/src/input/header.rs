@@ -21,7 +21,7 @@ pub(crate) struct HeaderArgs {
     /// Framing of the snapshot [default: sealed; for `convert`: the other framing]
     #[arg(long, value_parser = framing())]
     pub(crate) framing: Option<Framing>,
-    /// Format version [default: the version of the input files or in the checkpoint's BOUNDARY, or else 1]
+    /// Format version [default: the version of the input files or in the checkpoint's BOUNDARY file, or else 1]
     #[arg(long, value_name = "VERSION", value_parser = format_version())]
     pub(crate) format_version: Option<FormatVersion>,
     /// Epoch that starts at the snapshot [default: from the directory name, checkpoint_epoch_<N>]
@@ -239,10 +239,7 @@ pub(crate) fn recorded_version(path: &Path) -> Option<FormatVersion> {
 /// than version 2.
 pub(crate) fn note_assumed_version(path: &Path, out: &mut Output) {
     if epoch_of_checkpoint(path).is_none() {
-        out.note(format_args!(
-            "the digest of {} is for format version 1; to compare it with a version 2 snapshot, pass --format-version 2",
-            Escaped(path.display())
-        ));
+        out.note("databases are read as format version 1; to compare with a version 2 snapshot, pass --format-version 2");
     }
 }
 

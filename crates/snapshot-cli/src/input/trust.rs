@@ -303,8 +303,11 @@ impl Claim {
     ) -> Vec<CliError> {
         let list = self.certified_list.map(|_| snapshot_for_list(name));
         let blob_id = mismatch(name, "blob ID", self.blob_id, metadata.blob_id());
-        let blob_id =
-            blob_id.map(|it| it.advise(advice_on_shards(self.shards).unwrap_or_default()));
+        let blob_id = blob_id.map(|it| {
+            it.advise(advice_on_shards(self.shards).unwrap_or_else(|| {
+                "check the blob ID and its epoch, or get the file again".to_owned()
+            }))
+        });
         let uncertified = self.certified.and_then(|certified| {
             let got = statement_versioned(certified.network, summary, metadata);
             let fields = joined(certified.differences(&got), "; ");

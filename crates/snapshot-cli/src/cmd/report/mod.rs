@@ -35,7 +35,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "the page shows which nodes and rows differ, and the likely cause. Inputs of different epochs are checked for ",
     "impossible changes. The exit code is 1 if a problem is found. Inputs that cannot be read ",
     "are listed on the page, and the others are compared. If the format versions differ, the page has a warning, and ",
-    "the three tables decide which inputs agree.\n",
+    "the marks of invalid blobs are not compared.\n",
     "\n",
     "The page has the Walrus blob ID of each file. Computing it needs temporary space in TMPDIR or /tmp: ",
     "50% of the snapshot's size, or 150% if the input is compressed or a stream. ",

@@ -295,15 +295,15 @@ const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str
     match (proof, framing) {
         (Some(Proof::ExpectedBlobId), _) => (
             "blob_id",
-            "the snapshot has the expected blob ID, which covers every byte",
+            "every byte of the snapshot matches the expected blob ID",
         ),
         (Some(Proof::Certificate), _) => (
             "certificate",
-            "the snapshot is certified by the committee, which covers every byte",
+            "every byte of the snapshot matches the blob ID certified by the committee",
         ),
         (Some(Proof::Chain), _) => (
             "chain",
-            "the snapshot is certified on chain, which covers every byte",
+            "every byte of the snapshot matches the blob ID certified on chain",
         ),
         (Some(Proof::ExpectedDigest), _) => ("digest", "the snapshot has the expected digest"),
         (Some(_), Framing::Sealed) => ("content", "the snapshot has the expected content digest"),
@@ -415,7 +415,7 @@ impl RestoreResult {
             let (seq, tx) = (event.event_seq, event.tx_digest);
             writeln!(
                 f,
-                "event cursor: the node resumes with event {next}, event {seq} of transaction {tx}, which began the epoch"
+                "event cursor: the node resumes with event {next}: it replays the epoch change (event {seq} of transaction {tx})"
             )?;
         }
         let times = &self.seconds;
@@ -447,7 +447,10 @@ impl Display for RestoreResult {
         if let (false, Some(kept)) = (self.dry_run, &self.previous_db) {
             let kept = Escaped(kept);
             match self.restored {
-                Some(_) => writeln!(f, "the previous database is kept as {kept}"),
+                Some(_) => writeln!(
+                    f,
+                    "the previous database is kept as {kept}; delete it when the node is Active, because it uses more disk space every day"
+                ),
                 None => writeln!(
                     f,
                     "{kept} was there before this run: check what it contains before you go back to it"

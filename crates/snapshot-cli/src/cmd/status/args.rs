@@ -47,7 +47,7 @@ pub(crate) struct StatusArgs {
     /// Do not download the other snapshot
     #[arg(long)]
     pub(super) no_diff: bool,
-    /// Directory for the node's IDs of recent epochs and the download [default: $STATE_DIRECTORY, ~/.local/state/blob-snapshot, or /var/tmp/blob-snapshot-<UID>]
+    /// Directory for cached results and the downloaded snapshot [default: $STATE_DIRECTORY, ~/.local/state/blob-snapshot, or /var/tmp/blob-snapshot-<UID>]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(super) state: Option<PathBuf>,
     /// Write metrics to this file, for node_exporter's textfile collector

@@ -26,8 +26,8 @@ const MAX_ROWS: usize = 10;
 /// The next run resumes a download that takes longer.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-const OTHER_VERSION: &str = "the three tables are equal, and the format versions are not: upgrade the node with \
-                             version 1, or check the activation epochs; no repair is needed";
+const OTHER_VERSION: &str = "the three tables are equal, and only the format versions differ, so no repair is needed: \
+                             upgrade the node that writes version 1, or check its activation epoch";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
 const REPAIR_IF_ROWS: &str = "the rows were not compared; unless only the format version differs, run these commands to repair the node and keep its slivers:";
 const REPAIR_IF_WRONG: &str =
@@ -142,7 +142,7 @@ impl Explanation<'_> {
             env::var_os(HEADER_VARIABLE).map(|_| format!(" --preserve-env={HEADER_VARIABLE}"));
         let (keep, options) = (keep.unwrap_or_default(), args.chain.as_options());
         let mut command = format!(
-            "sudo{keep} -u walrus blob-snapshot bootstrap{options} --replace-tables{proof}"
+            "sudo{keep} -u walrus blob-snapshot bootstrap{options} --replace-tables --keep-old{proof}"
         );
         if args.chain.config_path().is_none() {
             // Snapshots that are not in their usual directory do not show where the database is.

@@ -55,7 +55,7 @@ impl Node {
             let advice = if error.kind() == ErrorKind::NotFound && args.snapshot_dir.is_none() {
                 &format!(
                     "check storage_path and that the disk is mounted; on a new disk, run \
-                     `sudo -u walrus blob-snapshot bootstrap{} --certified`",
+                     `sudo -u walrus blob-snapshot bootstrap{} --certified`, or see docs/recovery.md if the network does not certify snapshots",
                     args.chain.as_options()
                 )
             } else {

@@ -20,8 +20,7 @@ const MAX_SIZE: usize = 16 << 20;
 /// The maximum number of invalid lines that are reported.
 const MAX_ERRORS: usize = 10;
 
-const NO_DIGEST: &str = "has no epoch with a digest: replace it with the 64 digits that `blob-snapshot digest` \
-                         prints first, after the epoch";
+const NO_DIGEST: &str = "has no epoch with a digest: write the epoch and then a blob ID or the first digest from `blob-snapshot digest`";
 
 /// The claims of the file at `path`, which `setting` names, and the errors of its other lines.
 pub(super) fn read(

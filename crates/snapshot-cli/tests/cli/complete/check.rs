@@ -68,7 +68,7 @@ fn check_and_digest_note_an_assumed_format_version() {
                 .exits(0)
                 .stderr
         };
-        assert!(notes(&[]).contains("is for format version 1"), "{command}");
+        assert!(notes(&[]).contains("read as format version 1"), "{command}");
         assert!(
             !notes(&["--format-version=1"]).contains("format version"),
             "{command}"

@@ -114,7 +114,7 @@ fn the_script_of_the_timer_derives_each_content_digest_once_and_compares_it_each
     assert!(outcome.stderr.contains(warning), "{}", outcome.stderr);
     fs::write(&reference, "11 0123\n").expect("written");
     let outcome = script().exits(2);
-    let advice = "replace it with the 64 digits that `blob-snapshot digest` prints first";
+    let advice = "a blob ID or the first digest from `blob-snapshot digest`";
     assert!(outcome.stderr.contains(advice), "{}", outcome.stderr);
     // A file of another epoch than its name says is not compared with that epoch's.
     fs::remove_dir_all(snapshots.join("checkpoint_epoch_11")).expect("removed");

@@ -37,7 +37,7 @@ fn an_expected_blob_id_is_restored_from_any_source() {
         restore.current_dir(dir).args(line.split(' '));
         let outcome = run_with_input(&mut restore, bytes.clone()).exits(0);
         assert!(
-            outcome.text().contains("has the expected blob ID"),
+            outcome.text().contains("matches the expected blob ID"),
             "{}",
             outcome.text()
         );
