@@ -10,10 +10,10 @@ use std::{mem, thread, vec};
 
 use snapshot_format::{EntryBlock, Framing, PerTable, Table};
 
+use crate::create_error::CreateError;
 use crate::limits;
 use crate::plan::{self, KeyRange};
 use crate::scan::TableView;
-use crate::writer::CreateError;
 
 /// The maximum size of all entries that wait for the writer, in bytes.
 pub const BUFFER_BUDGET: usize = 16 * 1024 * 1024;

@@ -26,6 +26,7 @@ pub mod check;
 #[deprecated = "use `node_tables` or `snapshot_file`, which have this now"]
 #[doc(hidden)]
 mod compat;
+mod create_error;
 mod database;
 mod files;
 mod invalid_blobs;
@@ -48,9 +49,8 @@ mod writer;
 #[doc(hidden)]
 pub mod create {
     pub use crate::blocks::BUFFER_BUDGET;
-    pub use crate::writer::{
-        CreateError, CreateOptions, MAX_THREADS, WriteSink, create, create_file, row, write_error,
-    };
+    pub use crate::create_error::{CreateError, write_error};
+    pub use crate::writer::{CreateOptions, MAX_THREADS, WriteSink, create, create_file, row};
 }
 
 /// The old paths of items that are at the root now.
@@ -62,6 +62,7 @@ pub mod open {
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use these names")]
 pub use compat::*;
+pub use create_error::CreateError;
 #[doc(hidden)]
 pub use database::OpenStep;
 pub use database::{
@@ -83,6 +84,5 @@ pub use scan::{Row, RowCursor, ScanError, TableView};
 #[doc(hidden)]
 pub use snapshot_file::{Progress, ReadError, SnapshotSummary, VerifyError, verify_file};
 pub use writer::{
-    CreateError, CreateOptions, create, create_file, create_file_versioned, create_in,
-    create_versioned, row,
+    CreateOptions, create, create_file, create_file_versioned, create_in, create_versioned, row,
 };

@@ -5,24 +5,24 @@
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 pub use snapshot_file::WriteSink;
 use snapshot_file::compression::OutputFile;
 use snapshot_file::publish::Replace;
-use snapshot_file::{ContentWriter, OutputError, Progress, SnapshotSummary, with_causes};
+use snapshot_file::{ContentWriter, OutputError, Progress, SnapshotSummary};
 use snapshot_format::{
     AmendableSink, Digest, EncodeError, Encoder, EntryBlock, EntryError, FormatVersion, Framing,
     Header, ObjectId, PerTable, Record, Sink, Table, Versioned,
 };
 
 use crate::blocks::Rows;
+use crate::create_error::{CreateError, write_error};
 use crate::database::Database;
-use crate::limits::LimitError;
-use crate::marks::{InvalidBlobsScanError, Marks};
+use crate::marks::Marks;
 use crate::read_again::WrittenPart;
-use crate::scan::{ScanError, TableView, get};
+use crate::scan::{TableView, get};
 
 /// Options for creating a snapshot.
 #[derive(Clone, Copy, Debug, Default)]
@@ -315,61 +315,4 @@ impl<W: Write> AmendableSink for Output<'_, W> {
     fn read_again_ahead(&mut self, on_bytes: &mut (dyn FnMut(&[u8]) + Send)) -> io::Result<()> {
         self.written_part()?.read_ahead(on_bytes)
     }
-}
-
-/// Why a snapshot could not be created.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "each message names its fields")]
-pub enum CreateError {
-    #[error("cannot read the rows of {path}")]
-    Scan { path: PathBuf, source: ScanError },
-    #[error(
-        "a row of {path} cannot be stored in a snapshot; the database is corrupt, or newer software wrote it"
-    )]
-    Entry { path: PathBuf, source: EntryError },
-    #[error(transparent)]
-    Output(#[from] OutputError),
-    #[error(transparent)]
-    Limit(#[from] LimitError),
-    #[error("a scanning thread panicked; this is a bug, please report it")]
-    Thread,
-    #[error(transparent)]
-    Marks(Box<InvalidBlobsScanError>),
-}
-
-impl From<InvalidBlobsScanError> for CreateError {
-    fn from(error: InvalidBlobsScanError) -> Self {
-        match error {
-            InvalidBlobsScanError::Scan { path, source } => Self::Scan { path, source },
-            InvalidBlobsScanError::Cancelled(error) => write_error(error),
-            error => Self::Marks(Box::new(error)),
-        }
-    }
-}
-
-impl CreateError {
-    pub(crate) fn scan(view: &dyn TableView, source: ScanError) -> Self {
-        let path = view.path().to_path_buf();
-        Self::Scan { path, source }
-    }
-
-    pub(crate) fn entry(view: &dyn TableView, source: EntryError) -> Self {
-        let path = view.path().to_path_buf();
-        Self::Entry { path, source }
-    }
-
-    /// An error of the encoder. The cause is the output or a row of `view`.
-    fn encode(view: &dyn TableView, error: EncodeError<io::Error>) -> Self {
-        match error {
-            EncodeError::Sink(error) => write_error(error),
-            EncodeError::Entry(source) => Self::entry(view, source),
-            error => OutputError::Encode(with_causes(&error)).into(),
-        }
-    }
-}
-
-/// Converts an error of writing a snapshot.
-pub fn write_error(error: io::Error) -> CreateError {
-    OutputError::from(error).into()
 }

@@ -10,8 +10,8 @@ use snapshot_format::{BlobId, Digest, Epoch};
 
 use super::options::CursorError;
 use crate::check::CheckError;
+use crate::create_error::CreateError;
 use crate::database::OpenError;
-use crate::writer::CreateError;
 use node_tables::TooManyObjects;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::publish::PublishError;

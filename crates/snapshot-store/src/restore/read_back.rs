@@ -11,10 +11,11 @@ use super::error::{RestoreError, cannot};
 use super::report::CHECKING;
 use super::source::Counts;
 use crate::check::{CheckOptions, CheckReport, Violation, check_pools_and_cursors, check_rows};
+use crate::create_error::CreateError;
 use crate::database::Database;
 use crate::marks::Marks;
 use crate::objects::Checksum;
-use crate::writer::{CreateError, CreateOptions, create_versioned, digest_like};
+use crate::writer::{CreateOptions, create_versioned, digest_like};
 
 /// Fails unless `database` yields a snapshot with the digest of `snapshot`, which in version 2 covers the marks, and the
 /// rows of `aggregate_blob_info` have the checksum `aggregate`. Each row is read once.
