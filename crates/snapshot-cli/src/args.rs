@@ -28,6 +28,13 @@ pub(crate) fn threads() -> impl TypedValueParser<Value = NonZeroUsize> {
     number.try_map(|threads| NonZeroUsize::try_from(usize::from(threads)))
 }
 
+/// Parses a nonzero number. The standard error for 0 names a Rust type.
+#[cfg(feature = "transport")]
+pub(crate) fn positive<T: FromStr>(text: &str) -> Result<T, &'static str> {
+    text.parse()
+        .or(Err("expected a whole number of at least 1"))
+}
+
 /// The database of a command, named like every input.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DatabaseArg {

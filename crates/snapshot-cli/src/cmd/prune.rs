@@ -2,12 +2,12 @@
 
 use std::num::NonZeroUsize;
 
-use clap::builder::TypedValueParser as _;
-use clap::{Args, value_parser};
+use clap::Args;
 use serde::Serialize;
 use snapshot_format::Epoch;
 use snapshot_transport::{Location, prune_all_possible};
 
+use crate::args::positive;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{location, with_store};
 use crate::interrupt;
@@ -31,7 +31,7 @@ pub(crate) struct PruneArgs {
     #[arg(value_name = "LOCATION", value_parser = location())]
     location: Location,
     /// Number of newest snapshots to keep
-    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..).try_map(|it| NonZeroUsize::try_from(it as usize)))]
+    #[arg(long, value_name = "N", value_parser = positive::<NonZeroUsize>)]
     keep: NonZeroUsize,
     /// Print what would be removed, without removing it
     #[arg(long)]

@@ -6,7 +6,6 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use clap::builder::TypedValueParser as _;
 use clap::{Args, ValueHint};
 use serde::Serialize;
 use snapshot_file::filesystem::{parent, require_writable_dir};
@@ -18,6 +17,7 @@ use snapshot_transport::{
 };
 use snapshot_trust::{BlobMetadata, Certificate, InvalidBlobsCertificate, ShardCount};
 
+use crate::args::positive;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
     Blob, CertificateArgs, ListReport, Source, Summary, location, mismatch, note_delay, read_list,
@@ -61,7 +61,7 @@ pub(crate) struct PublishArgs {
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), conflicts_with = "certificate")]
     n_shards: ShardCount,
     /// Number of Walrus epochs for which a publisher stores the snapshot
-    #[arg(long, value_name = "N", default_value = "2", value_parser = clap::value_parser!(u32).range(1..).try_map(NonZeroU32::try_from))]
+    #[arg(long, value_name = "N", default_value = "2", value_parser = positive::<NonZeroU32>)]
     epochs: NonZeroU32,
     /// Replace a different snapshot, list or certificate of the same epoch
     #[arg(long, short)]

@@ -139,3 +139,14 @@ fn there_is_a_manual_page_for_each_command() {
     run(blob_snapshot().arg("man").arg("--out").arg(&missing))
         .refused(3, &["missing", "create it"]);
 }
+
+#[cfg(feature = "transport")]
+#[test]
+fn count_options_reject_zero_in_plain_words() {
+    for line in [
+        "prune store --keep 0",
+        "publish s.bin --to store --epochs 0",
+    ] {
+        run(blob_snapshot().args(line.split(' '))).refused(2, &["a whole number of at least 1"]);
+    }
+}
