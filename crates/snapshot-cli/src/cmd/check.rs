@@ -16,7 +16,9 @@ use snapshot_store::{OpenError, is_collecting};
 use crate::args::{DatabaseArg, OpenArgs, format_version};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::file_kind::{FileKind, WrongKind};
-use crate::input::{note_assumed_version, open_families, recorded_version, temporary_file};
+use crate::input::{
+    ASSUMED_VERSION, epoch_of_checkpoint, open_families, recorded_version, temporary_file,
+};
 use crate::output::{Escaped, Output, counted, one_line, require_outside};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -128,8 +130,8 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
             format!("{} rows", rows.total())
         };
         out.line(format_args!("content digest {content} ({covered})"))?;
-        if args.format_version.is_none() {
-            note_assumed_version(args.db.path(), out);
+        if args.format_version.is_none() && epoch_of_checkpoint(args.db.path()).is_none() {
+            out.note(ASSUMED_VERSION);
         }
     }
     out.line(format_args!(

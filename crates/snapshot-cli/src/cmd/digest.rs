@@ -12,8 +12,8 @@ use snapshot_tools::header::{HeaderFacts, Origin};
 
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
-    ExpectArgs, InputsArgs, ListReport, Source, known_version, note_assumed_version, read_if_list,
-    require_whole,
+    ASSUMED_VERSION, ExpectArgs, InputsArgs, ListReport, Source, epoch_of_checkpoint,
+    known_version, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport, joined};
 
@@ -202,11 +202,10 @@ impl DigestArgs {
         input.epoch = HeaderFacts::new(&summary.header, origin).epoch();
         input.snapshot = Some((&summary).into());
         let differences = self.expect.differences(&input.path, &summary);
-        let is_default = origin == Origin::Assumed && like.or(read.header.format_version).is_none();
-        if is_default && !differences.is_empty() {
-            out.note("the database was read as format version 1; if the expected digest belongs to version 2, add --format-version 2");
-        } else if let (true, Source::Database(path)) = (is_default, source) {
-            note_assumed_version(path, out);
+        if let (Source::Database(path), None) = (source, like.or(read.header.format_version))
+            && (epoch_of_checkpoint(path).is_none() || !differences.is_empty())
+        {
+            out.note(ASSUMED_VERSION);
         }
         Ok(differences)
     }

@@ -235,13 +235,8 @@ pub(crate) fn recorded_version(path: &Path) -> Option<FormatVersion> {
     Some(version)
 }
 
-/// Tells the user that version 1 was only assumed for the database at `path`. Checkpoints that record no version are older
-/// than version 2.
-pub(crate) fn note_assumed_version(path: &Path, out: &mut Output) {
-    if epoch_of_checkpoint(path).is_none() {
-        out.note("databases are read as format version 1; to compare with a version 2 snapshot, pass --format-version 2");
-    }
-}
+/// The note for a database whose format version was neither given nor recorded.
+pub(crate) const ASSUMED_VERSION: &str = "databases are read as format version 1; to compare with a version 2 snapshot, pass --format-version 2";
 
 /// The epoch of a checkpoint, by its name or by what the node recorded in it.
 pub(crate) fn epoch_of_checkpoint(path: &Path) -> Option<Epoch> {

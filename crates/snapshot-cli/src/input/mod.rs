@@ -47,7 +47,7 @@ pub(crate) use self::expect::{
     ExpectArgs, LIST_DIGEST, list_for_snapshot, mismatch, snapshot_for_list,
 };
 pub(crate) use self::header::{
-    CursorArgs, HeaderArgs, epoch_of_checkpoint, note_assumed_version, recorded_version,
+    ASSUMED_VERSION, CursorArgs, HeaderArgs, epoch_of_checkpoint, recorded_version,
 };
 pub(crate) use self::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
