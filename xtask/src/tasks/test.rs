@@ -152,7 +152,15 @@ fn succeeds(sh: &Shell, probe: &str) -> bool {
 
 /// Names the programs whose tests did not run. Outside CI, the test runner counts such a test as passed.
 fn missing_programs(sh: &Shell) -> Option<String> {
-    let mut missing = vec!["nginx", "rclone", "moto_server", "chromium", "fish", "zsh"];
+    let mut missing = vec![
+        "nginx",
+        "rclone",
+        "moto_server",
+        "chromium",
+        "fish",
+        "zsh",
+        "fincore",
+    ];
     missing.retain(|program| !succeeds(sh, &format!("command -v {program}")));
     let names = missing.join(", ");
     (!missing.is_empty()).then(|| {
@@ -195,10 +203,10 @@ mod tests {
         install("rclone");
         let line = missing_programs(&sh).unwrap();
         assert!(
-            line.contains(": nginx, moto_server, chromium, fish, zsh."),
+            line.contains(": nginx, moto_server, chromium, fish, zsh, fincore."),
             "{line}"
         );
-        for program in ["nginx", "moto_server", "chromium", "fish", "zsh"] {
+        for program in ["nginx", "moto_server", "chromium", "fish", "zsh", "fincore"] {
             install(program);
         }
         assert_eq!(missing_programs(&sh), None);

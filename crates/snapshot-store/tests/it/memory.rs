@@ -4,7 +4,6 @@
 #![cfg(target_os = "linux")]
 
 use std::fs::File;
-use std::io::IoSliceMut;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,7 +13,6 @@ use crate::common::{create_database, epoch_row};
 use node_tables::ColumnFamily;
 use rocksdb::WriteBatch;
 use rustix::fs::{Advice, fadvise};
-use rustix::io::{ReadWriteFlags, preadv2};
 use snapshot_file::Progress;
 use snapshot_format::{Epoch, Header, SealedHeader, Table};
 use snapshot_store::check::{CheckOptions, check};
@@ -62,33 +60,49 @@ fn a_restore_and_a_check_take_no_more_for_more_rows() {
 }
 
 #[test]
-fn a_restore_leaves_its_tables_out_of_the_page_cache() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (snapshot, target) = (write_snapshot(dir.path()), dir.path().join("restored"));
-    let control = File::open(&snapshot).expect("it was written");
-    let was_cached = is_cached(&control);
-    fadvise(&control, 0, None, Advice::DontNeed).expect("the advice is valid");
-    if !was_cached || is_cached(&control) {
-        return test_support::skip("this file system does not tell what is cached");
+fn restore_leaves_its_tables_out_of_the_page_cache() {
+    if Command::new("fincore").arg("--version").output().is_err() {
+        return test_support::skip("fincore is not installed");
     }
+    // `/tmp` is often a tmpfs, whose files are always in the page cache.
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let (snapshot, target) = (write_snapshot(dir.path()), dir.path().join("restored"));
+    std::fs::read(&snapshot).expect("it was written");
+    let before = cached_fraction(&snapshot);
+    let control = File::open(&snapshot).expect("it was written");
+    fadvise(&control, 0, None, Advice::DontNeed).expect("the advice is valid");
+    let after = cached_fraction(&snapshot);
+    if before < 0.5 || after > 0.5 {
+        let reason = format!("eviction changed the cached fraction from {before} to {after}");
+        return test_support::skip(&reason);
+    }
+
     let options = RestoreOptions::default();
     restore(&[snapshot], &target, &options, &Progress::new()).expect("the snapshot is sound");
     let manifest = read_manifest(&target).expect("it is a database");
     let family = manifest.family(Table::PerObjectBlobInfo.name());
     let numbers = family.expect("it was restored").tables.keys();
-    let files = numbers.map(|number| File::open(target.join(format!("{number:06}.sst"))));
-    let files: Vec<File> = files.collect::<Result<_, _>>().expect("they exist");
-    // RocksDB looks at both ends of each file, and these may meet in a short one.
-    let cached = files.iter().filter(|file| is_cached(file)).count();
-    assert!(cached < files.len() / 2, "{cached} of {}", files.len());
+    let files = numbers.map(|number| target.join(format!("{number:06}.sst")));
+    let fractions: Vec<f64> = files.map(|file| cached_fraction(&file)).collect();
+    // RocksDB reads both ends of each file, and readahead from there can cover a short file.
+    let cached = fractions.iter().filter(|&&share| share > 0.5).count();
+    assert!(cached < fractions.len() / 2, "{fractions:?}");
 }
 
-/// Whether the byte in the middle of `file` can be read without waiting for the disk.
-fn is_cached(file: &File) -> bool {
-    let middle = file.metadata().expect("it is open").len() / 2;
-    let mut byte = [0];
-    let buffers = &mut [IoSliceMut::new(&mut byte)];
-    preadv2(file, buffers, middle, ReadWriteFlags::NOWAIT).is_ok()
+/// The fraction of a file that is in the page cache.
+///
+/// `fincore` uses `mincore`, which has no side effect. A read with `RWF_NOWAIT` cannot tell: it starts readahead, and
+/// succeeds if the disk answers quickly.
+fn cached_fraction(path: &Path) -> f64 {
+    let mut command = Command::new("fincore");
+    command.args(["--bytes", "--noheadings", "--output", "RES,SIZE"]);
+    let output = command.arg(path).output().expect("it is installed");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let numbers: Vec<f64> = text.split_whitespace().flat_map(str::parse).collect();
+    let [cached, size] = numbers[..] else {
+        panic!("{text}{}", String::from_utf8_lossy(&output.stderr));
+    };
+    cached / size
 }
 
 /// Writes a database and its snapshot into `dir`, and returns the path of the snapshot.
