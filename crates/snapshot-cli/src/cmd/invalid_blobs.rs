@@ -82,10 +82,17 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
             Escaped(snapshot.display())
         ));
     }
-    if retry_while_running(path, || node_status(path))? == Some(NodeStatus::RecoveryCatchUp) {
+    let gap = match retry_while_running(path, || node_status(path))? {
+        Some(NodeStatus::RecoveryCatchUp) => Some("has not caught up after a restore or an outage"),
+        Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) => {
+            Some("has not caught up, and never saw the network's oldest events")
+        }
+        _ => None,
+    };
+    if let Some(gap) = gap {
         out.warn(format_args!(
-            "the node that uses {} has not caught up after a restore or an outage, so the list may be incomplete even if it is labeled complete: use the \
-             database of a node that is Active",
+            "the node that uses {} {gap}, so the list may be incomplete even if it is labeled complete: use the database of \
+             another node that is Active",
             Escaped(path.display())
         ));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use node_tables::{BlobInfo, ColumnFamily};
+use node_tables::{BlobInfo, ColumnFamily, NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus};
 use snapshot_format::{BlobId, Epoch, InvalidBlobs};
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::rocksdb::{ColumnFamilyDescriptor, IteratorMode, Options};
@@ -191,6 +191,30 @@ fn a_database_that_was_restored_and_never_started_gives_its_list_with_a_warning(
         let outcome = command(dir, &format!("invalid-blobs new {how} -o list -f")).exits(0);
         assert!(outcome.stderr.contains(warning), "{}", outcome.stderr);
     }
+}
+
+#[test]
+fn invalid_blobs_warns_of_incomplete_event_history() {
+    let dir = prepared();
+    let dir = dir.path();
+    command(dir, "restore snapshot.bin --db new").exits(0);
+    let status = NodeStatus::RecoveryCatchUpWithIncompleteHistory {
+        first_complete_epoch: Epoch(3),
+        epoch_at_start: Epoch(6),
+    };
+    let (path, options) = (dir.join("new"), Options::default());
+    let families = Db::list_cf(&options, &path).expect("a database");
+    let db = Db::open_cf(&options, &path, families).expect("a database");
+    let family = db.cf_handle(NODE_STATUS_FAMILY).expect("restored");
+    db.put_cf(family, NODE_STATUS_KEY, status.encode())
+        .expect("written");
+    drop(db);
+    let line = "invalid-blobs new --all --snapshot snapshot.bin -o list";
+    let stderr = command(dir, line).exits(0).stderr;
+    assert!(
+        stderr.contains("never saw the network's oldest"),
+        "{stderr}"
+    );
 }
 
 #[test]
