@@ -10,6 +10,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 use std::{fs, thread};
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// How long a server may take to start.
@@ -18,6 +19,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// A server that runs until this is dropped.
 pub(crate) struct Server {
     process: Child,
+    /// The signal that stops the server.
+    stop: Signal,
     /// Host and port, such as `127.0.0.1:8080`.
     pub(crate) address: String,
     /// The directory with the server's configuration.
@@ -26,7 +29,7 @@ pub(crate) struct Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let _ = self.process.kill();
+        let _ = kill_process(Pid::from_child(&self.process), self.stop);
         let _ = self.process.wait();
     }
 }
@@ -99,6 +102,8 @@ pub(crate) fn nginx(dir: &Path) -> Option<Server> {
         let is_ready = line.contains("start worker process ");
         is_ready.then(|| format!("127.0.0.1:{port}"))
     })?;
+    // SIGKILL would leave the worker process running.
+    server.stop = Signal::TERM;
     server._scratch = Some(scratch);
     Some(server)
 }
@@ -129,6 +134,7 @@ fn start(command: &mut Command, address: &dyn Fn(&str) -> Option<String>) -> Opt
                 if let Some(address) = address(&line) {
                     return Some(Server {
                         process,
+                        stop: Signal::KILL,
                         address,
                         _scratch: None,
                     });
