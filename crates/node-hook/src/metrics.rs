@@ -62,11 +62,11 @@ impl Metrics {
         let mut metrics = Self {
             checkpoint_duration: own.add(gauge(
                 "checkpoint_duration_seconds",
-                "Time event processing waited at the latest boundary for a checkpoint, or its failure",
+                "How long the latest checkpoint blocked event processing, even if it failed",
             ))?,
             boundary_pause: own.add(gauge(
                 "boundary_pause_seconds",
-                "Time event processing waited at the latest boundary, in every mode",
+                "How long the latest boundary blocked event processing, in any mode",
             ))?,
             view_held: own.add(gauge(
                 "view_held_seconds",
@@ -83,7 +83,7 @@ impl Metrics {
             entries: own.add(gauges("entries", "Rows in the latest snapshot, by table", "table"))?,
             last_epoch: own.add(gauge(
                 "last_epoch",
-                "Epoch of the latest checkpoint, or snapshot in mode `snapshot`",
+                "Epoch of the latest snapshot or, in mode `checkpoint`, the latest checkpoint",
             ))?,
             digest: own.add(gauges(
                 "digest",
@@ -97,7 +97,7 @@ impl Metrics {
             ))?,
             last_success: own.add(gauge(
                 "last_success_timestamp_seconds",
-                "Unix time of the latest checkpoint, or snapshot in mode `snapshot`",
+                "Unix time of the latest snapshot or, in mode `checkpoint`, the latest checkpoint",
             ))?,
             upstream_digest: counted.add(IntGaugeVec::new(upstream_digest.namespace(namespace), &["epoch"]))?,
             blob_id: encoding.add(IntGaugeVec::new(blob_id, &["epoch"]))?,

@@ -19,7 +19,7 @@ impl LogKind {
     const fn advice(self) -> &'static str {
         match self {
             Self::Wal => "copy the database again, with all its .log files",
-            Self::Manifest => "copy the database again: no table can be trusted without it",
+            Self::Manifest => "copy the database again: it cannot be read without a valid manifest",
         }
     }
 }
@@ -83,7 +83,7 @@ pub enum WalError {
     /// Write batches are missing between two files, inside one, or between the last one and a table file.
     #[error(
         "writes are missing: {path} continues at byte {offset} with sequence number {got}, but \
-         {previous} ends before {expected}; copy the database again with all its .log files"
+         the next sequence number after {previous} is {expected}; copy the database again with all its .log files"
     )]
     SequenceGap {
         path: PathBuf,

@@ -37,7 +37,7 @@ pub enum LockState {
 /// Why it is unknown who holds a database.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot tell from {path} whether a node is running; make it readable, or copy the database while the \
+    "cannot check the lock {path}, so a node may be running; make the file readable, or copy the database while the \
      node is stopped"
 )]
 #[non_exhaustive]

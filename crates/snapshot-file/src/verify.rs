@@ -343,8 +343,8 @@ pub enum ReadError {
     #[error(transparent)]
     Zstd(#[from] ZstdError),
     #[error(
-        "this is compressed with {}, and only Zstandard is decompressed while it is read: decompress it first, \
-         `{} FILE` into a file or a pipe", .0.name(), .0.decompressor()
+        "the input is compressed with {}, but only Zstandard is supported: decompress it first with `{} \
+         FILE`", .0.name(), .0.decompressor()
     )]
     Foreign(Foreign),
     #[error(transparent)]
@@ -424,7 +424,7 @@ pub enum ReadBackError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The output is a valid snapshot, but another one.
-    #[error("its digest is {got}, but {expected} was written")]
+    #[error("its digest is {got} when read back, but was {expected} when written")]
     Digest { expected: Digest, got: Digest },
 }
 

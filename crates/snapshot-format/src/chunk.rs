@@ -53,13 +53,11 @@ pub enum ChunkError {
         got: FormatVersion,
     },
     /// Chunks are missing at the end.
-    #[error(
-        "the snapshot has {expected} chunks, but only {got} of them were given: pass all chunks"
-    )]
+    #[error("got only {got} of the snapshot's {expected} chunks: pass all chunks")]
     Missing { expected: u32, got: u32 },
     /// The size limit is too small for a chunk with one entry, or even for an empty chunk.
     #[error(
-        "a limit of {limit} bytes is too small for a chunk with one entry, which needs {needed} bytes"
+        "a limit of {limit} bytes is too small for a chunk with one entry: raise it to at least {needed} bytes"
     )]
     Limit { limit: u64, needed: u64 },
 }

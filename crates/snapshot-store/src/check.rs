@@ -297,30 +297,34 @@ pub enum Problem {
     EndsBeforeItBegins { begin: Epoch, end: Epoch },
     #[error("it was certified in epoch {certified}, but registered in epoch {registered}")]
     CertifiedBeforeRegistered { certified: Epoch, registered: Epoch },
-    #[error("it ended in epoch {end}, so it should be gone at the beginning of epoch {epoch}")]
+    #[error(
+        "it expired in epoch {end}, so garbage collection should have removed it by epoch {epoch}"
+    )]
     Ended { end: Epoch, epoch: Epoch },
-    #[error("it is marked as deleted, so it should be gone at the beginning of epoch {epoch}")]
+    #[error(
+        "it is marked as deleted, so garbage collection should have removed it by epoch {epoch}"
+    )]
     Deleted { epoch: Epoch },
     #[error("its storage pool {pool} is not in storage_pool_info")]
     NoPool { pool: ObjectId },
-    #[error("this blob has {objects} objects, but no row")]
+    #[error("this blob has no row, but its object count is {objects}")]
     NoAggregate { objects: u64 },
-    #[error("{field} is {got}, but the objects give {expected}")]
+    #[error("{field} is {got}, expected {expected} from the blob's objects")]
     Count {
         field: &'static str,
         expected: u64,
         got: u64,
     },
-    #[error("{field} is {}, but the objects give {}", permanent(*got), permanent(*expected))]
+    #[error("{field} is {}, expected {} from the blob's objects", permanent(*got), permanent(*expected))]
     Permanent {
         field: &'static str,
         expected: Option<(u64, Epoch)>,
         got: Option<(u64, Epoch)>,
     },
     #[error(
-        "initial_certified_epoch is {}, but {} certified",
+        "initial_certified_epoch is {}, but the blob has {} certified object",
         since.map_or_else(|| "absent".to_owned(), |epoch| epoch.to_string()),
-        if *certified { "something is" } else { "nothing is" }
+        if *certified { "a" } else { "no" }
     )]
     CertifiedSince {
         since: Option<Epoch>,

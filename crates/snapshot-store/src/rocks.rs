@@ -113,8 +113,8 @@ pub(crate) fn missing_compression(error: &Error) -> Option<String> {
 /// The part of a message that says what [`missing_compression`] found.
 pub(crate) fn without_compression(method: &str) -> String {
     format!(
-        "its files are compressed with {method}, which this build of RocksDB lacks; rebuild with that feature of the \
-         `rocksdb` crate, or with the `all-compressions` feature of `snapshot-store`"
+        "its files are compressed with {method}, which this build does not support; rebuild this program with that \
+         feature of the `rocksdb` crate, or with the `all-compressions` feature of `snapshot-store`"
     )
 }
 

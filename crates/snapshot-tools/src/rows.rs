@@ -51,7 +51,7 @@ pub trait Rows {
 
 /// The [`RowSender`] was dropped before it had read its snapshot to the end. The thread that had it knows the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("reading a snapshot stopped before its end")]
+#[error("the snapshot was not read to the end")]
 pub struct Interrupted;
 
 #[derive(Debug, Default)]

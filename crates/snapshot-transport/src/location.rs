@@ -58,7 +58,7 @@ impl FromStr for Location {
         let parsed = Url::parse(address).map_err(|error| error.to_string());
         let mut url = parsed
             .and_then(|url| match url.fragment() {
-                Some(rest) if rest.contains('@') => Err("a # ends the host".to_owned()),
+                Some(rest) if rest.contains('@') => Err("it has an unescaped #".to_owned()),
                 _ => Ok(url),
             })
             .map_err(|reason| {
@@ -160,7 +160,7 @@ pub(crate) fn explain_missing_directory(path: &Path, source: io::Error) -> io::E
         return source;
     };
     if let Some((scheme @ ("http" | "https"), rest)) = text.split_once(":/") {
-        let advice = format!("a URL has two slashes: {scheme}://{rest}");
+        let advice = format!("a slash is missing: write {scheme}://{rest}");
         return io::Error::new(kind, advice);
     }
     let host = text.split('/').next().unwrap_or_default();

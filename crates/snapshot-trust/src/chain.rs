@@ -207,7 +207,7 @@ impl<'a> Reader<'a> {
             object,
             rest: contents,
         };
-        reader.expect(*id.as_bytes(), "it begins with another ID")?;
+        reader.expect(*id.as_bytes(), "its object ID is not the requested ID")?;
         Ok(reader)
     }
 

@@ -237,7 +237,7 @@ pub enum Threshold {
 /// A threshold that proves nothing, because dishonest members alone could reach it, or that nobody can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a threshold of {got} out of {total} is not valid: expected {lowest} to {total}, because a third may be dishonest"
+    "a threshold of {got} out of {total} is not valid: expected {lowest} to {total}, because a third of the committee may be dishonest"
 )]
 #[expect(missing_docs, reason = "the message says what the other fields are")]
 pub struct ThresholdError {

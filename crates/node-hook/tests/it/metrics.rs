@@ -269,7 +269,7 @@ fn a_registry_takes_the_metrics_once_and_all_or_none() {
 
     let registry = Registry::new();
     // A registry remembers a name's help text, so this is ours.
-    let help = "Epoch of the latest checkpoint, or snapshot in mode `snapshot`";
+    let help = "Epoch of the latest snapshot or, in mode `checkpoint`, the latest checkpoint";
     let other = prometheus::Gauge::new("blob_info_snapshot_last_epoch", help).expect("a gauge");
     registry.register(Box::new(other.clone())).expect("new");
     assert!(build(&registry).is_err());

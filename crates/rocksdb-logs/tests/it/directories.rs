@@ -64,8 +64,8 @@ fn a_log_missing_between_two_others_is_a_gap() {
     assert_eq!(
         error.to_string(),
         format!(
-            "writes are missing: {} continues at byte 0 with sequence number 11, but {} ends \
-             before 5; copy the database again with all its .log files",
+            "writes are missing: {} continues at byte 0 with sequence number 11, but the next sequence number \
+             after {} is 5; copy the database again with all its .log files",
             path("000100.log"),
             path("000004.log")
         )

@@ -27,7 +27,7 @@ use crate::output::{DocumentArgs, Output, quoted};
 pub(crate) const HELP: &str = with_exit_codes!(
     "The signature states that your node wrote exactly this file at this epoch boundary. Attest only a file that your own node ",
     "wrote, never one that you downloaded. The file is verified first. Pass the digest that the node logged with ",
-    "--expect-digest, because the counted format has no checksum.\n",
+    "--expect-digest, because a counted file has no checksum.\n",
     "\n",
     "The key is the node's protocol key (protocol_key_pair in its configuration). The key file is never modified. ",
     "It should be readable only by its owner (chmod 600).\n",
@@ -79,7 +79,7 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     }
     if framing == Framing::Sealed {
         out.note(
-            "nodes log the blob ID of the counted file: all nodes must attest the same framing",
+            "this file is sealed, but nodes write counted files: all signers must attest the same framing",
         );
     }
     if summary.header.event_cursor().event_id.is_none() {
@@ -157,7 +157,7 @@ fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
             out.warn(format_args!("{risk}: sign as its owner, and {remedy}"));
         } else if is_of_node {
             out.warn(format_args!(
-                "{risk} (the default of walrus-node): {remedy}"
+                "{risk} (walrus-node creates it with mode 0644): {remedy}"
             ));
         } else {
             return Err(CliError::new("trust", format!("{risk}: {remedy}")));

@@ -30,7 +30,8 @@ use crate::output::{Escaped, Output, bytes, counted};
 pub(crate) const HELP: &str = with_exit_codes!(
     "Runs `fetch`, `restore` and `check` in one command. No mirror is trusted. The new tables are installed atomically, and ",
     "only if the check finds no violation. With ",
-    "--config, the database directory and the chain come from the node's configuration, and the newest certified snapshot is ",
+    "--config, the database directory, the network and the full nodes come from the node's configuration, ",
+    "and the newest certified snapshot is ",
     "downloaded from the network's public aggregator. Stop the node first, and run this as the node's user.\n",
     "\n",
     "The download is kept as DIR.snapshot, or inside DIR if that is a mount point, until the restore is complete. If the ",
@@ -55,7 +56,7 @@ pub(crate) struct BootstrapArgs {
     /// Database to create or repair [default with --config: the node's storage_path]
     #[arg(long, value_name = "DIR")]
     db: Option<PathBuf>,
-    /// Replace the blob info tables of a stopped node's database, and keep everything else in it
+    /// Replace the blob info tables and the recovery state of a stopped node's database; slivers and metadata stay
     #[arg(long)]
     replace_tables: bool,
     /// Keep the previous database as <DIR>.old
@@ -258,7 +259,9 @@ fn install(
     }
     let restore = run.installed(&report, blobs, out);
     out.line(format_args!(
-        "checked: aggregate_blob_info ({rows} rows) is consistent with the {objects} objects\n{restore}"
+        "checked: aggregate_blob_info ({}) is consistent with the {}\n{restore}",
+        counted(rows, "row"),
+        counted(objects, "object")
     ))?;
     Ok((restore, check))
 }
@@ -333,8 +336,8 @@ impl BootstrapArgs {
             ))?;
         } else {
             out.line(format_args!(
-                "{shown} already has a database: it would not be changed, and the command would fail unless it has \
-                 exactly these tables"
+                "{shown} already has a database, which would not be changed: without --replace-tables, the command \
+                 fails if its tables differ from the snapshot"
             ))?;
         }
         out.json_result(&json!({

@@ -122,12 +122,10 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
     let (db, rows) = (args.db.path().display().to_string(), &checked.rows);
     if let Some(content) = checked.content {
         let covered = if version.has_marks() {
-            format!(
-                "{} rows, format version {version}",
-                rows.total() + checked.invalid_rows
-            )
+            let rows = counted(rows.total() + checked.invalid_rows, "row");
+            format!("{rows}, format version {version}")
         } else {
-            format!("{} rows", rows.total())
+            counted(rows.total(), "row")
         };
         out.line(format_args!("content digest {content} ({covered})"))?;
         if args.format_version.is_none() && epoch_of_checkpoint(args.db.path()).is_none() {
@@ -135,15 +133,18 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         }
     }
     out.line(format_args!(
-        "{}: {}, {} objects, {} storage pools, {} aggregate rows ({} invalid, {} pending garbage collection)",
+        "{}: {}, {}, {}, {} ({} invalid, {} pending garbage collection)",
         Escaped(&db),
         match checked.violations {
             0 => "ok".to_owned(),
             violations => counted(violations, "violation"),
         },
-        rows.per_object_blob_info + rows.per_object_pooled_blob_info,
-        rows.storage_pool_info,
-        checked.aggregate_rows,
+        counted(
+            rows.per_object_blob_info + rows.per_object_pooled_blob_info,
+            "object"
+        ),
+        counted(rows.storage_pool_info, "storage pool"),
+        counted(checked.aggregate_rows, "aggregate row"),
         checked.invalid_rows,
         checked.awaiting_collection,
     ))?;
@@ -156,7 +157,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         listed,
     })?;
     if checked.next_event_index.is_none() {
-        out.note("event_cursor is empty: a node cannot resume from these tables");
+        out.note("event_cursor is empty, so a node cannot resume from these tables: restore a snapshot that has an event cursor");
     }
     // Garbage collection removes storage pools before their objects.
     if !ok && only_pools && is_collecting(args.db.path()).unwrap_or(false) {

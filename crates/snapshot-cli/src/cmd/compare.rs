@@ -31,7 +31,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "compared in that range. Run the suggested commands and repeat until one key remains; if you have both ",
     "snapshots, `diff` shows all differing rows at once.\n",
     "\n",
-    "The marks of format version 2 are the table invalid_blobs. Databases are read in the newest version among the ",
+    "Format version 2 adds the table invalid_blobs. Databases are read in the newest version among the ",
     "inputs. If the versions differ, invalid_blobs is not compared, and the exit code is 1.\n",
     "\n",
     "Examples:\n",
@@ -317,7 +317,7 @@ impl CompareReport {
             let cause = Cause::DifferentVersions { side: Side::A };
             write!(
                 f,
-                "{}\nthree tables, by their version 1 content digest: ",
+                "{}\nwithout the invalid blobs: ",
                 cause.named(&Sides { a, b })
             )?;
         }
@@ -328,7 +328,7 @@ impl CompareReport {
         };
         self.write_vote(&of_epoch.vote, what, f)?;
         if let Some(marks) = &of_epoch.marks {
-            f.write_str("version 2 inputs of the first group: ")?;
+            f.write_str("version 2 inputs of the largest group: ")?;
             self.write_vote(marks, "marks", f)?;
         }
         let reference = self.name(of_epoch.vote.groups[0].members[0]);
@@ -406,7 +406,7 @@ fn causes_of_marks(table: &VersionedDifference) -> impl Iterator<Item = Cause> {
 fn write_table(table: &VersionedDifference, f: &mut Formatter<'_>) -> fmt::Result {
     let rows = match table.rows {
         Sides { a, b } if a == b => format!("{} each", counted(a, "row")),
-        Sides { a, b } => format!("{}, not {a}", counted(b, "row")),
+        Sides { a, b } => format!("{} instead of {a}", counted(b, "row")),
     };
     writeln!(f, "  {} differs ({rows}){}", table.table, place(table))?;
     match &table.located {
@@ -434,18 +434,18 @@ const MAX_RANGES: usize = 8;
 
 fn place(table: &VersionedDifference) -> String {
     let keys = match table.table {
-        AnyTable::Marks => "blob IDs whose bytes in hex",
+        AnyTable::Marks => "blob IDs that, in hex,",
         _ => "keys that",
     };
     match &table.located {
         Located::Ranges { differing, .. } if differing.is_empty() => {
-            ", but all short digests agree, by chance or by manipulation: use `diff`".to_owned()
+            ", but the fingerprints cannot locate the difference (a hash collision or a forged fingerprint): use `diff`".to_owned()
         }
         Located::Ranges { differing, .. } => {
             let listed = differing.iter().take(MAX_RANGES);
             let ranges = listed.map(|range| match range.rows {
                 Sides { a, b } if a == b => format!("{} ({})", range.prefix, counted(a, "row")),
-                Sides { a, b } => format!("{} ({}, not {a})", range.prefix, counted(b, "row")),
+                Sides { a, b } => format!("{} ({} instead of {a})", range.prefix, counted(b, "row")),
             });
             let ranges = joined(ranges, ", ");
             let more = match differing.len().saturating_sub(MAX_RANGES) {

@@ -104,7 +104,7 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
         && from.prev_snapshot_blob_id != BlobId::ZERO
     {
         out.warn(format_args!(
-            "the counted format cannot store the previous snapshot's blob ID; it is dropped from {}: {}",
+            "a counted file cannot store the previous snapshot's blob ID; it is dropped from {}: {}",
             Escaped(source.name()),
             from.prev_snapshot_blob_id
         ));

@@ -23,9 +23,9 @@ use crate::output::{
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The file is read back and verified before it is renamed into place, so an interrupted run leaves no partial file. ",
-    "Compare the first line of the result with other nodes.\n",
+    "Compare the printed content digest with other nodes.\n",
     "\n",
-    "A checkpoint that the node's snapshot hook took has the event cursor and the format version in its file BOUNDARY. ",
+    "A checkpoint taken by the snapshot hook records the event cursor and format version in its BOUNDARY file. ",
     "The result is then identical to the node's own snapshot. Options override BOUNDARY. Any other checkpoint or database ",
     "has no event cursor: unless you pass the cursor options, you can compare the snapshot, but a node cannot resume from it.\n",
     "\n",

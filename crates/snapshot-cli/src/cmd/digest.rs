@@ -18,15 +18,15 @@ use crate::input::{
 use crate::output::{Escaped, Output, SnapshotReport, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Each line is the content digest, the file digest, the epoch and the path, separated by two spaces; - means ",
-    "that a database has no such value. The content digest covers only the rows: it is the same for a checkpoint ",
-    "and for files of either format, with or without an event cursor. Exit code 1 means that rows or epochs ",
+    "Each line is the content digest, the file digest, the epoch and the path, separated by two spaces; \"-\" ",
+    "means that the value is unknown for a database. The content digest covers only the rows: it is the same for a checkpoint ",
+    "and for files of either framing, with or without an event cursor. Exit code 1 means that rows or epochs ",
     "differ.\n",
     "\n",
     "The content digest also depends on the format version. A database gets the version of the files that it is ",
     "compared with. Inputs of different versions never agree, but their three common tables are compared.\n",
     "\n",
-    "With --files, each line is a file digest and the path, and only files of the same format and epoch are ",
+    "With --files, each line is a file digest and the path, and only files of the same framing and epoch are ",
     "compared. For a database, that is the file that `create` would write with the same options.\n",
     "\n",
     "For a list of invalid blobs, the digest of the list is printed in place of the content digest.\n",
@@ -174,7 +174,7 @@ impl DigestArgs {
         let framing = summary.header.framing();
         if (read.header.framing).is_some_and(|requested| requested != framing) {
             out.warn(format_args!(
-                "{} is in the {framing} format: --framing only applies to databases",
+                "{} is a {framing} file: --framing only applies to databases",
                 Escaped(&input.path)
             ));
         }
@@ -302,7 +302,7 @@ fn compare_files(snapshots: &[&InputReport], out: &mut Output) -> Vec<CliError> 
             .map(|it| (it.framing, it.epoch, it.header.chunk()))
     });
     if kinds.len() > 1 {
-        out.warn("only files of the same format and epoch are compared");
+        out.warn("only files of the same framing and epoch are compared");
     }
     let differ = kinds.into_iter().filter_map(|kind| {
         let (framing, epoch, _) = kind.key?;

@@ -46,7 +46,7 @@ pub(crate) struct FetchArgs {
     /// Find the snapshot and check its proof, but do not download it
     #[arg(long)]
     dry_run: bool,
-    /// Skip snapshots that resume before this event, the first that your node can still get
+    /// Index of the first event that the node can still fetch; older snapshots are not used
     #[arg(long, value_name = "INDEX")]
     first_available_event: Option<u64>,
     /// Expected digest of the list of invalid blobs, 64 hex digits

@@ -226,7 +226,7 @@ pub(crate) enum Command {
     #[cfg(feature = "transport")]
     #[command(after_help = fetch::HELP)]
     Fetch(fetch::FetchArgs),
-    /// Create a node's database from mirrors: fetch, restore and check
+    /// Create or repair a node's database from a downloaded snapshot
     #[cfg(all(feature = "database", feature = "transport"))]
     #[command(after_help = bootstrap::HELP)]
     Bootstrap(bootstrap::BootstrapArgs),
@@ -270,7 +270,7 @@ pub(crate) enum Command {
     /// Export rows as JSON Lines, CSV or Parquet
     #[command(after_help = dump::HELP)]
     Dump(dump::DumpArgs),
-    /// Convert a snapshot between formats, or add an event cursor
+    /// Convert a snapshot between framings, or add an event cursor
     #[command(after_help = convert::HELP)]
     Convert(convert::ConvertArgs),
     /// Split a snapshot into chunk files of limited size

@@ -73,7 +73,7 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     let out_of_order = joined(out_of_order, ", ");
     if !out_of_order.is_empty() {
         out.warn(format_args!(
-            "keeping epochs that were published after a higher one: {out_of_order}; if the network was reset, publish to a new, \
+            "keeping epochs that were published out of order: {out_of_order}; if the network was reset, publish to a new, \
              empty store"
         ));
     }
@@ -92,7 +92,8 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
         out.line(format_args!("{location} has no snapshots"))?;
     } else {
         let kept = joined(&pruned.kept, ", ");
-        out.line(format_args!("{location} keeps epochs {kept}"))?;
+        let plural = if pruned.kept.len() == 1 { "" } else { "s" };
+        out.line(format_args!("{location} keeps epoch{plural} {kept}"))?;
     }
     for error in errors {
         out.failed(&CliError::store(&args.location, error));

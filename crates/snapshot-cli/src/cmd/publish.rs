@@ -293,8 +293,8 @@ impl Publication<'_> {
         if let Some(first) = foreign.first() {
             let (command, option) = self.args.list_command(self.epoch);
             out.warn(format_args!(
-                "the list of invalid blobs belongs to another network or snapshot: {} of its {} blobs, such as {first}, have no \
-                 certified object in this snapshot; run `{command} --force`, then publish again{option}",
+                "the list of invalid blobs belongs to another network or snapshot: this snapshot has no certified object for {} of \
+                 its {} blobs (first: {first}); run `{command} --force`, then publish again{option}",
                 foreign.len(),
                 list.blobs().len()
             ));

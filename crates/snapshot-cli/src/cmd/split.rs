@@ -89,7 +89,7 @@ pub(crate) fn run(args: &SplitArgs, out: &mut Output) -> Result<()> {
 pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output) {
     if let Some(first) = others.first() {
         out.warn(format_args!(
-            "keeping {} of {} (first: {}), possibly from another snapshot",
+            "keeping {} of {} (first: {}): delete any that belong to another snapshot",
             counted(others.len() as u64, "existing chunk"),
             output.display(),
             first.display()
@@ -179,7 +179,7 @@ impl ChunkOutput<'_> {
             "the chunks were not read back"
         };
         out.line(format_args!(
-            "compare the first line with other nodes: it covers the complete snapshot; {proof}"
+            "compare the content digest with other nodes: it covers the complete snapshot; {proof}"
         ))?;
         out.json_result(&SplitReport {
             snapshot,
@@ -242,7 +242,7 @@ impl ChunkOutput<'_> {
 
 pub(crate) fn not_sealed(name: &str) -> CliError {
     CliError::usage(format!(
-        "cannot split {name}: it is in the counted format, and only sealed snapshots can be split; convert it first with \
+        "cannot split {name}: it is a counted file, and only sealed snapshots can be split; convert it first with \
          `blob-snapshot convert`"
     ))
 }

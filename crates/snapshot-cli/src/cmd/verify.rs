@@ -17,8 +17,8 @@ use crate::input::{
 use crate::output::{Escaped, Output, SnapshotReport};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "A file is valid if all of it follows the format and it matches its built-in checksum. The counted ",
-    "format has no checksum: to detect corrupt values, pass the content digest that other nodes have with ",
+    "A file is valid if all of it follows the format and it matches its built-in checksum. A counted ",
+    "file has no checksum: to detect corrupt values, pass the content digest that other nodes have with ",
     "--expect-content, or the file digest that the node logged with --expect-digest.\n",
     "\n",
     "A list of invalid blobs has a built-in checksum. To verify its origin, pass --expect-invalid-blobs or a certificate.\n",
@@ -45,7 +45,7 @@ pub(crate) struct VerifyArgs {
     files: Vec<Source>,
     #[command(flatten)]
     expect: ExpectArgs,
-    /// Expected format of each file
+    /// Expected framing of each file
     #[arg(long, value_name = "FRAMING", value_parser = framing())]
     expect_framing: Option<Framing>,
     /// Accept a single chunk of a split snapshot
@@ -205,7 +205,7 @@ impl VerifyArgs {
         }
         if proof == Some(Proof::ExpectedContent) && framing == Framing::Counted {
             out.note(format_args!(
-                "{} is in the counted format, which has no checksum: its rows have the expected digest, but corruption of \
+                "{} is a counted file, which has no checksum: its rows have the expected digest, but corruption of \
                  its epoch or event cursor cannot be detected",
                 Escaped(source.name())
             ));

@@ -146,7 +146,7 @@ fn as_node(path: &Path) -> String {
             quoted_path(db)
         ),
         Some(db) => format!(
-            "{RUN}; give that user the database with `sudo chown -R walrus:walrus {}`",
+            "{RUN}; if that user does not own the database, run `sudo chown -R walrus:walrus {}`",
             quoted_path(db)
         ),
         None => format!(

@@ -65,7 +65,7 @@ fn advice_on_address(failure: &SourceFailure, from: &[Location], proof: &str) ->
     let signatures = ["&x-amz-", "&x-goog-", "&signature=", "&sr=b&"];
     let is_signed = signatures.iter().any(|it| query.contains(it)) && !query.contains("&policy=");
     let problem = if is_signed {
-        "is signed for one file, but a mirror has several: get a URL that is signed for the whole directory"
+        "is signed for one file, but a download needs several files: get a URL that is signed for the whole directory"
     } else if last.ends_with(".bin") || is_named_compressed(last.as_ref()) {
         "is one file, but a mirror is a directory with catalog.json: use that directory"
     } else if last == "blob_info_snapshots" {

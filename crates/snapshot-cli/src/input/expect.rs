@@ -115,7 +115,7 @@ impl ExpectArgs {
         let other_file = mismatch(name, "file digest", self.expect_digest, summary.digest);
         let digest = other_file.map(|error| {
             CliError::unexpected(format!(
-                "{error}; `blob-snapshot digest` prints the content digest, which is the same in both formats and with \
+                "{error}; `blob-snapshot digest` prints the content digest, which is the same in both framings and with \
                  any event cursor"
             ))
         });

@@ -24,12 +24,12 @@ pub(crate) struct HeaderArgs {
     /// Format version [default: the version of the input files or in the checkpoint's BOUNDARY file, or else 1]
     #[arg(long, value_name = "VERSION", value_parser = format_version())]
     pub(crate) format_version: Option<FormatVersion>,
-    /// Epoch that starts at the snapshot [default: from the directory name, checkpoint_epoch_<N>]
+    /// Epoch at whose start the snapshot is taken [default: from the directory name, checkpoint_epoch_<N>]
     #[arg(long, value_name = "N")]
     pub(crate) epoch: Option<Epoch>,
     #[command(flatten)]
     pub(crate) cursor: CursorArgs,
-    /// Blob ID of the previous snapshot (sealed format only)
+    /// Blob ID of the previous snapshot (sealed framing only)
     // URL-safe base64 may begin with a hyphen.
     #[arg(long, value_name = "BLOB_ID", allow_hyphen_values = true)]
     pub(crate) prev_snapshot_blob_id: Option<BlobId>,
@@ -148,7 +148,7 @@ impl HeaderArgs {
         }
         if self.prev_snapshot_blob_id.is_some() {
             return Err(CliError::usage(
-                "the counted format cannot store the previous snapshot's blob ID: omit --prev-snapshot-blob-id, \
+                "a counted file cannot store the previous snapshot's blob ID: omit --prev-snapshot-blob-id, \
                  or use --framing sealed",
             ));
         }
@@ -165,7 +165,7 @@ impl HeaderArgs {
             (None, None) => "--event-tx-digest, --event-seq, --next-event-index",
         };
         Err(CliError::usage(format!(
-            "the counted format requires the event cursor: add {missing}, or use --framing sealed"
+            "a counted file requires the event cursor: add {missing}, or use --framing sealed"
         )))
     }
 

@@ -86,7 +86,10 @@ impl ComparedRows {
             ),
             Others::MajorityOfTables(side) => (
                 None,
-                format!("; the majority has the three tables of {}", names[side]),
+                format!(
+                    "; apart from the marks, the majority agrees with {}",
+                    names[side]
+                ),
             ),
             Others::Status { certified } => (certified.then_some(Side::B), String::new()),
         };
@@ -98,12 +101,12 @@ impl ComparedRows {
                     let advice = match others {
                         Others::Status { .. } => "its node has missed the events since then",
                         _ => {
-                            "compare it with a snapshot of its own epoch, which --epoch sets for a database"
+                            "compare it with a snapshot of that epoch; for a database, set the epoch with --epoch"
                         }
                     };
                     format!(
-                        "no row of {name} was registered after epoch {last}, so its rows are from epoch {last} or {}, and some \
-                         have ended since: {advice}",
+                        "{name} appears to be from epoch {last} or {}: it has no later registrations, and some of its rows \
+                         have expired since; {advice}",
                         last.0 + 1
                     )
                 }
@@ -148,7 +151,7 @@ fn table_order(inputs: &Sides<&mut Input>) -> Result<Framing> {
     let (a, b) = (&inputs.a, &inputs.b);
     match (a.is_stream(), b.is_stream()) {
         (true, true) if a.framing != b.framing => Err(CliError::usage(
-            "the inputs have different formats (sealed and counted), so one of them must be read twice: save it to a \
+            "the inputs have different framings (sealed and counted), so one of them must be read twice: save it to a \
              file first",
         )),
         (false, true) => Ok(b.framing),

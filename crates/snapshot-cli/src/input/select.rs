@@ -63,7 +63,7 @@ pub(crate) struct FilterArgs {
     /// Only blob objects that are certified, or that are not; leaves out storage pools and marks
     #[arg(long, value_name = "YES|NO", value_parser = PossibleValuesParser::new(["yes", "no"]).map(|it| it == "yes"))]
     certified: Option<bool>,
-    /// Tables to read from a database [default: 2 with --table invalid_blobs, else from BOUNDARY, else 1]
+    /// Format version in which to read a database [default: 2 with --table invalid_blobs, else from its BOUNDARY file, else 1]
     #[arg(long, value_name = "VERSION", value_parser = format_version(), help_heading = "Database options")]
     format_version: Option<FormatVersion>,
 }

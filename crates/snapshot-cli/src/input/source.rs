@@ -190,7 +190,7 @@ impl Proof {
 pub(crate) fn note_unproven(source: &Source, framing: Framing, out: &Output) {
     if Proof::of(source, framing) == Some(Proof::Rules) {
         out.note(format_args!(
-            "{} is in the counted format, which has no checksum: its structure is checked, but corrupt values \
+            "{} is a counted file, which has no checksum: its structure is checked, but corrupt values \
              cannot be detected; compare its content digest with other nodes, or its file digest with the one that \
              its node logged",
             Escaped(source.name())
@@ -201,9 +201,9 @@ pub(crate) fn note_unproven(source: &Source, framing: Framing, out: &Output) {
 pub(crate) fn note_not_compared(name: &str, fields: &[&str], out: &Output) {
     if !fields.is_empty() {
         out.note(format_args!(
-            "{} has no {}, which is not compared",
-            Escaped(name),
-            fields.join(", ")
+            "not comparing {}: missing from {}",
+            fields.join(", "),
+            Escaped(name)
         ));
     }
 }

@@ -100,7 +100,7 @@ pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {
 ))]
 pub(crate) struct FetchingArgs {
     /// Directory, web server, bucket or Walrus aggregator (walrus+https://HOST) to fetch from; repeat for more mirrors
-    /// [default with a chain: the network's public aggregator]
+    /// [default with --certified: the network's public aggregator]
     #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = SOURCE)]
     from: Vec<Location>,
     /// Fetch the snapshot of this epoch only

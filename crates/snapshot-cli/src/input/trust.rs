@@ -25,7 +25,7 @@ use crate::file_kind::{FileKind, read_limited};
 use crate::input::{
     LIST_DIGEST, Proof, Summary, list_for_snapshot, mismatch, shards, snapshot_for_list,
 };
-use crate::output::{Escaped, Output, joined};
+use crate::output::{Escaped, Output, counted, joined};
 
 /// Options that prove that a file is the right one. Flatten them last: clap puts the options that follow under this heading.
 #[derive(Debug, Args)]
@@ -513,8 +513,8 @@ pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
 pub(crate) fn warn_of_unknown_keys(unknown: &[PublicKey], out: &mut Output) {
     if let Some(first) = unknown.first() {
         out.warn(format_args!(
-            "ignoring {} of the signing keys, which are not in the committee: {first}{}",
-            unknown.len(),
+            "ignoring {} not in the committee: {first}{}",
+            counted(unknown.len() as u64, "signing key"),
             if unknown.len() > 1 { ", ..." } else { "" }
         ));
     }

@@ -159,7 +159,7 @@ impl Destination {
             };
             if let Some(what) = unfit.filter(|_| io::stdout().is_terminal()) {
                 return Err(CliError::usage(format!(
-                    "not writing {what} to a terminal: redirect standard output, or name a file with --output"
+                    "refusing to write {what} to a terminal: redirect standard output, or name a file with --output"
                 )));
             }
             out.results_to_stderr = true;

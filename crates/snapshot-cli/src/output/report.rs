@@ -98,7 +98,7 @@ impl SnapshotReport {
             Header::Sealed(header) => Some(header.prev_snapshot_blob_id)
                 .filter(|blob_id| *blob_id != BlobId::ZERO)
                 .map(|blob_id| blob_id.to_string()),
-            Header::Counted(_) => Some("not part of this format".to_owned()),
+            Header::Counted(_) => Some("not part of this framing".to_owned()),
         };
         // Without an event ID, the index in the header is meaningless.
         let next = cursor.event_id.map(|_| cursor.element_index.to_string());

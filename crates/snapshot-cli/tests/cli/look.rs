@@ -101,7 +101,7 @@ fn sets_that_are_not_whole_are_refused_and_nothing_appears() {
         run_in(dir.path(), &[&["join", "-o", "x.bin"], args].concat()).refused(code, words);
         assert_eq!(names(dir.path()), before);
     };
-    join(&[a, b], 1, &["3 chunks, but only 2"]);
+    join(&[a, b], 1, &["only 2 of the snapshot's 3 chunks"]);
     join(&[b, c], 1, &["chunk 1", "expected chunk 0"]);
     join(&[a, b, b, c], 1, &["chunk"]);
     join(&["counted.bin"], 1, &["counted"]);

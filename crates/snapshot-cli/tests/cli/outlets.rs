@@ -170,7 +170,7 @@ fn what_was_not_proven_of_a_counted_file_is_said() {
     for args in commands {
         let stderr = run_in(dir.path(), args).stderr;
         assert!(
-            stderr.contains("counted.bin is in the counted format, which has no checksum"),
+            stderr.contains("counted.bin is a counted file, which has no checksum"),
             "{args:?}: {stderr}"
         );
     }

@@ -338,11 +338,13 @@ fn a_committee_counts_each_key_once_and_no_stranger() {
     changed(&|it| it["more"] = 1.into()).refused(3, &["unknown field"]);
     // Node 2 is a stranger to this committee.
     let line = "certify a0.json a2.json --committee strangers.json";
-    command(dir, line).refused(1, &["4 of 10", "1 of the signing keys"]);
+    command(dir, line).refused(1, &["4 of 10", "1 signing key not in the committee"]);
     let line = "certify a0.json a1.json a2.json --committee strangers.json -o new.json";
     let outcome = command(dir, line).exits(0);
     assert!(
-        outcome.stderr.contains("1 of the signing keys"),
+        outcome
+            .stderr
+            .contains("1 signing key not in the committee"),
         "{}",
         outcome.stderr
     );

@@ -39,7 +39,7 @@ fn sound_files_get_one_line_each() {
     assert!(
         outcome
             .stderr
-            .starts_with("note: counted.bin is in the counted format")
+            .starts_with("note: counted.bin is a counted file")
     );
     assert_eq!(
         outcome.stderr.lines().count(),

@@ -61,10 +61,10 @@ pub enum PublishError {
     },
     /// A sync failed. The output is discarded, because the kernel may have dropped pages that it could not write, and a
     /// second sync could succeed without them.
-    #[error("{path} could not be made durable and is discarded; check the disk and retry")]
+    #[error("{path} could not be synced and was discarded; check the disk and retry")]
     Sync { path: PathBuf, source: io::Error },
     #[error(
-        "{path} is in place, but its name could not be made durable; check the disk and write it again"
+        "{path} was written, but its directory could not be synced; check the disk and write the file again"
     )]
     SyncDirectory { path: PathBuf, source: io::Error },
     #[error("cannot write {path}: another process removed its temporary file {tmp}; run again")]
@@ -91,8 +91,8 @@ pub enum PublishError {
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum PublishWarning {
     #[error(
-        "{path} does not have the owner, mode, ACL and attributes of the file that it replaced; change them, if \
-         other programs read it"
+        "{path} did not keep the owner, mode, ACL or attributes of the file that it replaced; set them if other \
+         programs read it"
     )]
     Owner { path: PathBuf, source: io::Error },
     #[error(

@@ -82,7 +82,7 @@ pub enum OpenError {
     #[error(transparent)]
     Log(#[from] WalError),
     #[error(
-        "{manifest} ends before {} were added: it was truncated, or is older than these files; take another checkpoint, \
+        "{manifest} does not list {}: it was truncated, or is out of date; take another checkpoint, \
          or copy the database again",
         listed(files)
     )]
@@ -179,9 +179,9 @@ pub enum OpenError {
     #[error("cannot read {path}: {}", without_compression(method))]
     Compression { path: PathBuf, method: String },
     #[error(
-        "{path} was written by a newer RocksDB: its tables have format {format}, which {} read; rebuild with a newer \
-         release of the `rocksdb` crate",
-        if *format == 7 { "RocksDB 10.4 and later" } else { "only later releases" }
+        "{path} was written by a newer RocksDB: its SST files have format {format}, which needs {}; rebuild this \
+         program with a newer `rocksdb` crate",
+        if *format == 7 { "RocksDB 10.4 or later" } else { "a later release" }
     )]
     NewerTables { path: PathBuf, format: u32 },
     #[error(

@@ -27,7 +27,7 @@ pub enum RestoreError {
     Snapshot(#[from] VerifyError),
     #[error(transparent)]
     Chunks(#[from] Box<ChunkFileError>),
-    #[error("not restored, and nothing was touched:{}", listed(findings))]
+    #[error("cannot restore, and nothing was touched:{}", listed(findings))]
     Refused { findings: Vec<Finding> },
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -123,7 +123,7 @@ pub enum Finding {
     #[error(transparent)]
     Database(Box<OpenError>),
     #[error(
-        "an interrupted restore to {path} left the database {old}, but something else is at {path} now: move it aside \
+        "an interrupted restore moved the database from {path} to {old}, and {path} exists again: move {path} aside \
          and restore again; if that fails too, rename {old} to {path}"
     )]
     Displaced { path: PathBuf, old: PathBuf },
@@ -133,7 +133,7 @@ pub enum Finding {
             "it is a subvolume, has a separate quota, or is on a lower overlayfs layer: copy the database to a plain \
              directory first"
         } else {
-            "run as root or as their owner, and clear any immutable or append-only attributes (`lsattr`) first"
+            "run as root or as the files' owner, and clear any immutable or append-only attributes (`lsattr`) first"
         }
     )]
     CannotLink { path: PathBuf, source: io::Error },
@@ -202,8 +202,8 @@ obstacles! {
     LongName: "is so long that names made of it are too long",
     #[deprecated = "never returned: nothing beside the database is in the way"]
     Occupied: "is in the way and was not made by a restore",
-    Wiping: "exists, so `db-tool wipe-node-state` or `restore-node-state` has not finished, and the node does not start: \
-        run that command again first, because it would discard restored tables",
+    Wiping: "exists, so `db-tool wipe-node-state` or `restore-node-state` has not finished, and the node cannot start: \
+        finish that command first; running it after the restore would discard the restored tables",
     Strata: "does not store its slivers in RocksDB (see its column family sliver_store_backend), so they would expire at \
         the wrong time after its tables are replaced: restore to a new directory",
 }

@@ -143,8 +143,8 @@ fn the_error_names_the_manifest_and_the_first_files() {
     assert_eq!(
         error.to_string(),
         format!(
-            "{} ends before 000036.sst, 000037.sst, 000038.sst and 3 more were added: it was truncated, \
-             or is older than these files; take another checkpoint, or copy the database again",
+            "{} does not list 000036.sst, 000037.sst, 000038.sst and 3 more: it was truncated, \
+             or is out of date; take another checkpoint, or copy the database again",
             manifest.display()
         )
     );

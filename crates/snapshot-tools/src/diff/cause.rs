@@ -674,14 +674,14 @@ impl fmt::Display for Named<'_> {
                 run.first, run.last
             ),
             Cause::PoolsMissing { pools, rows, .. } => format!(
-                "{this} is missing {} that had not expired, including {}: its node missed the events that created \
+                "{this} is missing {} that had not expired, and {}: its node missed the events that created \
                  them, or deleted them too early",
                 Count(*pools, "storage pool"),
                 Count(rows.saturating_sub(*pools), "pooled blob")
             ),
             Cause::EventsMissing { evidence, .. } => format!(
-                "{this} is missing events that certified, extended or deleted {} in {other}: the end of its write-ahead \
-                 log was lost, or it was taken before all events were applied",
+                "{this} is missing events that certified, extended or deleted {} in {other}: its node lost the end of \
+                 its write-ahead log, or the snapshot was taken before all events were applied",
                 Count(*evidence, "row")
             ),
             Cause::Damaged {
@@ -711,19 +711,19 @@ impl fmt::Display for Named<'_> {
             Cause::IncompleteHistory {
                 pools, rows, epoch, ..
             } => format!(
-                "{this} is missing {} and {}, and has none from before epoch {epoch}: its node started with incomplete \
-                 history; replace its tables with a snapshot of a node that has all events",
+                "{this} is missing {} and {}, and has none from before epoch {epoch}: its node started after the network's \
+                 first events had expired; replace its tables with a snapshot of a node that has all events",
                 Count(*pools, "storage pool"),
                 Count(rows.saturating_sub(*pools), "pooled blob")
             ),
             Cause::MarksMissing { epoch, .. } => format!(
-                "{this} is missing {marks}{}: its node started with incomplete history, or was restored without all \
-                 marks; {REPLACE}",
+                "{this} is missing {marks}{}: its node started after the network's first events had expired, or was \
+                 restored without all marks; {REPLACE}",
                 epoch.map_or_else(String::new, |epoch| format!(" of epoch {epoch} or earlier"))
             ),
             Cause::MarksOnOneSide { epoch, .. } => format!(
                 "only {this} has {marks} of epoch {epoch} or earlier: either {this} was restored with a wrong list of \
-                 invalid blobs, or {other} started with incomplete history or was restored without all marks"
+                 invalid blobs, or {other} never saw those events or was restored without all marks"
             ),
             Cause::WrongMarks { .. } => format!(
                 "{this} has {marks} that the majority does not have: its node was restored with a wrong list of invalid \

@@ -75,7 +75,7 @@ pub enum ChainError {
         "the URL of full node {0} is invalid: write it as https://HOST:PORT or http://HOST:PORT"
     )]
     Endpoint(usize),
-    #[error("no full node is known for the network {0}")]
+    #[error("the network {0} has no default full node: specify one")]
     NoEndpoint(Network),
     #[error("a header does not have the form `NAME: VALUE`")]
     Header,
@@ -211,7 +211,7 @@ impl Chain {
             && field(&info, &[1])? != public.chain_id.as_bytes()
         {
             return Err(format!(
-                "the node belongs to another chain, not to {}",
+                "the full node belongs to another chain, not to {}",
                 self.network
             ));
         }

@@ -165,7 +165,8 @@ pub enum FetchError {
     #[error("no mirror has a matching snapshot{}", Listed(.sources))]
     Nothing { sources: Vec<SourceFailure> },
     #[error(
-        "the chain has no unexpired certified snapshot of an accepted epoch, or no mirror delivered it; an aggregator's URL starts with walrus+"
+        "the chain has no unexpired certified snapshot for the requested epochs, or no mirror delivered it; an \
+         aggregator's URL starts with walrus+"
     )]
     NotCertified,
     /// No committee is of an epoch that would do.

@@ -260,7 +260,7 @@ impl Candidate {
             .certified
             .is_some_and(|(_, framing)| framing.is_some_and(|framing| framing != got))
         {
-            let reason = format!("its framing is {got}, unlike in its certificate");
+            let reason = format!("its framing is {got}, which does not match its certificate");
             return refuse(Refusal::Contradiction(reason));
         }
         // A node replays the event that began the epoch.

@@ -284,7 +284,8 @@ impl Store for BucketStore<'_> {
         change: &mut dyn FnMut(&mut Catalog) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let (mut rejected, mut rejections) = (None, 0);
-        let mut what = "keeps being changed by other processes: run the command again later";
+        let mut what =
+            "was modified concurrently during every attempt: run the command again later";
         for attempt in 0..UPDATE_ATTEMPTS {
             let (document, mut version) = self.fetch(CATALOG, MAX_CATALOG + 1)?.unzip();
             let before = parse_catalog(self, document)?;

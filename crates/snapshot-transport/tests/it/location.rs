@@ -58,7 +58,7 @@ fn what_is_no_place_is_refused_with_what_is_one() {
         ("http://", "invalid URL: empty host"),
         (
             "http://me:12#s@a.com",
-            "invalid URL: a # ends the host; in user",
+            "invalid URL: it has an unescaped #; in user",
         ),
         ("ftp://a/b", "ftp:// is not supported"),
         ("walrus+s3://a", "walrus+s3:// is not supported"),

@@ -35,8 +35,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "read the snapshot more than once.\n",
     "\n",
     "A snapshot of format version 2 has the marks of all invalid blobs, and the database gets exactly these. Version 1 also ",
-    "needs the list of invalid blobs, which `invalid-blobs --all` reads from any healthy, running node. If the snapshot ",
-    "is verified, its list must be verified too.\n",
+    "needs the list of invalid blobs, which `invalid-blobs --all` reads from any healthy, running node. With any of the ",
+    "first three proofs, the list must be verified too.\n",
     "\n",
     "A node resumes from the event cursor. If neither the snapshot nor the options provide it, a new ",
     "database is created without one, with a warning; the tables of an existing database are replaced only ",
@@ -71,7 +71,7 @@ pub(crate) struct RestoreArgs {
     db: PathBuf,
     #[command(flatten)]
     expect: ExpectArgs,
-    /// Replace the six blob info tables of an existing database, and keep everything else in it
+    /// Replace the blob info tables and the recovery state of an existing database; slivers and metadata stay
     #[arg(long)]
     replace_tables: bool,
     /// Keep the previous database as <DIR>.old

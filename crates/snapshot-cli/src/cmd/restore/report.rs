@@ -43,7 +43,7 @@ pub(crate) struct RestoreResult {
     /// `null` if nothing was done.
     restored: Option<Restored>,
     seconds: Times,
-    /// The action in words, as they follow "would".
+    /// The action in words, as they follow "would", or the reason why there is none.
     #[serde(skip)]
     would: &'static str,
     #[serde(skip)]
@@ -106,8 +106,9 @@ impl RestoreRun {
         let is_proven = self.proof(report).is_some();
         (rows > 0 && !is_proven).then(|| {
             CliError::unexpected(format!(
-                "{name}: in {rows} rows, an object was certified before it was registered, so the snapshot is probably \
-                 corrupt: get it from another node, or pass other nodes' content digest with --expect-content"
+                "{name}: in {}, an object was certified before it was registered, so the snapshot is probably \
+                 corrupt: get it from another node, or pass other nodes' content digest with --expect-content",
+                counted(rows, "row")
             ))
         })
     }
@@ -127,8 +128,7 @@ impl RestoreRun {
         let database_exists = |finding: &Finding| matches!(finding, Finding::Path { what, .. } if *what == Obstacle::Exists);
         if findings.iter().any(database_exists) {
             planned.action = "nothing";
-            planned.would =
-                "change nothing without --replace-tables, because there is a database in";
+            planned.would = "it already has a database, and --replace-tables was not given";
         }
         let findings = findings.iter().map(|finding| one_line(finding));
         planned.findings = findings
@@ -164,9 +164,9 @@ impl RestoreRun {
     fn warn(&self, report: &Report, findings: &[Finding], out: &mut Output) {
         if report.contradictory_objects > 0 && self.proof(report).is_some() {
             out.warn(format_args!(
-                "objects were certified before they were registered (rows: {}): the snapshot is probably corrupt; get it \
+                "in {}, an object was certified before it was registered, so the snapshot is probably corrupt: get it \
                  from another node, and compare the content digests of several nodes",
-                report.contradictory_objects
+                counted(report.contradictory_objects, "row")
             ));
         }
         for warning in &report.warnings {
@@ -182,16 +182,17 @@ impl RestoreRun {
         }
         if report.ended_objects > 0 {
             out.warn(format_args!(
-                "{} objects had ended when epoch {} began: the snapshot was not taken directly after garbage \
+                "{} had ended when epoch {} started: the snapshot was not taken directly after garbage \
                  collection, or has the wrong epoch",
-                report.ended_objects,
+                counted(report.ended_objects, "object"),
                 report.snapshot.header.epoch()
             ));
         }
         if report.deleted_objects > 0 {
             out.warn(format_args!(
-                "{} objects are marked as deleted, and are not counted in aggregate_blob_info",
-                report.deleted_objects
+                "the snapshot has {} marked as deleted, so it was not taken directly after garbage collection; \
+                 aggregate_blob_info does not count such objects",
+                counted(report.deleted_objects, "object")
             ));
         }
     }
@@ -241,11 +242,12 @@ pub(crate) fn warn_of_root(db: &Path, preflight: &Preflight, out: &mut Output) {
 pub(crate) fn warn_of(warning: &RestoreWarning, epoch: Epoch, dry_run: bool, out: &mut Output) {
     match warning {
         RestoreWarning::TakenLate { objects } => out.warn(format_args!(
-            "{objects} objects are from after the epoch began: the snapshot was taken too late, so a node that resumes \
-             from it processes their events twice and may crash; use a snapshot that was taken at the epoch boundary"
+            "the snapshot has {} from after the epoch began: it was taken too late, so a node that resumes from it \
+             processes some events twice and may crash; use a snapshot that was taken at the epoch boundary",
+            counted(*objects, "object")
         )),
         RestoreWarning::Owner { path } => out.warn(format_args!(
-            "the new files of {} cannot get the database's owner and group, because this user may not change them: run \
+            "cannot set the owner and group of the new files in {}, because this user is not permitted to: run \
              `sudo chown -R walrus:walrus {}`, with the node's user and group",
             Escaped(path.display()),
             Escaped(quoted_path(path))
@@ -270,8 +272,8 @@ pub(crate) fn warn_of(warning: &RestoreWarning, epoch: Epoch, dry_run: bool, out
             counted(database.0.saturating_sub(snapshot.0).into(), "epoch")
         )),
         RestoreWarning::NoInvalidBlobs => out.warn(format_args!(
-            "no list of invalid blobs was given, and snapshots of version 1 have none: the node will keep requesting the \
-             slivers of such blobs, may not become active until they expire, and will differ from other nodes once format \
+            "no list of invalid blobs was given, and a version 1 snapshot does not record them: the node will keep requesting \
+             their slivers, may not become active until they expire, and will differ from other nodes once format \
              version 2 is active; any healthy node's operator can create the list with `{}`",
             writing_command_of(epoch)
         )),
@@ -329,7 +331,7 @@ impl RestoreResult {
         let (word, would) = match action {
             Action::Create => ("create", "create the database"),
             Action::Replace => ("replace", "replace the blob info tables of"),
-            _ => ("nothing", "change nothing, as these tables are already in"),
+            _ => ("nothing", "it already has these tables"),
         };
         let snapshot = &snapshot(report);
         let proof = run.proof(report);
@@ -374,7 +376,11 @@ impl RestoreResult {
         let (db, needed) = (Escaped(&self.db), bytes(self.needed_bytes));
         let free = self.free_bytes.map_or_else(|| "unknown".to_owned(), bytes);
         let would = self.would;
-        writeln!(f, "would {would} {db}: about {needed} needed, {free} free")?;
+        if self.action == "nothing" {
+            writeln!(f, "would change nothing in {db}: {would}")?;
+        } else {
+            writeln!(f, "would {would} {db}: about {needed} needed, {free} free")?;
+        }
         if let Some(kept) = &self.previous_db {
             let kept = Escaped(kept);
             writeln!(f, "the previous database would be kept as {kept}")?;
@@ -394,10 +400,11 @@ impl RestoreResult {
 
     fn write_restored(&self, restored: &Restored, f: &mut Formatter<'_>) -> fmt::Result {
         for family in &restored.tables {
-            writeln!(f, "  {:27} {:>12} rows", family.name, family.rows)?;
+            let noun = if family.rows == 1 { "row" } else { "rows" };
+            writeln!(f, "  {:27} {:>12} {noun}", family.name, family.rows)?;
         }
-        let objects = restored.aggregate.objects;
-        writeln!(f, "aggregate_blob_info: rebuilt from {objects} objects")?;
+        let objects = counted(restored.aggregate.objects, "object");
+        writeln!(f, "aggregate_blob_info: rebuilt from {objects}")?;
         let (blobs, old) = (&restored.blobs, restored.blobs.without_objects);
         write!(
             f,
@@ -407,7 +414,7 @@ impl RestoreResult {
         if old > 0 {
             write!(
                 f,
-                "; {old} blobs of the previous database are not in the snapshot, because they expired or are newer"
+                "; {old} only in the previous database (expired, or newer than the snapshot)"
             )?;
         }
         writeln!(f)?;
@@ -415,7 +422,7 @@ impl RestoreResult {
             let (seq, tx) = (event.event_seq, event.tx_digest);
             writeln!(
                 f,
-                "event cursor: the node resumes with event {next}: it replays the epoch change (event {seq} of transaction {tx})"
+                "event cursor: the node resumes at event index {next} and replays the epoch change (event ID {tx}:{seq})"
             )?;
         }
         let times = &self.seconds;
@@ -442,7 +449,7 @@ impl Display for RestoreResult {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n{}", self.snapshot, self.proof)?;
         if let Some(marks) = self.snapshot.counts.invalid_blobs {
-            writeln!(f, "the snapshot has the marks of {marks} invalid blobs")?;
+            writeln!(f, "the snapshot records {}", counted(marks, "invalid blob"))?;
         }
         if let (false, Some(kept)) = (self.dry_run, &self.previous_db) {
             let kept = Escaped(kept);
@@ -453,7 +460,7 @@ impl Display for RestoreResult {
                 ),
                 None => writeln!(
                     f,
-                    "{kept} was there before this run: check what it contains before you go back to it"
+                    "{kept} existed before this run: check what it contains before you go back to it"
                 ),
             }?;
         }

@@ -14,7 +14,7 @@ use crate::input::{ChainArgs, location};
 pub(crate) const HELP: &str = "\
 The node can keep running: its directories are only read. The snapshot is compared with the certified snapshot on chain, or, \
 if the epoch is not certified, with the peers and the reference file. If the snapshot differs, the other snapshot is downloaded and verified, and the first \
-rows, the likely cause and the repair command are printed.
+differing rows, the likely cause and the repair command are printed.
 
 Examples:
   blob-snapshot status
@@ -95,7 +95,7 @@ fn homeless_state_dir() -> Result<PathBuf> {
     // Any user can create a file with this name.
     match dir.symlink_metadata() {
         Ok(found) if !found.is_dir() || found.uid() != user => Err(CliError::usage(format!(
-            "this user has no home directory, and {} is not a directory of this user: add --state",
+            "this user has no home directory, and {} is not a directory that this user owns: pass --state DIR",
             dir.display()
         ))),
         _ => Ok(dir),

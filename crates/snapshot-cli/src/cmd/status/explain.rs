@@ -29,7 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const OTHER_VERSION: &str = "the three tables are equal, and only the format versions differ, so no repair is needed: \
                              upgrade the node that writes version 1, or check its activation epoch";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
-const REPAIR_IF_ROWS: &str = "the rows were not compared; unless only the format version differs, run these commands to repair the node and keep its slivers:";
+const REPAIR_IF_ROWS: &str = "the rows were not compared. If both snapshots have the same format version, \
+     run these commands to repair the node and keep its slivers:";
 const REPAIR_IF_WRONG: &str =
     "no certified snapshot is known, so ask more operators; if this node is the wrong one, run:";
 const DIGEST_ONLY: &str = "a digest does not show whether the rows or the format versions differ: see \

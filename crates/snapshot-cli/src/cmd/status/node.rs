@@ -66,7 +66,9 @@ impl Node {
         let last = sources.last_possible_epoch();
         if let Some(first) = present.keys().next().filter(|first| **first > last) {
             let message = format!("the chain has not reached epoch {first} of the node's snapshot");
-            return Err(CliError::new("chain", message).advise("check the network"));
+            return Err(CliError::new("chain", message).advise(
+                "check that the node and the chain options are for the same Walrus network",
+            ));
         }
         present.retain(|epoch, _| *epoch <= last);
         let key = (dir.canonicalize().as_deref().unwrap_or(dir).display()).to_string();
@@ -163,7 +165,7 @@ impl Node {
                 let mut error = CliError::scratch("write to the state directory", dir, error);
                 if is_ours && is_denied {
                     let dir = dir.canonicalize().unwrap_or_else(|_| dir.clone());
-                    error.advice = format!("give it to this user with {}", chown(&dir));
+                    error.advice = format!("change its owner with {}", chown(&dir));
                 }
                 error.advice += "; --state selects another directory";
                 error
@@ -222,7 +224,7 @@ fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
         }
     }
     if found.is_empty() && is_too_high {
-        return Err(io::Error::other("this directory is above the snapshots"));
+        return Err(io::Error::other("the snapshots are in a subdirectory"));
     }
     Ok(found)
 }

@@ -75,8 +75,8 @@ impl<'a> Check<'a> {
         let others = match (report.compared_epoch, report.comparisons.len()) {
             (Some(epoch), _) if sources.is_certified(epoch) => "the certified snapshot".to_owned(),
             (_, 1) => report.comparisons[0].source.clone(),
-            (_, all) if differing == 0 => format!("all {all} values of other nodes"),
-            (_, all) => format!("{differing} of {all} values of other nodes"),
+            (_, all) if differing == 0 => format!("all {all} results of other nodes"),
+            (_, all) => format!("{differing} of {all} results of other nodes"),
         };
         let latest = sources.claims.iter().max_by_key(|claim| claim.epoch);
         let chain_epoch = sources.state.as_ref().map_or(newest, |state| state.epoch);
@@ -140,7 +140,8 @@ impl<'a> Check<'a> {
                 continue;
             }
             let message = format!("cannot compare epoch {epoch} with {}", claim.source());
-            let cause = "the node's blob ID is unknown: its file is gone, or has no event cursor";
+            let cause = "the blob ID of the node's snapshot is unknown: the snapshot was deleted, or has no event \
+                         cursor; compare content digests with --reference instead";
             let error = CliError::new("snapshot", cause).context(message);
             self.sources.errors.push(error);
         }

@@ -58,7 +58,8 @@ fn what_a_snapshot_made_offline_does_not_know_is_no_difference() {
         for command in ["compare", "diff"] {
             let args = [command, offline, "node.bin"];
             let outcome = run(blob_snapshot().current_dir(dir.path()).args(args)).exits(0);
-            let note = format!("note: {offline} has no event_id, next event index, ");
+            let note =
+                format!("note: not comparing event_id, next event index: missing from {offline}");
             assert!(outcome.stderr.contains(&note), "{}", outcome.stderr);
         }
     }

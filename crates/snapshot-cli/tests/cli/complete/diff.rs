@@ -148,9 +148,7 @@ fn a_healthy_node_is_not_blamed_for_a_wrong_epoch() {
     let args = [&*snapshot, "behind", "--epoch", "6"];
     let text = diff_in(dir.path(), &args).exits(1).text();
     assert!(
-        text.contains(
-            "no row of B was registered after epoch 4, so its rows are from epoch 4 or 5"
-        ),
+        text.contains("B appears to be from epoch 4 or 5: it has no later registrations"),
         "{text}"
     );
     assert!(!text.contains("enable_blob_info_cleanup"), "{text}");

@@ -45,7 +45,7 @@ fn files_are_compared_where_it_is_asked_for() {
     );
     // What was not compared is said, however quiet it is to be.
     assert!(
-        outcome.stderr.contains("same format and epoch"),
+        outcome.stderr.contains("same framing and epoch"),
         "{}",
         outcome.stderr
     );

@@ -57,7 +57,7 @@ fn a_restored_database_gives_the_snapshot_again() {
         .args(cursor())
         .args(["--expect-content", &content_digest()]);
     let outcome = run(&mut command).exits(0);
-    assert!(outcome.text().contains("resumes with event 35938"));
+    assert!(outcome.text().contains("resumes at event index 35938"));
     assert_eq!(outcome.stderr.lines().count(), 1, "{}", outcome.stderr);
     assert!(outcome.stderr.contains("no list of invalid blobs"));
 }
@@ -239,7 +239,7 @@ fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
         let mut command = as_nobody(dir.path());
         command.arg("restore").arg(&file).args(dry).arg("--db");
         let said = run(command.arg(dir.path().join("new"))).exits(0).stderr;
-        let warned = said.contains("new cannot get the database's owner");
+        let warned = said.contains("cannot set the owner and group");
         assert_eq!(warned, is_root, "{said}");
     }
     // The file that new ones are like is root's.
@@ -256,7 +256,7 @@ fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
             .exits(0)
             .stderr;
         assert_eq!(
-            said.contains("cannot get the database's owner"),
+            said.contains("cannot set the owner and group"),
             is_root,
             "{said}"
         );
@@ -432,7 +432,7 @@ fn a_database_is_never_overwritten_unasked() {
     run(&mut restore(&file, &db)).refused(3, &["already holds a database"]);
     let dry = run(restore(&file, &db).arg("--dry-run")).exits(3).text();
     assert!(
-        dry.contains("would change nothing without --replace-tables"),
+        dry.contains("it already has a database, and --replace-tables was not given"),
         "{dry}"
     );
     run(&mut restore(&file, &db.join("below")))
@@ -623,7 +623,7 @@ fn a_row_that_no_event_leads_to_is_refused_unless_its_digest_is_expected() {
     fs::write(&file, &bytes).expect("written");
     let db = dir.path().join("db");
     for dry_run in [&["--dry-run"][..], &[]] {
-        let expected = ["in 1 rows, an object was certified before", "corrupt.bin"];
+        let expected = ["in 1 row, an object was certified before", "corrupt.bin"];
         run(restore(&file, &db).args(dry_run)).refused(1, &expected);
         assert!(!db.exists());
     }

@@ -168,7 +168,7 @@ fn check_reports_and_restore_refuses_an_unfinished_wipe() {
     let dir = snapshots();
     command(dir.path(), "restore v2.bin --db db").exits(0);
     fs::write(dir.path().join("db/wipe-in-progress"), "").expect("written");
-    let words = ["db/wipe-in-progress", "run that command again"];
+    let words = ["db/wipe-in-progress", "finish that command first"];
     command(dir.path(), "restore v2.bin --db db --replace-tables").refused(3, &words);
     command(dir.path(), "check db").refused(1, &words);
     let json = command(dir.path(), "check db --files --json")

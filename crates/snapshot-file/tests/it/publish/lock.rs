@@ -21,7 +21,7 @@ fn nobody_holds_a_database_without_a_lock_or_with_a_free_one() {
 
     let error = holder(&dir.path().join("no")).unwrap_err();
     assert!(
-        error.to_string().contains("whether a node is running"),
+        error.to_string().contains("a node may be running"),
         "{error}"
     );
 }
