@@ -26,6 +26,11 @@ pub(crate) const MAX_CERTIFICATE: usize = 4 << 20;
 /// Identifies a catalog and its version, in the field `format`.
 const FORMAT: &str = "blob-snapshot-catalog-1";
 
+/// The empty file that marks `epoch` as published out of order, so that a rebuilt catalog keeps the mark.
+pub(crate) fn out_of_order_marker(epoch: Epoch) -> String {
+    format!("{epoch}/OUT_OF_ORDER")
+}
+
 /// The names of one epoch's files in a store, relative to its prefix, with `/` between directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
@@ -184,6 +189,7 @@ impl Catalog {
         for (epoch, digest) in &other.invalid_blobs {
             self.invalid_blobs.entry(*epoch).or_insert(*digest);
         }
+        self.out_of_order.extend(&other.out_of_order);
     }
 
     /// All epochs of which the store has something.

@@ -7,7 +7,7 @@ use snapshot_file::Cancelled;
 use snapshot_format::{BlobId, Epoch};
 use snapshot_trust::{BlobMetadata, RowVerifier};
 
-use crate::catalog::{CATALOG, Catalog, Files};
+use crate::catalog::{CATALOG, Catalog, Files, out_of_order_marker};
 use crate::store::{Listing, Store, StoreError, certificate, entry};
 
 /// A file of this name in the directory of an epoch keeps that epoch, whatever is in it.
@@ -25,12 +25,13 @@ pub struct Pruned {
     pub kept: Vec<Epoch>,
     /// Those of `kept` whose files are not complete. They do not count towards the number to keep.
     pub incomplete: Vec<Epoch>,
-    /// The epochs whose certified snapshot or its metadata was found to be damaged. An older certified one stays for them.
+    /// The epochs whose snapshot or metadata was found to be corrupt. An older snapshot stays for them.
     pub damaged: Vec<Epoch>,
 }
 
 /// Removes all but the newest `keep` snapshots. One that has a [`PIN`] stays, and so does the newest certified one: if older
-/// certified ones are to go, it is verified, and they stay down to the first that is valid. The files in the store decide: a
+/// certified ones are to go, it is verified, and they stay down to the first that is valid. Nothing is removed until one
+/// snapshot that stays has been verified. The files in the store decide: a
 /// snapshot that the catalog does not list is added to it, and a listed one counts only if its files are complete. Epochs that
 /// were published after the highest one may belong to a network that was reset, so they all stay. After
 /// an interruption, the same call removes the rest. With `dry_run`, nothing is changed.
@@ -57,14 +58,21 @@ pub fn prune_all_possible(
     let mut catalog = store.catalog()?;
     let unlisted = listing.unlisted(&catalog)?;
     catalog.add_missing(&unlisted);
-    let mut certified = certified(&listing)?;
+    let mut spared = Spared::default();
+    let mut certified = spared.read_certificates(&listing)?;
     certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
-    let mut pruned = Pruned::default();
-    let mut spared = BTreeSet::new();
     let old = dispensable(&listing, &catalog, &certified, keep);
     if old.iter().any(|epoch| certified.contains_key(epoch)) {
-        spared.extend(last_resorts(&listing, &certified, &mut pruned.damaged)?);
+        spared.add_certified(&listing, &certified)?;
     }
+    if !old.is_empty() {
+        spared.add_newest_valid(&listing, &catalog)?;
+    }
+    let (spared, damaged, mut errors) = (spared.epochs, spared.damaged, spared.errors);
+    let mut pruned = Pruned {
+        damaged,
+        ..Pruned::default()
+    };
     let thin_out = |catalog: &mut Catalog| {
         catalog.add_missing(&unlisted);
         let old = &dispensable(&listing, catalog, &certified, keep) - &spared;
@@ -88,7 +96,6 @@ pub fn prune_all_possible(
             updated?;
         }
     }
-    let mut errors = Vec::new();
     for epoch in old {
         match remove(&listing, epoch, dry_run) {
             Ok(names) if names.is_empty() => {}
@@ -124,6 +131,7 @@ fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<Stri
         files.certificate,
         files.metadata,
         files.snapshot,
+        out_of_order_marker(epoch),
     ];
     if listing.has(&format!("{epoch}/")) {
         listing.store.require_writable(&names[0])?;
@@ -141,43 +149,94 @@ fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<Stri
 /// The certified blob ID of each epoch, with the number of valid signatures.
 type Certified = BTreeMap<Epoch, (BlobId, usize)>;
 
-fn certified(listing: &Listing<'_>) -> Result<Certified, StoreError> {
-    let mut certified = BTreeMap::new();
-    for epoch in listing.epochs_with_certificate() {
-        if let Some(it) = certificate(listing.store, epoch)?
-            && it.statement().epoch == epoch
-            && !it.signatures().is_empty()
-        {
-            certified.insert(epoch, (it.statement().blob_id(), it.signatures().len()));
-        }
-    }
-    Ok(certified)
+/// The epochs that stay whatever their age, and the problems that were found while choosing them.
+#[derive(Default)]
+struct Spared {
+    epochs: BTreeSet<Epoch>,
+    has_valid: bool,
+    damaged: Vec<Epoch>,
+    errors: Vec<StoreError>,
 }
 
-/// The certified epochs that must stay: from the newest down to the first with a valid snapshot. A store knows no committee, so
-/// a certificate with fewer signatures than another may prove nothing, and does not replace that one.
-fn last_resorts(
-    listing: &Listing<'_>,
-    certified: &Certified,
-    damaged: &mut Vec<Epoch>,
-) -> Result<Vec<Epoch>, StoreError> {
-    let most = certified.values().map(|it| it.1).max().unwrap_or(0);
-    let (mut spared, mut has_sound) = (Vec::new(), false);
-    for (&epoch, &(blob_id, signatures)) in certified.iter().rev() {
-        let is_weak = signatures < most;
-        if is_weak && has_sound {
-            continue;
-        }
-        spared.push(epoch);
-        if !is_sound(listing, epoch, blob_id)? {
-            damaged.push(epoch);
-        } else if is_weak {
-            has_sound = true;
-        } else {
-            break;
+impl Spared {
+    /// Spares an epoch that cannot be read, so that the other epochs can still be removed.
+    fn if_readable<T>(
+        &mut self,
+        epoch: Epoch,
+        read: Result<T, StoreError>,
+    ) -> Result<Option<T>, StoreError> {
+        match read {
+            Err(error) if !Cancelled::is_cause_of(&error) => {
+                self.epochs.insert(epoch);
+                self.errors.push(error);
+                Ok(None)
+            }
+            read => read.map(Some),
         }
     }
-    Ok(spared)
+
+    fn read_certificates(&mut self, listing: &Listing<'_>) -> Result<Certified, StoreError> {
+        let mut certified = BTreeMap::new();
+        for epoch in listing.epochs_with_certificate() {
+            if let Some(Some(it)) = self.if_readable(epoch, certificate(listing.store, epoch))?
+                && it.statement().epoch == epoch
+                && !it.signatures().is_empty()
+            {
+                certified.insert(epoch, (it.statement().blob_id(), it.signatures().len()));
+            }
+        }
+        Ok(certified)
+    }
+
+    /// Spares `epoch`, and returns whether its snapshot is valid.
+    fn add(
+        &mut self,
+        listing: &Listing<'_>,
+        epoch: Epoch,
+        blob_id: BlobId,
+    ) -> Result<bool, StoreError> {
+        self.epochs.insert(epoch);
+        let is_valid = self.if_readable(epoch, is_sound(listing, epoch, blob_id))?;
+        self.damaged
+            .extend((is_valid == Some(false)).then_some(epoch));
+        self.has_valid |= is_valid == Some(true);
+        Ok(is_valid == Some(true))
+    }
+
+    /// Spares the certified epochs from the newest down to the first with a valid snapshot. A store knows no committee, so a
+    /// certificate with fewer signatures than another may prove nothing, and does not replace that one.
+    fn add_certified(
+        &mut self,
+        listing: &Listing<'_>,
+        certified: &Certified,
+    ) -> Result<(), StoreError> {
+        let most = certified.values().map(|it| it.1).max().unwrap_or(0);
+        for (&epoch, &(blob_id, signatures)) in certified.iter().rev() {
+            let is_weak = signatures < most;
+            if is_weak && self.has_valid {
+                continue;
+            }
+            if self.add(listing, epoch, blob_id)? && !is_weak {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Spares the complete snapshots from the newest down to the first valid one, unless a valid snapshot is spared already.
+    fn add_newest_valid(
+        &mut self,
+        listing: &Listing<'_>,
+        catalog: &Catalog,
+    ) -> Result<(), StoreError> {
+        for entry in catalog.entries().rev() {
+            if !self.has_valid && !self.epochs.contains(&entry.epoch) && listing.is_complete(entry)
+            {
+                self.add(listing, entry.epoch, entry.blob_id)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Whether the snapshot of an epoch has the bytes of `blob_id`, by its metadata.

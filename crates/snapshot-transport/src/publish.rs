@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Seek as _;
+use std::mem;
 
 use serde::Serialize;
 use snapshot_file::publish::Replace;
@@ -17,7 +18,7 @@ use snapshot_trust::{
     BlobMetadata, Certificate, InvalidBlobsCertificate, KeyedSignature, MAX_DOCUMENT,
 };
 
-use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, MAX_LIST};
+use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, MAX_LIST, out_of_order_marker};
 use crate::store::{
     Listing, Snapshot, Store, StoreError, blob_id_of, certificate, entry, valid_signatures,
 };
@@ -262,10 +263,15 @@ impl Job<'_> {
         let catalog = store.catalog()?;
         let listed = catalog.get(epoch).copied();
         let metadata = store.read(&files.metadata, BlobId::LEN)?;
-        let blob_ids = [
+        let mut blob_ids = [
             listed.map(|entry| entry.blob_id),
             metadata.as_deref().and_then(blob_id_of),
         ];
+        if blob_ids == [None, None] {
+            // A snapshot and its certificate may have been copied into the store by hand.
+            let signed = certificate(store, epoch)?.filter(|it| !it.signatures().is_empty());
+            blob_ids[0] = signed.map(|it| it.statement().blob_id());
+        }
         let mut others = blob_ids.into_iter().flatten();
         let conflict = others.find(|there| *there != self.snapshot.blob_id);
         if let Some(conflict) = conflict
@@ -276,6 +282,12 @@ impl Job<'_> {
         let is_published = conflict.is_none() && self.is_published()?;
         let mut steps = Steps::new(store, options);
         if !is_published {
+            if blob_ids != [None, None] {
+                // A failure after `withdraw` leaves the epoch without a snapshot.
+                store.require_writable(CATALOG)?;
+                let needed = self.snapshot.size + self.metadata.len() as u64;
+                store.require_space(&files.snapshot, needed)?;
+            }
             let size = Some(self.snapshot.size as usize);
             steps.step(&files.snapshot, size, || {
                 self.withdraw(conflict.is_some())?;
@@ -305,7 +317,7 @@ impl Job<'_> {
         let is_known = listed.is_some() || is_published && catalog == Catalog::default();
         let is_new = !is_known || conflict.is_some() || catalog.out_of_order.contains(&epoch);
         if !is_published || listed != Some(self.entry()?) {
-            steps.step(CATALOG, None, || self.add_to_catalog(is_new))?;
+            steps.step(CATALOG, None, || self.add_to_catalog(is_new, is_known))?;
         }
         Ok(Published {
             sent: steps.sent,
@@ -361,16 +373,23 @@ impl Job<'_> {
         unlist()
     }
 
-    /// Adds the snapshot to the catalog, if all of it is still there.
-    fn add_to_catalog(&self, is_new: bool) -> Result<(), StoreError> {
-        let mut unlisted = Catalog::default();
-        // If the catalog was lost, what lies in the store is listed again. If the files cannot be listed, the new catalog begins
+    /// Adds the snapshot to the catalog, if all of it is still there. `is_known` if the store already had a snapshot of this
+    /// epoch, and `is_new` if this one has to be marked when it is not the highest.
+    fn add_to_catalog(&self, is_new: bool, is_known: bool) -> Result<(), StoreError> {
+        let (store, epoch) = (self.store, self.parcel.epoch);
+        let (mut before, mut unlisted) = (store.catalog()?, Catalog::default());
+        // If the catalog was lost, the files in the store are listed again. If they cannot be listed, the new catalog begins
         // with this snapshot.
-        if self.store.catalog()? == unlisted {
-            let found = Listing::of(self.store).and_then(|there| there.unlisted(&unlisted));
+        if before == unlisted {
+            let found = Listing::of(store).and_then(|there| there.unlisted(&unlisted));
             unlisted = found.unwrap_or_default();
+            before.add_missing(&unlisted);
         }
-        self.store.update(&mut |catalog| {
+        if is_new && before.highest_above(epoch).is_some() {
+            store.put(&out_of_order_marker(epoch), &[])?;
+        }
+        let mut cleared = BTreeSet::new();
+        store.update(&mut |catalog| {
             catalog.add_missing(&unlisted);
             let listed = catalog.get(self.parcel.epoch).map(|entry| entry.blob_id);
             if let Some(conflict) = listed.filter(|listed| *listed != self.snapshot.blob_id) {
@@ -384,12 +403,19 @@ impl Job<'_> {
                 });
             }
             catalog.insert(self.entry()?);
-            match catalog.highest_above(self.parcel.epoch) {
-                _ if !is_new => {}
-                None => catalog.out_of_order.clear(),
-                Some(_) => _ = catalog.out_of_order.insert(self.parcel.epoch),
+            cleared.clear();
+            match catalog.highest_above(epoch) {
+                // A new highest epoch shows that the lower ones were only published late.
+                None if !is_known => cleared = mem::take(&mut catalog.out_of_order),
+                Some(_) if is_new => _ = catalog.out_of_order.insert(epoch),
+                _ => {}
             }
             Ok(())
-        })
+        })?;
+        for epoch in cleared {
+            // A leftover marker only keeps its epoch longer.
+            let _ = store.remove(&out_of_order_marker(epoch));
+        }
+        Ok(())
     }
 }

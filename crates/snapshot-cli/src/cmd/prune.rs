@@ -14,8 +14,9 @@ use crate::interrupt;
 use crate::output::{Escaped, Output, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Keeps the newest --keep snapshots and the newest certified snapshot. To keep another epoch, create a file named PIN in ",
-    "its directory. Epochs that were published after a higher one, as after a network reset, are all kept.\n",
+    "Keeps the newest --keep snapshots and the newest certified snapshot, and verifies one of them before it removes any ",
+    "other. To keep another epoch, create a file named PIN in ",
+    "its directory. Epochs that were published out of order, as after a network reset, are all kept.\n",
     "\n",
     "If the command is interrupted, run it again: it removes the remaining files.\n",
     "\n",
@@ -54,9 +55,9 @@ struct Removed {
 
 pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     interrupt::clean_up_on_signals();
-    let (before, (pruned, errors)) = with_store(&args.location, out, |store| {
-        let before = store.catalog()?;
-        Ok((before, prune_all_possible(store, args.keep, args.dry_run)?))
+    let ((pruned, errors), catalog) = with_store(&args.location, out, |store| {
+        let pruned = prune_all_possible(store, args.keep, args.dry_run)?;
+        Ok((pruned, store.catalog()?))
     })?;
     let location = Escaped(&args.location);
     for epoch in &pruned.incomplete {
@@ -66,10 +67,10 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     }
     for epoch in &pruned.damaged {
         out.warn(format_args!(
-            "the certified snapshot of epoch {epoch} in {location} is corrupt: publish it again"
+            "the snapshot of epoch {epoch} in {location} is corrupt: publish it again"
         ));
     }
-    let out_of_order = before.out_of_order().filter(|it| pruned.kept.contains(it));
+    let out_of_order = catalog.out_of_order().filter(|it| pruned.kept.contains(it));
     let out_of_order = joined(out_of_order, ", ");
     if !out_of_order.is_empty() {
         out.warn(format_args!(

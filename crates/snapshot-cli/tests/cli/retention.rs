@@ -165,13 +165,97 @@ fn prune_keeps_new_epochs_of_a_reset_network() {
 }
 
 #[test]
+fn prune_remembers_a_reset_without_the_catalog() {
+    for event in ["lost", "blank", "rebuilt by publish", "highest replaced"] {
+        let dir = with_store(&[100, 101, 11, 12]);
+        let dir = dir.path();
+        let catalog = dir.join("store/catalog.json");
+        match event {
+            "blank" => fs::write(catalog, "").expect("written"),
+            "highest replaced" => _ = command(dir, "publish 101.bin --to store --force").exits(0),
+            _ => fs::remove_file(catalog).expect("removed"),
+        }
+        if event == "rebuilt by publish" {
+            publish(dir, 12);
+        }
+        let pruned = command(dir, "prune store --keep 2 --json").exits(0);
+        assert_eq!(pruned.json()["kept"], json!([11, 12, 100, 101]), "{event}");
+        assert!(pruned.stderr.contains("reset"), "{event}");
+    }
+}
+
+#[test]
+fn prune_keeps_the_last_valid_snapshot() {
+    let dir = with_store(&[10, 11, 12]);
+    let dir = dir.path();
+    let newest = dir.join("store/12/snapshot_epoch_12.bin");
+    let mut bytes = fs::read(&newest).expect("published");
+    bytes[9000] ^= 1;
+    fs::write(newest, bytes).expect("written");
+    let pruned = command(dir, "prune store --keep 1 --json").exits(0);
+    assert_eq!(pruned.json()["kept"], json!([11, 12]));
+    assert!(pruned.stderr.contains("epoch 12 in store is corrupt"));
+}
+
+#[test]
+fn prune_continues_after_an_unreadable_certificate() {
+    let dir = with_store(&[11, 12, 13]);
+    let dir = dir.path();
+    // Reading a directory fails for every user.
+    fs::create_dir(dir.join("store/11/snapshot_epoch_11.cert.json")).expect("created");
+    let stderr = command(dir, "prune store --keep 1").exits(3).stderr;
+    assert!(stderr.contains("snapshot_epoch_11.cert.json"), "{stderr}");
+    assert_eq!(names(&dir.join("store")), ["11", "13", "catalog.json"]);
+    assert!(dir.join("store/11/snapshot_epoch_11.bin").exists());
+}
+
+/// A store with the certified snapshot of epoch 11, whose blob ID for the default number of shards is another one.
+fn with_certified() -> TempDir {
+    let dir = with_store(&[]);
+    attested(dir.path());
+    combine(dir.path(), &["a0.json", "a1.json", "a2.json"]);
+    let line = "publish c.bin --to store --certificate cert.json";
+    command(dir.path(), line).exits(0);
+    dir
+}
+
+#[test]
+fn publish_protects_a_certified_snapshot_that_was_copied_in() {
+    let dir = with_certified();
+    let dir = dir.path();
+    for name in ["store/catalog.json", "store/11/snapshot_epoch_11.meta"] {
+        fs::remove_file(dir.join(name)).expect("removed");
+    }
+    command(dir, "publish c.bin --to store").refused(1, &["different snapshot"]);
+    command(dir, "publish c.bin --to store --force").exits(0);
+    assert!(!dir.join("store/11/snapshot_epoch_11.cert.json").exists());
+}
+
+fn can_mount() -> bool {
+    let status = Command::new("unshare").args(["-rm", "true"]).status();
+    status.is_ok_and(|it| it.success())
+}
+
+#[test]
+fn publish_on_a_full_disk_keeps_what_it_would_replace() {
+    let dir = with_certified();
+    if !can_mount() {
+        return test_support::skip("no file system can be mounted");
+    }
+    let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat /dev/zero >full/other; \
+                 truncate -s -12k full/other; \
+                 for how in --dry-run --quiet; do blob-snapshot publish c.bin --to full --force $how && exit 9; done; \
+                 diff -r -x other store full";
+    let stderr = script(dir.path(), &["unshare", "-rm"], lines)
+        .exits(0)
+        .stderr;
+    assert_eq!(stderr.matches("its file system has").count(), 2, "{stderr}");
+}
+
+#[test]
 fn prune_frees_a_full_disk() {
     let dir = with_store(&[11, 12, 13]);
-    if !Command::new("unshare")
-        .args(["-rm", "true"])
-        .status()
-        .is_ok_and(|it| it.success())
-    {
+    if !can_mount() {
         return test_support::skip("no file system can be mounted");
     }
     let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat /dev/zero >full/other; \
@@ -252,4 +336,7 @@ fn files_of_root_do_not_block_the_owner_of_a_store() {
         script(dir, &user, line).exits(0);
     }
     assert_eq!(names(&dir.join("store")), ["15", "catalog.json"]);
+    script(dir, &[], "touch store/.catalog.json.tmp").exits(0);
+    script(dir, &user, "./tool publish 14.bin --to store --dry-run")
+        .refused(3, &[".catalog.json.tmp", "sudo chown"]);
 }

@@ -13,6 +13,7 @@ use rustix::fs::{Access, AtFlags, CWD, accessat};
 use snapshot_file::Progress;
 use snapshot_file::filesystem::{create_dirs, parent, sync_dir};
 use snapshot_file::publish::{AtomicFile, PublishError, Replace};
+use snapshot_file::space::{self, SpaceError};
 use snapshot_format::Epoch;
 
 use super::{Snapshot, Store, StoreError};
@@ -224,7 +225,24 @@ impl Store for DirectoryStore<'_> {
         let directory = epoch.filter(|it| self.root.join(it).is_dir()).unwrap_or("");
         let all = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
         let access = accessat(CWD, self.root.join(directory), all, AtFlags::EACCESS);
-        self.done("modify", directory, access.map_err(Into::into))
+        self.done("modify", directory, access.map_err(Into::into))?;
+        if name != CATALOG {
+            return Ok(());
+        }
+        let (lock, both) = (UNFINISHED_CATALOG, Access::READ_OK | Access::WRITE_OK);
+        let access = accessat(CWD, self.root.join(lock), both, AtFlags::EACCESS);
+        let access = unless_missing(access.map_err(Into::into));
+        self.done("modify", lock, access).map(drop)
+    }
+
+    fn require_space(&self, name: &str, size: u64) -> Result<(), StoreError> {
+        match space::require(&self.root, size) {
+            Err(error @ SpaceError::TooLittle { .. }) => {
+                let error = io::Error::new(io::ErrorKind::StorageFull, error);
+                self.done("write", name, Err(error))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn list(&self) -> Result<Vec<(String, u64)>, StoreError> {

@@ -17,7 +17,9 @@ use snapshot_trust::{Attestation, BlobMetadata, Certificate, KeyedSignature, MAX
 
 pub use self::bucket::BucketStore;
 pub use self::directory::DirectoryStore;
-use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, MAX_CATALOG, MAX_LIST, MAX_METADATA};
+use crate::catalog::{
+    CATALOG, Catalog, CatalogEntry, Files, MAX_CATALOG, MAX_LIST, MAX_METADATA, out_of_order_marker,
+};
 use crate::remote::words;
 
 /// A snapshot, which is all of a file.
@@ -61,6 +63,11 @@ pub trait Store: Display {
 
     /// Fails if this user is known to lack the permission to write or remove a file. For dry runs.
     fn require_writable(&self, _name: &str) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Fails if the store is known to have no room for a file of `size` bytes.
+    fn require_space(&self, _name: &str, _size: u64) -> Result<(), StoreError> {
         Ok(())
     }
 
@@ -220,6 +227,9 @@ impl<'a> Listing<'a> {
     pub(crate) fn unlisted(&self, catalog: &Catalog) -> Result<Catalog, StoreError> {
         let mut unlisted = Catalog::default();
         for epoch in self.epochs() {
+            if catalog.get(epoch).is_none() && self.has(&out_of_order_marker(epoch)) {
+                unlisted.out_of_order.insert(epoch);
+            }
             if catalog.get(epoch).is_none()
                 && self.has(&Files::of(epoch).metadata)
                 && let Some(metadata) = self.metadata(epoch)?

@@ -113,12 +113,12 @@ fn a_damaged_certified_snapshot_does_not_replace_a_sound_one() {
 fn what_lies_in_a_store_counts_when_its_catalog_was_lost() {
     let dir = tempfile::tempdir().expect("a directory");
     let (sample, certificate) = certified_sample(dir.path(), 2);
-    let root = dir.path().join("store");
     let progress = Progress::new();
-    let store = empty_store(root.clone(), &progress);
     let certified = Files::of(Epoch(2)).certificate;
     // The catalog is lost at different times, before or after newer snapshots were published.
     for lost in 2..=5 {
+        let root = dir.path().join(format!("store-{lost}"));
+        let store = empty_store(root.clone(), &progress);
         for epoch in 1..=5 {
             publish(&store, &sample.parcel(epoch), NEW).expect("published");
             if epoch == 2 {
