@@ -122,3 +122,6 @@ pub(crate) enum WalMode {
     /// Drop everything from the first corrupt record on, with a warning
     PointInTime,
 }
+
+/// The directory in which a node keeps its snapshots, below its database.
+pub(crate) const SNAPSHOTS: &str = "blob_info_snapshots";

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueHint};
 use snapshot_transport::Location;
 
+use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::input::{ChainArgs, location};
 
@@ -28,7 +29,6 @@ Exit codes:
   3  unchecked: nothing to compare with, or something cannot be read";
 
 /// The directory of snapshots in a node's storage path.
-pub(super) const SNAPSHOTS: &str = "blob_info_snapshots";
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {

@@ -14,9 +14,10 @@ use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
-use super::args::{SNAPSHOTS, StatusArgs};
+use super::args::StatusArgs;
 use super::record::Record;
 use super::sources::Sources;
+use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::file_kind::FileKind;
 use crate::hint::chown;

@@ -98,6 +98,24 @@ fn an_empty_machine_gets_the_database_of_the_snapshot() {
 }
 
 #[test]
+fn bootstrap_keeps_another_file_with_the_name_of_its_download() {
+    let mut other_epoch = fixture_bytes("counted.bin");
+    other_epoch[9] += 1;
+    for content in [Some(b"a backup".to_vec()), Some(other_epoch), None] {
+        let dir = mirror();
+        let other = dir.path().join("db.snapshot");
+        match &content {
+            Some(bytes) => fs::write(&other, bytes).expect("written"),
+            None => fs::create_dir(&other).expect("created"),
+        }
+        let stderr = run(&mut bootstrap(dir.path(), NEXT)).exits(0).stderr;
+        assert!(stderr.contains("db.snapshot is not this"), "{stderr}");
+        assert_eq!(names(dir.path()), ["db", "db.snapshot", "mirror"]);
+        assert!(fs::read(&other).ok() == content);
+    }
+}
+
+#[test]
 fn what_will_not_do_leaves_nothing() {
     let dir = mirror();
     run(&mut bootstrap(dir.path(), NEXT + 1)).refused(1, &["35939"]);

@@ -48,7 +48,11 @@ fn bootstrap_with_violations_installs_nothing() {
     let before = names(dir.path());
 
     let text = command(dir.path(), &bootstrap).exits(1).text();
-    for words in ["ended in epoch 12", "check failed", "nothing was installed"] {
+    for words in [
+        "expired in epoch 12",
+        "check failed",
+        "nothing was installed",
+    ] {
         assert!(text.contains(words), "{text}");
     }
     assert!(
@@ -179,6 +183,30 @@ fn restore_keeps_no_sst_files_open_and_rejects_low_limit_early() {
     restore(107).refused(3, &["nothing was touched", "ulimit -n 108"]);
     restore(108).exits(0);
     assert!(restore(108).exits(0).text().contains("nothing was changed"));
+}
+
+#[test]
+fn bootstrap_dry_run_warns_of_snapshots_that_root_owns() {
+    if !rustix::process::geteuid().is_root() {
+        return test_support::skip("two users are needed, so this test requires root");
+    }
+    let dir = with_snapshot();
+    let bootstrap = publish(dir.path(), "s.bin");
+    let script = format!(
+        "cp \"$0\" tool; ./tool {bootstrap}; chown -R 4321:4321 .; mkdir db/blob_info_snapshots
+         setpriv --reuid=4321 --regid=4321 --clear-groups ./tool {bootstrap} --replace-tables --dry-run"
+    );
+    let mut shell = cleaned(Command::new("sh"));
+    shell
+        .args(["-ec", &script])
+        .arg(blob_snapshot().get_program());
+    let outcome = run(shell.current_dir(dir.path())).exits(0);
+    assert!(
+        outcome.stderr.contains("`sudo chown -R 4321 "),
+        "{}",
+        outcome.stderr
+    );
+    assert!(outcome.text().contains("preflight passed with"));
 }
 
 #[test]

@@ -1,17 +1,19 @@
 //! `bootstrap`: creates or repairs a node's database from a snapshot, which is restored while it is downloaded.
 
+mod download;
+
 use std::cell::RefCell;
 use std::io::BufReader;
-use std::path::{self, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::thread::ScopedJoinHandle;
 use std::time::Instant;
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::publish::Replace;
-use snapshot_file::{SnapshotReader, filesystem, space};
+use snapshot_file::{filesystem, space};
 use snapshot_format::{BlobId, Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::check::CheckReport;
 use snapshot_store::restore::{
@@ -22,7 +24,9 @@ use snapshot_transport::{Event, FetchError, FetchOptions, Found, PrefixReader, f
 use super::restore::{
     ListArgs, RestoreResult, RestoreRun, Times, preflight_passed, stage, warn_of, warn_of_root,
 };
+use crate::args::SNAPSHOTS;
 use crate::error::{Result, with_exit_codes};
+use crate::hint::chown;
 use crate::input::{FetchingArgs, refusal, require_resumable};
 use crate::interrupt;
 use crate::output::{Escaped, Output, bytes, counted};
@@ -115,18 +119,8 @@ fn keep_existing(db: &Path, dry_run: bool, out: &mut Output) -> Result<()> {
         return Err(RestoreError::from(finding).into());
     }
     snapshot_store::require_finished(db)?;
-    // A run that was killed after it had installed the tables has left its download.
-    let target = db.canonicalize().unwrap_or_else(|_| db.to_path_buf());
-    let download = download_path(db, &target);
     if !dry_run {
-        remove_download(&target.join(HIDDEN_DOWNLOAD), out);
-        if download.is_file() && SnapshotReader::open(&download).is_ok() {
-            out.warn(format_args!(
-                "removing {}, the download of an earlier run",
-                download.display()
-            ));
-            remove_download(&download, out);
-        }
+        download::remove_leftovers(db, out);
     }
     let db = db.display().to_string();
     out.line(format_args!(
@@ -161,7 +155,7 @@ fn attempt(
     args.list
         .warn(found.version, args.expect_invalid_blobs, list.as_ref(), out);
     let (needed, plan) = preflight(&found, args, db)?;
-    let download = download_path(db, &plan.preflight().target);
+    let download = download::path(db, &plan.preflight().target, &found, out);
     require_resumable(&download)?;
     warn_of_root(db, plan.preflight(), out);
     if args.dry_run {
@@ -202,7 +196,7 @@ fn attempt(
         ..RestoreRun::default()
     };
     let (restore, check) = install(run, tables, out)?;
-    remove_download(&download, out);
+    download::remove(&download, out);
     out.json_result(&BootstrapReport {
         blob_id,
         restore,
@@ -266,17 +260,6 @@ fn install(
     Ok((restore, check))
 }
 
-fn remove_download(download: &Path, out: &mut Output) {
-    if download.exists()
-        && let Err(error) = fs::remove_file(download)
-    {
-        out.warn(format_args!(
-            "cannot remove {}: {error}",
-            Escaped(download.display())
-        ));
-    }
-}
-
 /// The warning about a list that is not used. After the run there is a database, whose tables have to be replaced.
 const UNPROVEN_LIST: &str = "the mirrors' list of invalid blobs is unverified and is not used, so the node may never \
     become active: get the list's digest from operators you trust, and run this again with --expect-invalid-blobs and \
@@ -318,6 +301,15 @@ impl BootstrapArgs {
     ) -> Result<()> {
         for warning in &plan.preflight().warnings {
             warn_of(warning, found.header.epoch(), self.dry_run, out);
+        }
+        // Which of the node's snapshots are stale is known only after the download.
+        let own = plan.preflight().target.join(SNAPSHOTS);
+        if own.is_dir() && filesystem::require_writable_dir(&own).is_err() {
+            out.warn(format_args!(
+                "this user cannot write to {}, so the restore fails if it has to rename a snapshot there: run {}",
+                Escaped(own.display()),
+                Escaped(chown(&own))
+            ));
         }
         let (db, free) = (db.display().to_string(), plan.preflight().available);
         let shown = Escaped(&db);
@@ -361,31 +353,6 @@ impl BootstrapArgs {
     }
 }
 
-/// The name of the download inside a database directory.
-const HIDDEN_DOWNLOAD: &str = ".blob-snapshot-bootstrap";
-
-/// The path of the snapshot while the database `db` is made. It is on the same disk as `target`, which is `db` without links.
-fn download_path(db: &Path, target: &Path) -> PathBuf {
-    let beside = |db: &Path| {
-        let mut name = db.file_name().unwrap_or("db".as_ref()).to_owned();
-        name.push(".snapshot");
-        db.with_file_name(name)
-    };
-    // Earlier versions put the snapshot beside a link or mount point: a download that began there continues there.
-    let former = beside(&path::absolute(db).unwrap_or_else(|_| db.to_path_buf()));
-    if former.exists() || former.with_extension("snapshot.part").exists() {
-        return former;
-    }
-    let parent = filesystem::parent(target);
-    let parent_is_usable = !filesystem::is_mount_point(target).unwrap_or(false)
-        && filesystem::require_writable_dir(parent).is_ok();
-    if parent_is_usable || !target.exists() {
-        beside(target)
-    } else {
-        target.join(HIDDEN_DOWNLOAD)
-    }
-}
-
 /// Runs the preflight checks for `found`. Returns the bytes of disk space for the database and the download, and the plan.
 fn preflight(found: &Found, args: &BootstrapArgs, db: &Path) -> Result<(u64, Plan), RestoreError> {
     let source = Source::announced(found.header, found.size);
@@ -425,7 +392,7 @@ fn build(
         match building {
             Some(Ok(Err(error @ RestoreError::Snapshot(_)))) if error.is_verdict() => {
                 // The blob has the expected ID but is not a valid snapshot, so the next run cannot use it either.
-                remove_download(download, out);
+                download::remove(download, out);
                 Err(error.into())
             }
             Some(Ok(tables)) => Ok(tables?),
