@@ -129,6 +129,16 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     host.succeeds("ls db/blob_info_snapshots/snapshot_epoch_11.bin.before-restore");
     let repaired = host.succeeds("files_in db");
 
+    // With an older copy in the other possible place, going back must not guess.
+    let other =
+        "DB=$(realpath db); OTHER=$DB.old; test ! -d $OTHER || OTHER=$DB/$(basename $DB).old";
+    let other = host.succeeds(&format!(
+        "{other}; mkdir $OTHER; touch $OTHER/CURRENT; echo $OTHER"
+    ));
+    page.exits(2, host, "Going back", 0);
+    assert_eq!(host.succeeds("files_in db"), repaired);
+    host.succeeds(&format!("rm -r {other}"));
+
     page.run(host, "Going back", 0);
     // A second paste must not discard the database again.
     page.exits(2, host, "Going back", 0);
