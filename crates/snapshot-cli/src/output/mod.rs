@@ -6,6 +6,7 @@
 //! as it goes, and its result as JSON alone.
 
 mod destination;
+mod escape;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod progress;
@@ -13,7 +14,7 @@ mod report;
 mod secrets;
 
 use std::error::Error;
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::iter;
 use std::path::PathBuf;
@@ -22,7 +23,6 @@ use std::sync::OnceLock;
 use anstyle::{AnsiColor, Style};
 use clap::ColorChoice;
 use clap::builder::StyledStr;
-use maud::Render;
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::with_causes;
@@ -32,6 +32,8 @@ pub(crate) use self::destination::{
     check_output, extension, is_overwritten, open_stdout, replace_if, require_outside, warn_of,
     would_overwrite,
 };
+use self::escape::escaped;
+pub(crate) use self::escape::{Escaped, Plain};
 #[cfg(feature = "parquet")]
 pub(crate) use self::parquet::ParquetWriter;
 pub(crate) use self::progress::{CountingWriter, Meter};
@@ -339,39 +341,6 @@ pub(crate) fn one_line(error: &(dyn Error + 'static)) -> String {
     Escaped(with_causes(error)).to_string()
 }
 
-/// Untrusted text on one line: with control characters, a file name could control the terminal.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Escaped<T>(pub(crate) T);
-
-impl<T: Display> Display for Escaped<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&escaped(&self.0.to_string(), char::is_control))
-    }
-}
-
-/// Untrusted text: control characters and those that change the text direction are escaped. `maud` escapes markup.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Plain<'a>(pub(crate) &'a str);
-
-impl Render for Plain<'_> {
-    fn render_to(&self, buffer: &mut String) {
-        let is_steering = |c: char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        escaped(self.0, |c| c.is_control() || is_steering(c)).render_to(buffer);
-    }
-}
-
-fn escaped(text: &str, is_escaped: impl Fn(char) -> bool) -> String {
-    let mut result = String::new();
-    for character in text.chars() {
-        if is_escaped(character) {
-            result.extend(character.escape_default());
-        } else {
-            result.push(character);
-        }
-    }
-    result
-}
-
 /// The texts of `items`, with `separator` between them.
 pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
     let texts: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
@@ -385,6 +354,8 @@ pub(crate) fn counted(number: u64, noun: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use maud::Render as _;
+
     use super::*;
 
     #[test]

@@ -4,6 +4,10 @@ use std::env;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use serde_json::Value;
+
+use super::escape::Escaped;
+
 /// Each secret with its delimiter, and the text that replaces it.
 static SECRETS: LazyLock<Vec<(String, &str)>> = LazyLock::new(|| {
     let mut secrets = Vec::new();
@@ -31,6 +35,16 @@ static SECRETS: LazyLock<Vec<(String, &str)>> = LazyLock::new(|| {
         {
             secrets.push((format!("?{query}"), "?***"));
         }
+    }
+    // The text that is masked may have been escaped for a terminal, for JSON, or for both.
+    let for_terminal: fn(&str) -> String = |text| Escaped(text).to_string();
+    let for_json = |text: &str| {
+        let quoted = Value::from(text).to_string();
+        quoted[1..quoted.len() - 1].to_owned()
+    };
+    for escape in [for_terminal, for_json] {
+        let escaped = secrets.iter().map(|(secret, mask)| (escape(secret), *mask));
+        secrets.extend(escaped.collect::<Vec<_>>());
     }
     secrets
 });

@@ -129,6 +129,17 @@ fn mirror_redirect_sends_no_secret_to_another_host() {
 }
 
 #[test]
+fn mirror_redirect_with_the_query_in_its_path_is_not_followed() {
+    let dir = published();
+    let other = Scripted::start(|_| answer(404, ""));
+    let location = format!("Location: {}/login/%2F%3Fkey%3D{SECRET}", other.url());
+    let mirror = Scripted::start(move |_| with_header(302, &location));
+    let outcome = shell(&dir, &format!("{FETCH} {}/?key={SECRET}", mirror.url())).exits(3);
+    assert_no_secret(&outcome.stderr);
+    assert!(!mirror.heads().is_empty() && other.heads().is_empty());
+}
+
+#[test]
 fn bucket_and_publisher_redirects_send_no_secret_to_another_host() {
     let dir = published();
     let other = bucket(&dir, |_| None);
@@ -213,6 +224,9 @@ fn errors_hide_secrets_of_mistyped_urls() {
         format!("{FETCH} user:{SECRET}@127.0.0.1:9"),
         format!("{FETCH} store http://{SECRET}@127.0.0.1:9"),
         format!("verify http://127.0.0.1:9/a.bin?sig={SECRET}"),
+        // Messages escape these characters.
+        format!("verify http://127.0.0.1:9/a.bin?sig={SECRET}\u{1a}"),
+        format!("{FETCH} 127.0.0.1:9/?key={SECRET}\"\\\u{1a}"),
         format!(
             "AWS_ENDPOINT_URL=http://user:{SECRET}@127.0.0.1:9 {KEYS} prune s3://bucket --keep 1"
         ),

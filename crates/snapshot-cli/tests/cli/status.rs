@@ -324,7 +324,7 @@ fn status_names_each_peer_that_differs_and_ignores_framing() {
         .status("--peer same --peer sealed --peer other")
         .exits(1)
         .text();
-    assert!(text.contains("differs from 1 of 3 values"), "{text}");
+    assert!(text.contains("differs from 1 of 3 results"), "{text}");
     assert!(text.contains("\nother has the blob ID "), "{text}");
     assert!(text.contains("--expect-blob-id="), "{text}");
     node.has(11, "same-rows.bin");
@@ -454,7 +454,7 @@ fn watch_fails_where_it_compared_nothing_or_the_wrong_thing() {
     let right = format!("11 {}\n", node.content("11.bin"));
     node.write("reference", &right);
     node.watch(DIR).exits(0);
-    node.watch("db").refused(3, &["above"]);
+    node.watch("db").refused(3, &["in a subdirectory"]);
     node.has(11, "wrong.bin");
     node.watch(DIR).refused(1, &["has the content digest"]);
     node.has(12, "12.bin");
@@ -492,6 +492,39 @@ fn status_prints_a_repair_command_that_works() {
     )
     .exits(0);
     node.run("digest db 11.bin").exits(0);
+}
+
+#[test]
+fn status_does_not_quote_a_file_that_is_no_reference() {
+    let node = Node::new();
+    node.write(
+        "status.env",
+        "BLOB_SNAPSHOT_SUI_HEADER='x-api-key: SECRET1'",
+    );
+    let stderr = node.status("--reference status.env").exits(3).stderr;
+    assert!(
+        stderr.contains("line 1") && !stderr.contains("SECRET"),
+        "{stderr}"
+    );
+}
+
+#[test]
+fn status_repair_command_shows_what_to_fill_in() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    node.write("db/CURRENT", "");
+    let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    let from = "--from http://127.0.0.1:9/?token=SECRET";
+    let line = format!(
+        "status --snapshot-dir blob_info_snapshots --state ../state --no-diff {from} {chain}"
+    );
+    let outcome = command(&node.dir().join("db"), &line).exits(1);
+    let text = outcome.text();
+    assert!(
+        text.contains("--db . --from 'http://127.0.0.1:9?***'"),
+        "{text}"
+    );
+    assert!(outcome.stderr.contains("replace ***"), "{}", outcome.stderr);
 }
 
 #[test]

@@ -132,10 +132,16 @@ impl Http {
         if is_upgrade || next.origin() == base.origin() {
             next.set_username(base.username()).ok()?;
             next.set_password(base.password()).ok()?;
-        } else if let Some((ours, query)) = base.query().zip(next.query()) {
+        } else if let Some(ours) = base.query() {
+            // A login page can have the request's URL in its path, from which the query cannot be removed.
+            let mut parameters = Secrets::default();
+            ours.split('&').for_each(|pair| parameters.add(pair));
+            if parameters.are_in(next.path()) {
+                return None;
+            }
             // Servers often append the query of the request to the new location, or embed the request's URL in a parameter.
             let secrets = Secrets::of(base);
-            let mut pairs: Vec<&str> = query.split('&').collect();
+            let mut pairs: Vec<&str> = next.query().unwrap_or_default().split('&').collect();
             pairs.retain(|pair| !ours.split('&').any(|it| it == *pair) && !secrets.are_in(pair));
             let query = pairs.join("&");
             next.set_query(Some(&*query).filter(|it| !it.is_empty()));

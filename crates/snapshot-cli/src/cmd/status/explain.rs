@@ -9,11 +9,12 @@ use snapshot_format::{BlobId, Epoch};
 use snapshot_tools::side::Sides;
 use snapshot_transport::{Chain, FetchOptions, Location, Proof, fetch};
 
-use super::args::{SNAPSHOTS, StatusArgs};
+use super::args::StatusArgs;
 use super::claim::{Claim, Id};
 use super::node::Node;
 use super::record::{self, Diff, Record};
 use super::report::Report;
+use crate::args::SNAPSHOTS;
 use crate::cmd::diff::{RowReport, differences};
 use crate::error::{CliError, Result};
 use crate::input::{DiffEvent, HEADER_VARIABLE, Input, Others, diff_rows};
@@ -103,7 +104,13 @@ impl Explanation<'_> {
     }
 
     /// Adds the diff, the advice and the repair commands to `report`, if a claim differs from `record`.
-    pub(super) fn advise(&self, record: &Record, chain: Option<&Chain>, report: &mut Report) {
+    pub(super) fn advise(
+        &self,
+        record: &Record,
+        chain: Option<&Chain>,
+        report: &mut Report,
+        out: &mut Output,
+    ) {
         let differs = |claim: &&Claim| record.matches(claim.id) == Some(false);
         // The first blob ID is the one with a diff, and `bootstrap` accepts it as a proof.
         let is_digest = |claim: &&Claim| !matches!(claim.id, Id::Blob(..));
@@ -133,6 +140,9 @@ impl Explanation<'_> {
                 self.repair(&proof, chain),
                 service("start"),
             ];
+            if report.repair[1].contains("***") {
+                out.warn("the repair command hides the secret part of a URL: replace *** before you run it");
+            }
         }
     }
 
@@ -154,6 +164,7 @@ impl Explanation<'_> {
             let db = dir
                 .as_deref()
                 .and_then(Path::parent)
+                .map(|db| if db == "" { Path::new(".") } else { db })
                 .filter(|db| db.join("CURRENT").exists());
             command += &format!(
                 " --db {}",
@@ -164,7 +175,12 @@ impl Explanation<'_> {
             command += " --from MIRROR";
         } else if !args.from.is_empty() || !args.peer.is_empty() {
             for mirror in self.mirrors(chain) {
-                command += &format!(" --from {}", quoted(&mirror.to_string()));
+                // A password is shown as ***, and a query is not shown at all.
+                let query = match &mirror {
+                    Location::Http(url) | Location::Walrus(url) if url.query().is_some() => "?***",
+                    _ => "",
+                };
+                command += &format!(" --from {}", quoted(&format!("{mirror}{query}")));
             }
         }
         command

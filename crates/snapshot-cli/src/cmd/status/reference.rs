@@ -59,12 +59,16 @@ pub(super) fn read(
             }
         };
         if errors.len() < MAX_ERRORS {
-            let line = Escaped(format!("{line:.200}"));
-            let message = format!("{source}: \"{line}\" {problem}, or put # before it");
+            // A line is quoted only in what is known to be a reference file, because another file can hold secrets.
+            let line = if claims.is_empty() {
+                "this line".to_owned()
+            } else {
+                format!("\"{}\"", Escaped(format!("{line:.200}")))
+            };
+            let message = format!("{source}: {line} {problem}, or put # before it");
             errors.push(CliError::usage(message));
         }
     }
-    // The lines of another kind of file are not quoted, because they can hold a secret key.
     let wrong = WrongKind::new(path, FileKind::of_bytes(&bytes), FileKind::Reference);
     match wrong.filter(|_| claims.is_empty()) {
         Some(wrong) => Err(CliError::usage("").or_wrong_kind(Some(wrong))),

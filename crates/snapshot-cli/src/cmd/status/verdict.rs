@@ -145,7 +145,7 @@ impl<'a> Check<'a> {
             let error = CliError::new("snapshot", cause).context(message);
             self.sources.errors.push(error);
         }
-        explanation.advise(record, self.sources.chain.as_ref(), &mut self.report);
+        explanation.advise(record, self.sources.chain.as_ref(), &mut self.report, out);
         Ok(())
     }
 }

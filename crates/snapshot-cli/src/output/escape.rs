@@ -1,0 +1,38 @@
+//! Escapes untrusted text for terminals and web pages.
+
+use std::fmt::{self, Display};
+
+use maud::Render;
+
+/// Untrusted text on one line: with control characters, a file name could control the terminal.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Escaped<T>(pub(crate) T);
+
+impl<T: Display> Display for Escaped<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&escaped(&self.0.to_string(), char::is_control))
+    }
+}
+
+/// Untrusted text: control characters and those that change the text direction are escaped. `maud` escapes markup.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Plain<'a>(pub(crate) &'a str);
+
+impl Render for Plain<'_> {
+    fn render_to(&self, buffer: &mut String) {
+        let is_steering = |c: char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        escaped(self.0, |c| c.is_control() || is_steering(c)).render_to(buffer);
+    }
+}
+
+pub(super) fn escaped(text: &str, is_escaped: impl Fn(char) -> bool) -> String {
+    let mut result = String::new();
+    for character in text.chars() {
+        if is_escaped(character) {
+            result.extend(character.escape_default());
+        } else {
+            result.push(character);
+        }
+    }
+    result
+}
