@@ -33,7 +33,9 @@ pub(crate) enum FileKind {
     Key,
     /// The reference file of `status`. It has no fixed syntax, so it is recognized as `Text`.
     Reference,
+    Metadata,
     Database,
+    DatabaseFile,
     Directory,
     Archive,
     Compressed(Foreign),
@@ -42,6 +44,9 @@ pub(crate) enum FileKind {
     WebPage,
     Json,
     Text,
+    /// Binary data that a Windows shell has saved as UTF-16.
+    Reencoded,
+    Zeros,
     Empty,
 }
 
@@ -58,11 +63,16 @@ impl FileKind {
         let mut reader = compression::open(path).ok()?.take(PREFIX_LEN as u64);
         reader.read_to_end(&mut prefix).ok()?;
         let name = path.file_name()?.to_string_lossy();
-        match Self::of_bytes(&prefix)? {
-            Self::Compressed(_) if name.contains(".tar.") || name.ends_with(".tgz") => {
+        match Self::of_bytes(&prefix) {
+            Some(Self::Compressed(_)) if name.contains(".tar.") || name.ends_with(".tgz") => {
                 Some(Self::Archive)
             }
-            kind => Some(kind),
+            None => match name.rsplit_once('.') {
+                Some((_, "meta")) => Some(Self::Metadata),
+                Some((_, "sst" | "log")) => Some(Self::DatabaseFile),
+                _ => name.starts_with("MANIFEST-").then_some(Self::DatabaseFile),
+            },
+            kind => kind,
         }
     }
 
@@ -79,9 +89,13 @@ impl FileKind {
                 Some(Self::Spreadsheet)
             }
             _ if bytes.get(257..262) == Some(b"ustar") => Some(Self::Archive),
+            _ if bytes.len() > magic.len() && bytes.iter().all(|byte| *byte == 0) => {
+                Some(Self::Zeros)
+            }
             _ => Foreign::of_magic(magic)
                 .map(Self::Compressed)
-                .or_else(|| Self::of_text(&plain_text(bytes))),
+                .or_else(|| Self::of_text(&plain_text(bytes)))
+                .or_else(|| bytes.starts_with(b"\xff\xfe").then_some(Self::Reencoded)),
         }
     }
 
@@ -146,6 +160,10 @@ impl Display for FileKind {
             Self::Key => "a secret key",
             Self::Reference => "a reference file",
             Self::Database => "a database directory",
+            Self::Metadata => "the metadata of a blob",
+            Self::DatabaseFile => "one file of a RocksDB database",
+            Self::Reencoded => "binary data that was converted to UTF-16",
+            Self::Zeros => "a file that starts with zero bytes",
             Self::Directory => "a directory",
             Self::Archive => "a tar archive",
             Self::Compressed(foreign) => return write!(f, "compressed with {}", foreign.name()),
@@ -171,12 +189,14 @@ impl WrongKind {
     /// `None` if the input may be a `needed` file with a mistake in it, which its parser describes better.
     pub(crate) fn new(path: &Path, found: Option<FileKind>, needed: FileKind) -> Option<Self> {
         use FileKind::{
-            Attestation, Certificate, Database, Directory, Empty, InvalidBlobs, Json, Reference,
-            Snapshot, Text,
+            Attestation, Certificate, Database, Directory, Empty, InvalidBlobs, Json, Reencoded,
+            Reference, Snapshot, Text,
         };
         let is_wrong = |found: &FileKind| match (found, needed) {
             (Attestation, Certificate) => false,
-            (Json | Text, _) => matches!(needed, Snapshot | InvalidBlobs | Database | Directory),
+            (Json | Text | Reencoded, _) => {
+                matches!(needed, Snapshot | InvalidBlobs | Database | Directory)
+            }
             (Database, Directory) | (Empty, Reference) => false,
             _ => *found != needed,
         };
@@ -233,7 +253,12 @@ impl WrongKind {
                 "if it was downloaded, the server sent a page instead of the file: check the URL"
             }
             FileKind::Spreadsheet if self.needed == FileKind::Reference => "save it as CSV",
-            FileKind::Empty => "the download or command that wrote it may have failed",
+            FileKind::Empty | FileKind::Zeros => {
+                "the download or command that wrote it may have failed"
+            }
+            FileKind::Reencoded => {
+                "`>` in Windows PowerShell corrupts binary data: copy or download the file again"
+            }
             FileKind::Fingerprint => "only `blob-snapshot compare` reads fingerprints",
             FileKind::InvalidBlobs => {
                 "pass it with --invalid-blobs; `digest`, `verify`, `inspect` and `attest` read lists"

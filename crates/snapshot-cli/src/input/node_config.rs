@@ -71,6 +71,11 @@ impl NodeConfig {
             })?;
             storage_path = home.join(below);
         }
+        if storage_path.to_string_lossy().contains('\u{a0}') && !storage_path.exists() {
+            return Err(unusable(
+                "storage_path has a no-break space: remove it".to_owned(),
+            ));
+        }
         let sui = keys.sui.unwrap_or_default();
         let network = sui.system_object.map(|id| id.parse()).transpose();
         Ok(Self {
@@ -91,17 +96,31 @@ impl NodeConfig {
 fn syntax_error(text: &[u8], error: &serde_yaml_ng::Error) -> String {
     let text = String::from_utf8_lossy(text);
     let found = text.lines().zip(1..).find_map(|(line, number)| {
+        let is_control = |c: char| c.is_control() && c != '\t';
         let problem = match line.split('#').next()?.trim_matches(' ') {
+            // These two are errors in a comment too.
+            _ if line.contains(['\0', '\u{fffd}']) => "is not UTF-8: save the file as UTF-8",
+            _ if line.contains(is_control) => "has a control character: remove it",
             line if line.starts_with('\t') => "is indented with a tab: use spaces",
             line if line.starts_with("```") => "is a Markdown fence: remove it",
             line if line.contains('\u{a0}') => "has a no-break space: replace it with a space",
-            line if line.contains(['\0', '\u{fffd}']) => "is not UTF-8: save the file as UTF-8",
             _ => return None,
         };
         Some(format!("line {number} {problem}"))
     });
     let line = error.location().map_or(1, |location| location.line());
-    found.unwrap_or_else(|| {
+    let message = error.to_string();
+    let keys = [
+        "storage_path",
+        "sui",
+        "rpc",
+        "additional_rpc_endpoints",
+        "system_object",
+    ];
+    let is_repeated = |key: &&str| message.contains(&format!("duplicate field `{key}`"));
+    let repeated = keys.into_iter().find(is_repeated);
+    let repeated = repeated.map(|key| format!("it has the key {key} twice: remove one"));
+    found.or(repeated).unwrap_or_else(|| {
         format!("line {line} is not valid YAML, or has a value of the wrong type")
     })
 }

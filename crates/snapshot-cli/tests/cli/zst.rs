@@ -159,5 +159,6 @@ fn a_bomb_is_refused_at_its_first_bytes() {
     )
     .expect("compress");
     fs::write(&path, encoder.finish().expect("compress")).expect("write");
-    run(blob_snapshot().arg("verify").arg(&path)).refused(1, &["bomb.zst", "magic"]);
+    run(blob_snapshot().arg("verify").arg(&path))
+        .refused(1, &["bomb.zst", "starts with zero bytes"]);
 }

@@ -218,9 +218,37 @@ fn status_files_from_editors_give_same_verdict_or_name_the_cause() {
             "line 2 has a no-break space",
         ),
         (b"storage_path: db\nname: caf\xe9\n", "line 2 is not UTF-8"),
+        (b"storage_path: db\n# Z\xfcrich\n", "line 2 is not UTF-8"),
+        (
+            b"storage_path: db\r\n\x1a",
+            "line 2 has a control character",
+        ),
+        (
+            b"storage_path: db\nstorage_path: db\n",
+            "storage_path twice",
+        ),
+        (b"storage_path: db\xc2\xa0\n", "has a no-break space"),
     ] {
         write("node.yaml", config);
         status().refused(3, &[cause]);
+    }
+}
+
+#[test]
+fn wrong_kind_of_binary_file_is_named() {
+    let dir = files();
+    let script = "head -c 4096 /dev/zero > zeros; cp $(ls db/*.sst | head -n 1) 1.sst; cp db/MANIFEST-* MANIFEST-1
+        blob-snapshot blob-id s.bin --metadata s.meta; (printf '\\377\\376'; iconv -f latin1 -t utf-16le s.bin) > saved";
+    shell(dir.path(), script);
+    for (file, kind) in [
+        ("zeros", "a file that starts with zero bytes"),
+        ("1.sst", "one file of a RocksDB database"),
+        ("MANIFEST-1", "one file of a RocksDB database"),
+        ("s.meta", "the metadata of a blob"),
+        ("saved", "binary data that was converted to UTF-16"),
+    ] {
+        let expected = format!("{file} is {kind}, not {SNAPSHOT}");
+        command(dir.path(), &format!("verify {file}")).refused(1, &[&expected]);
     }
 }
 
