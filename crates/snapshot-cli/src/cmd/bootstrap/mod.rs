@@ -33,10 +33,9 @@ use crate::output::{Escaped, Output, bytes, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Runs `fetch`, `restore` and `check` in one command. No mirror is trusted. The new tables are installed atomically, and ",
-    "only if the check finds no violation. With ",
-    "--config, the database directory, the network and the full nodes come from the node's configuration, ",
-    "and the newest certified snapshot is ",
-    "downloaded from the network's public aggregator. Stop the node first, and run this as the node's user.\n",
+    "only if the check finds no violation. With --config, the database directory, the network and the full nodes come from ",
+    "the node's configuration, and the newest certified snapshot is downloaded from the network's public aggregator. ",
+    "Stop the node first, and run this as the node's user.\n",
     "\n",
     "The download is kept as DIR.snapshot, or inside DIR if that is a mount point, until the restore is complete. If the ",
     "command is interrupted, run it again to resume.\n",
@@ -120,7 +119,7 @@ fn keep_existing(db: &Path, dry_run: bool, out: &mut Output) -> Result<()> {
     }
     snapshot_store::require_finished(db)?;
     if !dry_run {
-        download::remove_leftovers(db, out);
+        download::remove_leftover(db, out);
     }
     let db = db.display().to_string();
     out.line(format_args!(
@@ -155,8 +154,9 @@ fn attempt(
     args.list
         .warn(found.version, args.expect_invalid_blobs, list.as_ref(), out);
     let (needed, plan) = preflight(&found, args, db)?;
-    let download = download::path(db, &plan.preflight().target, &found, out);
+    let download = download::path(db, &plan.preflight().target);
     require_resumable(&download)?;
+    download::make_room(&download, &found, args.dry_run, out)?;
     warn_of_root(db, plan.preflight(), out);
     if args.dry_run {
         args.print_plan(db, &found, needed, &plan, out)?;

@@ -108,10 +108,13 @@ fn bootstrap_keeps_another_file_with_the_name_of_its_download() {
             Some(bytes) => fs::write(&other, bytes).expect("written"),
             None => fs::create_dir(&other).expect("created"),
         }
+        let dry_run = run(bootstrap(dir.path(), NEXT).arg("--dry-run")).exits(0);
+        assert!(dry_run.stderr.contains("would be renamed") && other.exists());
         let stderr = run(&mut bootstrap(dir.path(), NEXT)).exits(0).stderr;
         assert!(stderr.contains("db.snapshot is not this"), "{stderr}");
-        assert_eq!(names(dir.path()), ["db", "db.snapshot", "mirror"]);
-        assert!(fs::read(&other).ok() == content);
+        let kept = "db.snapshot.before-bootstrap-1";
+        assert_eq!(names(dir.path()), ["db", kept, "mirror"]);
+        assert!(fs::read(dir.path().join(kept)).ok() == content);
     }
 }
 

@@ -119,6 +119,10 @@ fn bootstrap_if_absent_removes_leftover_download_and_rejects_unfinished_wipe() {
     assert!(outcome.stderr.contains("db.snapshot"), "{}", outcome.stderr);
     assert!(!left.iter().any(|path| path.exists()));
 
+    // The database was not restored from this snapshot.
+    fs::copy(fixture("../real-node/snapshot.bin"), &left[1]).expect("copied");
+    command(dir.path(), &bootstrap).exits(0);
+    fs::remove_file(&left[1]).expect("it was kept");
     fs::write(&left[1], "not a download").expect("written");
     command(dir.path(), &bootstrap).exits(0);
     assert!(left[1].exists());
