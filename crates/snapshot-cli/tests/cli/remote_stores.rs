@@ -129,14 +129,34 @@ fn mirror_redirect_sends_no_secret_to_another_host() {
 }
 
 #[test]
-fn mirror_redirect_with_the_query_in_its_path_is_not_followed() {
+fn mirror_redirect_with_a_secret_in_its_path_is_not_followed() {
     let dir = published();
-    let other = Scripted::start(|_| answer(404, ""));
-    let location = format!("Location: {}/login/%2F%3Fkey%3D{SECRET}", other.url());
-    let mirror = Scripted::start(move |_| with_header(302, &location));
-    let outcome = shell(&dir, &format!("{FETCH} {}/?key={SECRET}", mirror.url())).exits(3);
-    assert_no_secret(&outcome.stderr);
-    assert!(!mirror.heads().is_empty() && other.heads().is_empty());
+    for (query, path, is_followed) in [
+        (
+            format!("key={SECRET}"),
+            format!("%2F%3Fkey%3D{SECRET}"),
+            false,
+        ),
+        (format!("key={SECRET}"), SECRET.to_owned(), false),
+        (
+            "key=short".to_owned(),
+            "%2F%3Fkey%3Dshort".to_owned(),
+            false,
+        ),
+        (
+            "download&network=testnet".to_owned(),
+            "download/testnet".to_owned(),
+            true,
+        ),
+    ] {
+        let other = Scripted::start(|_| answer(404, ""));
+        let location = format!("Location: {}/{path}", other.url());
+        let mirror = Scripted::start(move |_| with_header(302, &location));
+        let stderr = shell(&dir, &format!("{FETCH} {}/?{query}", mirror.url())).stderr;
+        assert_no_secret(&stderr);
+        assert_eq!(other.heads().is_empty(), !is_followed, "{path}");
+        assert_eq!(stderr.contains("to another host"), !is_followed, "{stderr}");
+    }
 }
 
 #[test]

@@ -109,6 +109,12 @@ impl Http {
                 }
             })?;
             match self.redirect(&url, &response) {
+                Some(next) if self.reveals_secret(&next) => {
+                    let got =
+                        "a redirect that would send the URL's query to another host".to_owned();
+                    let asked = asked.clone();
+                    return Err(SourceError::Answer { asked, got });
+                }
                 Some(next) => url = next,
                 None => return Ok(response),
             }
@@ -120,6 +126,25 @@ impl Http {
         })
     }
 
+    /// Whether `url` is on the mirror's own server.
+    fn is_own(&self, url: &Url) -> bool {
+        let base = &self.base;
+        let is_upgrade =
+            (base.scheme(), url.scheme()) == ("http", "https") && url.host() == base.host();
+        is_upgrade || url.origin() == base.origin()
+    }
+
+    /// Whether the path of `url` would give another host a value of the mirror's query, as the URL of a login page can.
+    fn reveals_secret(&self, url: &Url) -> bool {
+        let mut tokens = Secrets::default();
+        tokens.add(&format!("?{}", self.base.query().unwrap_or_default()));
+        // A short value, such as `testnet`, can be in a path by chance.
+        for (_, value) in self.base.query_pairs().filter(|(_, it)| it.len() >= 8) {
+            tokens.add(&value);
+        }
+        !self.is_own(url) && tokens.are_in(url.path())
+    }
+
     /// The target of a redirect. Only the mirror's own server gets the password and the query of the mirror's URL.
     fn redirect(&self, from: &Url, response: &Response) -> Option<Url> {
         let location = response
@@ -127,21 +152,13 @@ impl Http {
             .get(LOCATION)
             .filter(|_| response.status().is_redirection())?;
         let (base, mut next) = (&self.base, from.join(location.to_str().ok()?).ok()?);
-        let is_upgrade =
-            (base.scheme(), next.scheme()) == ("http", "https") && next.host() == base.host();
-        if is_upgrade || next.origin() == base.origin() {
+        if self.is_own(&next) {
             next.set_username(base.username()).ok()?;
             next.set_password(base.password()).ok()?;
-        } else if let Some(ours) = base.query() {
-            // A login page can have the request's URL in its path, from which the query cannot be removed.
-            let mut parameters = Secrets::default();
-            ours.split('&').for_each(|pair| parameters.add(pair));
-            if parameters.are_in(next.path()) {
-                return None;
-            }
+        } else if let Some((ours, query)) = base.query().zip(next.query()) {
             // Servers often append the query of the request to the new location, or embed the request's URL in a parameter.
             let secrets = Secrets::of(base);
-            let mut pairs: Vec<&str> = next.query().unwrap_or_default().split('&').collect();
+            let mut pairs: Vec<&str> = query.split('&').collect();
             pairs.retain(|pair| !ours.split('&').any(|it| it == *pair) && !secrets.are_in(pair));
             let query = pairs.join("&");
             next.set_query(Some(&*query).filter(|it| !it.is_empty()));
