@@ -96,7 +96,7 @@ impl NodeConfig {
 fn syntax_error(text: &[u8], error: &serde_yaml_ng::Error) -> String {
     let text = String::from_utf8_lossy(text);
     let found = text.lines().zip(1..).find_map(|(line, number)| {
-        let is_control = |c: char| c.is_control() && c != '\t';
+        let is_control = |c: char| c.is_control() && !"\t\r".contains(c);
         let problem = match line.split('#').next()?.trim_matches(' ') {
             // These two are errors in a comment too.
             _ if line.contains(['\0', '\u{fffd}']) => "is not UTF-8: save the file as UTF-8",
