@@ -30,8 +30,8 @@ pub struct Pruned {
 }
 
 /// Removes all but the newest `keep` snapshots. One that has a [`PIN`] stays, and so does the newest certified one: if older
-/// certified ones are to go, it is verified, and they stay down to the first that is valid. Nothing is removed until one
-/// snapshot that stays has been verified. The files in the store decide: a
+/// certified ones are to go, it is verified, and they stay down to the first that is valid. The same holds for the newest snapshot,
+/// whether it is certified or not. The files in the store decide: a
 /// snapshot that the catalog does not list is added to it, and a listed one counts only if its files are complete. Epochs that
 /// were published after the highest one may belong to a network that was reset, so they all stay. After
 /// an interruption, the same call removes the rest. With `dry_run`, nothing is changed.
@@ -153,7 +153,7 @@ type Certified = BTreeMap<Epoch, (BlobId, usize)>;
 #[derive(Default)]
 struct Spared {
     epochs: BTreeSet<Epoch>,
-    has_valid: bool,
+    valid: BTreeSet<Epoch>,
     damaged: Vec<Epoch>,
     errors: Vec<StoreError>,
 }
@@ -199,7 +199,7 @@ impl Spared {
         let is_valid = self.if_readable(epoch, is_sound(listing, epoch, blob_id))?;
         self.damaged
             .extend((is_valid == Some(false)).then_some(epoch));
-        self.has_valid |= is_valid == Some(true);
+        self.valid.extend((is_valid == Some(true)).then_some(epoch));
         Ok(is_valid == Some(true))
     }
 
@@ -213,7 +213,7 @@ impl Spared {
         let most = certified.values().map(|it| it.1).max().unwrap_or(0);
         for (&epoch, &(blob_id, signatures)) in certified.iter().rev() {
             let is_weak = signatures < most;
-            if is_weak && self.has_valid {
+            if is_weak && !self.valid.is_empty() {
                 continue;
             }
             if self.add(listing, epoch, blob_id)? && !is_weak {
@@ -223,16 +223,18 @@ impl Spared {
         Ok(())
     }
 
-    /// Spares the complete snapshots from the newest down to the first valid one, unless a valid snapshot is spared already.
+    /// Spares the complete snapshots from the newest down to the first valid one.
     fn add_newest_valid(
         &mut self,
         listing: &Listing<'_>,
         catalog: &Catalog,
     ) -> Result<(), StoreError> {
         for entry in catalog.entries().rev() {
-            if !self.has_valid && !self.epochs.contains(&entry.epoch) && listing.is_complete(entry)
-            {
+            if !self.epochs.contains(&entry.epoch) && listing.is_complete(entry) {
                 self.add(listing, entry.epoch, entry.blob_id)?;
+            }
+            if self.valid.contains(&entry.epoch) {
+                break;
             }
         }
         Ok(())

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Seek as _;
-use std::mem;
 
 use serde::Serialize;
 use snapshot_file::publish::Replace;
@@ -280,13 +279,14 @@ impl Job<'_> {
             return Err(self.conflict_with(conflict));
         }
         let is_published = conflict.is_none() && self.is_published()?;
+        // An interrupted replacement leaves only the snapshot's file.
+        let is_first = blob_ids == [None, None] && store.read(&files.snapshot, 1)?.is_none();
         let mut steps = Steps::new(store, options);
         if !is_published {
-            if blob_ids != [None, None] {
+            if !is_first {
                 // A failure after `withdraw` leaves the epoch without a snapshot.
                 store.require_writable(CATALOG)?;
-                let needed = self.snapshot.size + self.metadata.len() as u64;
-                store.require_space(&files.snapshot, needed)?;
+                store.require_space(&files.snapshot, self.snapshot.size)?;
             }
             let size = Some(self.snapshot.size as usize);
             steps.step(&files.snapshot, size, || {
@@ -317,7 +317,7 @@ impl Job<'_> {
         let is_known = listed.is_some() || is_published && catalog == Catalog::default();
         let is_new = !is_known || conflict.is_some() || catalog.out_of_order.contains(&epoch);
         if !is_published || listed != Some(self.entry()?) {
-            steps.step(CATALOG, None, || self.add_to_catalog(is_new, is_known))?;
+            steps.step(CATALOG, None, || self.add_to_catalog(is_new, is_first))?;
         }
         Ok(Published {
             sent: steps.sent,
@@ -373,9 +373,9 @@ impl Job<'_> {
         unlist()
     }
 
-    /// Adds the snapshot to the catalog, if all of it is still there. `is_known` if the store already had a snapshot of this
-    /// epoch, and `is_new` if this one has to be marked when it is not the highest.
-    fn add_to_catalog(&self, is_new: bool, is_known: bool) -> Result<(), StoreError> {
+    /// Adds the snapshot to the catalog, if all of it is still there. `is_first` if the store had no snapshot of this
+    /// epoch, and `is_new` if this snapshot has to be marked when it is not the highest.
+    fn add_to_catalog(&self, is_new: bool, is_first: bool) -> Result<(), StoreError> {
         let (store, epoch) = (self.store, self.parcel.epoch);
         let (mut before, mut unlisted) = (store.catalog()?, Catalog::default());
         // If the catalog was lost, the files in the store are listed again. If they cannot be listed, the new catalog begins
@@ -403,10 +403,9 @@ impl Job<'_> {
                 });
             }
             catalog.insert(self.entry()?);
-            cleared.clear();
             match catalog.highest_above(epoch) {
                 // A new highest epoch shows that the lower ones were only published late.
-                None if !is_known => cleared = mem::take(&mut catalog.out_of_order),
+                None if is_first => cleared.append(&mut catalog.out_of_order),
                 Some(_) if is_new => _ = catalog.out_of_order.insert(epoch),
                 _ => {}
             }

@@ -14,9 +14,9 @@ use crate::interrupt;
 use crate::output::{Escaped, Output, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Keeps the newest --keep snapshots and the newest certified snapshot, and verifies one of them before it removes any ",
-    "other. To keep another epoch, create a file named PIN in ",
-    "its directory. Epochs that were published out of order, as after a network reset, are all kept.\n",
+    "Keeps the newest --keep snapshots and the newest certified snapshot, and verifies the newest before it removes any. ",
+    "To keep another epoch, create a file named PIN in its directory. ",
+    "Epochs that were published out of order, as after a network reset, are all kept.\n",
     "\n",
     "If the command is interrupted, run it again: it removes the remaining files.\n",
     "\n",
@@ -67,7 +67,7 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     }
     for epoch in &pruned.damaged {
         out.warn(format_args!(
-            "the snapshot of epoch {epoch} in {location} is corrupt: publish it again"
+            "the snapshot of epoch {epoch} in {location} is corrupt: delete its .bin file, and publish it again"
         ));
     }
     let out_of_order = catalog.out_of_order().filter(|it| pruned.kept.contains(it));

@@ -166,17 +166,29 @@ fn prune_keeps_new_epochs_of_a_reset_network() {
 
 #[test]
 fn prune_remembers_a_reset_without_the_catalog() {
-    for event in ["lost", "blank", "rebuilt by publish", "highest replaced"] {
+    for event in [
+        "lost",
+        "blank",
+        "rebuilt by publish",
+        "highest replaced",
+        "lost, then replaced",
+        "replacement resumed",
+    ] {
         let dir = with_store(&[100, 101, 11, 12]);
         let dir = dir.path();
         let catalog = dir.join("store/catalog.json");
         match event {
             "blank" => fs::write(catalog, "").expect("written"),
-            "highest replaced" => _ = command(dir, "publish 101.bin --to store --force").exits(0),
+            "highest replaced" => {}
             _ => fs::remove_file(catalog).expect("removed"),
+        }
+        if event == "replacement resumed" {
+            fs::remove_file(dir.join("store/101/snapshot_epoch_101.meta")).expect("removed");
         }
         if event == "rebuilt by publish" {
             publish(dir, 12);
+        } else if event.contains("replace") {
+            command(dir, "publish 101.bin --to store --force").exits(0);
         }
         let pruned = command(dir, "prune store --keep 2 --json").exits(0);
         assert_eq!(pruned.json()["kept"], json!([11, 12, 100, 101]), "{event}");
@@ -186,15 +198,19 @@ fn prune_remembers_a_reset_without_the_catalog() {
 
 #[test]
 fn prune_keeps_the_last_valid_snapshot() {
-    let dir = with_store(&[10, 11, 12]);
+    // The valid certified snapshot of epoch 11 does not stand in for the newer one.
+    let dir = with_certified();
     let dir = dir.path();
-    let newest = dir.join("store/12/snapshot_epoch_12.bin");
+    for epoch in 12..=14 {
+        publish(dir, epoch);
+    }
+    let newest = dir.join("store/14/snapshot_epoch_14.bin");
     let mut bytes = fs::read(&newest).expect("published");
     bytes[9000] ^= 1;
     fs::write(newest, bytes).expect("written");
     let pruned = command(dir, "prune store --keep 1 --json").exits(0);
-    assert_eq!(pruned.json()["kept"], json!([11, 12]));
-    assert!(pruned.stderr.contains("epoch 12 in store is corrupt"));
+    assert_eq!(pruned.json()["kept"], json!([11, 13, 14]));
+    assert!(pruned.stderr.contains("epoch 14 in store is corrupt"));
 }
 
 #[test]

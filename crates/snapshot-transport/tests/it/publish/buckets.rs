@@ -72,6 +72,23 @@ fn a_snapshot_is_sent_once_to_each_s3() {
 }
 
 #[test]
+fn publish_to_s3_sets_and_clears_the_out_of_order_marker() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let sample = Sample::new(dir.path(), 1000, 1);
+    for bucket in [on_disk(KEY), in_memory()].into_iter().flatten() {
+        for (epoch, is_marked) in [(11, false), (10, true), (12, false)] {
+            sent(&mut publishing(
+                &sample.path,
+                epoch,
+                TO,
+                &bucket.server.address,
+            ));
+            assert_eq!((bucket.read)("10/OUT_OF_ORDER").is_some(), is_marked);
+        }
+    }
+}
+
+#[test]
 fn a_snapshot_comes_back_from_each_s3() {
     let dir = tempfile::tempdir().expect("a directory");
     let (path, fetched) = (dir.path().join("made"), dir.path().join("fetched"));
