@@ -164,7 +164,13 @@ impl Explanation<'_> {
             let db = dir
                 .as_deref()
                 .and_then(Path::parent)
-                .map(|db| if db == "" { Path::new(".") } else { db })
+                .map(|db| {
+                    if db == Path::new("") {
+                        Path::new(".")
+                    } else {
+                        db
+                    }
+                })
                 .filter(|db| db.join("CURRENT").exists());
             command += &format!(
                 " --db {}",
