@@ -30,12 +30,34 @@ groups:
         expr: blob_info_snapshot_certify_error_total or walrus_blob_info_snapshot_certify_error_total
       - record: blob_info_snapshot:uncertified_total
         expr: blob_info_snapshot_uncertified_total or walrus_blob_info_snapshot_uncertified_total
+      - record: blob_info_snapshot:encode_error_total
+        expr: blob_info_snapshot_encode_error_total or walrus_blob_info_snapshot_encode_error_total
+
+      # One problem gives one alert. These are the targets on a host where `blob-snapshot status` already reports the
+      # problem. The range outlasts the 15 minutes for which a repaired node's old values are still seen.
+      - record: blob_info_snapshot:status_differs
+        expr: |
+          label_replace(up, "host", "$1", "instance", "(.*?)(:[0-9]+)?")
+            and on (host) label_replace(max_over_time(blob_snapshot_status{status="differs"}[30m]) == 1, "host", "$1", "instance", "(.*?)(:[0-9]+)?")
+      # A repaired node is expected to have no snapshot.
+      - record: blob_info_snapshot:status_behind
+        expr: |
+          label_replace(up, "host", "$1", "instance", "(.*?)(:[0-9]+)?")
+            and on (host) label_replace(
+              max_over_time(blob_snapshot_status{status="behind"}[30m]) == 1 or max_over_time(blob_snapshot_repaired[30m]) == 1,
+              "host", "$1", "instance", "(.*?)(:[0-9]+)?")
+      # A node reads the last certified epoch once at each boundary, so a distance of 1 is normal.
+      - record: blob_info_snapshot:epochs_since_certified
+        expr: |
+          max by (job) (max_over_time(walrus_current_epoch[15m]))
+            - max by (job) (max_over_time(blob_info_snapshot:last_certified_epoch[15m]) > 0)
 
       - alert: BlobInfoSnapshotMissed
         # Other nodes have a snapshot of a later epoch.
         expr: |
           max_over_time(blob_info_snapshot:last_epoch[15m])
             < on (job) group_left () max by (job) (max_over_time(blob_info_snapshot:last_epoch[15m]))
+            unless on (job, instance) blob_info_snapshot:status_behind
         for: 2h
         labels: { severity: warning }
         annotations:
@@ -48,6 +70,7 @@ groups:
         expr: |
           time() - max_over_time(blob_info_snapshot:last_success_timestamp_seconds[15m]) > 15 * 86400
             and max_over_time(blob_info_snapshot:last_success_timestamp_seconds[15m]) > 0
+            unless on (job, instance) blob_info_snapshot:status_behind
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -61,6 +84,7 @@ groups:
         expr: |
           max_over_time(blob_info_snapshot:last_success_timestamp_seconds[15d]) == 0
             and max_over_time(blob_info_snapshot:last_success_timestamp_seconds[1d] offset 14d) == 0
+            unless on (job, instance) blob_info_snapshot:status_behind
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }} has blob info snapshots enabled but has taken none in 15 days"
@@ -71,8 +95,8 @@ groups:
         # The content digest covers only the rows, so the hook's mode does not matter. Grouping by epoch
         # keeps a late node from firing the alert.
         expr: |
-          max by (job, epoch_bucket) (last_over_time(blob_info_snapshot:content_digest[15m]))
-            != min by (job, epoch_bucket) (last_over_time(blob_info_snapshot:content_digest[15m]))
+          max by (job, epoch_bucket) (last_over_time(blob_info_snapshot:content_digest[15m]) unless on (job, instance) blob_info_snapshot:status_differs)
+            != min by (job, epoch_bucket) (last_over_time(blob_info_snapshot:content_digest[15m]) unless on (job, instance) blob_info_snapshot:status_differs)
         for: 10m
         labels: { severity: critical }
         annotations:
@@ -83,8 +107,8 @@ groups:
       - alert: BlobInfoSnapshotBlobIdDiffers
         # The blob ID covers the whole file. Nodes without the hook export it too, with the label `epoch`.
         expr: |
-          max by (job, epoch) (last_over_time(blob_info_snapshot:blob_id[15m]))
-            != min by (job, epoch) (last_over_time(blob_info_snapshot:blob_id[15m]))
+          max by (job, epoch) (last_over_time(blob_info_snapshot:blob_id[15m]) unless on (job, instance) blob_info_snapshot:status_differs)
+            != min by (job, epoch) (last_over_time(blob_info_snapshot:blob_id[15m]) unless on (job, instance) blob_info_snapshot:status_differs)
         for: 10m
         labels: { severity: critical }
         annotations:
@@ -94,11 +118,11 @@ groups:
 
       - alert: BlobInfoSnapshotErrors
         # `increase` misses two cases: a counter that is 1 both before and after a restart, and a counter
-        # that first appears with the value 1.
+        # that first appears with the value 1. The node's `uptime` is in seconds, and has no prefix.
         expr: |
           increase(blob_info_snapshot:error_total[1h]) > 0
-            or (max_over_time(blob_info_snapshot:error_total[1h]) > 0
-                and on (job, instance) (min_over_time(up[1h]) == 0 or changes(process_start_time_seconds[1h]) > 0))
+            or (last_over_time(blob_info_snapshot:error_total[15m]) > 0
+                and on (job, instance) min_over_time(uptime[15m]) < 3600)
             or (max_over_time(blob_info_snapshot:error_total[15m]) > 0
                 unless max_over_time(blob_info_snapshot:error_total[45m] offset 15m))
         labels: { severity: warning }
@@ -111,8 +135,8 @@ groups:
         # An old checkpoint could not be deleted, or a snapshot failed and its checkpoint was kept.
         expr: |
           increase(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[1d]) > 0
-            or (max_over_time(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[1d]) > 0
-                and on (job, instance) (min_over_time(up[1d]) == 0 or changes(process_start_time_seconds[1d]) > 0))
+            or (last_over_time(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[15m]) > 0
+                and on (job, instance) min_over_time(uptime[15m]) < 86400)
             or (max_over_time(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[15m]) > 0
                 unless max_over_time(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[1d] offset 15m))
         for: 6h
@@ -148,22 +172,30 @@ groups:
           runbook_url: docs/operations.md#blobinfosnapshotserializegrows
 
       - alert: BlobInfoSnapshotVoteFails
+        # A node that cannot encode its snapshot does not vote. If the hook encodes, BlobInfoSnapshotErrors reports that.
         # A restart hides an increase, as in BlobInfoSnapshotErrors.
         expr: |
           increase(blob_info_snapshot:certify_error_total[6h]) > 0
-            or (max_over_time(blob_info_snapshot:certify_error_total[6h]) > 0
-                and on (job, instance) changes(process_start_time_seconds[6h]) > 0)
+            or (last_over_time(blob_info_snapshot:certify_error_total[15m]) > 0
+                and on (job, instance) min_over_time(uptime[15m]) < 6 * 3600)
+            or ((increase(blob_info_snapshot:encode_error_total[6h]) > 0
+                 or (last_over_time(blob_info_snapshot:encode_error_total[15m]) > 0
+                     and on (job, instance) min_over_time(uptime[15m]) < 6 * 3600))
+                unless on (job, instance) max_over_time(blob_info_snapshot:error_total{stage="blob_id"}[6h]) > 0)
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} could not vote for its blob info snapshot"
-          description: "Search its log for `failed to attest the blob info snapshot`. Check its wallet balance and its full node."
+          summary: "{{ $labels.instance }} could not encode or vote for its blob info snapshot"
+          description: "Search its log for `failed to encode the blob info snapshot` or `failed to attest the blob info snapshot`. For the latter, check its wallet balance and its full node."
           runbook_url: docs/operations.md#blobinfosnapshotvotefails
 
       - alert: BlobInfoSnapshotUncertified
+        # The node counts this at the next boundary, up to 14 days after `status` has reported a difference.
         expr: |
-          increase(blob_info_snapshot:uncertified_total[6h]) > 0
-            or (max_over_time(blob_info_snapshot:uncertified_total[6h]) > 0
-                and on (job, instance) changes(process_start_time_seconds[6h]) > 0)
+          (increase(blob_info_snapshot:uncertified_total[6h]) > 0
+            or (last_over_time(blob_info_snapshot:uncertified_total[15m]) > 0
+                and on (job, instance) min_over_time(uptime[15m]) < 6 * 3600))
+            unless on (job, instance) max_over_time(blob_info_snapshot:status_differs[15d])
+            unless on (job) blob_info_snapshot:epochs_since_certified >= 2
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}'s blob info snapshot was not certified"
@@ -171,13 +203,13 @@ groups:
           runbook_url: docs/operations.md#blobinfosnapshotuncertified
 
       - alert: BlobInfoSnapshotCertificationStalls
-        expr: |
-          (max_over_time(blob_info_snapshot:last_certified_epoch[15m]) > 0)
-            == min_over_time(blob_info_snapshot:last_certified_epoch[1d] offset 14d)
+        # `for` covers the time between a boundary and the node's next look at the chain.
+        expr: blob_info_snapshot:epochs_since_certified >= 2
+        for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has seen no new certified snapshot since epoch {{ $value }}"
-          description: "The last certified epoch has not changed for 15 days. `blob-snapshot status` shows whether the node is behind or the network has no quorum."
+          summary: "the last certified snapshot of {{ $labels.job }} is {{ $value }} epochs old"
+          description: "An epoch has ended without a certified snapshot. `blob-snapshot status` shows the weights of the current vote."
           runbook_url: docs/operations.md#blobinfosnapshotcertificationstalls
 
   # The metrics of `blob-snapshot status --textfile`. They have the labels of node_exporter.
@@ -188,7 +220,7 @@ groups:
           last_over_time(blob_snapshot_status{status="differs"}[15m]) == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }}'s blob info snapshot differs from the network's"
+          summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot differs from the network's"
           description: "`journalctl -u blob-snapshot-status` shows the rows, the likely cause and the repair command."
           runbook_url: docs/operations.md#blobsnapshotstatusdiffers
 
@@ -198,9 +230,22 @@ groups:
         for: 2h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has no blob info snapshot of the latest epoch"
+          summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }} has no blob info snapshot of the latest epoch"
           description: "The node is catching up, skipped the boundary, or has stopped writing snapshots. Search its log for `blob info snapshot`."
           runbook_url: docs/operations.md#blobsnapshotstatusbehind
+
+      - alert: BlobSnapshotStatusPending
+        # A repaired node is pending until the next boundary. The 2-hour range bridges a single failed run.
+        expr: |
+          max_over_time(blob_snapshot_status{status="pending"}[2h]) == 1
+            unless ignoring (status) last_over_time(blob_snapshot_status{status=~"agrees|differs|behind"}[15m]) == 1
+            unless ignoring (status) max_over_time(blob_snapshot_repaired[2h]) == 1
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot has not been compared for a day"
+          description: "No peer has published this epoch, or the vote has not ended. `journalctl -u blob-snapshot-status` shows which."
+          runbook_url: docs/operations.md#blobsnapshotstatuspending
 
       - alert: BlobSnapshotStatusUnchecked
         # `for` tolerates a single failed run.
@@ -209,7 +254,7 @@ groups:
         for: 3h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}'s blob info snapshot cannot be checked"
+          summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot cannot be checked"
           description: "There is nothing to compare with, or an input is unreadable. `journalctl -u blob-snapshot-status` shows the cause."
           runbook_url: docs/operations.md#blobsnapshotstatusunchecked
 
@@ -218,14 +263,15 @@ groups:
         expr: time() - max_over_time(blob_snapshot_last_run_timestamp_seconds[7d]) > 3 * 3600
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} last ran `blob-snapshot status` {{ $value | humanizeDuration }} ago"
+          summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }} last ran `blob-snapshot status` {{ $value | humanizeDuration }} ago"
           description: "Its verdict is out of date. Check `systemctl status blob-snapshot-status.timer blob-snapshot-status`."
           runbook_url: docs/operations.md#blobsnapshotstatusnotrun
 
       - alert: BlobSnapshotStatusAbsent
-        # Nodes are scraped, but `status` has never run or its textfile is not collected.
+        # Nodes are scraped, but `status` has never run or its textfile is not collected. BlobSnapshotStatusNotRun covers
+        # the first 7 days after a run.
         expr: |
-          absent(blob_snapshot_last_run_timestamp_seconds)
+          absent_over_time(blob_snapshot_last_run_timestamp_seconds[7d])
             and on () count(blob_info_snapshot:serialize_duration_seconds)
         for: 3h
         labels: { severity: warning }

@@ -98,13 +98,15 @@ tests:
   - name: a node in a restart loop counts 1 each time, and one lost scrape in an hour hides nothing
     interval: 1m
     input_series:
-      - { series: 'up{job="walrus",instance="a"}', values: '1x20 0 1x39 0 1x600' }
+      - { series: 'uptime{job="walrus",instance="a",version="1"}', values: '90000+60x20 _ 0+60x39' }
+      # An upgrade changes the labels of `uptime`.
+      - { series: 'uptime{job="walrus",instance="a",version="2"}', values: '_x63 0+60x600' }
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="a",stage="checkpoint"}', values: '1x20 _ 1x39 _ 1x600' }
-      - { series: 'up{job="walrus",instance="b"}', values: '1x660' }
-      - { series: 'process_start_time_seconds{job="walrus",instance="b"}', values: '0+60x660' }
+      - { series: 'uptime{job="walrus",instance="b"}', values: '30x660' }
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="b",stage="serialize"}', values: '1x660' }
       # One failure long ago, and no restart since.
-      - { series: 'up{job="walrus",instance="c"}', values: '1x660' }
+      - { series: 'up{job="walrus",instance="c"}', values: '1x80 0 1x580' }
+      - { series: 'uptime{job="walrus",instance="c"}', values: '90000+60x660' }
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="c",stage="serialize"}', values: '1x660' }
       # The counter first appears with the value 1.
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="d",stage="start"}', values: '_x90 1x10' }
@@ -236,3 +238,70 @@ tests:
       - expr: count by (alertname, stage) (ALERTS{alertstate="firing"})
         eval_time: 8h
         exp_samples: [{ labels: '{alertname="BlobInfoSnapshotPinsDisk",stage="retention"}', value: 1 }]
+
+  - name: a textfile that disappears gives one alert
+    interval: 1m
+    input_series:
+      - { series: 'blob_snapshot_last_run_timestamp_seconds{instance="a"}', values: '60x10' }
+      - { series: 'walrus_blob_info_snapshot_serialize_duration_seconds{instance="a"}', values: '1x300' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples: [{ labels: '{alertname="BlobSnapshotStatusNotRun"}', value: 1 }]
+
+  - name: an encoding error or a failed vote gives one alert, also just after a restart
+    interval: 1m
+    input_series:
+      - { series: 'walrus_blob_info_snapshot_encode_error_total{instance="a"}', values: '0x70 1x20' }
+      - { series: 'walrus_blob_info_snapshot_encode_error_total{instance="b"}', values: '1x90' }
+      - { series: 'uptime{instance="b"}', values: '90000+60x70 0+60x20' }
+      - { series: 'walrus_blob_info_snapshot_certify_error_total{instance="c"}', values: '1x90' }
+      - { series: 'uptime{instance="c"}', values: '90000+60x70 0+60x20' }
+      # The hook counts an encoding error twice.
+      - { series: 'blob_info_snapshot_encode_error_total{instance="d"}', values: '0x70 1x20' }
+      - { series: 'blob_info_snapshot_error_total{instance="d",stage="blob_id"}', values: '0x70 1x20' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - { labels: '{alertname="BlobInfoSnapshotVoteFails",instance="a"}', value: 1 }
+          - { labels: '{alertname="BlobInfoSnapshotVoteFails",instance="b"}', value: 1 }
+          - { labels: '{alertname="BlobInfoSnapshotVoteFails",instance="c"}', value: 1 }
+          - { labels: '{alertname="BlobInfoSnapshotErrors",instance="d"}', value: 1 }
+
+  - name: a wrong node gives one alert, which its repair resolves at once without raising another
+    interval: 1m
+    input_series:
+      # Node a stops at minute 101, and starts at minute 104. It had errors long ago.
+      - { series: 'up{job="walrus",instance="a:9184"}', values: '1x100 0x2 1x200' }
+      - { series: 'uptime{job="walrus",instance="a:9184"}', values: '90000+60x100 stale _x2 0+60x200' }
+      - { series: 'walrus_blob_info_snapshot_error_total{job="walrus",instance="a:9184"}', values: '1x100 stale _x2 0x200' }
+      - { series: 'walrus_blob_info_snapshot_certify_error_total{job="walrus",instance="a:9184"}', values: '1x100 stale _x2 0x200' }
+      - { series: 'walrus_blob_info_snapshot_blob_id{job="walrus",instance="a:9184",epoch="11"}', values: '1x100 stale' }
+      - { series: 'walrus_blob_info_snapshot_blob_id{job="walrus",instance="b:9184",epoch="11"}', values: '2x300' }
+      # The next boundary counts the wrong snapshot.
+      - { series: 'walrus_blob_info_snapshot_uncertified_total{job="walrus",instance="a:9184"}', values: '0x200 1x100' }
+      - { series: 'blob_snapshot_status{job="node",instance="a:9100",status="differs"}', values: '1x104 0x200' }
+      - { series: 'blob_snapshot_status{job="node",instance="a:9100",status="pending"}', values: '0x104 1x200' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 100m
+        exp_samples: [{ labels: '{alertname="BlobSnapshotStatusDiffers"}', value: 1 }]
+      - expr: count_over_time(ALERTS{alertstate="firing"}[195m])
+        eval_time: 300m
+        exp_samples: []
+
+  - name: a node that is behind gives one alert, and a repaired node none
+    interval: 1m
+    input_series:
+      - { series: 'up{job="walrus",instance="b:9184"}', values: '1x200' }
+      - { series: 'blob_info_snapshot_last_epoch{job="walrus",instance="a:9184"}', values: '11x200' }
+      - { series: 'blob_info_snapshot_last_epoch{job="walrus",instance="b:9184"}', values: '10x200' }
+      - { series: 'blob_snapshot_status{job="node",instance="b:9100",status="behind"}', values: '1x200' }
+      - { series: 'up{job="walrus",instance="c:9184"}', values: '1x200' }
+      - { series: 'blob_info_snapshot_last_epoch{job="walrus",instance="c:9184"}', values: '0x200' }
+      - { series: 'blob_snapshot_repaired{job="node",instance="c:9100"}', values: '1x200' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples: [{ labels: '{alertname="BlobSnapshotStatusBehind"}', value: 1 }]
