@@ -9,7 +9,7 @@ use snapshot_file::{ReadError, SnapshotSummary, with_causes};
 use snapshot_format::{BlobId, Epoch, FormatVersion, Header, InvalidBlobs};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
-use super::part::Prefix;
+use super::prefix::Prefix;
 use crate::location::Location;
 use crate::remote::SourceError;
 
@@ -42,6 +42,12 @@ pub struct FetchOptions {
     pub retries: u32,
     /// How long all of it may take.
     pub timeout: Option<Duration>,
+    /// The disk space in bytes that the caller needs besides the download, for a snapshot of a given size. It is checked
+    /// before the download.
+    pub extra_space: fn(u64) -> u64,
+    /// Whether the complete download keeps the name `<path>.part`, for a caller that reads it through [`Event::Found`] and
+    /// then removes it. No file at `path` is created or replaced.
+    pub keep_partial: bool,
 }
 
 /// What shows that a snapshot is the right one.
@@ -87,6 +93,8 @@ impl FetchOptions {
             min_speed: MIN_SPEED,
             retries: RETRIES,
             timeout: None,
+            extra_space: |_| 0,
+            keep_partial: false,
         }
     }
 }

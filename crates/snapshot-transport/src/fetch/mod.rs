@@ -6,6 +6,7 @@
 mod interface;
 mod mirrors;
 mod part;
+mod prefix;
 mod rows;
 mod select;
 mod session;
@@ -27,9 +28,9 @@ pub use self::interface::{
     SourceFailure,
 };
 use self::part::Part;
-pub use self::part::{Prefix, PrefixReader};
+pub use self::prefix::{Prefix, PrefixReader};
 use self::select::Candidate;
-use self::session::{Arrived, Session, header};
+use self::session::{Arrived, Session};
 use crate::catalog::{Catalog, Files, MAX_CERTIFICATE, MAX_LIST};
 use crate::location::Location;
 use crate::remote::{Remote, SourceError};
@@ -220,6 +221,10 @@ impl Session<'_> {
         let part = Part::open(path, replace)?;
         let (error, can_continue) = match self.arrive(candidate, metadata.as_ref(), &part) {
             Ok(arrived) => match finish(arrived) {
+                Ok(finished) if self.options.keep_partial => {
+                    part.keep();
+                    return Ok((finished, Vec::new()));
+                }
                 Ok(finished) => return Ok((finished, part.commit()?)),
                 // All bytes have arrived. They are of use to the next run, unless they are no snapshot.
                 Err(error @ FetchError::Unsound { .. }) => (error, false),
@@ -252,20 +257,17 @@ impl Session<'_> {
             return Ok(None);
         };
         let shards = metadata.map_or(candidate.shards, BlobMetadata::shards);
-        if self.blob_id(&file, shards, path)? != candidate.blob_id {
+        let Ok(prefix) = self.prove(candidate, &file, shards, path)? else {
             return Ok(None);
-        }
-        let header = header(&file, candidate.blob_id)?;
-        candidate.check(&header, self.options)?;
+        };
         let size = existing.len();
-        let arrived = Arrived {
-            found: candidate.found(size, header, metadata.is_some()),
-            prefix: Prefix::new(file, size),
+        let found = self.announce(candidate, &prefix, size, metadata.is_some())?;
+        Ok(Some(Arrived {
+            found,
+            prefix,
             resumed: size,
             sources: Vec::new(),
-        };
-        self.announce_whole(&arrived);
-        Ok(Some(arrived))
+        }))
     }
 
     /// Reads all of a proven blob as a snapshot.

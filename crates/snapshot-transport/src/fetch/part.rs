@@ -1,15 +1,15 @@
-//! The file that a snapshot is fetched into: `<name>.part`, or one in memory for the beginning alone. It can be read
-//! meanwhile.
+//! The file that a snapshot is fetched into: `<name>.part`, or one in memory for the beginning alone.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use snapshot_file::publish::{AtomicFile, PublishError, PublishWarning, Replace};
 use snapshot_file::space;
+
+use super::interface::FetchOptions;
 
 /// The end of an unfinished file's name.
 const SUFFIX: &str = ".part";
@@ -57,8 +57,9 @@ impl Part {
         self.unfinished.is_none()
     }
 
-    /// Prepares the file for a snapshot of `size` bytes. Fails if the file system has no room for what is missing.
-    pub(super) fn prepare(&self, size: u64) -> Result<(), PublishError> {
+    /// Prepares the file for a snapshot of `size` bytes. Fails if the file system has no room for what is missing, and
+    /// for the caller's own files.
+    pub(super) fn prepare(&self, size: u64, options: &FetchOptions) -> Result<(), PublishError> {
         if self.is_for_beginning() {
             return Ok(());
         }
@@ -70,7 +71,11 @@ impl Part {
             Ok(self.file.metadata()?.blocks() * 512)
         };
         let allocated = cut().map_err(failed("resize", &self.path))?;
-        space::require(&self.path, size.saturating_sub(allocated))?;
+        let missing = size.saturating_sub(allocated);
+        space::require(
+            &self.path,
+            missing.saturating_add((options.extra_space)(size)),
+        )?;
         Ok(())
     }
 
@@ -106,98 +111,5 @@ pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error
         action,
         path,
         source,
-    }
-}
-
-/// The beginning of a snapshot that is being fetched: all verified bytes up to the first gap. Rows are fetched in order.
-///
-/// Each [`reader`](Self::reader) begins at the first byte, and waits for bytes that are still missing. It can be used in
-/// another thread, and outlive the fetch.
-#[derive(Debug)]
-pub struct Prefix(Arc<Shared>);
-
-#[derive(Debug)]
-struct Shared {
-    file: File,
-    size: u64,
-    state: Mutex<State>,
-    changed: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    verified: u64,
-    /// Whether the fetch has ended, so that no more bytes come.
-    ended: bool,
-}
-
-/// Reads a snapshot while it arrives.
-#[derive(Debug)]
-pub struct PrefixReader {
-    shared: Arc<Shared>,
-    position: u64,
-}
-
-impl Prefix {
-    pub(super) fn new(file: File, size: u64) -> Self {
-        Self(Arc::new(Shared {
-            file,
-            size,
-            state: Mutex::default(),
-            changed: Condvar::new(),
-        }))
-    }
-
-    /// Reads the snapshot from its beginning.
-    #[must_use]
-    pub fn reader(&self) -> PrefixReader {
-        PrefixReader {
-            shared: Arc::clone(&self.0),
-            position: 0,
-        }
-    }
-
-    /// Lets readers read up to byte `verified`, and wakes them.
-    pub(super) fn grow(&self, verified: u64) {
-        self.0.update(|state| state.verified = verified);
-    }
-}
-
-impl Drop for Prefix {
-    /// No more bytes come: waiting readers fail, unless all bytes are verified.
-    fn drop(&mut self) {
-        self.0.update(|state| state.ended = true);
-    }
-}
-
-impl Shared {
-    fn update(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner));
-        self.changed.notify_all();
-    }
-}
-
-impl Read for PrefixReader {
-    /// Waits until there is something to read. Fails if the fetch has ended without the rest.
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let shared = &self.shared;
-        if self.position == shared.size || buffer.is_empty() {
-            return Ok(0);
-        }
-        let state = shared.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let waits = |state: &mut State| state.verified <= self.position && !state.ended;
-        let state = shared.changed.wait_while(state, waits);
-        let verified = state.unwrap_or_else(PoisonError::into_inner).verified;
-        let available = verified.saturating_sub(self.position);
-        if available == 0 {
-            return Err(io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                "the download ended before the snapshot was complete",
-            ));
-        }
-        let length = buffer.len().min(available as usize);
-        let read = (shared.file).read_at(&mut buffer[..length], self.position)?;
-        self.position += read as u64;
-        Ok(read)
     }
 }

@@ -18,9 +18,10 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::sleep;
 
 use super::interface::{Event, FetchError, Refusal};
-use super::part::{Part, Prefix, failed};
+use super::part::{Part, failed};
+use super::prefix::{Checksums, Prefix};
 use super::select::Candidate;
-use super::session::{Arrived, HEADER_LENGTH, Session, header, refuse_if_damaged};
+use super::session::{Arrived, HEADER_LENGTH, Session, refuse_if_damaged};
 use crate::remote::SourceError;
 
 /// Bytes that a request asks for at least. With a request for each row, connections would mostly wait.
@@ -38,8 +39,8 @@ const MEMORY: u64 = 48 << 20;
 /// Memory of such a thread beside the row, in bytes.
 const BESIDE_ROW: u64 = 5 << 20;
 
-/// Whether rows are right. The outer error is one of this machine.
-type Verdict = Result<Result<(), RowError>, PublishError>;
+/// The checksums of rows that are right. The outer error is one of this machine.
+type Verdict = Result<Result<Checksums, RowError>, PublishError>;
 
 /// Consecutive rows of a blob.
 struct Piece {
@@ -92,7 +93,7 @@ impl Session<'_> {
         part: &Part,
     ) -> Result<Arrived, FetchError> {
         let size = metadata.length();
-        part.prepare(size)?;
+        part.prepare(size, self.options)?;
         self.enter("fetching", size);
         let verifiers = &Verifiers {
             metadata,
@@ -131,9 +132,7 @@ impl Session<'_> {
                 }
                 error => error,
             })?;
-            let header = header(&part.file, candidate.blob_id)?;
-            candidate.check(&header, self.options)?;
-            let found = candidate.found(size, header, true);
+            let found = self.describe(candidate, &download.prefix, size, true)?;
             if !part.is_for_beginning() {
                 (self.on_event)(Event::Found {
                     found: &found,
@@ -226,13 +225,16 @@ impl Download<'_, '_> {
     /// and no more from that sender.
     async fn verify(&self, piece: Piece) -> Result<(), FetchError> {
         let (start, sender) = (piece.bytes.start, piece.sender);
-        if let Err(error) = self.judge(piece.rows.clone()).await?? {
-            self.waiting.borrow_mut().insert(start, piece);
-            if let Some(sender) = sender {
-                let error = SourceError::Wrong(format!("it sent wrong bytes: {error}"));
-                self.session.mirrors.lose(sender, error);
+        match self.judge(piece.rows.clone()).await?? {
+            Ok(checksums) => self.prefix.grow(checksums),
+            Err(error) => {
+                self.waiting.borrow_mut().insert(start, piece);
+                if let Some(sender) = sender {
+                    let error = SourceError::Wrong(format!("it sent wrong bytes: {error}"));
+                    self.session.mirrors.lose(sender, error);
+                }
+                return Ok(());
             }
-            return Ok(());
         }
         let length = piece.bytes.end - start;
         let counter = match sender {
@@ -241,7 +243,6 @@ impl Download<'_, '_> {
         };
         counter.update(|bytes| bytes + length);
         self.missing.borrow_mut().remove(&start);
-        self.prefix.grow(self.verified());
         self.has_grown.notify_one();
         let progress = self.session.progress;
         progress.advance(length);
@@ -393,6 +394,7 @@ fn verify(
     part: &Part,
     rows: Range<usize>,
 ) -> Verdict {
+    let mut checksums = Checksums::default();
     for row in rows {
         let Range { start, end } = verifier.range(row).unwrap_or_default();
         buffer.resize((end - start) as usize, 0);
@@ -406,6 +408,7 @@ fn verify(
             // that are written again are synced with the file.
             part.write(buffer, start)?;
         }
+        checksums.add(start, buffer);
     }
-    Ok(Ok(()))
+    Ok(Ok(checksums))
 }

@@ -4,10 +4,9 @@
 use std::cell::Cell;
 use std::fs::File;
 use std::future::Future;
-use std::io;
+use std::io::{self, Read as _};
 use std::num::NonZeroUsize;
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::thread;
 use std::time::Instant;
@@ -22,7 +21,8 @@ use tokio::task::yield_now;
 
 use super::interface::{Event, FetchError, FetchOptions, Found, Proof, Refusal, are_permanent};
 use super::mirrors::Mirrors;
-use super::part::{Part, Prefix};
+use super::part::Part;
+use super::prefix::Prefix;
 use super::select::Candidate;
 use crate::catalog::MAX_METADATA;
 use crate::net;
@@ -307,24 +307,51 @@ impl<'a> Session<'a> {
         Ok(Place { remote, name })
     }
 
-    /// Reports a snapshot that could be proven only after all of it had arrived.
-    pub(super) fn announce_whole(&self, Arrived { found, prefix, .. }: &Arrived) {
-        prefix.grow(found.size);
-        (self.on_event)(Event::Found { found, prefix });
+    /// Describes a snapshot of `size` bytes by the verified header in `prefix`. Fails if the snapshot is unusable.
+    pub(super) fn describe(
+        &self,
+        candidate: &Candidate,
+        prefix: &Prefix,
+        size: u64,
+        rows: bool,
+    ) -> Result<Found, FetchError> {
+        let mut beginning = Vec::new();
+        (prefix.reader().take(HEADER_LENGTH)).read_to_end(&mut beginning)?;
+        let header = header_in(&beginning);
+        let header = header.map_err(|error| FetchError::unsound(candidate.blob_id, error))?;
+        candidate.check(&header, self.options)?;
+        Ok(candidate.found(size, header, rows))
     }
 
-    /// Computes the blob ID of `file`. Temporary files lie beside `path`.
-    pub(super) fn blob_id(
+    /// As [`Self::describe`], and reports the snapshot to the caller.
+    pub(super) fn announce(
         &self,
+        candidate: &Candidate,
+        prefix: &Prefix,
+        size: u64,
+        rows: bool,
+    ) -> Result<Found, FetchError> {
+        let found = &self.describe(candidate, prefix, size, rows)?;
+        (self.on_event)(Event::Found { found, prefix });
+        Ok(*found)
+    }
+
+    /// Returns the bytes of `file` if it has the candidate's blob ID, or else the blob ID that it has. Temporary files lie
+    /// beside `path`.
+    pub(super) fn prove(
+        &self,
+        candidate: &Candidate,
         file: &File,
         shards: ShardCount,
         path: &Path,
-    ) -> Result<BlobId, FetchError> {
+    ) -> Result<Result<Prefix, BlobId>, FetchError> {
         self.enter("verifying", 0);
+        let prefix = Prefix::of_whole(file)?;
         let threads = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scratch = filesystem::parent(path);
         let metadata = encode_blob(file, shards, scratch, threads, self.progress);
-        Ok(metadata.map_err(io::Error::other)?.blob_id())
+        let got = metadata.map_err(io::Error::other)?.blob_id();
+        Ok((got == candidate.blob_id).then_some(prefix).ok_or(got))
     }
 }
 
@@ -339,13 +366,6 @@ pub(super) fn refuse_if_damaged(candidate: &Candidate, error: FetchError) -> Fet
         }
         error => error,
     }
-}
-
-/// Reads the header of a proven blob. A blob without one is no snapshot.
-pub(super) fn header(file: &File, blob_id: BlobId) -> Result<(Header, FormatVersion), FetchError> {
-    let mut beginning = vec![0; file.metadata()?.len().min(HEADER_LENGTH) as usize];
-    file.read_exact_at(&mut beginning, 0)?;
-    header_in(&beginning).map_err(|error| FetchError::unsound(blob_id, error))
 }
 
 /// Reads the header and the format version at the beginning of a snapshot.

@@ -19,7 +19,8 @@ use tokio::time::{sleep, timeout};
 
 use super::interface::FetchError;
 use super::mirrors::ANSWER_TIMEOUT;
-use super::part::{Part, Prefix};
+use super::part::Part;
+use super::prefix::Prefix;
 use super::select::Candidate;
 use super::session::{Arrived, HEADER_LENGTH, Place, Session, header_in, refuse_if_damaged};
 use crate::remote::{SourceError, refuse_text};
@@ -64,27 +65,28 @@ impl Session<'_> {
                 continue;
             }
             let size = offer.size;
-            let mut arrived = Arrived {
-                found: candidate.found(size, offer.header, false),
-                prefix: Prefix::new(part.file.try_clone()?, size),
-                resumed: 0,
-                sources: Vec::new(),
-            };
             if part.is_for_beginning() {
-                return Ok(arrived);
+                return Ok(Arrived {
+                    found: candidate.found(size, offer.header, false),
+                    prefix: Prefix::new(part.file.try_clone()?, size),
+                    resumed: 0,
+                    sources: Vec::new(),
+                });
             }
-            if let Err(error) = part.prepare(size) {
+            if let Err(error) = part.prepare(size, self.options) {
                 no_room = Some(error.into());
                 continue;
             }
             let least = if turns.is_empty() { 0 } else { min_speed };
             match self.receive_proven(candidate, &offer, part, least)? {
-                Ok(resumed) => {
-                    let name = self.mirrors.name(source).to_owned();
-                    arrived.resumed = resumed;
-                    arrived.sources.push((name, size - resumed));
-                    self.announce_whole(&arrived);
-                    return Ok(arrived);
+                Ok((prefix, resumed)) => {
+                    // The offer's header is unverified, and may differ from the header of the blob.
+                    return Ok(Arrived {
+                        found: self.announce(candidate, &prefix, size, false)?,
+                        prefix,
+                        resumed,
+                        sources: vec![(self.mirrors.name(source).to_owned(), size - resumed)],
+                    });
                 }
                 Err(SourceError::Slow) => {
                     turns.push_back(source);
@@ -134,15 +136,15 @@ impl Session<'_> {
         })
     }
 
-    /// Fetches the rest of a blob from one source, and compares the ID of the whole file. Returns how many bytes of it other
-    /// sources or an earlier run had sent. The outer error is one of this machine.
+    /// Fetches the rest of a blob from one source, and compares the ID of the whole file. Returns its bytes, and how many
+    /// of them other sources or an earlier run had sent. The outer error is one of this machine.
     fn receive_proven(
         &self,
         candidate: &Candidate,
         offer: &Offer<'_>,
         part: &Part,
         min_speed: u64,
-    ) -> Result<Result<u64, SourceError>, FetchError> {
+    ) -> Result<Result<(Prefix, u64), SourceError>, FetchError> {
         loop {
             self.enter("fetching", offer.size);
             let received = async {
@@ -156,10 +158,10 @@ impl Session<'_> {
                 Ok(resumed) => resumed,
                 Err(error) => return Ok(Err(error)),
             };
-            let got = self.blob_id(&part.file, candidate.shards, &part.path)?;
-            if got == candidate.blob_id {
-                return Ok(Ok(resumed));
-            }
+            let got = match self.prove(candidate, &part.file, candidate.shards, &part.path)? {
+                Ok(prefix) => return Ok(Ok((prefix, resumed))),
+                Err(got) => got,
+            };
             part.file.set_len(0)?;
             // If this source did not send all of it, the wrong bytes may be from others: it sends the whole blob once more.
             if resumed == 0 {

@@ -1,0 +1,164 @@
+//! Reads the verified bytes of a snapshot while the rest is downloaded.
+//!
+//! The file can change on disk after it was verified. So each block has a checksum from the time of its verification, and
+//! a reader compares the block with it.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead, Read};
+use std::os::unix::fs::FileExt as _;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+
+use twox_hash::XxHash3_64;
+
+/// The largest number of bytes that one checksum covers.
+const BLOCK: usize = 256 << 10;
+
+/// The beginning of a snapshot that is being fetched: all verified bytes up to the first gap. Rows are fetched in order.
+///
+/// Each [`reader`](Self::reader) begins at the first byte, and waits for bytes that are still missing. It can be used in
+/// another thread, and outlive the fetch.
+#[derive(Debug)]
+pub struct Prefix(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    file: File,
+    size: u64,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    verified: Checksums,
+    /// Whether the fetch has ended, so that no more bytes come.
+    ended: bool,
+}
+
+/// Reads a snapshot while it arrives. It fails rather than return a byte that differs from the verified one.
+#[derive(Debug)]
+pub struct PrefixReader {
+    shared: Arc<Shared>,
+    /// The offset of the next block.
+    position: u64,
+    block: Vec<u8>,
+    consumed: usize,
+}
+
+/// The length and checksum of blocks, by their offset.
+#[derive(Debug, Default)]
+pub(super) struct Checksums(BTreeMap<u64, (usize, u64)>);
+
+impl Checksums {
+    /// Adds the blocks of `bytes`, which the file has at `offset`.
+    pub(super) fn add(&mut self, offset: u64, bytes: &[u8]) {
+        for (offset, block) in (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK)) {
+            (self.0).insert(offset, (block.len(), XxHash3_64::oneshot(block)));
+        }
+    }
+}
+
+impl Prefix {
+    pub(super) fn new(file: File, size: u64) -> Self {
+        Self(Arc::new(Shared {
+            file,
+            size,
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        }))
+    }
+
+    /// The whole `file` as it is now. The caller verifies the file afterwards, and drops the result if that fails.
+    pub(super) fn of_whole(file: &File) -> io::Result<Self> {
+        let size = file.metadata()?.len();
+        let prefix = Self::new(file.try_clone()?, size);
+        let (mut buffer, mut checksums) = (vec![0; BLOCK], Checksums::default());
+        for offset in (0..size).step_by(BLOCK) {
+            let block = &mut buffer[..(size - offset).min(BLOCK as u64) as usize];
+            file.read_exact_at(block, offset)?;
+            checksums.add(offset, block);
+        }
+        prefix.grow(checksums);
+        Ok(prefix)
+    }
+
+    /// Reads the snapshot from its beginning.
+    #[must_use]
+    pub fn reader(&self) -> PrefixReader {
+        PrefixReader {
+            shared: Arc::clone(&self.0),
+            position: 0,
+            block: Vec::new(),
+            consumed: 0,
+        }
+    }
+
+    /// Lets readers read these verified blocks, which nothing writes to anymore.
+    pub(super) fn grow(&self, verified: Checksums) {
+        self.0.state().verified.0.extend(verified.0);
+        self.0.changed.notify_all();
+    }
+}
+
+impl Drop for Prefix {
+    /// No more bytes come: waiting readers fail, unless all bytes are verified.
+    fn drop(&mut self) {
+        self.0.state().ended = true;
+        self.0.changed.notify_all();
+    }
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until the block at `offset` is verified, and returns its length and checksum.
+    fn block(&self, offset: u64) -> io::Result<(usize, u64)> {
+        let waits = |state: &mut State| !state.verified.0.contains_key(&offset) && !state.ended;
+        let state = self.changed.wait_while(self.state(), waits);
+        let state = state.unwrap_or_else(PoisonError::into_inner);
+        state.verified.0.get(&offset).copied().ok_or_else(|| {
+            let cause = "the download ended before the snapshot was complete";
+            io::Error::new(io::ErrorKind::UnexpectedEof, cause)
+        })
+    }
+}
+
+impl BufRead for PrefixReader {
+    /// Waits until there is something to read. Fails if the fetch has ended without the rest.
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        let shared = &self.shared;
+        if self.consumed == self.block.len() && self.position < shared.size {
+            let (length, checksum) = shared.block(self.position)?;
+            self.block.resize(length, 0);
+            // A block that fails below is never returned.
+            self.consumed = length;
+            shared.file.read_exact_at(&mut self.block, self.position)?;
+            if XxHash3_64::oneshot(&self.block) != checksum {
+                let cause = "the download changed on disk after it was verified: check this machine's disk and memory, \
+                             and run the command again";
+                return Err(io::Error::other(cause));
+            }
+            self.position += length as u64;
+            self.consumed = 0;
+        }
+        Ok(&self.block[self.consumed..])
+    }
+
+    fn consume(&mut self, amount: usize) {
+        self.consumed = self.block.len().min(self.consumed + amount);
+    }
+}
+
+impl Read for PrefixReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if buffer.is_empty() {
+            return Ok(0);
+        }
+        let read = self.fill_buf()?.read(buffer)?;
+        self.consume(read);
+        Ok(read)
+    }
+}
