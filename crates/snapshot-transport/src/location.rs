@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::{fmt, io};
 
 use snapshot_format::{BlobId, Epoch};
-use url::Url;
+use url::{Host, Url};
 
 use crate::catalog::CATALOG;
 use crate::secrets::is_token;
@@ -30,6 +30,28 @@ pub enum Location {
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("{0}")]
 pub struct ParseLocationError(String);
+
+impl Location {
+    /// Whether an answer from here cannot be forged on the network: it comes from a directory, a bucket, HTTPS or loopback.
+    #[must_use]
+    pub fn is_authenticated(&self) -> bool {
+        match self {
+            Self::Directory(_) | Self::Bucket(_) => true,
+            Self::Http(url) | Self::Walrus(url) => is_authenticated(url),
+        }
+    }
+}
+
+/// Whether `url` uses TLS or stays on this machine.
+pub(crate) fn is_authenticated(url: &Url) -> bool {
+    url.scheme() == "https"
+        || match url.host() {
+            Some(Host::Domain(name)) => name == "localhost",
+            Some(Host::Ipv4(address)) => address.is_loopback(),
+            Some(Host::Ipv6(address)) => address.to_canonical().is_loopback(),
+            None => false,
+        }
+}
 
 impl FromStr for Location {
     type Err = ParseLocationError;

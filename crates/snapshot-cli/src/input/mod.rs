@@ -12,6 +12,8 @@ mod header;
 mod invalid_blobs;
 #[cfg(feature = "transport")]
 mod node_config;
+#[cfg(feature = "transport")]
+pub(crate) mod peers;
 mod row_diff;
 pub(crate) mod select;
 mod source;
