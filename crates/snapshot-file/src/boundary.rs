@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use snapshot_format::{
     BlobId, ChunkPosition, CountedHeader, Epoch, EventCursor, EventId, FormatVersion, Framing,
@@ -41,9 +42,6 @@ impl BoundaryRecord {
     /// The name of the file in the checkpoint.
     pub const FILE: &str = "BOUNDARY";
 
-    /// The maximum length in bytes that is read. A record has about 150.
-    const MAX_LEN: u64 = 4096;
-
     /// Reads the record in the directory `checkpoint`; `None` if there is none.
     ///
     /// # Errors
@@ -59,21 +57,8 @@ impl BoundaryRecord {
     ///
     /// As [`Self::read`].
     pub fn read_versioned(checkpoint: &Path) -> io::Result<Option<(Self, FormatVersion)>> {
-        let path = checkpoint.join(Self::FILE);
-        let Some(found) = if_exists(fs::metadata(&path))? else {
-            return Ok(None);
-        };
-        // Opening a FIFO blocks until somebody writes to it.
-        if !found.is_file() {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        let mut text = Vec::new();
-        File::open(path)?
-            .take(Self::MAX_LEN)
-            .read_to_end(&mut text)?;
-        serde_json::from_slice(&text)
-            .map(|stored: Stored| Some((stored.record, stored.format_version.unwrap_or_default())))
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+        let stored: Option<Stored> = read_record(&checkpoint.join(Self::FILE))?;
+        Ok(stored.map(|it| (it.record, it.format_version.unwrap_or_default())))
     }
 
     /// The content of the file, for a snapshot of version 1.
@@ -124,6 +109,25 @@ impl BoundaryRecord {
             }),
         }
     }
+}
+
+/// Reads the small JSON file at `path`; `None` if there is none.
+pub(crate) fn read_record<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    /// The maximum length in bytes that is read. A record has about 150.
+    const MAX_LEN: u64 = 4096;
+
+    let Some(found) = if_exists(fs::metadata(path))? else {
+        return Ok(None);
+    };
+    // Opening a FIFO blocks until somebody writes to it.
+    if !found.is_file() {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut text = Vec::new();
+    File::open(path)?.take(MAX_LEN).read_to_end(&mut text)?;
+    serde_json::from_slice(&text)
+        .map(Some)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 impl fmt::Display for BoundaryRecord {

@@ -29,6 +29,7 @@ pub mod naming;
 mod owner;
 mod progress;
 pub mod publish;
+mod restored;
 mod sink;
 pub mod space;
 mod summary;
@@ -40,6 +41,7 @@ pub use blob_id::{encode_blob, statement, statement_versioned};
 pub use boundary::BoundaryRecord;
 pub use causes::with_causes;
 pub use progress::{Cancelled, Progress, Stage, Unit};
+pub use restored::RestoreRecord;
 pub use sink::{ContentWriter, OutputError, WriteSink};
 pub use summary::SnapshotSummary;
 pub use verify::{

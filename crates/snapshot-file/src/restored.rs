@@ -1,0 +1,83 @@
+//! The file `RESTORED` in a database, which records the restore that installed its tables. RocksDB ignores it.
+//!
+//! The record must appear together with the tables, but only one rename is atomic. So a restore writes the record and the
+//! next `CURRENT` into its working directory. The record is valid from the moment that `CURRENT` leaves that directory, and
+//! is then moved into the database.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+use std::{fs, io};
+
+use serde::{Deserialize, Serialize};
+use snapshot_format::{ContentDigest, Epoch};
+
+use crate::boundary::read_record;
+use crate::filesystem::if_exists;
+
+/// The restore that installed the tables of a database. Snapshots that the node wrote before it do not describe them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RestoreRecord {
+    /// The epoch of the restored snapshot.
+    pub epoch: Epoch,
+    /// The content digest of the restored snapshot.
+    pub content: ContentDigest,
+    /// When the tables were installed.
+    pub time: SystemTime,
+    /// The chain's epoch at that time, if it was known.
+    pub chain_epoch: Option<Epoch>,
+}
+
+impl RestoreRecord {
+    /// The name of the file.
+    pub const FILE: &str = "RESTORED";
+
+    /// The name of a restore's working directory inside the database.
+    #[doc(hidden)]
+    pub const WORKING: &str = ".blob-snapshot-restore";
+
+    /// The record of a restore that happens now.
+    #[must_use]
+    pub fn now(epoch: Epoch, content: ContentDigest, chain_epoch: Option<Epoch>) -> Self {
+        Self {
+            epoch,
+            content,
+            time: SystemTime::now(),
+            chain_epoch,
+        }
+    }
+
+    /// Whether a snapshot of `epoch` that was `written` at that time comes from the tables before the restore.
+    #[must_use]
+    pub fn voids(&self, epoch: Epoch, written: SystemTime) -> bool {
+        epoch < self.epoch || written < self.time
+    }
+
+    /// Reads the record of the database in the directory `db`; `None` if there is none.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record.
+    pub fn read(db: &Path) -> io::Result<Option<Self>> {
+        // Only the user of a killed restore may be able to read its working directory.
+        let unmoved = Self::unmoved(db).unwrap_or_default();
+        read_record(&unmoved.unwrap_or_else(|| db.join(Self::FILE)))
+    }
+
+    /// The path of a valid record that is still in the working directory.
+    #[doc(hidden)]
+    pub fn unmoved(db: &Path) -> io::Result<Option<PathBuf>> {
+        let working = db.join(Self::WORKING);
+        let has = |name| if_exists(fs::metadata(working.join(name))).map(|it| it.is_some());
+        Ok((has(Self::FILE)? && !has("CURRENT")?).then(|| working.join(Self::FILE)))
+    }
+
+    /// The content of the file.
+    ///
+    /// # Errors
+    ///
+    /// If the clock is set to a time before 1970.
+    pub fn encode(&self) -> io::Result<Vec<u8>> {
+        Ok(serde_json::to_vec(self)?)
+    }
+}
