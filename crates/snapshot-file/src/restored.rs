@@ -1,4 +1,4 @@
-//! The file `RESTORED` in a database, which records the restore that installed its tables. RocksDB ignores it.
+//! The file `TABLES_ORIGIN` in a database, which records the restore that installed its tables. RocksDB ignores it.
 //!
 //! The record must appear together with the tables, but only one rename is atomic. So a restore writes the record and the
 //! next `CURRENT` into its working directory. The record is valid from the moment that `CURRENT` leaves that directory, and
@@ -30,7 +30,7 @@ pub struct RestoreRecord {
 
 impl RestoreRecord {
     /// The name of the file.
-    pub const FILE: &str = "RESTORED";
+    pub const FILE: &str = "TABLES_ORIGIN";
 
     /// The name of a restore's working directory inside the database.
     #[doc(hidden)]

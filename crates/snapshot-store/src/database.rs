@@ -308,7 +308,7 @@ pub(crate) const UNFINISHED_FILE: &str = "RESTORE-UNFINISHED";
 pub(crate) const UNFINISHED_FAMILY: &str = "restore_unfinished";
 
 /// The working directory of a restore inside a database. Without `CURRENT` beside it, there is no database yet.
-pub(crate) const WORKING: &str = ".blob-snapshot-restore";
+pub(crate) const WORKING: &str = snapshot_file::RestoreRecord::WORKING;
 
 /// Rejects a database in which an interrupted restore of an old release left tables without their rows. Only the manifest
 /// is read. The temporary directory `restore.tmp` does not count: it exists before the first table is dropped, and after

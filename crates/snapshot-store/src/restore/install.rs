@@ -25,7 +25,7 @@ use crate::files::if_exists;
 use crate::options::scan_options;
 use crate::rocks::{Db, limit_open_files, options_with};
 use node_tables::ColumnFamily;
-use snapshot_file::{Progress, filesystem, publish};
+use snapshot_file::{Progress, RestoreRecord, filesystem, publish};
 
 /// The number of levels that a column family has by default.
 const LEVELS: i32 = 7;
@@ -87,6 +87,7 @@ impl<'a> WorkingCopy<'a> {
     pub(super) fn switch(
         self,
         mut staging: Staging,
+        record: Option<RestoreRecord>,
         before_switch: impl FnOnce() -> Result<(), RestoreError>,
         progress: &Progress,
     ) -> Result<bool, RestoreError> {
@@ -95,7 +96,7 @@ impl<'a> WorkingCopy<'a> {
             publish::move_files(&self.path, self.target, &names, staging.owner, progress)
                 .map_err(cannot("move files into", self.target))?;
         before_switch()?;
-        staging.switch(&manifest_name(&self.manifest))?;
+        staging.switch(&manifest_name(&self.manifest), record)?;
         staging.finish()?;
         Ok(has_owner)
     }

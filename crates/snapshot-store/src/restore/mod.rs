@@ -4,7 +4,7 @@
 //! ends soon after its [`Progress`] is cancelled.
 //!
 //! 1. [`recover`] finishes an interrupted restore.
-//! 2. [`Plan::new`] locks and examines the target.
+//! 2. [`Plan::new`] locks and examines the target. A caller that has no snapshot yet begins with a [`Destination`].
 //! 3. [`Plan::build`] writes the snapshot's tables while it verifies the snapshot. If the target already has these
 //!    tables, the remaining stages write none.
 //! 4. [`Tables::build_aggregate`] writes the derived tables.
@@ -24,6 +24,7 @@ mod options;
 mod preflight;
 mod read_back;
 mod report;
+mod sample;
 mod source;
 mod sst;
 mod staging;
@@ -37,8 +38,8 @@ use std::path::{Path, PathBuf};
 /// Released under these names, before they moved to `node_tables`.
 #[doc(hidden)]
 pub use node_tables::{BlobObject, Doubts, PermanentObject, Tally, TooManyObjects};
-use snapshot_file::{Hashing, Progress, SnapshotSummary, lock};
-use snapshot_format::{Framing, InvalidBlobs, Versioned, marks_size};
+use snapshot_file::{Hashing, Progress, RestoreRecord, SnapshotSummary, lock};
+use snapshot_format::{Epoch, Framing, InvalidBlobs, Versioned, marks_size};
 
 use self::aggregate::Rebuilt;
 pub use self::aggregate::{AggregateSummary, BlobCounts};
@@ -48,13 +49,16 @@ use self::error::cannot;
 pub use self::error::{Finding, Obstacle, RestoreError};
 use self::install::WorkingCopy;
 pub use self::options::{CursorError, MAX_THREADS, OtherFamilies, RestoreOptions, ToldCursor};
-pub use self::preflight::Preflight;
+pub use self::preflight::{Preflight, needed_space};
 pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
 use self::report::{CHECKING, INSTALLING, READING};
+use self::sample::BlobSample;
 pub use self::source::Source;
 use self::source::{Counts, Row};
 pub use self::staging::kept;
 use self::staging::{OLD, Staging};
+pub use self::state::KeptMarks;
+use self::state::Previous;
 use self::target::Target;
 pub use self::target::unfinished_wipe;
 use crate::Database;
@@ -104,12 +108,75 @@ pub fn recover(
     }
     legacy::finish(&target, options.keep_old)?;
     // The preflight reports a database that cannot be locked.
-    if !staging::is_held(&target)?
+    if staging::is_left(&target).map_err(cannot("read", &target))?
+        && !staging::is_held(&target)?
         && let Ok(Ok(_held)) = lock::hold(&target)
     {
         staging::clear(&target)?;
     }
     Ok(())
+}
+
+/// A target that is locked and examined, before the snapshot is known.
+#[derive(Debug)]
+pub struct Destination(Run);
+
+impl Destination {
+    /// Locks and examines `target`. Nothing is written.
+    ///
+    /// # Errors
+    ///
+    /// If something cannot be examined. Obstacles are no errors yet.
+    pub fn examine(target: &Path, options: &RestoreOptions) -> Result<Self, RestoreError> {
+        let mut preflight = Preflight::new(target::resolve(target)?);
+        preflight
+            .findings
+            .extend(legacy::obstacle(&preflight.target)?);
+        Ok(Self(Run {
+            target: Target::examine(options, &mut preflight)?,
+            list: None,
+            chain_epoch: None,
+            preflight,
+        }))
+    }
+
+    /// Fails if an obstacle prevents the restore of any snapshot.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`].
+    pub fn require_clear(&mut self) -> Result<(), RestoreError> {
+        let Run {
+            target, preflight, ..
+        } = &mut self.0;
+        if !(target.previous.as_ref()).is_some_and(Previous::is_catching_up) {
+            preflight.findings.append(&mut preflight.work_findings);
+        }
+        preflight.require_clear()
+    }
+
+    /// Examines the header of `source`. `chain_epoch` is the network's current epoch, for the [`RestoreRecord`].
+    #[must_use]
+    pub fn plan(self, source: Source, chain_epoch: Option<Epoch>) -> Plan {
+        let mut run = Run {
+            chain_epoch,
+            ..self.0
+        };
+        let (target, preflight) = (&mut run.target, &mut run.preflight);
+        let (epoch, length) = (source.header().epoch(), source.length().unwrap_or_default());
+        preflight.check_header(&source, &target.options);
+        preflight.check_size(0, length);
+        preflight.check_work(&target.options, length);
+        // Without the state that a restore writes, the database cannot have these tables already.
+        if target.restored_at(preflight.resume).is_none() {
+            preflight.findings.append(&mut preflight.work_findings);
+        }
+        if let Some(previous) = &target.previous {
+            target.sample = BlobSample::of(previous, epoch);
+            preflight.warnings.extend(previous.goes_back(epoch));
+        }
+        Plan { source, run }
+    }
 }
 
 /// The restore of a snapshot to a target. Only the header of the snapshot was read yet.
@@ -124,6 +191,7 @@ pub struct Plan {
 struct Run {
     target: Target,
     list: Option<InvalidBlobs>,
+    chain_epoch: Option<Epoch>,
     preflight: Preflight,
 }
 
@@ -138,22 +206,16 @@ impl Plan {
         target: &Path,
         options: &RestoreOptions,
     ) -> Result<Self, RestoreError> {
-        let mut preflight = Preflight::new(&source, target::resolve(target)?, options);
-        preflight
-            .findings
-            .extend(legacy::obstacle(&preflight.target)?);
-        let target = Target::examine(options, &mut preflight)?;
-        preflight.check_work(options, source.length().unwrap_or_default());
-        // Without the state that a restore writes, the database cannot have these tables already.
-        if target.restored_at(preflight.resume).is_none() {
-            preflight.findings.append(&mut preflight.work_findings);
-        }
-        let run = Run {
-            target,
-            list: None,
-            preflight,
-        };
-        Ok(Self { source, run })
+        Ok(Destination::examine(target, options)?.plan(source, None))
+    }
+
+    /// The marks of invalid blobs that the target keeps if the snapshot has version 1. This may scan `aggregate_blob_info`.
+    #[must_use]
+    pub fn kept_marks(&self) -> KeptMarks {
+        let previous = self.run.target.previous.as_ref();
+        previous.map_or(KeptMarks::None, |it| {
+            it.kept_marks(self.run.preflight.resume)
+        })
     }
 
     /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps requesting the slivers
@@ -289,6 +351,7 @@ impl Run {
             target,
             list,
             preflight,
+            ..
         } = &mut self;
         preflight.check_digests(&snapshot, &target.options);
         if preflight.findings.is_empty()
@@ -303,11 +366,8 @@ impl Run {
             preflight.work_findings.clear();
         }
         preflight.findings.append(&mut preflight.work_findings);
-        if preflight.findings.is_empty() && preflight.action == Action::Replace {
-            let previous = target.previous.as_ref();
-            preflight
-                .warnings
-                .extend(previous.and_then(|it| it.goes_back(snapshot.header.epoch())));
+        if !preflight.findings.is_empty() || preflight.action != Action::Replace {
+            (preflight.warnings).retain(|it| !matches!(it, RestoreWarning::GoesBack { .. }));
         }
         if preflight.findings.is_empty() && target.may_change(preflight.action) {
             stale::find(target, &snapshot, list.as_ref(), preflight, progress)?;
@@ -463,6 +523,7 @@ impl Tables {
             target,
             list,
             preflight,
+            ..
         } = &mut verified.run;
         let marks = marks(&verified.snapshot, list.as_ref());
         let work = work.then(|dir, written| {
@@ -584,7 +645,11 @@ impl Built {
                     }
                 }
                 // Stale files go first, so that a node never finds them next to the new tables.
-                let has_owner = copy.switch(staging, rename_stale, progress)?;
+                let (snapshot, chain_epoch) = (&verified.snapshot, verified.run.chain_epoch);
+                let record = (snapshot.content).map(|content| {
+                    RestoreRecord::now(snapshot.header.epoch(), content, chain_epoch)
+                });
+                let has_owner = copy.switch(staging, record, rename_stale, progress)?;
                 RestoreReport {
                     families: report::families(&rebuilt.files),
                     aggregate: rebuilt.summary,

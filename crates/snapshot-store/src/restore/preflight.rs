@@ -38,20 +38,17 @@ pub struct Preflight {
 }
 
 impl Preflight {
-    /// Starts with the results that follow from the header of `source`.
-    pub(super) fn new(source: &Source, target: PathBuf, options: &RestoreOptions) -> Self {
-        let mut preflight = Self {
+    pub(super) fn new(target: PathBuf) -> Self {
+        Self {
             action: Action::Create,
-            needed: needed(source.length().unwrap_or_default()),
+            needed: needed_space(0),
             available: space::available(&target).ok(),
             findings: Vec::new(),
             warnings: Vec::new(),
             resume: None,
             work_findings: Vec::new(),
             target,
-        };
-        preflight.check_header(source, options);
-        preflight
+        }
     }
 
     pub(super) fn require_clear(&mut self) -> Result<(), RestoreError> {
@@ -83,7 +80,9 @@ impl Preflight {
     }
 
     /// Checks that the header is the expected one, and that a node can resume from it.
-    fn check_header(&mut self, source: &Source, options: &RestoreOptions) {
+    pub(super) fn check_header(&mut self, source: &Source, options: &RestoreOptions) {
+        // These findings come before the findings about the target.
+        let earlier = mem::take(&mut self.findings);
         self.compare("epoch", options.expect_epoch, &source.header().epoch());
         let resume = options.cursor.resume(source.header());
         self.resume = self.note(resume).flatten();
@@ -96,6 +95,7 @@ impl Preflight {
         let inside = files.filter(|file| staging::contains(&self.target, file));
         self.findings
             .extend(inside.map(|file| Obstacle::Temporary.at(file)));
+        self.findings.extend(earlier);
     }
 
     /// Checks that the snapshot, which was read to its end, is the expected one.
@@ -117,7 +117,7 @@ impl Preflight {
 
     /// Checks the free space again if `actual` bytes of rows are restored, and only `estimated` bytes were known before.
     pub(super) fn check_size(&mut self, estimated: u64, actual: u64) {
-        let more = needed(actual).saturating_sub(needed(estimated));
+        let more = needed_space(actual).saturating_sub(needed_space(estimated));
         if more > 0 {
             self.needed += more;
             self.check_space();
@@ -126,10 +126,8 @@ impl Preflight {
 
     /// Finds the obstacles that do not matter if the target already has the tables of this snapshot of `length` bytes.
     pub(super) fn check_work(&mut self, options: &RestoreOptions, length: u64) {
-        let replaces = self.action == Action::Replace;
-        if replaces && !options.replace_tables {
-            self.work_findings.push(Obstacle::Exists.at(&self.target));
-        } else if replaces
+        if self.action == Action::Replace
+            && options.replace_tables
             && self.resume.is_none()
             && !options.without_cursor
             && !(self.findings.iter()).any(|it| matches!(it, Finding::Cursor(_)))
@@ -163,7 +161,8 @@ const fn sorted(length: u64) -> u64 {
 /// An upper estimate of the disk space in bytes that the restore of a snapshot of `length` bytes needs: for the tables
 /// as SST files, which are hardly larger than the snapshot, for the sorted objects, and for the tables that follow from
 /// them. A mark of 80 bytes needs less than its share: 77 bytes when it is sorted, and a row of about 100 bytes.
-fn needed(length: u64) -> u64 {
+#[must_use]
+pub fn needed_space(length: u64) -> u64 {
     let tables = length.saturating_add(sorted(length));
     tables.saturating_add(yet_needed(length))
 }

@@ -81,9 +81,13 @@ pub enum RestoreWarning {
     Unread { family: &'static str, cause: String },
     /// The replaced database was in a later epoch than the snapshot, so the node goes back.
     GoesBack { database: Epoch, snapshot: Epoch },
-    /// The replaced database had `known` blobs, and hardly any were `found` in the snapshot, which may be of another
-    /// network. [`Tables::report`](super::Tables::report) has this warning before anything is installed.
+    /// Of `known` sampled blobs of the replaced database that should still exist in the snapshot's epoch, fewer than 5% were
+    /// `found` in the snapshot, which is probably from another network. [`Tables::report`](super::Tables::report) has this
+    /// warning before anything is installed.
     OtherBlobs { known: u64, found: u64 },
+    /// The snapshot has none of the sampled blobs of the replaced database, but nearly all of them expire before its epoch.
+    /// So they do not show whether it is from the same network.
+    ExpiredBlobs,
     /// The snapshot is of version 1, and no list of invalid blobs was given
     /// ([`Plan::with_invalid_blobs`](super::Plan::with_invalid_blobs)).
     NoInvalidBlobs,

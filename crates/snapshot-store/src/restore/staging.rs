@@ -20,7 +20,7 @@ use crate::database::WORKING as NAME;
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
 use snapshot_file::filesystem::{Owner, is_immutable};
 use snapshot_file::lock::HeldLock;
-use snapshot_file::{Progress, filesystem, lock, publish};
+use snapshot_file::{Progress, RestoreRecord, filesystem, lock, publish};
 
 /// The file in the working directory that a run keeps locked. Its first line is the smallest number of a file that the
 /// run adds to the database. If tables are replaced, the second line has the ID and name of one of the old column
@@ -206,21 +206,32 @@ impl Staging {
         Ok(marker)
     }
 
-    /// Switches the database to `manifest`, which is durable in its directory together with all files that it names.
-    pub(super) fn switch(&mut self, manifest: &str) -> Result<(), RestoreError> {
+    /// Switches the database to `manifest`, which is durable in its directory together with all files that it names. The
+    /// same rename makes `record` valid.
+    pub(super) fn switch(
+        &mut self,
+        manifest: &str,
+        record: Option<RestoreRecord>,
+    ) -> Result<(), RestoreError> {
         if !self.lock.is_held(&self.target) {
             return Err(Obstacle::Started.at(&self.target).into());
         }
         self.obsolete = obsolete_tables(&self.target).unwrap_or_default();
         let current = self.target.join("CURRENT");
-        let next = self.target.join(format!("{:06}.dbtmp", self.first));
-        let write = || -> io::Result<()> {
-            let mut file = File::create_new(&next)?;
-            writeln!(file, "{manifest}")?;
+        let next = self.path.join("CURRENT");
+        let write = |path: &Path, content: &[u8]| -> io::Result<()> {
+            let mut file = File::create_new(path)?;
+            file.write_all(content)?;
             self.owner.give_if_permitted(&file)?;
-            file.sync_all()
+            file.sync_all()?;
+            filesystem::sync_dir(&self.path)
         };
-        write().map_err(cannot("write", &next))?;
+        write(&next, format!("{manifest}\n").as_bytes()).map_err(cannot("write", &next))?;
+        if let Some(record) = record {
+            let path = self.path.join(RestoreRecord::FILE);
+            let written = record.encode().and_then(|it| write(&path, &it));
+            written.map_err(cannot("write", &path))?;
+        }
         fs::rename(&next, &current).map_err(cannot("replace", &current))?;
         self.is_switched = true;
         filesystem::sync_dir(&self.target).map_err(|source| RestoreError::NotDurable {
@@ -279,7 +290,7 @@ fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
 }
 
 /// Removes what a killed or failed run made in `target`. If that run had switched the database and was to keep the old
-/// one, the old one is renamed first. The caller holds the lock of the database.
+/// one, the old one is renamed first, as is the record of the restore. The caller holds the lock of the database.
 pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
     let path = target.join(NAME);
     let read = cannot("read", target);
@@ -292,6 +303,15 @@ pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
     let has_current = exists(&target.join("CURRENT")).map_err(&read)?;
     let manifest = has_current.then(|| rocksdb_logs::read_manifest(target));
     let manifest = manifest.transpose().map_err(OpenError::from)?;
+    let record = path.join(RestoreRecord::FILE);
+    if has_current && RestoreRecord::unmoved(target).map_err(&read)?.is_some() {
+        fs::rename(&record, target.join(RestoreRecord::FILE)).map_err(cannot("rename", &record))?;
+        filesystem::sync_dir(target).map_err(cannot("sync", target))?;
+    } else if exists(&record).map_err(&read)? {
+        // The record would become valid if the unused `CURRENT` were removed before it.
+        fs::remove_file(&record).map_err(cannot("remove", &record))?;
+        filesystem::sync_dir(&path).map_err(cannot("sync", &path))?;
+    }
     let old = path.join(OLD);
     if let (Some((id, name)), Some(manifest)) = (replaced_family(&marker), &manifest)
         && manifest.families.get(&id).is_none_or(|it| it.name != name)

@@ -5,7 +5,6 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, IteratorMode, Options};
 use rocksdb_logs::Manifest;
@@ -24,7 +23,7 @@ use node_tables::{
     EVENT_CURSOR_KEY, GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY,
     NODE_STATUS_KEY, NodeStatus, StoredEventCursor,
 };
-use snapshot_file::{Progress, SnapshotSummary, with_causes};
+use snapshot_file::{Progress, RestoreRecord, SnapshotSummary, with_causes};
 
 /// The comparators that RocksDB itself has. They need no code of the node.
 pub(super) const BYTEWISE: &str = "leveldb.BytewiseComparator";
@@ -94,44 +93,16 @@ pub(super) fn rows(resume: Option<StoredEventCursor>) -> Vec<StateRow> {
     rows
 }
 
-/// Some blobs of a database whose tables are replaced, ordered by ID.
-#[derive(Debug, Default)]
-pub(super) struct BlobSample(Vec<SampledBlob>);
-
-#[derive(Debug)]
-struct SampledBlob {
-    id: BlobId,
-    /// Whether the blob was found in the snapshot.
-    is_found: AtomicBool,
-}
-
-impl BlobSample {
-    /// The number of rows that are sampled. Blob IDs are hashes, so the first rows are as good as any.
-    const ROWS: usize = 1000;
-
-    /// The least number of blobs that allows a conclusion. Fewer may all have expired since.
-    const FEWEST: usize = 20;
-
-    /// Notes that the snapshot has an object of the blob.
-    #[inline]
-    pub(super) fn mark_found(&self, blob_id: &BlobId) {
-        // Most blobs of the snapshot are behind the last one of the sample.
-        if self.0.last().is_some_and(|last| *blob_id <= last.id)
-            && let Ok(index) = self.0.binary_search_by_key(blob_id, |blob| blob.id)
-        {
-            self.0[index].is_found.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Called after the snapshot was read. Warns if it has fewer than one in twenty of the blobs.
-    pub(super) fn warning(&self) -> Option<RestoreWarning> {
-        let is_found = |blob: &&SampledBlob| blob.is_found.load(Ordering::Relaxed);
-        let (known, found) = (self.0.len(), self.0.iter().filter(is_found).count());
-        (known >= Self::FEWEST && found * 20 < known).then_some(RestoreWarning::OtherBlobs {
-            known: known as u64,
-            found: found as u64,
-        })
-    }
+/// The marks of invalid blobs that a database keeps when its tables are restored from format version 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum KeptMarks {
+    /// There is no database, it has no marks, or they cannot be read.
+    None,
+    /// The database has marks, but has not processed all events before the snapshot.
+    Older,
+    /// The database has marks, and has processed all events before the snapshot.
+    Current,
 }
 
 /// A stopped node's database, open for reading as the node itself would recover it.
@@ -143,39 +114,60 @@ pub(super) struct Previous {
     /// Whether `aggregate_blob_info` may lack rows: it cannot be opened, or a restore of an early version was
     /// interrupted.
     is_incomplete: bool,
+    /// The epoch of the snapshot that the database was last restored from.
+    restored_epoch: Option<Epoch>,
 }
 
 impl Previous {
-    /// Opens the database in `path`. Tables that will be replaced are left out if they cannot be opened. Adds a warning
-    /// if that is `aggregate_blob_info`. Each step is retried once, so that a transient I/O error does not lose marks.
+    /// Opens the database in `path`. Each table that will be replaced is left out, with a warning, if it cannot be opened.
+    /// Each step is retried once, so that a transient I/O error does not lose marks.
     pub(super) fn open(path: &Path, warnings: &mut Vec<RestoreWarning>) -> Result<Self, OpenError> {
         let manifest = rocksdb_logs::read_manifest(path)?;
-        let mut damage = None;
-        let mut present = Vec::new();
-        for family in replaced().filter_map(|name| manifest.family(name)) {
+        let (mut present, mut corrupt) = (Vec::new(), Vec::new());
+        for (name, family) in replaced().filter_map(|name| Some((name, manifest.family(name)?))) {
             let check = || database::require_family_files(path, family);
             match check().or_else(|_| check()) {
-                Ok(_) => present.push(family.name.as_str()),
-                Err(error) if family.name == AGGREGATE => damage = Some(error),
-                Err(_) => {}
+                Ok(_) => present.push(name),
+                Err(error) => corrupt.push((name, error)),
             }
         }
-        let open = || Self::open_families(path, &manifest, &present);
-        let db = match open().or_else(|_| open()) {
-            // One of the tables is damaged. None is needed: without its row, the garbage collector begins anew.
-            Err(error) if error.is_verdict() || matches!(error, OpenError::AheadOfLogs { .. }) => {
-                damage = Some(error);
-                Self::open_families(path, &manifest, &[])?
+        let open = |tables: &[&str]| {
+            let open = || Self::open_families(path, &manifest, tables);
+            open().or_else(|_| open())
+        };
+        let is_corrupt = |error: &OpenError| {
+            error.is_verdict() || matches!(error, OpenError::AheadOfLogs { .. })
+        };
+        let db = match open(&present) {
+            Err(error) if is_corrupt(&error) => {
+                // If this fails, the corruption is in a column family that stays.
+                open(&[])?;
+                let mut intact = Vec::new();
+                for name in present {
+                    match open(&[name]) {
+                        Ok(_) => intact.push(name),
+                        Err(error) if is_corrupt(&error) => corrupt.push((name, error)),
+                        Err(error) => return Err(error),
+                    }
+                }
+                open(&intact)?
             }
             opened => opened?,
         };
-        let is_incomplete = damage.is_some() || manifest.family(UNFINISHED_FAMILY).is_some();
-        warnings.extend(damage.map(|error| unread(AGGREGATE, with_causes(&error))));
+        let is_incomplete = corrupt.iter().any(|(name, _)| *name == AGGREGATE)
+            || manifest.family(UNFINISHED_FAMILY).is_some();
+        warnings.extend(
+            corrupt
+                .iter()
+                .map(|(name, it)| unread(name, with_causes(it))),
+        );
+        let restored = RestoreRecord::read(path).unwrap_or_default();
         let names = manifest.families.into_values().map(|family| family.name);
         Ok(Self {
             db,
             shards: names.filter(|name| is_shard_status(name)).collect(),
             is_incomplete,
+            restored_epoch: restored.map(|it| it.epoch),
         })
     }
 
@@ -191,7 +183,7 @@ impl Previous {
         open_as_node(path, Some(path), tables.iter().copied().chain(others))
     }
 
-    fn get(&self, family: &str, key: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn get(&self, family: &str, key: &[u8]) -> Option<Vec<u8>> {
         self.db.get_cf(self.db.cf_handle(family)?, key).ok()?
     }
 
@@ -204,19 +196,33 @@ impl Previous {
         Ok(backend.transpose()?.flatten().is_some_and(|it| it != [0]))
     }
 
-    /// Samples the blobs that have objects. A row that cannot be read ends the sample; `blobs` reports it.
-    pub(super) fn sample(&self) -> BlobSample {
-        let handle = self.db.cf_handle(AGGREGATE);
+    /// The keys and values of `family`, up to the first row that cannot be read.
+    pub(super) fn rows(&self, family: &str) -> impl Iterator<Item = (Box<[u8]>, Box<[u8]>)> {
+        let handle = self.db.cf_handle(family);
         let rows = handle.map(|handle| self.db.iterator_cf(handle, IteratorMode::Start));
-        let rows = rows.into_iter().flatten().map_while(Result::ok);
-        let blobs = rows.take(BlobSample::ROWS).filter_map(|(key, row)| {
-            // In epoch 0 this is true for every row that counts an object, because all objects end later.
-            let has_object = BlobInfo::decode(&row).ok()?.is_registered_at(Epoch(0));
-            let id = BlobId::new(<[u8; 32]>::try_from(&*key).ok()?);
-            let is_found = AtomicBool::new(false);
-            has_object.then_some(SampledBlob { id, is_found })
-        });
-        BlobSample(blobs.collect())
+        rows.into_iter().flatten().map_while(Result::ok)
+    }
+
+    /// The marks that stay if the node resumes at `resume`.
+    pub(super) fn kept_marks(&self, resume: Option<StoredEventCursor>) -> KeptMarks {
+        let is_mark = |(_, row): (_, Box<[u8]>)| known(&row).invalid.is_some();
+        if self.is_incomplete || !self.rows(AGGREGATE).any(is_mark) {
+            return KeptMarks::None;
+        }
+        let cursor = self.get(ColumnFamily::EventCursor.name(), EVENT_CURSOR_KEY);
+        let family = ColumnFamily::LatestHandledEventIndex.name();
+        let next = next_index(cursor, self.get(family, LATEST_HANDLED_EVENT_INDEX_KEY));
+        // A restore moves the cursor to the snapshot's, whichever marks the database has.
+        let least = resume.map(|it| it.next_event_index() + u64::from(self.is_catching_up()));
+        match next.zip(least) {
+            Some((next, least)) if next >= least => KeptMarks::Current,
+            _ => KeptMarks::Older,
+        }
+    }
+
+    /// Whether the node has the status that a restore writes.
+    pub(super) fn is_catching_up(&self) -> bool {
+        self.get(NODE_STATUS_FAMILY, NODE_STATUS_KEY) == Some(NodeStatus::RecoveryCatchUp.encode())
     }
 
     /// The new rows of the column families that say how far garbage collection and the node's shards are.
@@ -237,8 +243,8 @@ impl Previous {
 
     /// Warns if the database was in a later epoch than the snapshot.
     pub(super) fn goes_back(&self, snapshot: Epoch) -> Option<RestoreWarning> {
-        let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?;
-        let database = started_epoch(&started)?;
+        let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY);
+        let database = (started.as_deref().and_then(started_epoch)).max(self.restored_epoch)?;
         (database > snapshot).then_some(RestoreWarning::GoesBack { database, snapshot })
     }
 
@@ -376,13 +382,18 @@ fn started_epoch(value: &[u8]) -> Option<Epoch> {
 /// The index behind the last event that the node has handled, read as by [`collection_epoch`].
 pub fn next_event_index(path: &Path) -> Result<Option<u64>, OpenError> {
     let cursor = recorded(path, ColumnFamily::EventCursor.name(), EVENT_CURSOR_KEY)?;
-    let cursor = cursor.and_then(|value| StoredEventCursor::decode(&value).ok());
     let family = ColumnFamily::LatestHandledEventIndex.name();
     let handled = recorded(path, family, LATEST_HANDLED_EVENT_INDEX_KEY)?;
+    Ok(next_index(cursor, handled))
+}
+
+/// The index behind the last handled event, from the values of `event_cursor` and `latest_handled_event_index`.
+fn next_index(cursor: Option<Vec<u8>>, handled: Option<Vec<u8>>) -> Option<u64> {
+    let cursor = cursor.and_then(|value| StoredEventCursor::decode(&value).ok());
     let handled = handled.and_then(|value| <[u8; 8]>::try_from(value.as_slice()).ok());
     // Either may be ahead, because the cursor waits for blobs that are still being fetched.
     let handled = handled.map(|index| u64::from_le_bytes(index).saturating_add(1));
-    Ok(cursor.map(|cursor| cursor.next_event_index()).max(handled))
+    cursor.map(|cursor| cursor.next_event_index()).max(handled)
 }
 
 /// The status of the node when it was stopped, or the one that a restore wrote, read as by [`collection_epoch`].

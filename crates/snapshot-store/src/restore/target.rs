@@ -13,7 +13,8 @@ use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::options::{MAX_THREADS, RestoreOptions};
 use super::preflight::Preflight;
 use super::report::{Action, RestoreWarning};
-use super::state::{self, BYTEWISE, BlobSample, Previous, REVERSE};
+use super::sample::BlobSample;
+use super::state::{self, BYTEWISE, Previous, REVERSE};
 use super::{logs, staging};
 use crate::database::{self, OpenError, OpenOptions, WalRecovery};
 use crate::files::{exists, if_exists};
@@ -58,11 +59,9 @@ impl Target {
         if preflight.action == Action::Replace && preflight.findings.is_empty() {
             let previous = Previous::open(&target.path, &mut preflight.warnings);
             target.previous = preflight.note(previous);
-            target.sample = target
-                .previous
-                .as_ref()
-                .map(Previous::sample)
-                .unwrap_or_default();
+        }
+        if preflight.action == Action::Replace && !options.replace_tables {
+            (preflight.work_findings).push(Obstacle::Exists.at(&target.path));
         }
         if let Some(previous) = &target.previous
             && options.replace_tables

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily, ValidBlobInfoV1};
 use rocksdb::Options;
 use snapshot_file::Progress;
+use snapshot_file::RestoreRecord;
 use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_store::check::{CheckOptions, check};
 use snapshot_store::restore::{
@@ -318,18 +319,21 @@ fn restore_renames_a_stale_snapshot_before_the_switch() {
             .build_aggregate(&progress)
             .unwrap();
         // A directory blocks either the new name of the snapshot or the temporary name of `CURRENT`.
-        let marker = fs::read_to_string(db.join(".blob-snapshot-restore/restore")).unwrap();
         let blocked = if rename_fails {
             own.join("snapshot_epoch_6.bin.before-restore")
         } else {
-            db.join(format!("{:0>6}.dbtmp", marker.lines().next().unwrap()))
+            db.join(".blob-snapshot-restore/CURRENT")
         };
         fs::create_dir(&blocked).unwrap();
         built.install(&progress).unwrap_err();
         assert_eq!(fs::read(db.join("CURRENT")).unwrap(), current);
         assert_eq!(own.join("snapshot_epoch_6.bin").exists(), rename_fails);
 
-        fs::remove_dir(&blocked).unwrap();
+        assert_eq!(RestoreRecord::read(&db).unwrap(), None);
+
+        if rename_fails {
+            fs::remove_dir(&blocked).unwrap();
+        }
         assert_eq!(replace(&db).unwrap().action, Action::Replace);
         assert_eq!(names(&own), ["snapshot_epoch_6.bin.before-restore"]);
     }

@@ -290,11 +290,15 @@ fn a_damaged_table_does_not_stop_its_own_replacement() {
 #[test]
 fn a_missing_file_of_a_table_does_not_stop_its_own_replacement() {
     let (dir, healthy) = directory();
-    for (family, warnings) in [("event_cursor", 0), ("aggregate_blob_info", 1)] {
+    for family in ["event_cursor", "aggregate_blob_info"] {
         let db = unpack("behind", dir.path());
         fs::remove_file(flushed(&db, family)).unwrap();
         let report = restored(&db, true, Some(list(&healthy))).unwrap();
-        assert_eq!(report.warnings.len(), warnings, "{:?}", report.warnings);
+        assert!(
+            matches!(report.warnings[..], [RestoreWarning::Unread { family: named, .. }] if named == family),
+            "{:?}",
+            report.warnings
+        );
         assert_state(&db);
         let found = rows(&db, "aggregate_blob_info");
         let metadata = rows(&db, "metadata");

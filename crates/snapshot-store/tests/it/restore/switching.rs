@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::process::geteuid;
+use snapshot_file::RestoreRecord;
 use snapshot_file::lock::{LockState, hold, holder};
 use snapshot_file::{Progress, with_causes};
+use snapshot_format::Epoch;
 use snapshot_store::restore::{
     Action, Condition, Finding, Obstacle, OtherFamilies, Plan, RestoreError, RestoreOptions,
     RestoreWarning, Source, condition,
@@ -155,7 +157,8 @@ fn only_tables_that_no_manifest_knew_are_a_sign_of_one_that_was_cut() {
     for next in 1000..1003 {
         let report = restored(&file, &target, &replace(next)).unwrap();
         assert_eq!(report.action, Action::Replace);
-        assert_eq!(report.warnings, [MADE_UP, RestoreWarning::NoInvalidBlobs]);
+        let expected = [UNRELATED, MADE_UP, RestoreWarning::NoInvalidBlobs];
+        assert_eq!(report.warnings, expected[usize::from(next > 1000)..]);
         assert_eq!(warnings(), []);
     }
     let files = vec![target.join("009999.sst")];
@@ -434,7 +437,10 @@ fn what_appears_has_the_modes_of_what_was_there() {
         std::os::unix::fs::chown(&target, Some(owner.0), Some(owner.1)).unwrap();
     }
     let report = restored(&file, &target, &options(true)).unwrap();
-    assert_eq!(report.warnings, [MADE_UP, RestoreWarning::NoInvalidBlobs]);
+    assert_eq!(
+        report.warnings,
+        [UNRELATED, MADE_UP, RestoreWarning::NoInvalidBlobs]
+    );
     let found = fs::metadata(&target).unwrap();
     assert_eq!(
         (found.mode() & 0o7777, found.uid(), found.gid()),
@@ -457,5 +463,38 @@ fn what_appears_has_the_modes_of_what_was_there() {
     for name in names(&new) {
         let mode = fs::metadata(new.join(&name)).unwrap().mode() & 0o7777;
         assert_eq!(mode, 0o640, "{name}");
+    }
+}
+
+/// The warning about the blobs of `node()`, none of which its snapshot has.
+const UNRELATED: RestoreWarning = RestoreWarning::OtherBlobs {
+    known: 45,
+    found: 0,
+};
+
+#[test]
+fn restore_record_is_valid_exactly_from_the_switch_on() {
+    let (_dir, target, file) = node();
+    assert_eq!(RestoreRecord::read(&target).unwrap(), None);
+    let report = restored(&file, &target, &options(true)).unwrap();
+    let first = RestoreRecord::read(&target).unwrap().expect("a record");
+    assert_eq!(
+        (first.epoch, Some(first.content)),
+        (Epoch(5), report.snapshot.content)
+    );
+
+    // A run that is killed before its switch still has the next `CURRENT`.
+    let killed = RestoreRecord::now(Epoch(6), first.content, Some(Epoch(7)));
+    for (is_switched, expected) in [(false, first), (true, killed)] {
+        let staging = target.join(STAGING);
+        fs::create_dir(&staging).unwrap();
+        fs::write(staging.join(RestoreRecord::FILE), killed.encode().unwrap()).unwrap();
+        if !is_switched {
+            fs::write(staging.join("CURRENT"), "MANIFEST-002003\n").unwrap();
+        }
+        assert_eq!(RestoreRecord::read(&target).unwrap(), Some(expected));
+        snapshot_store::restore::recover(&[], &target, &options(true)).unwrap();
+        assert!(!staging.exists());
+        assert_eq!(RestoreRecord::read(&target).unwrap(), Some(expected));
     }
 }
