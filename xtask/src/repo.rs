@@ -77,14 +77,3 @@ pub(crate) fn search(sh: &Shell, pattern: &[&str], files: &[&str]) -> Result<Str
     ensure!(searched, "{}", String::from_utf8_lossy(&found.stderr));
     Ok(String::from_utf8_lossy(&found.stdout).into_owned())
 }
-
-/// The files that git would commit and that match a pattern, with their text.
-pub(crate) fn read(sh: &Shell, pattern: &str) -> Result<Vec<(String, String)>> {
-    let listed = cmd!(sh, "git ls-files --cached --others --exclude-standard");
-    let listed = listed.arg(pattern).read()?;
-    // Git still lists a file whose deletion is not committed.
-    let files = listed.lines().filter(|path| sh.path_exists(path));
-    files
-        .map(|path| Ok((path.to_owned(), sh.read_file(path)?)))
-        .collect()
-}

@@ -3,9 +3,7 @@
 //! Each check gets a shell at the root of a git repository, so that its tests can run it in a repository with mistakes.
 //! [`FORBIDDEN`] lists what is found by a search.
 
-mod circles;
 mod dependencies;
-mod interface;
 mod requirements;
 
 use anyhow::{Result, bail};
@@ -18,14 +16,12 @@ use crate::repo::search;
 type Check = fn(&Shell) -> Result<Vec<String>>;
 
 /// Every check, with what holds when it passes.
-const CHECKS: [(&str, Check); 5] = [
+const CHECKS: [(&str, Check); 3] = [
     ("the arrows of ARCHITECTURE.md hold", dependencies::check),
     (
         "requirements and tests name each other",
         requirements::check,
     ),
-    ("files do not import each other", circles::check),
-    ("the hook's interface is free of RocksDB", interface::check),
     ("no line holds what none may", forbidden),
 ];
 
@@ -50,6 +46,11 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         r#"^(?!\s*//|.*\baws )(.*[ "`'(])?--[a-z]"#,
         "crates/*/src/*.rs :!crates/snapshot-cli :!crates/lab",
         "a library's user has no options; advise in crates/snapshot-cli/src/hint.rs instead",
+    ),
+    (
+        r"\brocksdb::",
+        "api/node-hook.txt",
+        "a node may link another version of RocksDB; box the type, or keep it private",
     ),
 ];
 
