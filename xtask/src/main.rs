@@ -61,7 +61,7 @@ enum Task {
     Faults(tasks::programs::Arguments),
     /// Measure the whole job against the baseline and print one table
     ///
-    /// `-- --help` lists the options. `--criterion` runs the microbenchmarks instead.
+    /// `-- --help` lists the options.
     Bench(tasks::programs::Arguments),
     #[cfg(feature = "checks")]
     #[command(flatten)]

@@ -1,12 +1,8 @@
 //! The listing of what the command line offers, `api/blob-snapshot.txt`, which scripts rely on: each line is a way to call
 //! a command, a default, or an exit code. Hidden options and earlier names are among them.
 
-#[path = "../../../xtask/src/tasks/api/released.rs"]
-mod released;
-
 use std::collections::BTreeSet;
 use std::iter;
-use std::path::Path;
 
 use clap::{Arg, ArgAction, Command};
 
@@ -14,15 +10,12 @@ use crate::cmd;
 
 #[test]
 fn the_listing_has_all_that_the_command_line_offers() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut cli = cmd::command();
     cli.build();
     let commands = iter::once(&cli).chain(cli.get_subcommands());
     let lines: BTreeSet<String> = commands.flat_map(lines).collect();
     let listing: String = lines.iter().map(|line| format!("{line}\n")).collect();
-    if let Err(error) = released::hold(&root, "blob-snapshot", &listing) {
-        panic!("{error}");
-    }
+    test_support::released::hold("blob-snapshot", &listing);
 }
 
 /// What `command` offers, under each of its names.

@@ -1,9 +1,52 @@
-//! Code that the tests of several crates share. No library or program depends on it.
+//! The harness that the tests of several crates share. No library or released program depends on it.
+
+#![expect(
+    missing_docs,
+    clippy::missing_errors_doc,
+    reason = "names are enough for most items"
+)]
+
+pub mod changes;
+pub mod plain_blob_id;
+pub mod released;
+pub mod rows;
+pub mod scripted;
+pub mod server;
+
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
 
 /// Reports that a test returns early because a prerequisite is missing. Panics in CI, where every test must run.
 #[track_caller]
 pub fn skip(reason: &str) {
-    let is_ci = std::env::var_os("CI").is_some();
+    let is_ci = env::var_os("CI").is_some();
     assert!(!is_ci, "this test must run in CI, but {reason}");
     eprintln!("skipped: {reason}");
+}
+
+/// Unpacks a `.tar.zst` file into `dir`.
+pub fn unpack(archive: &Path, dir: &Path) {
+    let unpacked = fs::File::open(archive)
+        .and_then(zstd::Decoder::new)
+        .and_then(|tar| tar::Archive::new(tar).unpack(dir));
+    unpacked.unwrap_or_else(|error| panic!("cannot unpack {}: {error}", archive.display()));
+}
+
+/// A command that runs one test of this binary in a child process.
+pub fn child(test: &str) -> Command {
+    child_via(&[], &env::current_exe().expect("this binary"), test)
+}
+
+/// As [`child`], for a test in `binary`, which the program and arguments in `wrapper` start.
+pub fn child_via(wrapper: &[&str], binary: &Path, test: &str) -> Command {
+    // A test binary succeeds if the name matches no test.
+    let mut list = Command::new(binary);
+    let listed = list.args(["--list", "--exact", test]).output();
+    let listed = listed.expect("the binary runs").stdout;
+    assert!(listed.starts_with(test.as_bytes()), "no test {test}");
+    let mut words = wrapper.iter().map(Path::new).chain([binary]);
+    let mut command = Command::new(words.next().expect("a program"));
+    command.args(words).args(["--exact", test, "--nocapture"]);
+    command
 }

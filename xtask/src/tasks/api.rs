@@ -1,12 +1,11 @@
 //! Writes and checks the listings of the public API, `api/*.txt`. They are committed, so that a review sees each change, and
 //! a line that was released stays.
 
-mod released;
-
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use public_api::Builder;
+use test_support::released;
 use xshell::cmd;
 
 use crate::{cargo, print, repo};

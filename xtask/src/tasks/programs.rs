@@ -35,16 +35,8 @@ pub(crate) fn faults(arguments: &Arguments) -> Result<()> {
     run("fault-injection", &[], &arguments.rest)
 }
 
-/// Prints the table of the whole job, or runs the benches of encoder, decoder and merge operators.
 pub(crate) fn bench(arguments: &Arguments) -> Result<()> {
-    if !arguments.rest.iter().any(|word| word == "--criterion") {
-        return run("snapshot-bench", &[OPTIMIZED, FAIR], &arguments.rest);
-    }
-    setup::run(Install::Ask, &[])?;
-    let sh = repo::shell()?;
-    // `--profile release`, so that RocksDB is compiled for both kinds of benchmarks at once.
-    let selection = ["--workspace", "--profile=release", "--bench=*"];
-    Ok(cmd!(sh, "cargo bench {OPTIMIZED} {FAIR} --locked {selection...}").run()?)
+    run("snapshot-bench", &[OPTIMIZED, FAIR], &arguments.rest)
 }
 
 fn run(program: &str, options: &[&str], arguments: &[OsString]) -> Result<()> {

@@ -1,34 +1,23 @@
 //! The baseline: our reimplementation of how upstream's node writes and reads a snapshot, and a loader in the same style.
 //!
-//! Writing: rows are merged and decoded with `bcs`, as a typed table does it, encoded again with two allocations, and go one by
+//! Writing: rows are decoded with `bcs`, as a typed table does it, encoded again with two allocations, and go one by
 //! one through a 1 MiB `BufWriter`. Reading allocates and decodes each entry. Loading uses write batches. There is one thread.
 //! The baseline leaves out three steps of upstream's node that are not needed: a second pass for the digest, renaming the
 //! file, and collecting rows that were read. Only the sealed framing is written, so that both sides write the same bytes.
 
 use std::fs::{self, File};
 use std::hash::Hasher as _;
-use std::hint::black_box;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use node_tables::ColumnFamily;
-use node_tables::merge::{
-    ApplyError, BlobInfoOperand, ChangeInfo, PooledInfo, aggregate, per_object, pooled,
-    storage_pool,
-};
-use rocksdb::{ColumnFamilyDescriptor, MergeOperands, Options, WriteBatch};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use snapshot_format::{
-    BlobId, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record, SealedHeader, Table,
-};
+use rocksdb::{ColumnFamilyDescriptor, Options, WriteBatch};
+use snapshot_format::{ObjectId, Record, SealedHeader, Table};
+use snapshot_store::Db;
 use snapshot_store::merge::MergeFailures;
-use snapshot_store::{Db, options};
+use snapshot_store::options::writer_options;
 use twox_hash::XxHash64;
-
-use crate::node::bench_db::LIFE;
-use crate::node::writes::{of_object, of_pooled_object};
 
 const WRITE_BUFFER: usize = 1 << 20;
 
@@ -50,7 +39,7 @@ pub struct Outcome {
 
 /// Opens the database in `dir` with a node's own options, read-only.
 pub fn open(dir: &Path) -> Result<Db> {
-    open_with(dir, &Table::ALL.map(ColumnFamily::from), node_options)
+    open_with(dir, &Table::ALL.map(ColumnFamily::from), writer_options)
 }
 
 pub(super) fn open_with(
@@ -72,7 +61,7 @@ pub(super) fn create_database(dir: &Path, families: &[ColumnFamily]) -> Result<D
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    let families = families.iter().map(|&it| descriptor(it, node_options));
+    let families = families.iter().map(|&it| descriptor(it, writer_options));
     Ok(Db::open_cf_descriptors(&options, dir, families)?)
 }
 
@@ -83,40 +72,6 @@ pub(super) fn handle(db: &Db, family: impl Into<ColumnFamily>) -> Result<&rocksd
 
 fn descriptor(family: ColumnFamily, options: FamilyOptions) -> ColumnFamilyDescriptor {
     ColumnFamilyDescriptor::new(family.name(), options(family, &MergeFailures::new()))
-}
-
-/// The node's own options for a column family. Upstream's merge operator decodes the row and all operands with `bcs`, and
-/// formats the key for its log, even if nothing is logged (`merge_mergeable`).
-fn node_options(family: ColumnFamily, failures: &MergeFailures) -> Options {
-    let mut options = options::writer_options(family, failures);
-    match family {
-        ColumnFamily::PerObjectBlobInfo => merge_with(&mut options, family, per_object::apply),
-        ColumnFamily::PerObjectPooledBlobInfo => merge_with(&mut options, family, pooled::apply),
-        ColumnFamily::StoragePoolInfo => merge_with(&mut options, family, storage_pool::apply),
-        ColumnFamily::AggregateBlobInfo => merge_with(&mut options, family, aggregate::apply),
-        ColumnFamily::EventCursor | ColumnFamily::LatestHandledEventIndex => {}
-    }
-    options
-}
-
-fn merge_with<Row, Operand>(
-    options: &mut Options,
-    family: ColumnFamily,
-    apply: fn(Option<Row>, &Operand) -> Result<Row, ApplyError>,
-) where
-    Row: Serialize + DeserializeOwned + 'static,
-    Operand: DeserializeOwned + 'static,
-{
-    let merge = move |key: &[u8], existing: Option<&[u8]>, operands: &MergeOperands| {
-        let mut row = existing.map(bcs::from_bytes).transpose().ok()?;
-        black_box(format!("{key:?}"));
-        for operand in operands {
-            row = Some(apply(row, &bcs::from_bytes(operand).ok()?).ok()?);
-        }
-        bcs::to_bytes(&row?).ok()
-    };
-    let name = family.merge_operator_name().unwrap_or_default();
-    options.set_merge_operator(name, merge, |_, _, _| None);
 }
 
 /// Writes a snapshot of `db` to the file `path` and syncs it.
@@ -176,72 +131,23 @@ pub(super) fn decode(table: Table, value: &[u8]) -> Result<Record> {
     })
 }
 
-/// Reads the snapshot `path` whole, decodes every entry and checks the checksum.
-pub fn read(path: &Path) -> Result<Outcome> {
-    read_rows(path, |_, _, record| {
-        black_box(record);
-        Ok(())
-    })
-}
-
-/// Loads the snapshot `path` through the write path into a new database in `dir` with these tables, and flushes it. If
-/// `aggregate_blob_info` is one of them, it gets the merge operands that a node writes beside each row.
-pub fn load(path: &Path, dir: &Path, families: &[ColumnFamily]) -> Result<Outcome> {
-    let db = create_database(dir, families)?;
-    let aggregate = db.cf_handle(ColumnFamily::AggregateBlobInfo.name());
+/// Loads the snapshot `path` through the write path into a new database in `dir`, and flushes it.
+pub fn load(path: &Path, dir: &Path) -> Result<Outcome> {
+    let db = create_database(dir, &Table::ALL.map(ColumnFamily::from))?;
     let mut batch = WriteBatch::default();
     let outcome = read_rows(path, |table, key, record| {
         let family = handle(&db, table)?;
         batch.put_cf(family, bcs::to_bytes(key)?, bcs::to_bytes(record)?);
-        if let Some(aggregate) = aggregate
-            && let Some((blob_id, operands)) = aggregate_operands(record)
-        {
-            for operand in operands {
-                batch.merge_cf(aggregate, blob_id, operand.encode());
-            }
-        }
         if batch.len() >= BATCH {
             db.write(std::mem::take(&mut batch))?;
         }
         Ok(())
     })?;
     db.write(batch)?;
-    for family in families {
-        db.flush_cf(handle(&db, *family)?)?;
+    for table in Table::ALL {
+        db.flush_cf(handle(&db, table)?)?;
     }
     Ok(outcome)
-}
-
-/// The blob of an object, and the merge operands of the events that registered and certified the object.
-pub(super) fn aggregate_operands(
-    record: &Record,
-) -> Option<(BlobId, impl Iterator<Item = BlobInfoOperand>)> {
-    let (blob_id, certified, operands) = match record {
-        Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) => {
-            let info = ChangeInfo {
-                blob_id: row.blob_id,
-                deletable: row.deletable,
-                epoch: row.registered_epoch,
-                end_epoch: row.end_epoch,
-                status_event: row.event,
-            };
-            let operands = LIFE.map(|change| of_object(change, info).1);
-            (row.blob_id, row.certified_epoch, operands)
-        }
-        Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(row)) => {
-            let info = PooledInfo {
-                blob_id: row.blob_id,
-                epoch: row.registered_epoch,
-                storage_pool_id: row.storage_pool_id,
-                status_event: row.event,
-            };
-            let operands = LIFE.map(|change| of_pooled_object(change, info).1);
-            (row.blob_id, row.certified_epoch, operands)
-        }
-        Record::StoragePoolInfo(_) => return None,
-    };
-    let count = 1 + usize::from(certified.is_some());
-    Some((blob_id, operands.into_iter().take(count)))
 }
 
 /// Checks the checksum, and then calls `take` with each row.

@@ -31,7 +31,7 @@ impl Bench {
         for halves in halves {
             let rows = self.rows * halves / 2;
             eprintln!("creating a database of {rows} rows");
-            let database = self.new_database(&format!("growth-{halves}"), rows, 0.0)?;
+            let database = self.new_database(&format!("growth-{halves}"), rows)?;
             let snapshot = database.with_extension("bin");
             tasks::create_snapshot(&database, Framing::Sealed, FormatVersion::V1, &snapshot)?;
             sizes.push(Size {

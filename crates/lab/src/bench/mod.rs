@@ -3,7 +3,6 @@
 //! A missed target is a line in the table, never an error.
 
 pub mod baseline;
-mod divergence;
 mod files;
 mod growth;
 mod loopback;
@@ -48,18 +47,12 @@ enum Step {
     Status,
     /// The pause at an epoch boundary in mode `live`, against a checkpoint
     Live,
-    /// Creating a snapshot to /dev/null, against a bare scan
-    Null,
     /// Fetching from a local mirror, against writing the same bytes
     Fetch,
     /// The pause in the modes that take a checkpoint, against a checkpoint alone
     Pause,
-    /// A node's writes while snapshots are written in mode `live`
-    Writer,
-    /// Peak memory of create, verify and restore at three sizes
+    /// Peak memory of create, verify, diff and restore at three sizes
     Memory,
-    /// The cost of locating one row in which two snapshots differ
-    Divergence,
     /// The pause in each mode while a client writes at full rate; takes up to ten minutes
     FullRate,
     /// Cost per row and memory as the number of rows grows
@@ -118,12 +111,9 @@ impl Bench {
                 Step::Bootstrap => self.bootstrap()?,
                 Step::Status => self.status()?,
                 Step::Live => self.live()?,
-                Step::Null => self.null()?,
                 Step::Fetch => self.fetch()?,
                 Step::Pause => self.pause()?,
-                Step::Writer => self.writer()?,
                 Step::Memory => self.memory()?,
-                Step::Divergence => self.divergence()?,
                 Step::FullRate => self.full_rate()?,
                 Step::Growth => self.growth()?,
             });
@@ -139,11 +129,7 @@ impl Bench {
     }
 
     fn is_selected(&self, step: Step) -> bool {
-        let last = if self.all {
-            Step::Divergence
-        } else {
-            Step::Live
-        };
+        let last = if self.all { Step::Memory } else { Step::Live };
         self.only.contains(&step)
             || self.only.is_empty() && step <= last
             || self.growth && step == Step::Growth
@@ -198,21 +184,17 @@ impl Bench {
     }
 
     /// Creates a database in the directory `name`, which replaces an earlier one.
-    fn new_database(&self, name: &str, rows: u64, unmerged_share: f64) -> Result<PathBuf> {
+    fn new_database(&self, name: &str, rows: u64) -> Result<PathBuf> {
         let dir = self.dir.join(name);
         remove(&dir)?;
-        let plan = BenchPlan {
-            unmerged_share,
-            ..BenchPlan::new(rows.max(1), 5)
-        };
-        Ok(make_bench_db(&dir, &plan)?.database)
+        Ok(make_bench_db(&dir, &BenchPlan::new(rows.max(1), 5))?.database)
     }
 
     /// The compacted database with `--rows` rows, which steps share and do not modify.
     fn database(&self) -> Result<PathBuf> {
         let path = self.dir.join("database");
         if !path.exists() {
-            std::fs::rename(self.new_database("scratch", self.rows, 0.0)?, &path)?;
+            std::fs::rename(self.new_database("scratch", self.rows)?, &path)?;
         }
         Ok(path)
     }

@@ -1,10 +1,9 @@
-//! Measures how the hook affects a node: how long event processing pauses at an epoch boundary, how long a shutdown waits,
-//! how much slower writes are while a snapshot is written, and what both cost while a client writes as fast as it can.
+//! Measures how long the hook pauses a node's event processing at an epoch boundary, with and without a writing client.
 
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Result, anyhow, ensure};
@@ -20,7 +19,7 @@ use snapshot_file::filesystem::sync_dir;
 use snapshot_format::Epoch;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::bench::measure::{Samples, Usage, in_rounds, median, percentile, time};
+use crate::bench::measure::{Usage, in_rounds, median, percentile, time};
 use crate::bench::report::Row;
 use crate::bench::report::Unit::{Millis, Times};
 use crate::bench::{Bench, machine, remove, tasks};
@@ -41,15 +40,8 @@ const BOUNDARIES: u32 = 200;
 
 const CHECKPOINTS: usize = 3;
 
-/// Nodes that stop while they write a file.
-const SHUTDOWNS: usize = 20;
-
 /// Rows that the node writes again and again, one a batch.
 const ROWS: usize = 10_000;
-
-/// Batches that the node writes in a second, and the length of a round with or without snapshots.
-const BATCHES_A_SECOND: u32 = 2000;
-const ROUND: Duration = Duration::from_secs(4);
 
 /// Values that a client writes again and again into each column family of a shard.
 const SLIVERS: u64 = 256;
@@ -78,7 +70,7 @@ impl Node {
             auto_compaction,
             ..Tuning::default()
         };
-        let database = bench.new_database("scratch", rows, 0.0)?;
+        let database = bench.new_database("scratch", rows)?;
         let tables = Tables::open_with(&database, tuning, (0..SHARDS).collect())?;
         let objects = tables.family(ColumnFamily::PerObjectBlobInfo.name())?;
         let rows = tables.database().iterator_cf(&objects, IteratorMode::Start);
@@ -185,31 +177,6 @@ impl Node {
         Ok(median(millis))
     }
 
-    /// Writes at the node's pace for one round. Returns the time of the round, and the 99th percentile of a write.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the time between batches is what is asked for"
-    )]
-    fn write_at_pace(&self) -> Result<[Usage; 2]> {
-        let between = Duration::from_secs(1) / BATCHES_A_SECOND;
-        let start = Instant::now();
-        let mut took = Vec::new();
-        for (number, row) in (0..).zip(self.rows.iter().cycle()) {
-            let due = between * number;
-            if due >= ROUND {
-                break;
-            }
-            // A node that is late catches up.
-            thread::sleep(due.saturating_sub(start.elapsed()));
-            took.push(time(|| self.write(row))?.seconds);
-        }
-        let seconds = [start.elapsed().as_secs_f64(), percentile(took, 0.99)];
-        Ok(seconds.map(|seconds| Usage {
-            seconds,
-            ..Usage::default()
-        }))
-    }
-
     /// Writes at most `writes` incompressible values into all column families of the shards without a pause, until `is_over`.
     /// Returns the seconds that the slowest write took.
     fn write_at_full_rate(&self, writes: u64, is_over: &AtomicBool) -> Result<f64> {
@@ -288,7 +255,7 @@ impl Bench {
         Ok(table)
     }
 
-    /// The pause in mode `live` of a node with full memtables, against checkpoints, and the shutdown of such a node.
+    /// The pause in mode `live` of a node with full memtables, against checkpoints.
     pub(super) fn live(&self) -> Result<Vec<Row>> {
         let node = Node::new(self, self.rows / 10, false)?;
         let bytes = self.rows as usize * UNFLUSHED_PER_ROW;
@@ -316,61 +283,13 @@ impl Bench {
             .details(format!("checkpoint: {checkpoint:.0} ms"))
             .targets(0.001, 0.0001),
         ];
-        if !self.is_thorough() {
-            return Ok(table);
+        if self.is_thorough() {
+            let prepared = node.checkpoint_of_full(bytes, true)?;
+            let what = "checkpoint after prepare vs without";
+            let row = Row::new(what, prepared / checkpoint, Times);
+            table.push(row.details(format!("{prepared:.0} ms")).targets(0.5, 0.1));
         }
-        let prepared = node.checkpoint_of_full(bytes, true)?;
-        let mut slowest_shutdown: f64 = 0.0;
-        for _ in 0..SHUTDOWNS {
-            let hook = node.hook(Mode::Live)?;
-            node.boundary(&hook)?;
-            let start = Instant::now();
-            node.runtime.block_on(hook.shutdown());
-            slowest_shutdown = slowest_shutdown.max(start.elapsed().as_secs_f64() * 1e3);
-        }
-        table.extend([
-            Row::new(
-                "checkpoint after prepare vs without",
-                prepared / checkpoint,
-                Times,
-            )
-            .details(format!("{prepared:.0} ms"))
-            .targets(0.5, 0.1),
-            Row::new("shutdown in mode live, slowest", slowest_shutdown, Millis)
-                .targets(100.0, 10.0),
-        ]);
         Ok(table)
-    }
-
-    /// A node's writes while mode `live` writes one snapshot after the other, against writes alone.
-    pub(super) fn writer(&self) -> Result<Vec<Row>> {
-        let node = Node::new(self, self.rows, false)?;
-        let hook = node.hook(Mode::Live)?;
-        let mut alone = Vec::new();
-        let mut during = Vec::new();
-        for _ in 0..self.runs {
-            machine::sync(&self.dir)?;
-            alone.push(node.write_at_pace()?);
-            machine::sync(&self.dir)?;
-            during.push(thread::scope(|scope| {
-                let writer = scope.spawn(|| node.write_at_pace());
-                while !writer.is_finished() {
-                    node.boundary(&hook)?;
-                    node.runtime.block_on(hook.idle());
-                }
-                writer.join().map_err(|_| anyhow!("the writer panicked"))?
-            })?);
-        }
-        let row = |what: &str, index: usize| {
-            let samples =
-                |rounds: &[[Usage; 2]]| Samples(rounds.iter().map(|it| it[index]).collect());
-            let what = format!("{BATCHES_A_SECOND} writes/s with mode live vs without, {what}");
-            Row::as_long(what, &samples(&during), &samples(&alone))
-        };
-        Ok(vec![
-            row("all", 0).target(1.01),
-            row("99th percentile", 1).targets(3.0, 1.5),
-        ])
     }
 
     /// The pause at a boundary while a client writes as fast as it can, and the client's slowest write.

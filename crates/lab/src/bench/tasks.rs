@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::hint::black_box;
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::{env, thread};
 
 use anyhow::{Context as _, Result, ensure};
@@ -24,11 +24,11 @@ use snapshot_format::{
 use snapshot_store::load::bulk_load;
 use snapshot_store::restore::{RestoreOptions, restore};
 use snapshot_store::{CreateOptions, Database, OpenOptions, create_file_versioned, options};
-use snapshot_trust::{BlobMetadata, RowVerifier, ShardCount};
+use snapshot_trust::{BlobMetadata, ShardCount};
+use test_support::plain_blob_id;
 
 use crate::bench::measure::{Usage, time};
-use crate::bench::upstream::{self, plain_blob_id};
-use crate::bench::{baseline, machine};
+use crate::bench::{baseline, machine, upstream};
 use crate::node::bench_db::EPOCH;
 
 /// An event ID for headers. No measurement depends on it.
@@ -54,26 +54,19 @@ pub(super) enum GrowthCommand {
 pub(super) enum Task {
     Nothing,
     Open(PathBuf),
-    Create(PathBuf, PathBuf, Framing),
+    Create(PathBuf, PathBuf),
     BaselineCreate(PathBuf, PathBuf),
-    /// Iterates over the three tables of a snapshot.
-    ScanTables(PathBuf),
     ScanAggregate(PathBuf),
     /// Writes and syncs a file of the same size.
     Write(PathBuf, PathBuf),
     Verify(PathBuf),
-    VerifyContent(PathBuf),
-    BaselineVerify(PathBuf),
     /// Restores the three tables of a snapshot.
     Load(PathBuf, PathBuf),
     BaselineLoad(PathBuf, PathBuf),
     /// Restores all tables, and reads them back.
     Restore(PathBuf, PathBuf),
-    BaselineRestore(PathBuf, PathBuf),
     UpstreamLoad(PathBuf, PathBuf, BlobId),
     PlainBlobId(PathBuf),
-    /// Verifies each row of the blob's matrix against the blob's metadata.
-    VerifyRows(PathBuf),
     Program(Program),
 }
 
@@ -81,13 +74,10 @@ pub(super) enum Task {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Program {
     args: Vec<OsString>,
-    /// A file that is piped to standard input.
-    pub(super) stdin: Option<PathBuf>,
     /// A database that the program modifies, and the path to which it is cloned first.
     pub(super) clone: Option<(PathBuf, PathBuf)>,
     /// Text in the output that shows that the program did the intended work.
     pub(super) expected_output: String,
-    pub(super) expected_exit_code: i32,
 }
 
 impl Program {
@@ -107,19 +97,15 @@ impl Program {
         command.arg("--json").args(&self.args);
         let read_before = read_mib()?;
         let usage = time(|| {
-            let cat = |file| Command::new("cat").arg(file).stdout(Stdio::piped()).spawn();
-            let mut cat = self.stdin.as_ref().map(cat).transpose()?;
-            let pipe = cat.as_mut().and_then(|cat| cat.stdout.take());
-            command.stdin(pipe.map_or_else(Stdio::null, Stdio::from));
             let output = command
                 .output()
                 .with_context(|| format!("cannot run {command:?}"))?;
             ensure!(
-                output.status.code() == Some(self.expected_exit_code)
+                output.status.success()
                     && String::from_utf8_lossy(&output.stdout).contains(&self.expected_output),
                 "unexpected result of {command:?}: {output:?}"
             );
-            Ok(cat.map(|mut cat| cat.wait()).transpose()?)
+            Ok(())
         })?;
         Ok(Usage {
             peak_mib: getrusage(UsageWho::RUSAGE_CHILDREN)?.max_rss() as f64 / 1024.0,
@@ -142,38 +128,29 @@ impl Task {
 
     fn run(&self) -> Result<Usage> {
         let progress = Progress::new();
-        let tables = Table::ALL.map(ColumnFamily::from);
-        let verify = |file, hashing| time(|| Ok(decode_file(file, hashing, &progress, |_| {})?));
         let usage = match self {
             Self::Program(program) => return program.run(),
             Self::Nothing => time(|| Ok(())),
             Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
-            Self::Create(db, to, framing) => create_snapshot(db, *framing, FormatVersion::V1, to),
+            Self::Create(db, to) => create_snapshot(db, Framing::Sealed, FormatVersion::V1, to),
             Self::BaselineCreate(db, to) => {
                 let db = baseline::open(db)?;
                 time(|| baseline::create(&db, &SealedHeader::offline(EPOCH), to))
             }
-            Self::ScanTables(db) => scan(db, &tables),
-            Self::ScanAggregate(db) => scan(db, &[ColumnFamily::AggregateBlobInfo]),
+            Self::ScanAggregate(db) => scan(db, ColumnFamily::AggregateBlobInfo),
             Self::Write(from, to) => write_and_sync(from, to),
-            Self::Verify(file) => verify(file, Hashing::File),
-            Self::VerifyContent(file) => verify(file, Hashing::FileAndContent),
-            Self::BaselineVerify(file) => time(|| baseline::read(file)),
+            Self::Verify(file) => time(|| Ok(decode_file(file, Hashing::File, &progress, |_| {})?)),
             Self::Load(file, db) => time(|| Ok(bulk_load(file, db, &progress)?)),
-            Self::BaselineLoad(file, db) => time(|| baseline::load(file, db, &tables)),
+            Self::BaselineLoad(file, db) => time(|| baseline::load(file, db)),
             Self::Restore(file, db) => {
                 let files = [file.clone()];
                 time(|| Ok(restore(&files, db, &RestoreOptions::default(), &progress)?))
-            }
-            Self::BaselineRestore(file, db) => {
-                time(|| baseline::load(file, db, &ColumnFamily::ALL))
             }
             Self::UpstreamLoad(file, db, blob_id) => time(|| upstream::load(file, blob_id, db)),
             Self::PlainBlobId(file) => {
                 let shards = ShardCount::MAINNET.get().into();
                 time(|| Ok(plain_blob_id::blob_id(&fs::read(file)?, shards)))
             }
-            Self::VerifyRows(file) => verify_rows(file),
         }?;
         let peak_mib = machine::proc_value("/proc/self/status", "VmHWM:")? / 1024.0;
         Ok(Usage { peak_mib, ..usage })
@@ -239,22 +216,19 @@ pub(super) fn create_snapshot(
     })
 }
 
-/// The least work that reads column families: one thread that touches each key and value.
-fn scan(db: &Path, families: &[ColumnFamily]) -> Result<Usage> {
-    let db = baseline::open_with(db, families, options::reader_options)?;
+/// The least work that reads a column family: one thread that touches each key and value.
+fn scan(db: &Path, family: ColumnFamily) -> Result<Usage> {
+    let db = baseline::open_with(db, &[family], options::reader_options)?;
     time(|| {
-        for family in families {
-            let mut options = ReadOptions::default();
-            options.fill_cache(false);
-            let mut iterator = db.raw_iterator_cf_opt(baseline::handle(&db, *family)?, options);
-            iterator.seek_to_first();
-            while let Some((key, value)) = iterator.item() {
-                black_box((key.first(), value.last()));
-                iterator.next();
-            }
-            iterator.status()?;
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        let mut iterator = db.raw_iterator_cf_opt(baseline::handle(&db, family)?, options);
+        iterator.seek_to_first();
+        while let Some((key, value)) = iterator.item() {
+            black_box((key.first(), value.last()));
+            iterator.next();
         }
-        Ok(())
+        Ok(iterator.status()?)
     })
 }
 
@@ -284,17 +258,4 @@ pub(super) fn blob_metadata(blob: &Path) -> Result<BlobMetadata> {
         threads,
         &Progress::new(),
     )?)
-}
-
-fn verify_rows(blob: &Path) -> Result<Usage> {
-    let metadata = blob_metadata(blob)?;
-    let bytes = fs::read(blob)?;
-    time(|| {
-        let mut verifier = RowVerifier::new(&metadata);
-        for row in 0..verifier.rows() {
-            let range = verifier.range(row).context("a row has no range")?;
-            verifier.verify(row, &bytes[range.start as usize..range.end as usize])?;
-        }
-        Ok(())
-    })
 }

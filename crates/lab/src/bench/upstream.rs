@@ -9,19 +9,21 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use node_tables::merge::{BlobInfoOperand, aggregate};
+use node_tables::merge::{BlobInfoOperand, ChangeInfo, PooledInfo, aggregate};
 use node_tables::{
     ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVENT_INDEX_KEY, StoredEventCursor,
 };
 use rocksdb::{WriteBatch, WriteOptions};
-use snapshot_format::{BlobId, Epoch, EventId, Framing, ObjectId};
+use snapshot_format::{
+    BlobId, Epoch, EventId, Framing, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record,
+};
 use snapshot_store::Db;
 use snapshot_trust::ShardCount;
+use test_support::plain_blob_id;
 
-use crate::bench::baseline::{MAGIC, aggregate_operands, create_database, decode, handle, number};
-
-#[path = "../../../snapshot-trust/tests/blob_id/plain.rs"]
-pub(super) mod plain_blob_id;
+use crate::bench::baseline::{MAGIC, create_database, decode, handle, number};
+use crate::node::bench_db::LIFE;
+use crate::node::writes::{of_object, of_pooled_object};
 
 /// The tag of the section with the marks of invalid blobs.
 const MARKS: u64 = 4;
@@ -89,6 +91,36 @@ pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
     durable.set_sync(true);
     db.write_opt(batch, &durable)?;
     Ok(db)
+}
+
+/// The blob of an object, and the merge operands of the events that registered and certified the object.
+fn aggregate_operands(record: &Record) -> Option<(BlobId, impl Iterator<Item = BlobInfoOperand>)> {
+    let (blob_id, certified, operands) = match record {
+        Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) => {
+            let info = ChangeInfo {
+                blob_id: row.blob_id,
+                deletable: row.deletable,
+                epoch: row.registered_epoch,
+                end_epoch: row.end_epoch,
+                status_event: row.event,
+            };
+            let operands = LIFE.map(|change| of_object(change, info).1);
+            (row.blob_id, row.certified_epoch, operands)
+        }
+        Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(row)) => {
+            let info = PooledInfo {
+                blob_id: row.blob_id,
+                epoch: row.registered_epoch,
+                storage_pool_id: row.storage_pool_id,
+                status_event: row.event,
+            };
+            let operands = LIFE.map(|change| of_pooled_object(change, info).1);
+            (row.blob_id, row.certified_epoch, operands)
+        }
+        Record::StoragePoolInfo(_) => return None,
+    };
+    let count = 1 + usize::from(certified.is_some());
+    Some((blob_id, operands.into_iter().take(count)))
 }
 
 /// Reads the start of a section, and returns its number of entries.

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
-use lab::node::bench_db::{BenchDb, BenchPlan, make_bench_db};
+use lab::node::bench_db::{BenchPlan, make_bench_db};
 use lab::node::follow::{Follow, Message, follow};
 use lab::node::make_db::{DemoDb, DemoPlan, make_db, take_empty_dir};
 use lab::simulation::{self, BoundaryReport, Cluster, Run, Statistics};
@@ -95,7 +95,7 @@ fn run(Cli { command, json }: Cli) -> Result<()> {
         }
         Command::BenchDb { target, plan } => {
             let made = make_bench_db(&target.dir, &plan)?;
-            print(json, &made, || describe_bench(&made))
+            print(json, &made, || format!("{}\n", made.database.display()))
         }
         Command::Cluster {
             target: Target { dir },
@@ -158,8 +158,8 @@ fn describe_demo(made: &DemoDb) -> String {
     let rows = made.tables.iter();
     let rows = rows.map(|(table, rows)| format!("{:<28} {rows:>10} rows\n", table.name()));
     format!(
-        "{}\n{}epoch        {}\nbegan with   {}:{}\nnext event   {}\ndatabase     {}\ncheckpoint   {}\n",
-        made.done.join("\n"),
+        "the rows are in compacted files, in level 0 as merge operands, and in the write-ahead log\n\
+         {}epoch        {}\nbegan with   {}:{}\nnext event   {}\ndatabase     {}\ncheckpoint   {}\n",
         rows.collect::<String>(),
         made.epoch,
         made.event_tx_digest,
@@ -168,12 +168,6 @@ fn describe_demo(made: &DemoDb) -> String {
         made.database.display(),
         made.checkpoint.display()
     )
-}
-
-fn describe_bench(made: &BenchDb) -> String {
-    let (rows, unmerged, database) = (made.rows, made.unmerged_rows, made.database.display());
-    let storage = made.storage.lines().join("\n");
-    format!("{rows} rows, {unmerged} of them unmerged\n{storage}\ndatabase     {database}\n")
 }
 
 /// Describes the runs of a simulation, and the faults in them.

@@ -13,7 +13,7 @@ use node_tables::merge::{
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY, NodeStatus};
 use rand::{RngCore as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter, WriteBatch};
+use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, PerTable, Table, TransactionDigest};
@@ -23,7 +23,6 @@ use snapshot_store::options;
 use crate::node::families::{self, Tuning};
 use crate::node::make_db::{DATABASE, take_empty_dir};
 use crate::node::shards::ShardStatus;
-use crate::node::storage::Storage;
 use crate::node::tables::{NodeDb, Tables};
 use crate::node::writes::{of_object, of_pooled_object};
 
@@ -31,11 +30,6 @@ use crate::node::writes::{of_object, of_pooled_object};
 pub const EPOCH: Epoch = Epoch(21);
 
 const ROWS_PER_FILE: u64 = 500_000;
-
-/// Rounds in which the unmerged rows are written: each makes files of level 0 that span all keys.
-const ROUNDS: u64 = 4;
-
-const BATCH: usize = 1000;
 
 /// Rows of `per_object_blob_info` for each pooled object, and pooled objects for each storage pool.
 const ROWS_PER_POOLED: u64 = 20;
@@ -61,10 +55,6 @@ pub struct BenchPlan {
     /// Seed of the rows
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Share of the rows, from 0 to 1, that have merge operands in level 0: one half only those, the other half
-    /// one on top of a compacted value
-    #[arg(long, default_value_t = 0.0)]
-    pub unmerged_share: f64,
     /// Number of shards, each with five column families; a large node has 100
     #[arg(long, default_value_t = 0)]
     pub shards: u16,
@@ -79,7 +69,6 @@ impl BenchPlan {
         Self {
             rows,
             seed,
-            unmerged_share: 0.0,
             shards: 0,
             sliver_files: 0,
         }
@@ -100,21 +89,12 @@ pub struct BenchDb {
     /// The database, closed; its write-ahead log holds nothing.
     pub database: PathBuf,
     pub rows: u64,
-    /// Rows that have merge operands in level 0.
-    pub unmerged_rows: u64,
     pub tables: PerTable<u64>,
     pub seed: u64,
-    /// Does not include the shards.
-    pub storage: Storage,
 }
 
 /// Creates a database in `dir`, which must be empty or missing. After an error, the files written so far stay.
 pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
-    let share = plan.unmerged_share;
-    ensure!(
-        (0.0..=1.0).contains(&share),
-        "the share of unmerged rows must be from 0 to 1, got {share}"
-    );
     ensure!(plan.rows > 0, "the number of rows must be at least 1");
     ensure!(
         plan.shards > 0 || plan.sliver_files == 0,
@@ -130,21 +110,18 @@ pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
     for (table, &rows) in counts.iter() {
         ingest(&tables, table.into(), rows, plan, |rows, number| {
             let row = rows.row(table, number);
-            Some((row.key, row.compacted_value()?))
+            (row.key, merged(table.into(), &row.life()))
         })?;
     }
     ingest_aggregate(&tables, plan)?;
-    let unmerged_rows = write_unmerged(&tables, plan)?;
     write_cursor(&tables, plan)?;
     tables.set_status(NodeStatus::Active)?;
     tables.flush(tables.families())?;
     let created = BenchDb {
         database: tables.path().to_path_buf(),
         rows: plan.rows,
-        unmerged_rows,
         tables: counts,
         seed: plan.seed,
-        storage: Storage::of(&tables)?,
     };
     drop(tables);
     if plan.shards > 0 {
@@ -159,22 +136,20 @@ fn ingest(
     family: ColumnFamily,
     count: u64,
     plan: &BenchPlan,
-    entry: impl Fn(&mut Rows, u64) -> Option<([u8; 32], Vec<u8>)> + Sync,
+    entry: impl Fn(&mut Rows, u64) -> ([u8; 32], Vec<u8>) + Sync,
 ) -> Result<()> {
     let scratch = tempfile::tempdir_in(tables.path())?;
-    let write_file = |first: u64| -> Result<Option<PathBuf>> {
+    let write_file = |first: u64| -> Result<PathBuf> {
         let mut rows = Rows::new(plan);
-        let mut entries = (first..count.min(first + ROWS_PER_FILE))
-            .filter_map(|number| entry(&mut rows, number))
-            .peekable();
-        // RocksDB cannot write an empty file.
-        if entries.peek().is_none() {
-            return Ok(None);
-        }
+        let numbers = first..count.min(first + ROWS_PER_FILE);
         let path = scratch.path().join(format!("{first}.sst"));
         let options = options::writer_options(family, &MergeFailures::new());
-        write_sst(&path, &options, entries)?;
-        Ok(Some(path))
+        write_sst(
+            &path,
+            &options,
+            numbers.map(|number| entry(&mut rows, number)),
+        )?;
+        Ok(path)
     };
     let files = thread::scope(|scope| {
         let threads: Vec<_> = (0..count)
@@ -183,7 +158,7 @@ fn ingest(
             .collect();
         threads
             .into_iter()
-            .filter_map(|thread| thread.join().expect("a writer does not panic").transpose())
+            .map(|thread| thread.join().expect("a writer does not panic"))
             .collect::<Result<_>>()
     })?;
     move_into(tables.database(), family.name(), files)
@@ -227,7 +202,7 @@ fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
         let (blob_id, table, number) = blobs[index as usize];
         let is_invalid = index % BLOBS_PER_INVALID == 0;
         let value = rows.row(table, number).aggregate_value(is_invalid);
-        Some((*blob_id.as_bytes(), value))
+        (*blob_id.as_bytes(), value)
     })
 }
 
@@ -288,30 +263,6 @@ fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
     })
 }
 
-/// Writes the operands of the unmerged rows into files of level 0, and returns how many rows that are.
-fn write_unmerged(tables: &Tables, plan: &BenchPlan) -> Result<u64> {
-    if plan.unmerged_share <= 0.0 {
-        return Ok(0);
-    }
-    let (table, mut unmerged) = (ColumnFamily::PerObjectBlobInfo.name(), 0);
-    for round in 0..ROUNDS {
-        let mut rows = Rows::new(plan);
-        let mut batch = WriteBatch::default();
-        for number in (round..plan.rows).step_by(ROUNDS as usize) {
-            let row = rows.row(Table::PerObjectBlobInfo, number);
-            unmerged += u64::from(row.unmerged > 0);
-            let life = row.life();
-            for operand in life.iter().skip(LIFE.len() - row.unmerged) {
-                batch.merge_cf(&tables.family(table)?, row.key, operand);
-            }
-            tables.write_if_full(BATCH, &mut batch)?;
-        }
-        tables.write(batch)?;
-        tables.flush([table])?;
-    }
-    Ok(unmerged)
-}
-
 fn write_cursor(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     // Two events were handled for every row.
     let events = plan.rows * 2;
@@ -322,35 +273,30 @@ fn write_cursor(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     Ok(tables.advance_cursor(last.info.status_event, events)?)
 }
 
-pub struct Rows {
+struct Rows {
     rng: ChaCha8Rng,
     counts: PerTable<u64>,
-    /// The share of unmerged rows, of 2^32.
-    unmerged: u64,
 }
 
 /// A row of a certified object, or of a storage pool.
-pub struct Row {
-    pub key: [u8; 32],
+struct Row {
+    key: [u8; 32],
     table: Table,
     info: ChangeInfo,
     /// The pool of a pooled object.
     pool: Option<ObjectId>,
-    /// How many of the changes in [`LIFE`], counted from the last, are merge operands in level 0.
-    unmerged: usize,
 }
 
 impl Rows {
-    pub fn new(plan: &BenchPlan) -> Self {
+    fn new(plan: &BenchPlan) -> Self {
         Self {
             rng: ChaCha8Rng::seed_from_u64(plan.seed),
             counts: plan.counts(),
-            unmerged: (plan.unmerged_share * 2_f64.powi(32)) as u64,
         }
     }
 
     /// The row of `table` with this number; keys ascend with the numbers.
-    pub fn row(&mut self, table: Table, number: u64) -> Row {
+    fn row(&mut self, table: Table, number: u64) -> Row {
         let pool = (table == Table::PerObjectPooledBlobInfo).then(|| {
             let pool = number % self.counts.storage_pool_info;
             ObjectId::new(self.row(Table::StoragePoolInfo, pool).key)
@@ -364,8 +310,6 @@ impl Rows {
         let epoch = 1 + self.rng.next_u32() % (EPOCH.0 - 1);
         let end_epoch = 1 + EPOCH.0 + self.rng.next_u32() % 40;
         let dice = self.rng.next_u32();
-        let is_unmerged =
-            table == Table::PerObjectBlobInfo && u64::from(self.rng.next_u32()) < self.unmerged;
         let info = ChangeInfo {
             blob_id,
             deletable: dice & 1 == 0,
@@ -376,13 +320,11 @@ impl Rows {
                 event_seq: u64::from(dice >> 30),
             },
         };
-        let operands = if dice & 2 == 0 { 1 } else { 2 };
         Row {
             key,
             table,
             info,
             pool,
-            unmerged: if is_unmerged { operands } else { 0 },
         }
     }
 
@@ -407,13 +349,6 @@ impl Rows {
 }
 
 impl Row {
-    /// The row's value in compacted files, if it has one there.
-    pub fn compacted_value(&self) -> Option<Vec<u8>> {
-        let mut life = self.life();
-        life.truncate(life.len() - self.unmerged);
-        (!life.is_empty()).then(|| merged(self.table.into(), &life))
-    }
-
     /// The value of this object's blob in `aggregate_blob_info`.
     fn aggregate_value(&self, is_invalid: bool) -> Vec<u8> {
         let life = LIFE.map(|change| match self.pooled_info() {

@@ -74,35 +74,6 @@ pub struct PooledBlobObject {
 }
 
 impl EventKind {
-    pub const NAMES: [&'static str; 10] = [
-        "BlobRegistered",
-        "BlobCertified",
-        "BlobDeleted",
-        "InvalidBlobID",
-        "PooledBlobRegistered",
-        "PooledBlobCertified",
-        "PooledBlobDeleted",
-        "StoragePoolCreated",
-        "StoragePoolExtended",
-        "EpochChangeStart",
-    ];
-
-    /// The event's name on Sui.
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::BlobRegistered { .. } => "BlobRegistered",
-            Self::BlobCertified { .. } => "BlobCertified",
-            Self::BlobDeleted { .. } => "BlobDeleted",
-            Self::InvalidBlobId { .. } => "InvalidBlobID",
-            Self::PooledBlobRegistered { .. } => "PooledBlobRegistered",
-            Self::PooledBlobCertified { .. } => "PooledBlobCertified",
-            Self::PooledBlobDeleted { .. } => "PooledBlobDeleted",
-            Self::StoragePoolCreated { .. } => "StoragePoolCreated",
-            Self::StoragePoolExtended { .. } => "StoragePoolExtended",
-            Self::EpochChangeStart { .. } => "EpochChangeStart",
-        }
-    }
-
     /// The blob of an event that certifies or extends an object.
     pub const fn certified_blob(&self) -> Option<BlobId> {
         match self {

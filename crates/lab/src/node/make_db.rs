@@ -3,7 +3,6 @@
 //!
 //! `workload` decides which events happen, and this file when the node flushes, compacts and stops.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,13 +13,11 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, PerTable, TransactionDigest};
 use snapshot_store::node::create_checkpoint;
 
-use crate::node::event::{Event, EventKind};
 use crate::node::families::{Tuning, of_shard};
 use crate::node::gc::Collected;
-use crate::node::storage::Storage;
 use crate::node::tables::Tables;
 use crate::node::{Boundary, Handled, NodeConfig, ReferenceNode};
-use crate::workload::{FIRST_EPOCH, Mix, Workload};
+use crate::workload::{Mix, Workload};
 
 /// The database within the directory that was asked for.
 pub const DATABASE: &str = "db";
@@ -57,11 +54,7 @@ pub struct DemoDb {
     pub latest_handled_event_index: Option<u64>,
     pub tables: PerTable<u64>,
     pub seed: u64,
-    /// Events by kind, by their names on Sui.
-    pub events: BTreeMap<&'static str, u64>,
     pub collected: Collected,
-    pub storage: Storage,
-    pub done: Vec<String>,
 }
 
 /// Makes `dir` unless it exists, and requires it to be empty but for hidden files, with which callers may mark it.
@@ -92,13 +85,12 @@ pub fn make_db(dir: &Path, plan: &DemoPlan) -> Result<DemoDb> {
     let mut history = History {
         node: ReferenceNode::open(&database, config())?,
         workload: Workload::new(plan.seed, Mix::default()),
-        events: EventKind::NAMES.into_iter().map(|name| (name, 0)).collect(),
         collected: Collected::default(),
     };
     let boundary = history.run(plan)?;
     let checkpoint = ArtifactName::finished(ArtifactKind::Checkpoint, boundary.epoch);
     let tables = history.node.tables();
-    let mut made = DemoDb {
+    let made = DemoDb {
         epoch: boundary.epoch,
         database,
         checkpoint: dir.join(checkpoint.to_string()),
@@ -108,12 +100,8 @@ pub fn make_db(dir: &Path, plan: &DemoPlan) -> Result<DemoDb> {
         latest_handled_event_index: tables.latest_handled_event_index(),
         tables: tables.count_rows()?,
         seed: plan.seed,
-        storage: Storage::of(tables)?,
-        events: history.events,
         collected: history.collected,
-        done: Vec::new(),
     };
-    made.done = made.steps(plan);
     // Dropping the node closes the database as a crash would: its write-ahead log stays.
     drop(history.node);
     make_checkpoint(&made.database, &made.checkpoint)?;
@@ -124,7 +112,6 @@ pub fn make_db(dir: &Path, plan: &DemoPlan) -> Result<DemoDb> {
 struct History {
     node: ReferenceNode,
     workload: Workload,
-    events: BTreeMap<&'static str, u64>,
     collected: Collected,
 }
 
@@ -139,7 +126,7 @@ impl History {
         let compacted_epochs = epochs / 2;
         for epoch in 1..epochs {
             self.grow_to(share(epoch, epochs))?;
-            let event = self.begin_epoch();
+            let event = self.workload.begin_epoch();
             if let Handled::Boundary(boundary, _) = self.node.handle_now(&event)? {
                 self.count(boundary.collected);
             }
@@ -154,7 +141,7 @@ impl History {
         self.grow_to(share(2 * epochs - 1, 2 * epochs))?;
         self.flush(true)?;
         self.grow_to(plan.entries)?;
-        let event = self.begin_epoch();
+        let event = self.workload.begin_epoch();
         let boundary = self.node.reach_boundary(&event)?;
         self.count(boundary.collected);
         Ok(boundary)
@@ -164,16 +151,9 @@ impl History {
     fn grow_to(&mut self, rows: u64) -> Result<()> {
         while self.workload.surviving_rows() < rows {
             let event = self.workload.next_event();
-            *self.events.entry(event.kind.name()).or_default() += 1;
             self.node.handle_now(&event)?;
         }
         Ok(())
-    }
-
-    fn begin_epoch(&mut self) -> Event {
-        let event = self.workload.begin_epoch();
-        *self.events.entry(event.kind.name()).or_default() += 1;
-        event
     }
 
     fn flush(&self, keep_old_logs: bool) -> Result<()> {
@@ -187,32 +167,6 @@ impl History {
         for (table, rows) in collected.iter() {
             self.collected[table] += rows;
         }
-    }
-}
-
-impl DemoDb {
-    fn steps(&self, plan: &DemoPlan) -> Vec<String> {
-        let kinds = self.events.iter();
-        let kinds: Vec<_> = kinds
-            .map(|(name, count)| format!("{name} {count}"))
-            .collect();
-        let mut steps = vec![
-            format!(
-                "the node followed {} events in epochs {FIRST_EPOCH} to {}: {}",
-                self.next_event_index,
-                plan.epochs,
-                kinds.join(", ")
-            ),
-            format!(
-                "garbage collection at {} boundaries dropped {} objects, {} pooled objects, {} pools",
-                plan.epochs,
-                self.collected.per_object_blob_info,
-                self.collected.per_object_pooled_blob_info,
-                self.collected.storage_pool_info
-            ),
-        ];
-        steps.extend(self.storage.lines());
-        steps
     }
 }
 

@@ -19,7 +19,6 @@ pub mod make_db;
 pub mod point;
 mod released_writer;
 mod shards;
-pub mod storage;
 pub mod tables;
 pub(crate) mod vote;
 pub mod writes;

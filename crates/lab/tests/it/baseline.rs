@@ -9,8 +9,7 @@ use lab::node::bench_db::{BenchDb, BenchPlan, EPOCH, make_bench_db};
 use node_tables::ColumnFamily;
 use snapshot_file::{Progress, SnapshotSummary, encode_blob, verify_file};
 use snapshot_format::{
-    BlobId, CountedHeader, Epoch, EventId, FormatVersion, Header, SealedHeader, Table,
-    TransactionDigest,
+    BlobId, CountedHeader, Epoch, EventId, FormatVersion, Header, SealedHeader, TransactionDigest,
 };
 use snapshot_store::check::{CheckOptions, check_versioned};
 use snapshot_store::{CreateOptions, Database, OpenOptions, create_file, create_file_versioned};
@@ -18,13 +17,8 @@ use snapshot_trust::ShardCount;
 
 const ROWS: u64 = 12_345;
 
-/// A database in `dir`, with this share of unmerged rows.
-fn make(dir: &Path, rows: u64, unmerged_share: f64) -> BenchDb {
-    let plan = BenchPlan {
-        unmerged_share,
-        ..BenchPlan::new(rows, 5)
-    };
-    make_bench_db(dir, &plan).expect("made")
+fn make(dir: &Path, rows: u64) -> BenchDb {
+    make_bench_db(dir, &BenchPlan::new(rows, 5)).expect("a database")
 }
 
 fn header() -> SealedHeader {
@@ -40,65 +34,41 @@ fn ours(db: &Path, path: &Path) -> SnapshotSummary {
 
 #[test]
 fn the_baseline_writes_reads_and_loads_the_same_rows() {
-    for share in [0.0, 0.25] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let made = make(&dir.path().join("db"), ROWS, share);
-        let (db, counts) = (made.database, made.tables);
-        let (our_path, their_path) = (dir.path().join("ours.bin"), dir.path().join("theirs.bin"));
-
-        let summary = ours(&db, &our_path);
-        assert_eq!(summary.counts, counts, "{share}");
-        let opened = baseline::open(&db).expect("opens");
-        let written = baseline::create(&opened, &header(), &their_path).expect("written");
-        let bytes = fs::read(&our_path).expect("a file");
-        assert!(
-            bytes == fs::read(&their_path).expect("a file"),
-            "{share}: the bytes differ"
-        );
-        assert_eq!(
-            (written.digest, written.rows),
-            (summary.digest.0, counts.total())
-        );
-
-        assert_eq!(baseline::read(&our_path).expect("a snapshot"), written);
-        assert_eq!(
-            verify_file(&their_path, &Progress::new()).expect("a snapshot"),
-            summary
-        );
-
-        let loaded = dir.path().join("loaded");
-        let tables = Table::ALL.map(ColumnFamily::from);
-        let outcome = baseline::load(&our_path, &loaded, &tables).expect("loaded");
-        assert_eq!(outcome, written);
-        let again = ours(&loaded, &dir.path().join("again.bin"));
-        assert_eq!(again, summary, "{share}");
-    }
-}
-
-#[test]
-fn the_layouts_differ_in_what_a_reader_meets() {
     let dir = tempfile::tempdir().expect("a directory");
-    let files = |share: f64| {
-        let made = make(&dir.path().join(share.to_string()), ROWS, share);
-        let db = baseline::open(&made.database).expect("opens");
-        let family = db
-            .cf_handle(Table::PerObjectBlobInfo.name())
-            .expect("opened");
-        [0, 6].map(|level| {
-            let name = format!("rocksdb.num-files-at-level{level}");
-            db.property_int_value_cf(family, &name)
-                .expect("a property")
-                .expect("a number")
-        })
-    };
-    assert_eq!(files(0.0), [0, 1]);
-    assert_eq!(files(0.25), [4, 1]);
+    let made = make(&dir.path().join("db"), ROWS);
+    let (db, counts) = (made.database, made.tables);
+    let (our_path, their_path) = (dir.path().join("ours.bin"), dir.path().join("theirs.bin"));
+
+    let summary = ours(&db, &our_path);
+    assert_eq!(summary.counts, counts);
+    let opened = baseline::open(&db).expect("opens");
+    let written = baseline::create(&opened, &header(), &their_path).expect("written");
+    let bytes = fs::read(&our_path).expect("a file");
+    assert!(
+        bytes == fs::read(&their_path).expect("a file"),
+        "the bytes differ"
+    );
+    assert_eq!(
+        (written.digest, written.rows),
+        (summary.digest.0, counts.total())
+    );
+
+    assert_eq!(
+        verify_file(&their_path, &Progress::new()).expect("a snapshot"),
+        summary
+    );
+
+    let loaded = dir.path().join("loaded");
+    let outcome = baseline::load(&our_path, &loaded).expect("loaded");
+    assert_eq!(outcome, written);
+    let again = ours(&loaded, &dir.path().join("again.bin"));
+    assert_eq!(again, summary);
 }
 
 #[test]
 fn a_damaged_snapshot_is_refused_by_the_baseline_too() {
     let dir = tempfile::tempdir().expect("a directory");
-    let made = make(&dir.path().join("db"), 100, 0.0);
+    let made = make(&dir.path().join("db"), 100);
     let path = dir.path().join("ours.bin");
     ours(&made.database, &path);
     let mut bytes = fs::read(&path).expect("a file");
@@ -106,7 +76,7 @@ fn a_damaged_snapshot_is_refused_by_the_baseline_too() {
         *byte ^= 1;
     }
     fs::write(&path, bytes).expect("written");
-    let error = baseline::read(&path)
+    let error = baseline::load(&path, &dir.path().join("loaded"))
         .expect_err("a flipped bit")
         .to_string();
     assert_eq!(error, "the checksum does not match");
@@ -130,7 +100,7 @@ fn upstream_loader_verifies_the_blob_id_and_builds_the_same_tables() {
         })
         .expect("the tables are readable")
     };
-    let source = open(&make(&dir.path().join("db"), ROWS, 0.0).database);
+    let source = open(&make(&dir.path().join("db"), ROWS).database);
     let header = Header::Counted(CountedHeader {
         epoch: EPOCH,
         event_id: EventId {

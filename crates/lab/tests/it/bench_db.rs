@@ -28,7 +28,7 @@ fn make(path: &Path, plan: &BenchPlan) -> (BenchDb, Rows) {
 fn all_rows_are_there_certified_and_compacted() {
     let dir = dir();
     let (made, rows) = make(dir.path(), &PLAN);
-    assert_eq!((rows.len() as u64, made.unmerged_rows), (PLAN.rows, 0));
+    assert_eq!(rows.len() as u64, PLAN.rows);
     for value in rows.values() {
         let PerObjectBlobInfo::V1(row) = PerObjectBlobInfo::decode(value).expect("BCS");
         assert!(
@@ -36,21 +36,19 @@ fn all_rows_are_there_certified_and_compacted() {
                 .is_some_and(|certified| certified < row.end_epoch)
         );
     }
-    let family = made.storage.families["per_object_blob_info"];
-    assert_eq!(
-        (family.compacted.entries, family.level_0.entries),
-        (PLAN.rows, 0)
-    );
-    assert_eq!(made.storage.total().wal_entries, 0);
+    let files = tables(&made.database).database().live_files();
+    let files = files.expect("a list of files").into_iter();
+    let files = files.filter(|file| file.column_family_name == "per_object_blob_info");
+    let files: Vec<_> = files.map(|file| (file.level, file.num_entries)).collect();
+    assert_eq!(files, [(6, PLAN.rows)]);
 }
 
 #[test]
 fn bench_db_passes_check() {
-    for (rows, unmerged_share) in [(1, 0.0), (20, 0.0), (10_000, 0.0), (10_000, 0.25)] {
+    for rows in [1, 20, 10_000] {
         let dir = dir();
         let plan = BenchPlan {
             rows,
-            unmerged_share,
             shards: 2,
             sliver_files: 9,
             ..PLAN
@@ -121,59 +119,14 @@ fn random_keys_are_spread_evenly() {
 }
 
 #[test]
-fn a_share_of_the_rows_is_unmerged_and_gives_the_same_rows() {
-    let (merged_dir, unmerged_dir, all_dir) = (dir(), dir(), dir());
-    let (_, merged) = make(merged_dir.path(), &PLAN);
-    let (made, rows) = make(
-        unmerged_dir.path(),
-        &BenchPlan {
-            unmerged_share: 0.25,
-            ..PLAN
-        },
-    );
-    assert_eq!(rows, merged);
-    assert!(
-        (2_200..2_800).contains(&made.unmerged_rows),
-        "{} rows",
-        made.unmerged_rows
-    );
-    let family = made.storage.families["per_object_blob_info"];
-    // Unmerged rows have one or two operands, and half of these rows have no compacted value.
-    assert_eq!(family.level_0.merge_operands, family.level_0.entries);
-    assert!(family.level_0.entries > made.unmerged_rows, "{family:?}");
-    assert!(family.compacted.entries < PLAN.rows, "{family:?}");
-    assert!(family.level_0.files > 1, "{family:?}");
-
-    let (made, rows) = make(
-        all_dir.path(),
-        &BenchPlan {
-            unmerged_share: 1.0,
-            ..PLAN
-        },
-    );
-    assert_eq!(rows, merged);
-    assert_eq!(made.unmerged_rows, PLAN.rows);
-}
-
-#[test]
 fn a_plan_without_sense_is_refused() {
     let dir = dir();
-    let refused = |rows, unmerged_share| {
-        let plan = BenchPlan {
-            rows,
-            unmerged_share,
-            ..PLAN
-        };
-        make_bench_db(dir.path(), &plan)
-            .expect_err("no sense")
-            .to_string()
+    let refused = |rows| {
+        let made = make_bench_db(dir.path(), &BenchPlan { rows, ..PLAN });
+        made.expect_err("no sense").to_string()
     };
-    for share in [-0.1, 1.1, f64::NAN] {
-        let error = refused(PLAN.rows, share);
-        assert!(error.contains("must be from 0 to 1"), "{error}");
-    }
-    assert!(refused(0, 0.0).contains("must be at least 1"));
+    assert!(refused(0).contains("must be at least 1"));
     make_bench_db(dir.path(), &BenchPlan { rows: 1, ..PLAN }).expect("a database");
-    let error = refused(PLAN.rows, 0.0);
+    let error = refused(PLAN.rows);
     assert!(error.contains("is not empty"), "{error}");
 }

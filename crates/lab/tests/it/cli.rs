@@ -52,11 +52,6 @@ fn make_db_prints_what_the_demo_reads() {
         ]
     );
     assert!(tables.values().filter_map(Value::as_u64).sum::<u64>() >= 200);
-    assert!(
-        printed["done"]
-            .as_array()
-            .is_some_and(|done| !done.is_empty())
-    );
 
     let again = run(&["make-db"], &dir);
     assert_eq!(again.status.code(), Some(1));
@@ -71,12 +66,7 @@ fn make_db_says_in_words_what_it_did() {
     let output = run(&["make-db", "--entries", "200"], dir.path());
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8_lossy(&output.stdout);
-    for word in [
-        "merge operands",
-        "write-ahead log",
-        "checkpoint_epoch_7",
-        "BlobRegistered",
-    ] {
+    for word in ["merge operands", "write-ahead log", "checkpoint_epoch_7"] {
         assert!(text.contains(word), "no `{word}` in {text}");
     }
 }
@@ -84,21 +74,9 @@ fn make_db_says_in_words_what_it_did() {
 #[test]
 fn bench_db_prints_what_it_made() {
     let dir = dir();
-    let args = [
-        "bench-db",
-        "--rows",
-        "1000",
-        "--unmerged-share",
-        "0.5",
-        "--json",
-    ];
+    let args = ["bench-db", "--rows", "1000", "--json"];
     let printed = json(&run(&args, dir.path()));
     assert_eq!(printed["rows"], 1000);
-    assert!(
-        printed["unmerged_rows"]
-            .as_u64()
-            .is_some_and(|rows| rows > 0)
-    );
     let database = printed["database"].as_str().expect("a text");
     assert!(Path::new(database).join("CURRENT").is_file());
 }

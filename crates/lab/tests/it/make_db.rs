@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use lab::node::families::Tuning;
 use lab::node::make_db::{DemoDb, DemoPlan, make_db};
+use lab::node::tables::Tables;
 use node_tables::{ColumnFamily, StoredEventCursor};
 use snapshot_format::Epoch;
 
@@ -20,6 +22,27 @@ const PLAN: DemoPlan = DemoPlan {
 
 fn make(path: &Path, plan: &DemoPlan) -> DemoDb {
     make_db(path, plan).expect("a database")
+}
+
+/// Opens a database whose files stay in their levels.
+fn uncompacted(path: &Path) -> Tables {
+    let tuning = Tuning {
+        auto_compaction: false,
+        ..Tuning::default()
+    };
+    Tables::open(path, tuning).expect("the tables open")
+}
+
+/// The numbers of entries and of merge operands in a table's SST files. `level` is a suffix of RocksDB's property.
+fn stored(tables: &Tables, table: ColumnFamily, level: &str) -> [u64; 2] {
+    let family = tables.database().cf_handle(table.name()).expect("a family");
+    let property = format!("rocksdb.aggregated-table-properties{level}");
+    let text = tables.database().property_value_cf(&family, &property);
+    let text = text.expect("readable").expect("a property");
+    ["# entries=", "# merge operands="].map(|name| {
+        let count = text.split(';').find_map(|it| it.trim().strip_prefix(name));
+        count.expect("a field").parse().expect("a number")
+    })
 }
 
 #[test]
@@ -61,12 +84,6 @@ fn the_boundary_is_where_the_report_says() {
     assert!(
         matches!(cursor, StoredEventCursor::V1 { next_event_index, .. } if next_event_index == index)
     );
-    assert_eq!(made.events.values().sum::<u64>(), made.next_event_index);
-    assert!(
-        made.events.values().all(|&count| count > 0),
-        "{:?}",
-        made.events
-    );
     assert!(
         made.collected.iter().all(|(_, &rows)| rows > 0),
         "{:?}",
@@ -80,28 +97,22 @@ fn the_boundary_is_where_the_report_says() {
 fn entries_are_compacted_in_level_0_and_in_the_log_as_claimed() {
     let dir = dir();
     let made = make(dir.path(), &PLAN);
-    for table in SNAPSHOT_TABLES {
-        let family = made.storage.families.get(table.name()).expect("a family");
-        assert!(family.compacted.entries > 0, "{table}: {family:?}");
-        assert_eq!(family.compacted.merge_operands, 0, "{table}: {family:?}");
-        assert!(family.level_0.merge_operands > 0, "{table}: {family:?}");
-        assert!(family.wal_entries > 0, "{table}: {family:?}");
-    }
-    let wal: Vec<u64> = fs::read_dir(&made.database)
-        .expect("list")
-        .map(|entry| entry.expect("an entry").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
-        .map(|path| fs::metadata(path).expect("a file").len())
-        .collect();
-    assert_eq!(wal.len() as u64, made.storage.wal_files);
-    assert_eq!(wal.iter().sum::<u64>(), made.storage.wal_bytes);
-    assert!(wal.len() > 1, "no old log is kept alive");
+    let entries = fs::read_dir(&made.database).expect("list");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let logs = paths.filter(|path| path.extension().is_some_and(|it| it == "log"));
+    assert!(logs.count() > 1, "no old log is kept alive");
 
     // These entries are only in the write-ahead log: a copy without it lacks them.
     let (without, with) = (dir.path().join("without"), dir.path().join("with"));
     copy_database(&made.database, &without, false);
     copy_database(&made.database, &with, true);
-    let (without, with) = (tables(&without), tables(&with));
+    let (without, with) = (uncompacted(&without), tables(&with));
+    for table in SNAPSHOT_TABLES {
+        let [entries, operands] = stored(&without, table, "");
+        let [in_level_0, operands_in_level_0] = stored(&without, table, "-at-level0");
+        assert!(entries > in_level_0, "{table} has nothing compacted");
+        assert!(operands > 0 && operands == operands_in_level_0, "{table}");
+    }
     for (table, (less, all)) in SNAPSHOT_TABLES.into_iter().zip(
         snapshot_tables(&without)
             .into_iter()
@@ -129,7 +140,7 @@ fn a_seed_decides_the_rows() {
         let made = make(path, plan);
         (
             all_tables(&tables(&made.checkpoint)),
-            made.events,
+            made.next_event_index,
             made.event_tx_digest,
         )
     };
@@ -175,10 +186,10 @@ fn the_smallest_database_has_entries_in_every_state() {
             epochs: 3,
         },
     );
-    let total = made.storage.total();
-    assert!(
-        total.compacted.entries > 0 && total.wal_entries > 0,
-        "{total:?}"
-    );
-    assert!(total.level_0.merge_operands > 0, "{total:?}");
+    let copy = dir.path().join("without-log");
+    copy_database(&made.database, &copy, false);
+    let (without, table) = (uncompacted(&copy), ColumnFamily::PerObjectBlobInfo);
+    let [in_level_0, operands] = stored(&without, table, "-at-level0");
+    assert!(stored(&without, table, "")[0] > in_level_0 && operands > 0);
+    assert!(without.latest_handled_event_index() < made.latest_handled_event_index);
 }

@@ -1,7 +1,8 @@
 //! Tests that the event stream is the same for the same seed, and that a second, plain account of live objects finds every
 //! event legal.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
+use std::mem::{Discriminant, discriminant};
 
 use lab::node::event::{Event, EventKind};
 use lab::workload::{FIRST_EPOCH, Mix, Workload};
@@ -146,13 +147,13 @@ impl Chain {
 }
 
 /// Follows some epochs of a workload, and returns the kinds of events seen.
-fn follow(seed: u64, mix: Mix) -> BTreeSet<&'static str> {
+fn follow(seed: u64, mix: Mix) -> HashSet<Discriminant<EventKind>> {
     let mut workload = Workload::new(seed, mix);
     let mut chain = Chain {
         epoch: FIRST_EPOCH.0,
         ..Chain::default()
     };
-    let mut seen = BTreeSet::new();
+    let mut seen = HashSet::new();
     for round in 0..2000 {
         let begin = round % 250 == 249;
         let survivors = workload.surviving_rows();
@@ -163,7 +164,7 @@ fn follow(seed: u64, mix: Mix) -> BTreeSet<&'static str> {
         };
         assert_eq!(event.index, round);
         chain.follow(&event);
-        seen.insert(event.kind.name());
+        seen.insert(discriminant(&event.kind));
         assert_eq!(workload.live_rows(), chain.rows() as u64, "after {event:?}");
         assert_eq!(workload.epoch(), Epoch(chain.epoch));
         if begin {
@@ -177,7 +178,7 @@ fn follow(seed: u64, mix: Mix) -> BTreeSet<&'static str> {
 fn every_event_is_legal() {
     for seed in 0..20 {
         let seen = follow(seed, Mix::default());
-        assert_eq!(seen, BTreeSet::from(EventKind::NAMES), "seed {seed}");
+        assert_eq!(seen.len(), 10, "seed {seed} misses a kind of event");
     }
 }
 

@@ -3,7 +3,6 @@
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::pin::pin;
-use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::{env, fs};
@@ -297,8 +296,7 @@ async fn a_node_that_is_killed_before_it_is_there_makes_it_at_the_next_start() {
     let test = "attestation::a_node_that_is_killed_before_it_is_there_makes_it_at_the_next_start";
     for (case, (mode, at)) in cases.iter().enumerate() {
         let dir = tempfile::tempdir().expect("a directory");
-        let mut child = Command::new(env::current_exe().expect("this binary"));
-        child.args(["--exact", test]);
+        let mut child = test_support::child(test);
         child.env(CHILD, format!("{case} {}", dir.path().display()));
         let status = child.output().expect("it runs").status;
         assert_eq!(status.signal(), Some(9), "{status}");

@@ -22,12 +22,13 @@ use rocksdb::{ColumnFamilyDescriptor, Options};
 use snapshot_file::Progress;
 use snapshot_format::{
     BlobId, ChunkPosition, Epoch, EventCursor, EventId, Header, PerObjectBlobInfo,
-    PerObjectBlobInfoV1, SealedHeader, StoragePoolInfo, StoragePoolInfoV1, TransactionDigest,
+    PerObjectBlobInfoV1, SealedHeader, TransactionDigest,
 };
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::node::RocksDbStore;
 use snapshot_store::{CreateOptions, Database, Db, OpenOptions, create, options};
 use tempfile::TempDir;
+use test_support::rows;
 
 /// The feature, on.
 pub(crate) fn config(mode: Mode) -> BlobInfoSnapshotConfig {
@@ -96,21 +97,17 @@ pub(crate) fn write_rows(db: &Db, from: u32, to: u32) {
     let slivers = db.cf_handle("slivers").expect("there");
     for n in from..to {
         let object = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
-            blob_id: BlobId::new([n as u8; 32]),
             registered_epoch: Epoch(n),
             certified_epoch: (n % 2 == 0).then_some(Epoch(n)),
             end_epoch: Epoch(n + 1),
             deletable: n % 3 == 0,
             event: boundary(n).event_id,
-            deleted: false,
+            ..rows::object_row(n as u8)
         });
         db.put_cf(objects, key(n), object.encode())
             .expect("written");
         if n % 10 == 0 {
-            let pool = StoragePoolInfo::V1(StoragePoolInfoV1 {
-                start_epoch: Epoch(n),
-                end_epoch: Epoch(n + 1),
-            });
+            let pool = rows::pool_row(n, n + 1);
             db.put_cf(pools, key(n), pool.encode()).expect("written");
         }
         db.put_cf(slivers, key(n), [n as u8; 500]).expect("written");

@@ -20,33 +20,20 @@ fn is_child(test: &str, megabytes: u32) -> bool {
         return true;
     }
     let script = format!("mount -t tmpfs -o size={megabytes}m none /mnt && exec \"$@\"");
-    let unshare = |program: &Path| {
-        let mut command = Command::new("unshare");
-        command.args([
-            "--user",
-            "--map-root-user",
-            "--mount",
-            "sh",
-            "-c",
-            &script,
-            "sh",
-        ]);
-        command.arg(program);
-        command
-    };
-    let probe = unshare(Path::new("true")).output();
+    let unshare = ["unshare", "--user", "--map-root-user", "--mount"];
+    let wrapper = [&unshare[..], &["sh", "-c", &script, "sh"]].concat();
+    let probe = Command::new(wrapper[0]).args(&wrapper[1..]).output();
     if !probe.is_ok_and(|output| output.status.success()) {
         test_support::skip("mounting is not permitted");
         return false;
     }
-    let mut child = unshare(&env::current_exe().expect("this binary"));
-    let name = format!("disk::{test}");
-    child
-        .args(["--exact", &name, "--nocapture"])
-        .env(PART, test);
-    let output = child.output().expect("started");
+    let binary = env::current_exe().expect("this binary");
+    let mut child = test_support::child_via(&wrapper, &binary, &format!("disk::{test}"));
+    let output = child.env(PART, test).output().expect("started");
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{text}");
+    let summary = String::from_utf8_lossy(&output.stdout);
+    assert!(summary.contains(" 1 passed;"), "{summary}");
     false
 }
 

@@ -1,11 +1,7 @@
 //! The listing of the metrics, `api/metrics.txt`, which dashboards and alerts rely on: names, labels and types as
 //! Prometheus scrapes them after a boundary.
 
-#[path = "../../../../xtask/src/tasks/api/released.rs"]
-mod released;
-
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use crate::common::signer::with_blob_ids;
 use crate::common::{Node, scraped};
@@ -54,8 +50,5 @@ async fn the_listing_has_every_metric() {
         }
     }
     let listing: String = lines.into_iter().collect();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    if let Err(error) = released::hold(&root, "metrics", &listing) {
-        panic!("{error}");
-    }
+    test_support::released::hold("metrics", &listing);
 }

@@ -1,6 +1,5 @@
 //! A node goes on with what the hook of a released commit left: the directories in `golden-vectors/stored`.
 
-use std::fs::File;
 use std::path::Path;
 
 use node_hook::{EpochBoundary, Mode, Outcome};
@@ -31,10 +30,7 @@ async fn what_a_released_hook_left_is_kept_and_exported() {
         ] {
             let node = Node::new();
             let packed = root.join(&commit).join(format!("{mode}.tar.zst"));
-            let packed = File::open(packed).expect("there");
-            let unpacked = zstd::stream::read::Decoder::new(packed).expect("a Zstandard file");
-            let unpacked = tar::Archive::new(unpacked).unpack(node.directory());
-            unpacked.expect("a tar file");
+            test_support::unpack(&packed, &node.directory());
             let before = identity(&node.path(file));
 
             let hook = node.hook(mode);

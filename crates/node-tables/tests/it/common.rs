@@ -4,7 +4,8 @@ use node_tables::ColumnFamily;
 use node_tables::merge::{ApplyError, ChangeType, MergeError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use snapshot_format::{BlobId, EventId, ObjectId, TransactionDigest, ValueError};
+use snapshot_format::ValueError;
+pub(crate) use test_support::rows::{blob, event, object};
 
 pub(crate) const DELETE: ChangeType = ChangeType::Delete {
     was_certified: false,
@@ -15,21 +16,6 @@ pub(crate) const DELETE_CERTIFIED: ChangeType = ChangeType::Delete {
 
 /// The bytes of `event(5)`: length byte, 32 bytes, sequence number.
 pub(crate) const EVENT_5: [&[u8]; 3] = [&[0x20], &[5; 32], &[5, 0, 0, 0, 0, 0, 0, 0]];
-
-pub(crate) fn blob(n: u8) -> BlobId {
-    BlobId::new([n; 32])
-}
-
-pub(crate) fn object(n: u8) -> ObjectId {
-    ObjectId::new([n; 32])
-}
-
-pub(crate) fn event(n: u8) -> EventId {
-    EventId {
-        tx_digest: TransactionDigest::new([n; 32]),
-        event_seq: u64::from(n),
-    }
-}
 
 /// Every change but a registration.
 pub(crate) const LATER_CHANGES: [ChangeType; 4] = [

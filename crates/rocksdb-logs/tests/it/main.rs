@@ -23,10 +23,7 @@ fn unpack(name: &str) -> (tempfile::TempDir, PathBuf) {
         .join("../snapshot-store/tests/fixtures/node-b")
         .join(format!("{name}.tar.zst"));
     let dir = tempfile::tempdir().unwrap();
-    let file = fs::File::open(archive).unwrap();
-    tar::Archive::new(zstd::Decoder::new(file).unwrap())
-        .unpack(dir.path())
-        .unwrap();
+    test_support::unpack(&archive, dir.path());
     let path = dir.path().join(name);
     (dir, path)
 }

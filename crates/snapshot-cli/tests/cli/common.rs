@@ -232,9 +232,7 @@ pub(crate) fn cursor() -> [String; 6] {
 
 /// Unpacks the fixture `<name>.tar.zst`, a directory `name`, into `dir`.
 pub(crate) fn unpack(name: &str, dir: &Path) -> PathBuf {
-    let packed = fs::File::open(fixture(&format!("{name}.tar.zst"))).expect("a fixture");
-    let unpacked = zstd::stream::read::Decoder::new(packed).expect("a Zstandard file");
-    tar::Archive::new(unpacked).unpack(dir).expect("a tar file");
+    test_support::unpack(&fixture(&format!("{name}.tar.zst")), dir);
     dir.join(name)
 }
 

@@ -31,16 +31,8 @@ mod report;
 #[cfg(feature = "transport")]
 mod retention;
 mod same_node;
-#[cfg(feature = "transport")]
-mod scripted;
-#[cfg(feature = "transport")]
-#[allow(dead_code, reason = "the tests of the library use all of it")]
-#[path = "../../../snapshot-transport/tests/it/server.rs"]
-mod server;
 mod shell;
 #[cfg(feature = "transport")]
-#[allow(dead_code, reason = "the tests of the library use all of it")]
-#[path = "../../../snapshot-transport/tests/it/snapshots.rs"]
 mod snapshots;
 #[cfg(feature = "transport")]
 mod stand_in;
@@ -49,3 +41,6 @@ mod status;
 mod trust;
 mod verify;
 mod zst;
+
+#[cfg(feature = "transport")]
+use test_support::{scripted, server};

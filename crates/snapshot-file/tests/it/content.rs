@@ -5,8 +5,9 @@ use std::io::{self, Read};
 use snapshot_file::{Hashing, Progress, ReadError, SnapshotSummary, decode};
 use snapshot_format::{
     ContentDigest, ContentHasher, CountedHeader, Encoder, Epoch, EventId, ObjectId, Record,
-    SealedHeader, StoragePoolInfo, StoragePoolInfoV1, Table, TransactionDigest,
+    SealedHeader, Table, TransactionDigest,
 };
+use test_support::rows;
 
 /// Enough rows that the memory between the two threads is used more than once.
 const ROWS: u32 = 150_000;
@@ -29,10 +30,7 @@ fn snapshots() -> ([Vec<u8>; 2], ContentDigest) {
     for number in 0..ROWS {
         let mut key = [7; ObjectId::LEN];
         key[..4].copy_from_slice(&number.to_be_bytes());
-        let record = Record::StoragePoolInfo(StoragePoolInfo::V1(StoragePoolInfoV1 {
-            start_epoch: Epoch(1),
-            end_epoch: Epoch(number),
-        }));
+        let record = Record::StoragePoolInfo(rows::pool_row(1, number));
         content.row(Table::StoragePoolInfo, &key.into(), &record.encode());
         for encoder in &mut encoders {
             encoder.record(&key.into(), &record).expect("a row");

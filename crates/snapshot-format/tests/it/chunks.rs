@@ -2,9 +2,9 @@
 
 use snapshot_format::{
     BlobId, ChunkError, ChunkPlan, ChunkPosition, ChunkSet, CountedHeader, Decoder, Encoder, Epoch,
-    Event, EventCursor, EventId, Header, ObjectId, SealedHeader, StoragePoolInfo,
-    StoragePoolInfoV1, Table, TransactionDigest, size,
+    Event, EventCursor, EventId, Header, ObjectId, SealedHeader, Table, TransactionDigest, size,
 };
+use test_support::rows;
 
 /// The bytes of an accepted vector.
 fn file(name: &str) -> Vec<u8> {
@@ -28,10 +28,7 @@ fn chunk(index: u32, header: SealedHeader, keys: &[u8]) -> Vec<u8> {
         ..header.chunk
     };
     let mut encoder = Encoder::sealed(Vec::new(), &SealedHeader { chunk, ..header }).unwrap();
-    let pool = StoragePoolInfo::V1(StoragePoolInfoV1 {
-        start_epoch: Epoch(1),
-        end_epoch: Epoch(9),
-    });
+    let pool = rows::pool_row(1, 9);
     for key in keys {
         encoder
             .entry(Table::StoragePoolInfo, &[*key; 32], &pool.encode())

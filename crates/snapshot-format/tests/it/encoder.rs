@@ -4,11 +4,11 @@ use std::convert::Infallible;
 
 use crate::common::{Refused, decode};
 use snapshot_format::{
-    AmendableSink, BlobId, ChunkPosition, CountedHeader, EncodeError, Encoded, Encoder, Entry,
-    EntryBlock, EntryError, Epoch, EventId, Framing, ObjectId, PerObjectBlobInfo,
-    PerObjectBlobInfoV1, PerTable, Record, SealedHeader, Sink, StoragePoolInfo, StoragePoolInfoV1,
-    Table, TransactionDigest, ValueError,
+    AmendableSink, ChunkPosition, CountedHeader, EncodeError, Encoded, Encoder, Entry, EntryBlock,
+    EntryError, Epoch, EventId, Framing, ObjectId, PerObjectBlobInfo, PerTable, Record,
+    SealedHeader, Sink, Table, TransactionDigest, ValueError,
 };
+use test_support::rows;
 
 const POOLS: Table = Table::StoragePoolInfo;
 const OBJECTS: Table = Table::PerObjectBlobInfo;
@@ -38,26 +38,11 @@ fn pools(count: u64) -> PerTable<u64> {
 }
 
 fn pool() -> Vec<u8> {
-    let pool = StoragePoolInfoV1 {
-        start_epoch: Epoch(1),
-        end_epoch: Epoch(9),
-    };
-    StoragePoolInfo::V1(pool).encode()
+    rows::pool_row(1, 9).encode()
 }
 
 fn object() -> Record {
-    Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
-        blob_id: BlobId::new([2; 32]),
-        registered_epoch: Epoch(1),
-        certified_epoch: None,
-        end_epoch: Epoch(9),
-        deletable: false,
-        event: EventId {
-            tx_digest: TransactionDigest::new([3; 32]),
-            event_seq: 4,
-        },
-        deleted: false,
-    }))
+    Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(rows::object_row(2)))
 }
 
 fn key(byte: u8) -> [u8; 32] {

@@ -8,8 +8,8 @@ use snapshot_format::{
     BlobId, ContentHasher, DecodeError, Epoch, EventId, InvalidBlob, InvalidBlobs,
     InvalidBlobsDecodeError, InvalidBlobsDigest, InvalidBlobsError, TransactionDigest,
 };
+use test_support::changes::try_changes;
 
-use crate::common::changes::try_changes;
 use crate::common::decode;
 use crate::common::strategies::{bytes32, event_id, mutated};
 use crate::common::vectors::{self, Vector};

@@ -10,8 +10,8 @@ use std::io::Write as _;
 use std::ops::Range;
 
 use snapshot_format::{DecodeError, Decoded, Event, Header, Item, Versioned, VersionedDecoder};
+use test_support::changes::{Change, try_changes, try_document};
 
-use crate::common::changes::{Change, try_changes, try_document};
 use crate::common::vectors::{self, Vector};
 use crate::common::{Content, decode};
 

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use node_tables::ColumnFamily;
 use rocksdb::{ColumnFamilyDescriptor, Options, WriteBatch};
 use snapshot_format::{
-    BlobId, Epoch, EventId, PerObjectBlobInfo, PerObjectBlobInfoV1, StoragePoolInfo,
-    StoragePoolInfoV1, Table, TransactionDigest,
+    Epoch, EventId, PerObjectBlobInfo, PerObjectBlobInfoV1, Table, TransactionDigest,
 };
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::wal::read_manifest;
 use snapshot_store::{Db, options};
 use tempfile::TempDir;
+use test_support::rows;
 
 /// The file that [`Fixture::tracked`] adds.
 pub(crate) const TRASH: &str = "000003.sst.trash";
@@ -39,11 +39,7 @@ impl Fixture {
         };
         let dir = tempfile::tempdir().expect("a directory");
         for name in ["checkpoint_epoch_11", "db_boundary_unflushed"] {
-            let packed = fs::File::open(files.join(format!("{name}.tar.zst"))).expect("a fixture");
-            let unpacked = zstd::Decoder::new(packed).expect("zstd");
-            tar::Archive::new(unpacked)
-                .unpack(dir.path())
-                .expect("an archive");
+            test_support::unpack(&files.join(format!("{name}.tar.zst")), dir.path());
         }
         let digest_byte = u8::try_from(number("event_digest_byte")).expect("a byte");
         Self {
@@ -103,26 +99,22 @@ fn key(prefix: u64) -> Vec<u8> {
 /// A blob object that says `n` everywhere, under a key that begins with `prefix`.
 pub(crate) fn epoch_row(n: u32, prefix: u64) -> Row {
     let value = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
-        blob_id: BlobId::new([n as u8; 32]),
         registered_epoch: Epoch(n),
         certified_epoch: n.is_multiple_of(2).then_some(Epoch(n)),
         end_epoch: Epoch(n.saturating_add(1)),
         deletable: n.is_multiple_of(3),
         event: EventId {
-            tx_digest: TransactionDigest::new([7; 32]),
             event_seq: u64::from(n),
+            ..rows::event(7)
         },
-        deleted: false,
+        ..rows::object_row(n as u8)
     });
     (Table::PerObjectBlobInfo, key(prefix), value.encode())
 }
 
 /// A storage pool that says `n` everywhere.
 pub(crate) fn pool_row(n: u32, prefix: u64) -> Row {
-    let value = StoragePoolInfo::V1(StoragePoolInfoV1 {
-        start_epoch: Epoch(n),
-        end_epoch: Epoch(n),
-    });
+    let value = rows::pool_row(n, n);
     (Table::StoragePoolInfo, key(prefix), value.encode())
 }
 

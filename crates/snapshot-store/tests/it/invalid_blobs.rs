@@ -17,6 +17,7 @@ use snapshot_store::{
     CreateOptions, Database, Db, InvalidBlobsScanError, OpenOptions, ScanError, TableView,
     create_file, invalid_blobs, invalid_blobs_of_snapshot,
 };
+use test_support::rows;
 
 use crate::common::create_database;
 
@@ -41,13 +42,12 @@ fn put(db: &Db, family: &str, key: [u8; 32], value: &[u8]) {
 /// An object of the blob with this byte.
 fn object(db: &Db, key: u8, byte: u8, certified: Option<u32>, deleted: bool) {
     let row = PerObjectBlobInfoV1 {
-        blob_id: blob(byte),
-        registered_epoch: Epoch(1),
         certified_epoch: certified.map(Epoch),
         end_epoch: Epoch(50),
         deletable: true,
         event: event(byte),
         deleted,
+        ..rows::object_row(byte)
     };
     let value = PerObjectBlobInfo::V1(row).encode();
     put(db, Table::PerObjectBlobInfo.name(), [key; 32], &value);

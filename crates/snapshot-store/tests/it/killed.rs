@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 use std::{env, fs, thread};
 
 use nix::sys::signal::{Signal, kill};
@@ -174,11 +172,12 @@ fn a_node_writes_until_it_is_killed() {
     }
     let die = || kill(Pid::this(), Signal::SIGKILL).expect("killed");
     if dice.below(4) == 0 {
-        // Killed in the midst of a long record, most likely.
-        let delay = Duration::from_micros(dice.below(50_000));
-        #[expect(clippy::disallowed_methods, reason = "killed at a random moment")]
+        // The process is most likely killed in the middle of a long record.
+        let limit = written() + dice.below(20 << 20);
         thread::spawn(move || {
-            thread::sleep(delay);
+            while written() < limit {
+                thread::yield_now();
+            }
             die();
         });
         let sliver = vec![7; 3 << 20];
@@ -187,6 +186,13 @@ fn a_node_writes_until_it_is_killed() {
         }
     }
     die();
+}
+
+/// The number of bytes that this process has written.
+fn written() -> u64 {
+    let text = fs::read_to_string("/proc/self/io").expect("readable");
+    let bytes = text.lines().find_map(|line| line.strip_prefix("wchar: "));
+    bytes.expect("a field").parse().expect("a number")
 }
 
 /// All rows that RocksDB recovers of a copy of the database; none if it does not open it.
@@ -367,8 +373,7 @@ fn what_is_read_of_a_killed_node_is_what_rocksdb_recovers() {
         let mut dice = Dice(!seed);
         // The second time, it recovers what the first left. The options are the same.
         for job in [seed, seed + SECOND] {
-            let output = Command::new(env::current_exe().expect("this program"))
-                .args(["--exact", "killed::a_node_writes_until_it_is_killed"])
+            let output = test_support::child("killed::a_node_writes_until_it_is_killed")
                 .env(JOB, format!("{job} {}", path.display()))
                 .output()
                 .expect("started");

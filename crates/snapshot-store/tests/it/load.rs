@@ -12,6 +12,7 @@ use snapshot_format::{
 use snapshot_store::load::bulk_load;
 use snapshot_store::restore::RestoreError;
 use snapshot_store::{CreateOptions, Database, Db, OpenOptions, create};
+use test_support::rows;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -168,10 +169,7 @@ fn nothing_is_left_of_a_snapshot_that_is_refused() {
     header.chunk = ChunkPosition { index: 0, count: 2 };
     let mut encoder = Encoder::sealed(Vec::new(), &header).expect("a header");
     let key = ObjectId::new([1; 32]);
-    let value = StoragePoolInfo::V1(StoragePoolInfoV1 {
-        start_epoch: Epoch(1),
-        end_epoch: Epoch(9),
-    });
+    let value = rows::pool_row(1, 9);
     encoder
         .entry(Table::StoragePoolInfo, key.as_bytes(), &value.encode())
         .expect("in order");

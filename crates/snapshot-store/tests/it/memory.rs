@@ -123,8 +123,7 @@ fn write_snapshot(dir: &Path) -> PathBuf {
 
 /// How much memory the child takes that runs the test `name`.
 fn grown_kib(name: &str, path: &Path, threads: &str) -> u64 {
-    let output = Command::new(env::current_exe().expect("this program"))
-        .args(["--exact", &format!("memory::{name}"), "--nocapture"])
+    let output = test_support::child(&format!("memory::{name}"))
         .env(DATABASE, path)
         .env(THREADS, threads)
         .output()

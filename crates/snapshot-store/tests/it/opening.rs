@@ -1,7 +1,6 @@
 //! What is refused before, while and after RocksDB opens a database, as it would show fewer rows.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::{env, fs};
 
 use crate::common::{Fixture, TRASH, create_database, epoch_row, pool_row, write_database};
@@ -440,8 +439,7 @@ fn a_missing_temporary_directory_keeps_no_database_from_being_read() {
     }
     let fixture = Fixture::node_b();
     let test = "opening::a_missing_temporary_directory_keeps_no_database_from_being_read";
-    let output = Command::new(env::current_exe().expect("this program"))
-        .args(["--exact", test, "--nocapture"])
+    let output = test_support::child(test)
         .env("TMPDIR", "/nonexistent")
         .env(WITHOUT_TMPDIR, fixture.tracked())
         .output()

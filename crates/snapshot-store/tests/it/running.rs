@@ -2,7 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::{env, io, thread};
 
@@ -31,8 +31,7 @@ impl Node {
             serve(path.as_ref());
             return None;
         }
-        let mut child = Command::new(env::current_exe().expect("the test binary"))
-            .args(["--exact", "--nocapture", &format!("running::{test}")])
+        let mut child = test_support::child(&format!("running::{test}"))
             .env(NODE, path)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

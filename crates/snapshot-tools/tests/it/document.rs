@@ -6,8 +6,8 @@ use snapshot_tools::fingerprint::{
     DocumentError, Fingerprint, Focus, InputKind, MAX_DOCUMENT, MOST_KEYS, Part, Prefix,
     RangeDigest, RangePrint, RowPrint, ShortDigest, SubRange, TablePrint, VersionedFingerprint,
 };
+use test_support::changes::try_document;
 
-use crate::changes::try_document;
 use crate::support::{Tables, document, fingerprint, sealed_header};
 
 /// The permitted size of a document, in bytes.

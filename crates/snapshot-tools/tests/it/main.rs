@@ -1,8 +1,6 @@
 //! Tests of fingerprints, overviews and comparisons through the public interface.
 
 mod causes;
-#[path = "../../../snapshot-format/tests/it/common/changes.rs"]
-mod changes;
 mod compare;
 mod diff;
 mod document;

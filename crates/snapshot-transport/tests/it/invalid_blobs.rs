@@ -16,6 +16,7 @@ use snapshot_transport::{
     Options, Proof, StoreError, fetch_invalid_blobs, foreign_blobs, prune, publish_invalid_blobs,
 };
 use snapshot_trust::{InvalidBlobsCertificate, InvalidBlobsStatement, SecretKey};
+use test_support::rows;
 
 use crate::options;
 use crate::server::{Fault, Files, Server};
@@ -122,13 +123,9 @@ fn blobs_of_another_network_are_found_in_a_list() {
     let mut encoder = Encoder::counted(Vec::new(), &header(EPOCH), counts).expect("a header");
     for (byte, certified_epoch) in [(1, Some(Epoch(1))), (2, None)] {
         let object = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
-            blob_id: BlobId::new([byte; 32]),
-            registered_epoch: Epoch(1),
             certified_epoch,
             end_epoch: Epoch(20),
-            deletable: false,
-            event: EVENT,
-            deleted: false,
+            ..rows::object_row(byte)
         });
         let record = Record::PerObjectBlobInfo(object);
         let added = encoder.record(&ObjectId::new([byte; 32]), &record);

@@ -13,7 +13,6 @@ mod publish;
 mod ranges;
 mod resume;
 mod select;
-mod server;
 mod snapshots;
 
 use std::cell::RefCell;
@@ -24,6 +23,7 @@ use std::thread;
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
 use snapshot_transport::{Event, FetchError, FetchOptions, Fetched, Proof, fetch};
+use test_support::server;
 
 /// Options with few retries, so that a test does not wait for long.
 fn options(sources: &[String], proof: Proof) -> FetchOptions {

@@ -85,9 +85,10 @@ fn a_blob_whose_length_nobody_says_is_fetched() {
 #[test]
 fn the_query_of_an_address_goes_with_every_file_and_is_never_shown() {
     let made = made();
-    let signed = made.files.iter();
-    let signed = signed.map(|(name, file)| (format!("{name}?sig=s3cret"), file.clone()));
-    let server = Server::start(signed.collect(), |_| Fault::Nothing);
+    let server = Server::start(made.files.clone(), |request| match &*request.query {
+        "sig=s3cret" => Fault::Nothing,
+        _ => Fault::Missing,
+    });
     for path in ["", "/catalog.json", "/9/snapshot_epoch_9.bin"] {
         let source = format!("{}{path}?sig=s3cret", server.url());
         arrives(made, &source, path);

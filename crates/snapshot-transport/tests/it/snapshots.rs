@@ -5,15 +5,13 @@ use std::num::NonZeroUsize;
 use std::sync::OnceLock;
 
 use snapshot_file::{Progress, SnapshotSummary, encode_blob, statement, verify_file};
-use snapshot_format::{
-    BlobId, CountedHeader, Encoder, Epoch, EventId, ObjectId, PerTable, Record, StoragePoolInfo,
-    StoragePoolInfoV1, Table, TransactionDigest,
-};
+use snapshot_format::{BlobId, Epoch, EventId};
 use snapshot_transport::{CATALOG, Catalog, CatalogEntry, Files as Names, Proof};
 use snapshot_trust::{
     Attestation, Certificate, Committee, Member, Network, SecretKey, ShardCount, Signer as _,
     Threshold,
 };
+pub(crate) use test_support::rows::header;
 
 use crate::server::Files;
 
@@ -21,7 +19,10 @@ use crate::server::Files;
 const SHARDS: u16 = 100;
 
 /// The event after every snapshot of the tests.
-pub(crate) const NEXT_EVENT: u64 = 5000;
+pub(crate) const NEXT_EVENT: u64 = header(Epoch(0)).next_event_index;
+
+/// The event at which each snapshot was taken.
+pub(crate) const EVENT: EventId = header(Epoch(0)).event_id;
 
 /// A snapshot, and what proves it.
 pub(crate) struct Made {
@@ -62,7 +63,7 @@ impl Made {
 
 pub(crate) fn make(epoch: u32, rows: u32) -> Made {
     let epoch = Epoch(epoch);
-    let bytes = encode(epoch, rows);
+    let bytes = test_support::rows::snapshot(epoch, rows);
     let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
     file.write_all(&bytes).expect("written");
     let progress = Progress::new();
@@ -94,42 +95,6 @@ pub(crate) fn make(epoch: u32, rows: u32) -> Made {
         committee,
         files,
     }
-}
-
-/// The event at which each snapshot was taken.
-pub(crate) const EVENT: EventId = EventId {
-    tx_digest: TransactionDigest::new([7; 32]),
-    event_seq: 0,
-};
-
-pub(crate) fn header(epoch: Epoch) -> CountedHeader {
-    CountedHeader {
-        epoch,
-        event_id: EVENT,
-        next_event_index: NEXT_EVENT,
-    }
-}
-
-fn encode(epoch: Epoch, rows: u32) -> Vec<u8> {
-    let header = header(epoch);
-    let mut counts = PerTable::default();
-    counts[Table::StoragePoolInfo] = u64::from(rows);
-    let mut encoder = Encoder::counted(Vec::new(), &header, counts).expect("a header");
-    for row in 0..rows {
-        let mut key = [0; 32];
-        key[..4].copy_from_slice(&row.to_be_bytes());
-        // This makes all rows of the matrix different.
-        key[4..8].copy_from_slice(&row.wrapping_mul(0x9e37_79b9).to_be_bytes());
-        let pool = StoragePoolInfo::V1(StoragePoolInfoV1 {
-            start_epoch: Epoch(1),
-            end_epoch: Epoch(epoch.0 + 1 + row % 50),
-        });
-        let record = Record::StoragePoolInfo(pool);
-        encoder
-            .record(&ObjectId::new(key), &record)
-            .expect("in order");
-    }
-    encoder.finish().expect("all rows").sink
 }
 
 fn certify(

@@ -3,14 +3,14 @@
 use proptest::prelude::*;
 use snapshot_trust::{RowError, RowVerifier};
 
-use crate::{metadata, pattern, plain};
+use crate::{metadata, pattern};
 
 /// Encodes a blob of `length` bytes in both ways and verifies each row. Then flips a bit of each row, chosen by
 /// `flipped`, which must be detected.
 fn check(count: u16, length: usize, flipped: usize) {
     let blob = pattern(length);
     let metadata = metadata(&blob, count);
-    let expected = plain::blob_id(&blob, count.into());
+    let expected = test_support::plain_blob_id::blob_id(&blob, count.into());
     let case = format!("{length} bytes for {count} shards");
     assert_eq!(metadata.blob_id().as_bytes(), &expected, "{case}");
 

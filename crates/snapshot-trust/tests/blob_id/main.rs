@@ -3,7 +3,6 @@
 mod agreement;
 mod errors;
 mod metadata;
-mod plain;
 mod vectors;
 
 use std::sync::Mutex;

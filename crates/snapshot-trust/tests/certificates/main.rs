@@ -1,7 +1,5 @@
 //! Tests of statements, certificates and committees through the public interface.
 
-#[path = "../../../snapshot-format/tests/it/common/changes.rs"]
-mod changes;
 mod committee;
 mod documents;
 mod golden;

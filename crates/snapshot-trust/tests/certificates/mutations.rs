@@ -7,8 +7,8 @@ use snapshot_format::{BlobId, Framing};
 use snapshot_trust::{
     Attestation, BlobMetadata, Certificate, Committee, Statement, Threshold, judge,
 };
+use test_support::changes::{Change, try_changes, try_document};
 
-use crate::changes::{Change, try_changes, try_document};
 use crate::golden::read;
 use crate::support::{certificate, committee, key, statement};
 

@@ -21,9 +21,7 @@ fn real_node(name: &str) -> PathBuf {
 
 /// Unpacks the database of a real node into `dir`.
 fn unpack(name: &str, dir: &Path) {
-    let packed = fs::File::open(real_node(&format!("{name}.tar.zst"))).expect("a fixture");
-    let unpacked = zstd::stream::read::Decoder::new(packed).expect("a Zstandard file");
-    tar::Archive::new(unpacked).unpack(dir).expect("a tar file");
+    test_support::unpack(&real_node(&format!("{name}.tar.zst")), dir);
 }
 
 fn read(dir: &Path, name: &str) -> InvalidBlobs {

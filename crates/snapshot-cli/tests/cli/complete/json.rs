@@ -1,9 +1,6 @@
 //! `docs/json.md` names every member that commands print with `--json`, with its type, and no other: what commands
 //! really print is compared with its tables. What was released of it stays, as do the exit codes of these commands.
 
-#[path = "../../../../../xtask/src/tasks/api/released.rs"]
-mod released;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
@@ -145,10 +142,7 @@ fn the_listing_has_every_member_and_exit_code() {
     for (line, code) in codes {
         let _ = writeln!(listing, "{line}: exits with {code}");
     }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    if let Err(error) = released::hold(&root, "blob-snapshot-results", &listing) {
-        panic!("{error}");
-    }
+    test_support::released::hold("blob-snapshot-results", &listing);
 }
 
 /// Runs all of `RUNS`.

@@ -19,7 +19,7 @@ fn stored() -> Vec<(String, TempDir)> {
         for name in names(&root.join(commit)) {
             let path = root.join(commit).join(&name);
             match name.strip_suffix(".tar.zst") {
-                Some(name) => unpack(&path, &dir.path().join(name)),
+                Some(name) => test_support::unpack(&path, &dir.path().join(name)),
                 None => _ = fs::copy(&path, dir.path().join(name)).expect("copied"),
             }
         }
@@ -28,12 +28,6 @@ fn stored() -> Vec<(String, TempDir)> {
     let commits = names(&root);
     let copies: Vec<TempDir> = commits.iter().map(copy).collect();
     commits.into_iter().zip(copies).collect()
-}
-
-fn unpack(packed: &Path, to: &Path) {
-    let packed = fs::File::open(packed).expect("there");
-    let unpacked = zstd::stream::read::Decoder::new(packed).expect("a Zstandard file");
-    tar::Archive::new(unpacked).unpack(to).expect("a tar file");
 }
 
 /// The content digest of a file or database.

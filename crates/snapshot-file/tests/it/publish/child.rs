@@ -23,16 +23,8 @@ pub(crate) fn command(wrapper: &[&str], part: &str, path: &Path) -> Command {
 
 /// The same with another copy of this binary.
 pub(crate) fn command_of(binary: &Path, wrapper: &[&str], part: &str, path: &Path) -> Command {
-    let mut command = match wrapper.split_first() {
-        Some((program, arguments)) => {
-            let mut command = Command::new(program);
-            command.args(arguments).arg(binary);
-            command
-        }
-        None => Command::new(binary),
-    };
+    let mut command = test_support::child_via(wrapper, binary, "publish::child::plays_its_part");
     command
-        .args(["--exact", "publish::child::plays_its_part", "--nocapture"])
         .env(PART, part)
         .env(TARGET, path)
         .stdin(Stdio::piped())

@@ -1,6 +1,5 @@
 //! What several test files need: snapshots as plain values, events as plain values, and the vectors.
 
-pub(crate) mod changes;
 pub(crate) mod strategies;
 pub(crate) mod vectors;
 

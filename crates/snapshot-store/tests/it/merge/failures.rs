@@ -5,11 +5,10 @@ use node_tables::merge::{
     PerObjectOperand, PooledInfo, PooledOperand, StoragePoolOperand,
 };
 use node_tables::{ColumnFamily, EVENT_CURSOR_KEY};
-use snapshot_format::{
-    Epoch, PerObjectBlobInfo, PerObjectBlobInfoV1, StoragePoolInfo, StoragePoolInfoV1, ValueError,
-};
+use snapshot_format::{Epoch, PerObjectBlobInfo, StoragePoolInfo, StoragePoolInfoV1, ValueError};
 use snapshot_store::Db;
 use snapshot_store::merge::{MergeFailure, MergeFailures};
+use test_support::rows;
 
 use super::support::{
     blob, compact, event, flush, get, merge, object, open_reader, open_writer, put, scan,
@@ -370,15 +369,7 @@ fn a_row_without_operands_is_not_merged_and_not_checked() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
-    let row = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
-        blob_id: blob(1),
-        registered_epoch: Epoch(1),
-        certified_epoch: None,
-        end_epoch: Epoch(9),
-        deletable: true,
-        event: event(1),
-        deleted: false,
-    });
+    let row = PerObjectBlobInfo::V1(rows::object_row(1));
     for value in [&row.encode()[..], b"garbage"] {
         put(
             &db,

@@ -20,12 +20,7 @@ fn fixture(name: &str) -> PathBuf {
 
 /// The database of `archive`, unpacked into `into`.
 fn unpack(archive: &str, into: &Path) -> PathBuf {
-    let file =
-        fs::File::open(fixture(&format!("{archive}.tar.zst"))).expect("the fixture is there");
-    let tar = zstd::Decoder::new(file).expect("it is zstd");
-    tar::Archive::new(tar)
-        .unpack(into)
-        .expect("it is a tar file");
+    test_support::unpack(&fixture(&format!("{archive}.tar.zst")), into);
     into.join(archive)
 }
 

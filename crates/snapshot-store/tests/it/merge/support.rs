@@ -6,27 +6,12 @@ use node_tables::ColumnFamily;
 use rocksdb::{
     BottommostLevelCompaction, ColumnFamilyDescriptor, CompactOptions, IteratorMode, Options,
 };
-use snapshot_format::{BlobId, EventId, ObjectId, TransactionDigest};
 use snapshot_store::Db;
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::options::{reader_options, writer_options};
+pub(crate) use test_support::rows::{blob, event, object};
 
 pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
-
-pub(crate) fn blob(n: u8) -> BlobId {
-    BlobId::new([n; 32])
-}
-
-pub(crate) fn object(n: u8) -> ObjectId {
-    ObjectId::new([n; 32])
-}
-
-pub(crate) fn event(n: u8) -> EventId {
-    EventId {
-        tx_digest: TransactionDigest::new([n; 32]),
-        event_seq: u64::from(n),
-    }
-}
 
 fn open(
     path: &Path,

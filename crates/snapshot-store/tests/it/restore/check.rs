@@ -5,11 +5,11 @@ use std::path::Path;
 use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, ValidBlobInfoV1};
 use snapshot_file::Progress;
 use snapshot_format::{
-    BlobId, Epoch, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record, StoragePoolInfo,
-    StoragePoolInfoV1, Table,
+    BlobId, Epoch, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record, Table,
 };
 use snapshot_store::check::{CheckOptions, CheckReport, Problem, Violation, check};
 use snapshot_store::{Database, Db, OpenOptions};
+use test_support::rows;
 
 use super::model::{self, Numbers, Row};
 use super::support::{event, restored, rows, snapshot_file, told};
@@ -58,10 +58,7 @@ fn database(dir: &Path) -> (std::path::PathBuf, Vec<Row>) {
     objects.retain(|(_, record)| {
         !matches!(record, Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) if row.deleted)
     });
-    let pool = StoragePoolInfo::V1(StoragePoolInfoV1 {
-        start_epoch: Epoch(1),
-        end_epoch: Epoch(12),
-    });
+    let pool = rows::pool_row(1, 12);
     objects.push((POOL, Record::StoragePoolInfo(pool)));
     let target = dir.join("db");
     restored(&snapshot_file(dir, 5, &objects), &target, &told(100)).unwrap();
@@ -186,10 +183,7 @@ fn pools_that_are_gone_or_ended_are_found_at_their_objects() {
         assert_eq!(violation.problem, Problem::NoPool { pool });
     }
     let found = found_after(|db, _| {
-        let pool = StoragePoolInfo::V1(StoragePoolInfoV1 {
-            start_epoch: Epoch(1),
-            end_epoch: Epoch(9),
-        });
+        let pool = rows::pool_row(1, 9);
         put(db, ColumnFamily::StoragePoolInfo, &POOL, pool.encode());
     });
     // The objects, and the pool itself.

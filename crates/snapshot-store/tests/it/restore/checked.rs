@@ -4,13 +4,11 @@ use std::path::Path;
 
 use node_tables::ColumnFamily;
 use snapshot_file::Progress;
-use snapshot_format::{
-    Epoch, FormatVersion, PerObjectBlobInfo, PerObjectBlobInfoV1, Record, StoragePoolInfo,
-    StoragePoolInfoV1,
-};
+use snapshot_format::{Epoch, FormatVersion, PerObjectBlobInfo, PerObjectBlobInfoV1, Record};
 use snapshot_store::check::{CheckOptions, CheckReport, Violation, check_versioned};
 use snapshot_store::restore::{Action, Plan, RestoreOptions, Source};
 use snapshot_store::{Database, OpenOptions};
+use test_support::rows;
 
 use super::model::{self, Numbers, Row};
 use super::real_node::{fixture, unpack};
@@ -73,10 +71,7 @@ fn consistent_rows() -> Vec<Row> {
 }
 
 fn pool(end: u32) -> Record {
-    Record::StoragePoolInfo(StoragePoolInfo::V1(StoragePoolInfoV1 {
-        start_epoch: Epoch(1),
-        end_epoch: Epoch(end),
-    }))
+    Record::StoragePoolInfo(rows::pool_row(1, end))
 }
 
 fn first_object(rows: &mut [Row]) -> &mut PerObjectBlobInfoV1 {

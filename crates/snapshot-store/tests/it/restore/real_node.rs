@@ -34,9 +34,7 @@ pub(crate) fn fixture(name: &str) -> PathBuf {
 
 /// Unpacks a database into `dir`.
 pub(crate) fn unpack(name: &str, dir: &Path) -> PathBuf {
-    let packed = fs::File::open(fixture(&format!("{name}.tar.zst"))).unwrap();
-    let unpacked = zstd::Decoder::new(packed).unwrap();
-    tar::Archive::new(unpacked).unpack(dir).unwrap();
+    test_support::unpack(&fixture(&format!("{name}.tar.zst")), dir);
     dir.join(name)
 }
 

@@ -356,12 +356,7 @@ fn the_lock_is_held_from_the_first_look_to_the_end() {
     let db = target.clone();
     let locked = move || {
         // As another process sees it: one that asks for the lock of this file is refused.
-        let status = std::process::Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--exact",
-                "restore::switching::asks_for_the_lock",
-                "--nocapture",
-            ])
+        let status = test_support::child("restore::switching::asks_for_the_lock")
             .env(ASKED, &db)
             .output()
             .unwrap();

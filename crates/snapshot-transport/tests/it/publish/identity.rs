@@ -2,16 +2,15 @@
 //! them.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpListener;
+use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::thread;
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use test_support::scripted::{Request, answer, listen};
 
 use super::buckets::{KEY, TO, on_disk};
 use super::program::{fetching, publishing, sent};
@@ -97,39 +96,26 @@ fn token_service(dir: &Path) -> String {
     let config = ServerConfig::builder().with_no_client_auth();
     let config = config.with_single_cert(vec![certificate], key);
     let config = Arc::new(config.expect("they belong together"));
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("an address");
-    thread::spawn(move || {
-        for client in listener.incoming().map_while(Result::ok) {
-            let connection = ServerConnection::new(Arc::clone(&config)).expect("a connection");
-            let mut reader = BufReader::new(StreamOwned::new(connection, client));
-            let head = reader.by_ref().lines().map_while(Result::ok);
-            let head: Vec<String> = head.take_while(|line| !line.is_empty()).collect();
-            let is_right = |request: &String| REQUEST.iter().all(|it| request.contains(it));
-            let (status, body) = match head.first().is_some_and(is_right) {
-                true => (
-                    "200 OK",
-                    "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
+    let address = listen(move |client| {
+        let connection = ServerConnection::new(Arc::clone(&config)).expect("a connection");
+        let mut reader = BufReader::new(StreamOwned::new(connection, client));
+        // A client that does not trust the certificate hangs up.
+        let request = Request::read(&mut reader)?;
+        let (status, body) = match REQUEST.iter().all(|it| request.query.contains(it)) {
+            true => (
+                200,
+                "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
                      <AccessKeyId>key</AccessKeyId><SecretAccessKey>secret</SecretAccessKey><SessionToken>session</SessionToken>\
                      <Expiration>2100-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult>\
                      </AssumeRoleWithWebIdentityResponse>",
-                ),
-                false => (
-                    "400 Bad Request",
-                    "<ErrorResponse><Error><Type>Sender</Type><Code>InvalidIdentityToken</Code><Message>No such \
+            ),
+            false => (
+                400,
+                "<ErrorResponse><Error><Type>Sender</Type><Code>InvalidIdentityToken</Code><Message>No such \
                      token</Message></Error></ErrorResponse>",
-                ),
-            };
-            let length = body.len();
-            let answer = format!(
-                "HTTP/1.1 {status}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
-            );
-            // A client that does not trust the certificate hangs up.
-            let stream = reader.get_mut();
-            let _ = stream
-                .write_all(answer.as_bytes())
-                .and_then(|()| stream.flush());
-        }
+            ),
+        };
+        answer(status, body).send(reader.get_mut())
     });
     format!("https://{address}")
 }

@@ -36,13 +36,8 @@ pub(crate) fn fetching(from: &str, path: &Path, endpoint: &str) -> Command {
 
 /// Runs this test program with only the test `name`, and with the settings of a bucket.
 fn with_bucket(name: &str, endpoint: &str) -> Command {
-    let mut command = Command::new(env::current_exe().expect("a program"));
+    let mut command = test_support::child(&format!("publish::program::{name}"));
     command
-        .args([
-            &format!("publish::program::{name}"),
-            "--exact",
-            "--nocapture",
-        ])
         .env("AWS_ENDPOINT_URL", format!("http://{endpoint}"))
         .env("AWS_ACCESS_KEY_ID", "key")
         .env("AWS_SECRET_ACCESS_KEY", "secret")

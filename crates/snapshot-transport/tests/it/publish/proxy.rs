@@ -1,7 +1,7 @@
 //! A proxy that stops passing bytes after a limit, so that a client can be killed at that moment.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -18,23 +18,15 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     pub(crate) fn new(server: &str, limit: u64) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("an address").to_string();
         let passed = Arc::new(AtomicU64::new(0));
         let (sender, stopped) = mpsc::channel();
         let (server, counter) = (server.to_owned(), Arc::clone(&passed));
-        thread::spawn(move || {
-            for client in listener.incoming().map_while(Result::ok) {
-                let server = TcpStream::connect(&server).expect("the server listens");
-                let clones = (client.try_clone(), server.try_clone());
-                let (Ok(to_client), Ok(to_server)) = clones else {
-                    return;
-                };
-                for (from, to) in [(client, to_server), (server, to_client)] {
-                    let (counter, sender) = (Arc::clone(&counter), sender.clone());
-                    thread::spawn(move || pass(from, to, &counter, limit, &sender));
-                }
-            }
+        let address = test_support::scripted::listen(move |client| {
+            let server = TcpStream::connect(&server).expect("the server listens");
+            thread::scope(|scope| {
+                scope.spawn(|| pass(&client, &server, &counter, limit, &sender));
+                pass(&server, &client, &counter, limit, &sender)
+            })
         });
         Self {
             address,
@@ -45,8 +37,8 @@ impl Proxy {
 }
 
 fn pass(
-    mut from: TcpStream,
-    mut to: TcpStream,
+    mut from: &TcpStream,
+    mut to: &TcpStream,
     passed: &AtomicU64,
     limit: u64,
     stopped: &Sender<()>,

@@ -1,16 +1,15 @@
 //! Tests publishing to a server that behaves like a publisher of Walrus, limits included.
 
 use std::cell::Cell;
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpListener;
+use std::io::{self, BufReader, Read as _};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::{Arc, Mutex};
-use std::thread;
 
 use snapshot_file::{Progress, encode_blob};
 use snapshot_format::BlobId;
 use snapshot_transport::{Location, PublisherError, Snapshot, Stored, store_blob};
 use snapshot_trust::ShardCount;
+use test_support::scripted::{Answer, Request, listen};
 
 use super::common::Sample;
 use super::program::{publishing, sent};
@@ -19,67 +18,36 @@ use super::program::{publishing, sent};
 const MAX_BODY: u64 = 10 << 20;
 
 /// An answer without storing a blob: the status, and the body.
-type Answer = (&'static str, &'static str);
+type Reply = (u16, &'static str);
 
 /// Starts a server that gives `answers`, one for each request, and then behaves like a publisher of a network with `shards`
 /// shards. Returns its address, and the first lines of the requests.
-fn publisher(shards: u16, answers: &'static [Answer]) -> (Location, Arc<Mutex<Vec<String>>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("an address");
+fn publisher(shards: u16, answers: &'static [Reply]) -> (Location, Arc<Mutex<Vec<String>>>) {
     let asked = Arc::new(Mutex::new(Vec::new()));
-    let log = Arc::clone(&asked);
-    thread::spawn(move || {
-        let mut answers = answers.iter();
-        let mut stored = Vec::new();
-        for client in listener.incoming().map_while(Result::ok) {
-            let mut reader = BufReader::new(client);
-            let (line, length) = head(&mut reader);
-            log.lock().expect("no panic").push(line);
-            let answer = if length > MAX_BODY {
-                // A real publisher refuses a body by its length, without reading it.
-                ("413 Payload Too Large", "length limit exceeded".to_owned())
-            } else {
-                let mut body = tempfile::tempfile().expect("a file");
-                io::copy(&mut reader.by_ref().take(length), &mut body).expect("received");
-                match answers.next() {
-                    Some((status, answer)) => (*status, (*answer).to_owned()),
-                    None => ("200 OK", store(&body, shards, &mut stored)),
-                }
-            };
-            let (status, body) = answer;
-            let length = body.len();
-            let answer = format!(
-                "HTTP/1.1 {status}\r\nContent-Length: {length}\r\nRetry-After: 0\r\nConnection: close\r\n\r\n{body}"
-            );
-            reader.get_mut().write_all(answer.as_bytes()).expect("sent");
-        }
+    let (log, state) = (Arc::clone(&asked), Mutex::new((answers.iter(), Vec::new())));
+    let address = listen(move |client| {
+        let mut reader = BufReader::new(&client);
+        let request = Request::read(&mut reader)?;
+        let line = request.head.lines().take(1);
+        let line = Vec::from_iter(line.chain(request.header("authorization")));
+        log.lock().expect("no panic").push(line.join(" "));
+        let length = request.header("content-length")?.parse().ok()?;
+        let (status, body) = if length > MAX_BODY {
+            // A real publisher refuses a body by its length, without reading it.
+            (413, "length limit exceeded".to_owned())
+        } else {
+            let mut body = tempfile::tempfile().expect("a file");
+            io::copy(&mut reader.take(length), &mut body).expect("received");
+            let (answers, stored) = &mut *state.lock().expect("no panic");
+            match answers.next() {
+                Some((status, answer)) => (*status, (*answer).to_owned()),
+                None => (200, store(&body, shards, stored)),
+            }
+        };
+        Answer(status, "Retry-After: 0\r\n".into(), body.into()).send(&mut &client)
     });
-    (
-        format!("walrus+http://{address}")
-            .parse()
-            .expect("a location"),
-        asked,
-    )
-}
-
-/// Reads the first line of a request with its token, and the length of the body.
-fn head(reader: &mut impl io::BufRead) -> (String, u64) {
-    let lines: Vec<String> = reader
-        .by_ref()
-        .lines()
-        .map_while(Result::ok)
-        .take_while(|line| !line.is_empty())
-        .collect();
-    let header = |wanted: &str| {
-        let mut headers = lines.iter().filter_map(|line| line.split_once(": "));
-        headers.find_map(|(name, value)| name.eq_ignore_ascii_case(wanted).then_some(value))
-    };
-    let permission = header("authorization").map(|it| format!(" {it}"));
-    let length = header("content-length").and_then(|it| it.parse().ok());
-    (
-        format!("{}{}", lines[0], permission.unwrap_or_default()),
-        length.expect("a length"),
-    )
+    let location = format!("walrus+http://{address}").parse();
+    (location.expect("a location"), asked)
 }
 
 fn store(body: &std::fs::File, shards: u16, stored: &mut Vec<BlobId>) -> String {
@@ -123,11 +91,7 @@ pub(crate) fn send_file(publisher: &Location, sample: &Sample) -> Result<Stored,
 
 #[test]
 fn a_blob_is_stored_once_however_busy_the_publisher_is() {
-    let busy = &[
-        ("504 Gateway Timeout", ""),
-        ("429 Too Many Requests", ""),
-        ("503 Service Unavailable", r#"{"error":{"code":503}}"#),
-    ];
+    let busy = &[(504, ""), (429, ""), (503, r#"{"error":{"code":503}}"#)];
     let (publisher, asked) = publisher(100, busy);
     let stored = |is_new| Stored {
         is_new,
@@ -180,9 +144,9 @@ fn what_a_publisher_refuses_is_named() {
     let (wrong, asked) = publisher(
         100,
         &[
-            ("200 OK", r#"{"markedInvalid":{"blobId":"x","event":{}}}"#),
-            ("200 OK", r#"{"error":{"errorMsg":"no gas"}}"#),
-            ("403 Forbidden", "not you"),
+            (200, r#"{"markedInvalid":{"blobId":"x","event":{}}}"#),
+            (200, r#"{"error":{"errorMsg":"no gas"}}"#),
+            (403, "not you"),
         ],
     );
     let error = send(&wrong, 1000).expect_err("invalid");

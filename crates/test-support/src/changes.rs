@@ -8,14 +8,14 @@ use serde_json::Value;
 
 /// Bytes of the original that others take the place of.
 #[derive(Clone, Debug)]
-pub(crate) struct Change<'a> {
-    pub(crate) removed: Range<usize>,
-    pub(crate) inserted: &'a [u8],
+pub struct Change<'a> {
+    pub removed: Range<usize>,
+    pub inserted: &'a [u8],
 }
 
 impl Change<'_> {
     /// The changed bytes.
-    pub(crate) fn apply(&self, original: &[u8]) -> Vec<u8> {
+    pub fn apply(&self, original: &[u8]) -> Vec<u8> {
         let Range { start, end } = self.removed;
         [&original[..start], self.inserted, &original[end..]].concat()
     }
@@ -23,11 +23,11 @@ impl Change<'_> {
 
 /// How many changes of each kind were refused, and how many were tried.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Outcomes(BTreeMap<&'static str, (u64, u64)>);
+pub struct Outcomes(BTreeMap<&'static str, (u64, u64)>);
 
 impl Outcomes {
     /// The sums over all kinds.
-    pub(crate) fn total(&self) -> (u64, u64) {
+    pub fn total(&self) -> (u64, u64) {
         let counts = self.0.values();
         counts.fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1))
     }
@@ -44,7 +44,7 @@ impl fmt::Display for Outcomes {
 
 /// Makes every change to `original`, and counts those that are refused. `lists` has the places of what follows each
 /// other in it, as entries do: as all bytes, these are removed, doubled, and swapped with the next one.
-pub(crate) fn try_changes(
+pub fn try_changes(
     original: &[u8],
     lists: &[Vec<Range<usize>>],
     mut is_refused: impl FnMut(&Change<'_>) -> bool,
@@ -97,7 +97,7 @@ pub(crate) fn try_changes(
 
 /// Makes every change to a document in JSON. One that is not refused has to say the same as the original, or exactly
 /// what is written of it again.
-pub(crate) fn try_document<T: PartialEq + fmt::Debug>(
+pub fn try_document<T: PartialEq + fmt::Debug>(
     original: &[u8],
     read: impl Fn(&[u8]) -> Option<T>,
     write: impl Fn(&T) -> Vec<u8>,

@@ -28,7 +28,7 @@ fn root(mut level: Vec<Hash>) -> Hash {
 }
 
 /// Computes the blob ID of `blob` for a number of `shards`.
-pub(crate) fn blob_id(blob: &[u8], shards: usize) -> Hash {
+pub fn blob_id(blob: &[u8], shards: usize) -> Hash {
     let faulty = (shards - 1) / 3;
     let (rows, columns) = (shards - 2 * faulty, shards - faulty);
     let symbol = blob

@@ -1,7 +1,7 @@
 //! The rule for the listings in `api/`: a line that was released stays, because programs rely on what it says.
 //!
-//! `cargo xtask api` applies the rule to the library crates. Tests of the command line and of the hook include this file, and
-//! apply it to options, exit codes, JSON members and metrics.
+//! `cargo xtask api` applies the rule to the library crates. Tests of the command line and of the hook apply it to options,
+//! exit codes, JSON fields and metrics.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,17 +11,19 @@ use std::{env, fs};
 const CORRECTED: &str = "api/corrected.txt";
 
 /// The variable with which tests write their listing instead of comparing it.
-pub(crate) const WRITE: &str = "WRITE_API";
+pub const WRITE: &str = "WRITE_API";
 
-/// Compares what is `offered` with the listing `api/<name>.txt` below `root`, or writes it if [`WRITE`] is set.
-/// The error is one line: the promise that is broken, or else what the listing lacks.
-#[allow(dead_code, reason = "only tests call it")]
-pub(crate) fn hold(root: &Path, name: &str, offered: &str) -> Result<(), String> {
-    update(root, name, offered, env::var_os(WRITE).is_some()).map(|_| ())
+/// Requires that the listing `api/<name>.txt` has what is `offered`, or writes the listing if [`WRITE`] is set.
+#[track_caller]
+pub fn hold(name: &str, offered: &str) {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    if let Err(error) = update(&root, name, offered, env::var_os(WRITE).is_some()) {
+        panic!("{error}");
+    }
 }
 
-/// As [`hold`], with `write` instead of the variable. Returns whether the listing has changed.
-pub(crate) fn update(root: &Path, name: &str, offered: &str, write: bool) -> Result<bool, String> {
+/// Compares what is `offered` with the listing `api/<name>.txt` below `root`, or writes it. Returns whether it has changed.
+pub fn update(root: &Path, name: &str, offered: &str, write: bool) -> Result<bool, String> {
     let file = format!("api/{name}.txt");
     let path = root.join(&file);
     let listed = match fs::read_to_string(&path) {
@@ -121,82 +123,4 @@ fn closed<'a>(listed: &'a str, line: &str) -> Option<&'a str> {
         is_owner("pub enum ")
             || (is_owner("pub struct ") && listed.lines().any(|line| line.starts_with(&field)))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LISTED: &str = "pub mod a\n\
-        pub enum a::Closed\n\
-        pub a::Closed::One\n\
-        #[non_exhaustive] pub enum a::Open\n\
-        pub a::Open::One\n\
-        pub struct a::Plain\n\
-        pub a::Plain::field: b::inner::Type\n\
-        pub struct a::Opaque\n\
-        pub fn a::Opaque::get(&self, b::inner::Type) -> b::Other\n\
-        create --force\n\
-        create --json: counts.<table> number\n";
-
-    fn broken_by(offered: &str) -> Vec<String> {
-        broken(LISTED, offered, &BTreeSet::new())
-    }
-
-    #[test]
-    fn each_line_that_is_gone_is_a_broken_promise() {
-        assert_eq!(broken_by(LISTED), Vec::<String>::new());
-        for line in LISTED.lines() {
-            let without = LISTED.replace(&format!("{line}\n"), "");
-            assert_eq!(broken_by(&without), [format!("`{line}`")]);
-            let corrected = BTreeSet::from([line]);
-            assert_eq!(broken(LISTED, &without, &corrected), Vec::<String>::new());
-        }
-    }
-
-    #[test]
-    fn new_lines_are_free_unless_they_complete_what_was_complete() {
-        for line in [
-            "create --new",
-            "pub a::Open::Two",
-            "pub fn a::Plain::new() -> Self",
-            "pub fn a::Opaque::set(&mut self)",
-            "pub struct a::New",
-            "pub a::New::field: u8",
-        ] {
-            let broken = broken_by(&format!("{LISTED}{line}\n"));
-            assert_eq!(broken, Vec::<String>::new());
-        }
-        for (line, owner) in [
-            ("pub a::Closed::Two", "pub enum a::Closed"),
-            ("pub a::Closed::Two(u8)", "pub enum a::Closed"),
-            ("pub a::Plain::second: u8", "pub struct a::Plain"),
-        ] {
-            let expected = format!("`{owner}` without `{line}`");
-            assert_eq!(broken_by(&format!("{LISTED}{line}\n")), [expected]);
-        }
-    }
-
-    #[test]
-    fn a_type_that_is_mentioned_may_be_defined_elsewhere_and_what_is_offered_may_not() {
-        let moved = LISTED.replace("b::inner::Type", "b::other::module::Type");
-        assert_eq!(broken_by(&moved), Vec::<String>::new());
-        let moved = LISTED.replace("a::Opaque::get", "a::inner::Opaque::get");
-        assert_eq!(broken_by(&moved).len(), 1);
-        let changed = LISTED.replace("b::inner::Type", "b::inner::Kind");
-        assert_eq!(broken_by(&changed).len(), 2);
-    }
-
-    #[test]
-    fn a_correction_has_a_reason_and_is_of_one_listing() {
-        let text =
-            "# What this is.\n\nx: create --force\n    It did nothing.\ny: --force\n    As well.\n";
-        assert_eq!(
-            corrections(text, "x"),
-            Ok(BTreeSet::from(["create --force"]))
-        );
-        assert_eq!(corrections(text, "z"), Ok(BTreeSet::new()));
-        let found = corrections("x: create --force\ny: --force\n    Why.\n", "x");
-        assert!(found.is_err_and(|error| error.contains("no reason")));
-    }
 }

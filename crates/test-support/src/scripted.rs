@@ -1,0 +1,147 @@
+//! HTTP/1.1 on loopback: requests, answers, and a server that answers as a closure says and records the requests.
+
+use std::io::{BufRead, BufReader, Read as _, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::{fs, thread};
+
+/// Accepts connections until the process ends, and serves each on a new thread. Returns the host and port.
+///
+/// The result of `serve` is ignored, because clients hang up after a bad answer.
+pub fn listen<T>(serve: impl Fn(TcpStream) -> T + Send + Sync + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let host = listener.local_addr().expect("bound").to_string();
+    let serve = Arc::new(serve);
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let serve = Arc::clone(&serve);
+            thread::spawn(move || drop(serve(stream)));
+        }
+    });
+    host
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Request {
+    pub method: String,
+    /// Without the first slash.
+    pub path: String,
+    pub query: String,
+    /// The request line and the headers.
+    pub head: String,
+    /// The first byte and the byte after the last.
+    pub range: Option<(usize, usize)>,
+    pub body: Vec<u8>,
+    /// The number of earlier requests to this server.
+    pub number: usize,
+    /// The number of earlier requests for this path.
+    pub before: usize,
+}
+
+impl Request {
+    /// Reads a request up to its body.
+    pub fn read(stream: &mut impl BufRead) -> Option<Self> {
+        let mut request = Self::default();
+        while stream.read_line(&mut request.head).ok()? > 2 {}
+        let mut words = request.head.split(' ');
+        let (method, target) = (words.next()?, words.next()?.trim_start_matches('/'));
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        (request.method, request.path, request.query) = (method.into(), path.into(), query.into());
+        request.range = request.header("range").and_then(|range| {
+            let (first, last) = range.strip_prefix("bytes=")?.split_once('-')?;
+            Some((first.parse().ok()?, last.parse::<usize>().ok()? + 1))
+        });
+        Some(request)
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let mut headers = self.head.lines().filter_map(|line| line.split_once(": "));
+        Some(headers.find(|it| it.0.eq_ignore_ascii_case(name))?.1)
+    }
+
+    /// Numbers this request, and appends it to the earlier ones.
+    pub(crate) fn record(&mut self, requests: &Mutex<Vec<Self>>) {
+        let mut requests = requests.lock().expect("no panic");
+        self.number = requests.len();
+        self.before = requests.iter().filter(|it| it.path == self.path).count();
+        requests.push(self.clone());
+    }
+}
+
+/// The status, lines of headers, and body. For [`Scripted`], the status 0 stands for silence.
+pub struct Answer(pub u16, pub String, pub Vec<u8>);
+
+impl Answer {
+    pub fn head(&self) -> String {
+        let (status, headers, length) = (self.0, &self.1, self.2.len());
+        format!(
+            "HTTP/1.1 {status} -\r\n{headers}Content-Length: {length}\r\nConnection: close\r\n\r\n"
+        )
+    }
+
+    pub fn send(&self, stream: &mut impl Write) -> Option<()> {
+        stream.write_all(self.head().as_bytes()).ok()?;
+        stream.write_all(&self.2).and_then(|()| stream.flush()).ok()
+    }
+}
+
+pub fn answer(status: u16, body: &str) -> Answer {
+    Answer(status, String::new(), body.into())
+}
+
+pub fn with_header(status: u16, header: &str) -> Answer {
+    Answer(status, format!("{header}\r\n"), Vec::new())
+}
+
+/// The file at `path`, or the requested range of it. Its ETag is its length.
+pub fn file(request: &Request, path: &Path) -> Answer {
+    let Ok(bytes) = fs::read(path) else {
+        return answer(404, "");
+    };
+    let length = bytes.len();
+    let headers = format!("ETag: \"{length}\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n");
+    let Some((start, end)) = request.range else {
+        return Answer(200, headers, bytes);
+    };
+    let [first, last] = [start, end - 1].map(|it| it.min(length - 1));
+    let headers = format!("{headers}Content-Range: bytes {first}-{last}/{length}\r\n");
+    Answer(206, headers, bytes[first..=last].to_vec())
+}
+
+pub struct Scripted {
+    /// Host and port.
+    pub host: String,
+    requests: Arc<Mutex<Vec<Request>>>,
+}
+
+impl Scripted {
+    pub fn start(script: impl Fn(&Request) -> Answer + Send + Sync + 'static) -> Self {
+        let requests = Arc::default();
+        let recorded = Arc::clone(&requests);
+        let host = listen(move |stream| {
+            let mut reader = BufReader::new(&stream);
+            let mut request = Request::read(&mut reader)?;
+            request.record(&recorded);
+            let length = request.header("content-length").unwrap_or("0");
+            request.body = vec![0; length.parse().ok()?];
+            reader.read_exact(&mut request.body).ok()?;
+            match script(&request) {
+                Answer(0, ..) => reader.read_to_end(&mut Vec::new()).ok().map(drop),
+                answer if request.method == "HEAD" => write!(&stream, "{}", answer.head()).ok(),
+                answer => answer.send(&mut &stream),
+            }
+        });
+        Self { host, requests }
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://{}", self.host)
+    }
+
+    /// The request line and headers of each request so far.
+    pub fn heads(&self) -> Vec<String> {
+        let requests = self.requests.lock().expect("no panic");
+        requests.iter().map(|it| it.head.clone()).collect()
+    }
+}

@@ -1,0 +1,84 @@
+//! Tests that the checks of the harness can fail.
+
+use std::{fs, panic};
+
+use test_support::released::update;
+
+const LISTED: &str = "pub mod a\n\
+        pub enum a::Closed\n\
+        pub a::Closed::One\n\
+        #[non_exhaustive] pub enum a::Open\n\
+        pub a::Open::One\n\
+        pub struct a::Plain\n\
+        pub a::Plain::field: b::inner::Type\n\
+        pub struct a::Opaque\n\
+        pub fn a::Opaque::get(&self, b::inner::Type) -> b::Other\n\
+        create --force\n\
+        create --json: counts.<table> number\n";
+
+/// The error for writing `offered` over the listing `x`, with this file of corrections. It is empty if there is none.
+fn error(offered: &str, corrections: &str) -> String {
+    let root = tempfile::tempdir().expect("a directory");
+    let api = root.path().join("api");
+    fs::create_dir(&api).expect("created");
+    fs::write(api.join("x.txt"), LISTED).expect("written");
+    fs::write(api.join("corrected.txt"), corrections).expect("written");
+    let updated = update(root.path(), "x", offered, true);
+    let expected = if updated.is_ok() { offered } else { LISTED };
+    let listed = fs::read_to_string(api.join("x.txt")).expect("readable");
+    assert_eq!(listed, expected);
+    updated.err().unwrap_or_default()
+}
+
+#[test]
+fn listing_loses_a_line_only_with_a_correction_and_its_reason() {
+    assert_eq!(error(LISTED, ""), "");
+    for line in LISTED.lines() {
+        let without = LISTED.replace(&format!("{line}\n"), "");
+        let broken = format!("was released with `{line}`;");
+        let corrected = format!("# A comment.\n\nx: {line}\n    Why.\n");
+        assert!(error(&without, "").contains(&broken), "{line}");
+        assert_eq!(error(&without, &corrected), "");
+        assert!(error(&without, &format!("y: {line}\n    Why.\n")).contains(&broken));
+        assert!(error(&without, &format!("x: {line}\ny: z\n    Why.\n")).contains("no reason"));
+    }
+}
+
+#[test]
+fn listing_gains_lines_unless_they_extend_an_exhaustive_type() {
+    for line in [
+        "create --new",
+        "pub a::Open::Two",
+        "pub fn a::Plain::new() -> Self",
+        "pub fn a::Opaque::set(&mut self)",
+        "pub struct a::New",
+        "pub a::New::field: u8",
+    ] {
+        assert_eq!(error(&format!("{LISTED}{line}\n"), ""), "");
+    }
+    for (line, owner) in [
+        ("pub a::Closed::Two", "pub enum a::Closed"),
+        ("pub a::Closed::Two(u8)", "pub enum a::Closed"),
+        ("pub a::Plain::second: u8", "pub struct a::Plain"),
+    ] {
+        let error = error(&format!("{LISTED}{line}\n"), "");
+        let expected = format!("released with `{owner}` without `{line}`;");
+        assert!(error.contains(&expected), "{error}");
+    }
+}
+
+#[test]
+fn listing_lets_a_mentioned_type_move_but_not_an_item() {
+    let changed = |from, to| error(&LISTED.replace(from, to), "");
+    assert_eq!(changed("b::inner::Type", "b::other::module::Type"), "");
+    assert_ne!(changed("a::Opaque::get", "a::inner::Opaque::get"), "");
+    assert_ne!(changed("b::inner::Type", "b::inner::Kind"), "");
+}
+
+#[test]
+fn child_rejects_a_name_that_matches_no_test() {
+    let mut child = test_support::child("listing_lets_a_mentioned_type_move_but_not_an_item");
+    let output = child.output().expect("started");
+    assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed;"));
+    assert!(panic::catch_unwind(|| test_support::child("listing_lets")).is_err());
+}
