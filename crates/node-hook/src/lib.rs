@@ -24,8 +24,8 @@
 //! The hook never fails the epoch change. It logs and counts errors and panics, including those of the node's store. With
 //! `panic = "abort"`, a panic ends the process, and the next start recovers as it does after a crash.
 //!
-//! The hook reads the database through a [`NodeStore`], which [`snapshot_store::node::RocksDbStore`] implements for
-//! RocksDB. This crate builds only on Linux.
+//! The hook reads the database through a [`NodeStore`], which [`RocksDbStore`] implements for a RocksDB handle and
+//! [`WrappedStore`] for a node's wrapper around one. A node depends on this crate alone, which builds only on Linux.
 
 mod artifacts;
 #[cfg(feature = "blob-id")]
@@ -58,6 +58,6 @@ pub use probe::{Probe, Step};
 pub use snapshot_format::ObjectId;
 pub use snapshot_format::{Epoch, EventId, FormatVersion, Framing, TransactionDigest};
 pub use snapshot_store::merge::{note_skipped, note_skipped_operand};
-pub use snapshot_store::node::{Need, NodeStore, NodeView, StoreError};
+pub use snapshot_store::node::{Need, NodeStore, NodeView, RocksDbStore, StoreError, WrappedStore};
 #[cfg(feature = "blob-id")]
 pub use snapshot_trust::{Network, PublicKey, Signature, Signer};

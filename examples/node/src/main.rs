@@ -23,9 +23,10 @@ use self::node::{
 mod snapshot_hook {
     use std::time::Duration;
 
-    use node_hook::{Epoch, EpochBoundary, EventId, FormatVersion, TransactionDigest};
+    use node_hook::{
+        Epoch, EpochBoundary, EventId, FormatVersion, TransactionDigest, WrappedStore,
+    };
     pub use node_hook::{SnapshotHook, SnapshotHookConfig};
-    use snapshot_store::node::WrappedStore;
 
     use super::*;
 

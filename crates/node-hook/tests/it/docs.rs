@@ -49,7 +49,7 @@ fn the_dependencies_in_the_docs_are_those_of_the_example() {
         .skip_while(|line| *line != "# What a node adds.")
         .skip(1);
     let added: Vec<&str> = added.take_while(|line| !line.is_empty()).collect();
-    assert_eq!(added.len(), 3, "{added:?}");
+    assert_eq!(added.len(), 2, "{added:?}");
     let docs = blocks(&file("docs/lifecycle.md"), "```toml", "```");
     assert_eq!(docs, BTreeSet::from([added.join("\n")]));
 }
