@@ -1,6 +1,6 @@
 //! The fault campaign: runs commands on several threads with a fault in each, judges the results, and prints them as a table.
 //!
-//! `commands` and `interleave` define the possible cases, of which this file chooses some. `judge` finds broken promises.
+//! `commands` and `interleave` define the possible cases, this file selects among them, and `judge` finds violations.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -50,10 +50,10 @@ pub(crate) struct Options {
     /// Kills of `restore --replace-tables` at random moments
     #[arg(long, value_name = "N", default_value_t = 1000)]
     random_kills: usize,
-    /// Chooses what is tried
+    /// Seed that selects the cases
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
-    /// Cases under way at a time [default: one for each processor]
+    /// Cases to run in parallel [default: one per core]
     #[arg(long, value_name = "N")]
     jobs: Option<usize>,
     /// Directory to work in [default: in memory, if there is room]
@@ -67,13 +67,13 @@ struct Subject {
     alone: Undisturbed,
 }
 
-/// The result of a command that writes, or of one that only reads a database.
+/// The reference result of a command that writes files, or of a command that only reads a database.
 enum Undisturbed {
     Writes(Reference),
     Answers(Answers),
 }
 
-/// The disturbance of a command in a case, and the result without it.
+/// The fault or concurrent node in a case, with the command's reference result.
 #[derive(Clone, Copy)]
 enum Disturbance<'a> {
     Fault(&'a Reference, Kind),
@@ -104,7 +104,7 @@ impl fmt::Display for Case<'_> {
     }
 }
 
-/// Runs the campaign. Returns whether every promise was kept.
+/// Runs the campaign. Returns `true` if it found no violation.
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let root = options.dir.clone().unwrap_or_else(simulation::default_root);
     let dir = tempfile::Builder::new()
@@ -305,7 +305,7 @@ fn alone(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<bool> {
     Ok(broken.is_empty())
 }
 
-/// The table that the campaign ends with, by command and disturbance.
+/// The final table of results, by command and disturbance.
 #[derive(Default)]
 struct Tally(BTreeMap<(String, String), Row>);
 
@@ -323,7 +323,7 @@ impl Tally {
         self.0.entry(key).or_default()
     }
 
-    /// Adds the verdict on a case, and prints broken promises with `again`, the command that repeats the case.
+    /// Counts a case, and prints its violations with `again`, the command that reproduces them.
     fn add(
         &mut self,
         command: &Command,
@@ -340,7 +340,7 @@ impl Tally {
         row.violations += usize::from(!broken.is_empty());
     }
 
-    /// Prints the table. Returns whether every promise was kept.
+    /// Prints the table. Returns `true` if it has no violation.
     fn print(&self) -> bool {
         println!(
             "\n{:<22} {:<26} operations    tried violations",

@@ -1,5 +1,5 @@
-//! Commands that read a database while a small node starts, writes, flushes or stops between two of their operations. The
-//! result must fit the rows before or after the node's writes, or the command must refuse.
+//! Runs commands that read a database while a small node starts, writes, flushes or stops between two of their operations. The
+//! result must match the rows before or after the node's writes, or the command must exit with code 3.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -20,32 +20,33 @@ use crate::node::event::{BlobObject, Event, EventKind};
 use crate::node::families::Tuning;
 use crate::node::tables::Tables;
 
-/// The command whose plan only has to be printed: free space in it changes from run to run.
+/// The command whose output is not compared, because it includes the free space.
 const DRY_RUN: &str = "reads-dry-run";
 
 /// Objects that are registered by one [`Write`].
 const OBJECTS: u8 = 40;
 
-/// One action of the node that runs beside a reading command.
+/// An action of the node that runs concurrently with a reading command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Action {
     /// Registers some objects.
     Write,
     /// Flushes all memtables.
     Flush,
-    /// Says that it is ready, and waits until its standard input ends or has another byte.
+    /// Prints `ready`, and waits for a line or the end of standard input.
     Wait,
 }
 
-/// The actions of a node beside a reading command, and when they begin.
+/// The actions of the concurrent node, and when they start.
 pub(crate) struct Scenario {
     pub(crate) name: &'static str,
-    /// Whether the node starts before the reader and acts up to the first [`Wait`]. The rest follows between two operations.
+    /// Whether the node starts before the reader and runs up to its first [`Wait`]. Its other actions run between two of the
+    /// reader's operations.
     is_first: bool,
     actions: &'static [Action],
 }
 
-/// A node that ends with [`Wait`] stays until the reader has ended.
+/// A node whose last action is [`Wait`] keeps running until the reader has exited.
 pub(crate) const SCENARIOS: &[Scenario] = &[
     scenario("starts-and-stops", false, &[]),
     scenario("starts-writes-and-stops", false, &[Write]),
@@ -66,7 +67,7 @@ const fn scenario(name: &'static str, is_first: bool, actions: &'static [Action]
     }
 }
 
-/// What a reader answers: its exit code, and what it says or writes.
+/// The result of a reader: its exit code, its standard output and its output file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Answer {
     code: i32,
@@ -74,7 +75,7 @@ struct Answer {
     file: Option<Vec<u8>>,
 }
 
-/// What a reader answers before and after a node has written.
+/// The results of a reader before and after the node's writes.
 pub(crate) struct Answers {
     answers: [Answer; 2],
     /// Operations of the reader on the database.
@@ -107,8 +108,8 @@ impl Answers {
     }
 }
 
-/// Runs a reader, and lets the node act at the operation with number `at`. Returns the broken promises, or `None` if the
-/// reader ended before that operation.
+/// Runs a reader, and lets the node act before operation number `at`. Returns the violations, or `None` if the reader exited
+/// before that operation.
 pub(crate) fn case(
     worker: &Worker<'_>,
     reader: &Command,
@@ -158,7 +159,7 @@ fn answer(worker: &Worker<'_>, reader: &Command, ran: &Run) -> Result<Option<Ans
         return Ok(None);
     };
     let file = fs::read(worker.case().join("out.bin")).ok();
-    // The text of these commands differs from run to run: it has the time that they took, or the free space.
+    // The output of these commands includes their duration or the free space, so it differs between runs.
     let text = if [DRY_RUN, "reads-create"].contains(&&*reader.name) {
         String::new()
     } else {
@@ -199,10 +200,10 @@ impl Node {
         Ok(())
     }
 
-    /// Lets a node that waits go on, up to its end or until it waits again.
+    /// Resumes a waiting node, and returns when it exits or waits again.
     fn go_on(&mut self) -> Result<()> {
         if let Some(stdin) = &mut self.child.stdin {
-            // A node that could not start has ended.
+            // The write fails if the node could not open the database and has exited.
             let _ = stdin.write_all(b"\n");
         }
         self.wait_until_ready()
@@ -232,7 +233,7 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
     Ok(())
 }
 
-/// Registers some objects. They are the same for equal databases.
+/// Registers objects that depend only on the database, so that runs are comparable.
 fn register_objects(tables: &mut Tables) -> Result<()> {
     let latest = tables.latest_handled_event_index();
     let next = latest.map_or(0, |index| index + 1);

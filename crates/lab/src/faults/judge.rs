@@ -1,5 +1,5 @@
-//! Judges whether a command kept its promise: compares the files after a fault, and those after the same command ran again,
-//! with the files of a run without a fault.
+//! Checks a command's guarantees. The files after a fault, and again after a rerun, are compared with the files from a run
+//! without a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
@@ -30,12 +30,12 @@ pub(crate) struct Reference {
     digest: String,
     /// The column families of the old database that are not tables of a snapshot. A restore must not change them.
     others: Option<Contents>,
-    /// How long `restore --replace-tables` takes when nothing watches it.
+    /// How long `restore --replace-tables` takes when no system call is intercepted.
     pub(crate) duration: Duration,
 }
 
 impl Reference {
-    /// Runs a command without a fault. Also returns the promises that it broke even so.
+    /// Runs a command without a fault. Also returns any violations in that run.
     pub(crate) fn new(worker: &Worker<'_>, command: &Command) -> Result<(Self, Violations)> {
         let (name, promise) = (&command.name, command.promise);
         let replaces = promise == Promise::Replaced;
@@ -77,7 +77,7 @@ impl Reference {
         Ok((reference, broken))
     }
 
-    /// At how many operations of the command a kind of fault can happen.
+    /// The number of the command's operations to which this kind of fault applies.
     pub(crate) fn operations(&self, command: &Command, kind: Kind) -> usize {
         let (classes, fault) = kind.parts();
         let place = command.place(Some(&fault));
@@ -88,7 +88,7 @@ impl Reference {
     }
 }
 
-/// A command that ran with a fault, and the promises that were broken so far.
+/// A command that ran with a fault, and the violations found so far.
 pub(crate) struct Trial<'a> {
     pub(crate) worker: &'a Worker<'a>,
     pub(crate) reference: &'a Reference,
@@ -99,14 +99,14 @@ pub(crate) struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    /// Checks the command's promise. Returns what is broken.
+    /// Checks the command's guarantees, and returns the violations.
     pub(crate) fn judge(mut self) -> Result<Violations> {
         self.judge_end();
         match self.command.promise {
             Promise::Files | Promise::Chunks => self.judge_files()?,
             Promise::NewDatabase | Promise::Replaced => self.judge_database()?,
             Promise::Hook(mode) => self.judge_hook(mode)?,
-            // `interleave` judges those.
+            // `interleave` checks commands that only read.
             Promise::Answer => {}
         }
         Ok(self.broken)
@@ -116,7 +116,7 @@ impl Trial<'_> {
         self.broken.extend((!holds).then(words));
     }
 
-    /// Reports each of these paths as broken.
+    /// Reports a violation for each of these paths.
     fn forbid<'p>(&mut self, paths: impl Iterator<Item = &'p Path>, what: &str) {
         let words = paths.map(|path| format!("{} {what}", path.display()));
         self.broken.extend(words);
@@ -154,7 +154,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Whether the hook refused to start because its directory permits no links: it must find that out at the start.
+    /// Whether the hook failed to start after an injected EACCES. That is allowed, because it tests for hard links at startup.
     fn is_refused(&self) -> bool {
         let refusal = "cannot make the hook for blob info snapshots";
         let is_refused = self.ran.ended == Exit::Code(1) && self.ran.stderr.contains(refusal);
@@ -172,7 +172,7 @@ impl Trial<'_> {
         })
     }
 
-    /// Requires that each output is complete or unchanged, and that the same command again makes all of them.
+    /// Requires that each output is complete or unchanged, and that a rerun creates all outputs.
     fn judge_files(&mut self) -> Result<()> {
         let Reference { before, after, .. } = self.reference;
         let (now, ran) = (self.worker.tree()?, self.ran);
@@ -184,7 +184,7 @@ impl Trial<'_> {
             let found = now.0.get(output);
             let is_new = found == after.0.get(output);
             let is_old = found == before.0.get(output) || is_set && found.is_none();
-            // `report` names an input that it cannot read, on a page that is complete.
+            // If `report` cannot read an input, it still writes a complete page that names the input.
             let is_page = |page: &[u8]| page.trim_ascii_end().ends_with(b"</html>");
             let names_input = self.kind == Kind::Read
                 && ran.ended == Exit::Code(3)
@@ -229,9 +229,9 @@ impl Trial<'_> {
         Ok(succeeded)
     }
 
-    /// Requires that no complete set of chunks joins old ones and new ones.
+    /// Requires that `join` rejects every set that mixes old and new chunks.
     fn judge_mixture(&mut self, now: &Tree) -> Result<()> {
-        // By the number of chunks in their names, such as `out.chunk-0-of-3.bin`.
+        // Group the chunks by the total in their names, such as 3 in `out.chunk-0-of-3.bin`.
         let mut sets: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for name in now.0.keys().filter_map(|path| path.to_str()) {
             if let Some((_, place)) = name.split_once("chunk-")
@@ -259,7 +259,7 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Requires that the database is complete or unchanged, and that the same `restore` again completes it.
+    /// Requires that the database is complete or unchanged, and that a rerun completes it.
     fn judge_database(&mut self) -> Result<()> {
         let Reference { before, after, .. } = self.reference;
         let (worker, replaces) = (self.worker, self.command.promise == Promise::Replaced);
@@ -312,7 +312,7 @@ impl Trial<'_> {
             });
         }
         self.judge_rows("after the same command again the database");
-        // Files beside the database are as after an undisturbed restore, and none of its temporary files are left.
+        // Files outside the database must match the run without a fault, and no temporary file may be left.
         let is_wrong = |path: &&Path| {
             let is_left = path.to_string_lossy().contains("restore");
             !path.starts_with(db) || *path == db || is_left || is_stale(path)
@@ -390,7 +390,7 @@ impl Trial<'_> {
     }
 }
 
-/// Whether the files that `other` has at these paths are all in `now`, under any names.
+/// Whether `now` contains each file that `other` has at one of these paths, possibly under another name.
 fn holds(now: &Tree, other: &Tree, outputs: &BTreeSet<&Path>) -> bool {
     let mut wanted = outputs.iter().filter_map(|path| other.bytes(path));
     wanted.all(|wanted| now.0.keys().any(|path| now.bytes(path) == Some(wanted)))

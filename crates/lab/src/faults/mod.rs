@@ -1,7 +1,6 @@
-//! Fails or kills programs at each of their file operations, and checks
-//! that what they leave keeps their promises.
+//! Injects an error or a kill at each file operation of a program, and checks the files that remain.
 //!
-//! `cargo xtask faults` builds and starts it; `docs/testing.md` says what is tried.
+//! `cargo xtask faults` runs this campaign, and `docs/testing.md` lists its faults and requirements.
 
 mod campaign;
 mod commands;
@@ -36,24 +35,24 @@ struct Cli {
     campaign: campaign::Options,
 }
 
-/// Parts of the campaign that run as processes of their own.
+/// Parts of the campaign that run as separate processes.
 #[derive(Debug, Subcommand)]
 enum Part {
-    /// Run any program, list its file operations below a directory, and let one of them go wrong
+    /// Run any program, list its file operations below a directory, and inject a fault into one of them
     Watch {
-        /// The directory
+        /// The directory to watch
         #[arg(long, value_name = "DIR")]
         below: PathBuf,
-        /// Number of the operation that goes wrong, from 1
+        /// Number of the operation that gets the fault, from 1
         #[arg(long, value_name = "N", requires = "kind")]
         at: Option<usize>,
-        /// What goes wrong
+        /// The kind of fault
         #[arg(long)]
         kind: Option<Kind>,
         #[arg(last = true, required = true)]
         program: Vec<OsString>,
     },
-    /// Become a program that is watched
+    /// Set up tracing, then execute the program
     #[command(hide = true)]
     Launch {
         /// Numbers of the system calls at which it stops
@@ -61,7 +60,7 @@ enum Part {
         #[arg(last = true)]
         program: Vec<OsString>,
     },
-    /// Be a node for a while
+    /// Open a database as a node does, perform the actions, and exit
     #[command(hide = true)]
     Node {
         database: PathBuf,
@@ -88,7 +87,7 @@ fn run(cli: Cli) -> Result<bool> {
     Ok(true)
 }
 
-/// Runs a program and prints its operations, those that can go wrong in this way if one is named.
+/// Runs a program and prints its operations. With a `kind`, only the operations to which that fault applies count.
 fn watch(below: &Path, kind: Option<Kind>, at: Option<usize>, program: &[OsString]) -> Result<()> {
     let output = tempfile::tempdir()?;
     let (classes, fault) = kind.map(Kind::parts).unzip();

@@ -1,7 +1,7 @@
 //! Runs a program, counts its file operations in all threads, and lets one of them fail or kills the program there.
 //!
-//! `syscalls` defines which calls are operations, and `judge` what must hold afterwards. Only `unsafe` code can act between
-//! fork and exec, so this program starts itself again, and that process becomes the other program in [`launch`].
+//! `syscalls` defines which calls count as operations, and `judge` checks the results. Running code between fork and exec needs
+//! `unsafe`, so the supervisor spawns itself instead, and the child executes the program in [`launch`].
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -26,22 +26,22 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
 use super::syscalls::{self, Call, Class, Place};
 
-/// This program, parts of which run as processes of their own.
+/// This binary, which spawns itself for its hidden subcommands.
 pub(crate) const ITSELF: &str = "/proc/self/exe";
 
-/// A program that takes longer hangs.
+/// A program that runs longer than this counts as hanging.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// What happens at the chosen operation.
 pub(crate) enum Fault<'a> {
     Error(Errno),
-    /// Half of it fits, and from then on nothing does.
+    /// The disk fills up: a write stores only half of its bytes, and all later operations that need space fail with ENOSPC.
     DiskFull,
-    /// Half of it is written, and the program is killed.
+    /// The write stores half of its bytes, and then the program is killed.
     Torn,
-    /// The program is killed before it.
+    /// The program is killed before the operation.
     Kill,
-    /// Another process acts, and then it happens.
+    /// The callback runs while the calling thread is stopped, and then the operation proceeds normally.
     Meanwhile(&'a mut dyn FnMut() -> Result<()>),
 }
 
@@ -49,11 +49,11 @@ pub(crate) struct Plan<'a> {
     /// The program and its arguments.
     pub(crate) program: &'a [OsString],
     pub(crate) dir: &'a Path,
-    /// Operations on what begins with this path count.
+    /// Only operations on this path and below it count.
     pub(crate) watched: &'a Path,
     /// Only operations of these classes count.
     pub(crate) classes: &'a [Class],
-    /// The directory for what the program prints, which does not count.
+    /// The directory for the program's standard output and error. It must be outside `watched`.
     pub(crate) output: &'a Path,
     /// The time after which the program is killed.
     pub(crate) limit: Duration,
@@ -64,7 +64,7 @@ pub(crate) struct Operation {
     pub(crate) name: &'static str,
     pub(crate) class: Class,
     pub(crate) path: PathBuf,
-    /// The inode of a file that is synced, which stays when the file gets another name.
+    /// The inode of a synced file, which identifies the file even after a rename.
     pub(crate) inode: Option<u64>,
 }
 
@@ -81,7 +81,7 @@ pub(crate) struct Run {
     pub(crate) ended: Exit,
     /// The operations that counted.
     pub(crate) operations: Vec<Operation>,
-    /// The operation at which the fault struck, if the program came so far.
+    /// The operation that got the fault, if the program reached it.
     pub(crate) hit: Option<Operation>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
@@ -137,7 +137,7 @@ pub(crate) fn run(plan: &Plan<'_>, fault: Option<(usize, Fault<'_>)>) -> Result<
     })
 }
 
-/// Becomes a program that stops at these system calls.
+/// Replaces this process with `program`, which the kernel then stops at each of these system calls.
 pub(crate) fn launch(calls: &[i64], program: &[OsString]) -> Result<()> {
     let [name, arguments @ ..] = program else {
         bail!("no program to launch");
@@ -256,7 +256,7 @@ impl Watch<'_, '_> {
             _ => return ptrace::cont(thread, None),
         };
         if let Some(errno) = errno {
-            // The kernel then makes no system call, and returns this as its result.
+            // With an invalid call number, the kernel skips the call and returns the value in `rax`.
             registers.orig_rax = u64::MAX;
             registers.rax = i64::from(errno as i32).wrapping_neg().cast_unsigned();
         }
@@ -309,7 +309,7 @@ impl Watch<'_, '_> {
     }
 }
 
-/// Ignores that a thread has ended: the program may have been killed meanwhile.
+/// Ignores ESRCH, because a stopped thread disappears when its program is killed.
 fn go_on(result: nix::Result<()>) -> Result<()> {
     match result {
         Err(Errno::ESRCH) | Ok(()) => Ok(()),
@@ -321,7 +321,7 @@ fn descriptor(thread: Pid, file: u64) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{thread}/fd/{}", file as i32)).ok()
 }
 
-/// The text at an address of a program.
+/// Reads a NUL-terminated path from the traced thread's memory.
 fn string(thread: Pid, address: u64) -> Option<PathBuf> {
     const PAGE: usize = 4096;
     let (mut text, mut from) = (Vec::new(), usize::try_from(address).ok()?);

@@ -11,18 +11,18 @@ pub(crate) enum Class {
     Write,
     /// Changes the content or length of a file in another way.
     Change,
-    /// Makes bytes or names durable.
+    /// Syncs a file or directory.
     Sync,
-    /// Makes a name.
+    /// Creates a file, directory or link.
     Make,
-    /// Changes or removes a name, or the attributes of a file.
+    /// Renames or removes a file, or changes its attributes.
     Name,
-    /// Opens, which counts by its flags.
+    /// Opens a file. [`Call::class`] keeps this class only if the flags allow writing to an existing file.
     Open,
     Read,
 }
 
-/// Where a file is named, as numbers of arguments.
+/// The indexes of the arguments that identify a file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Place {
     Descriptor(usize),
@@ -110,7 +110,8 @@ const CALLS: &[Call] = calls! {
     SYS_readlinkat Read At(0, 1);
 };
 
-/// The numbers of the system calls that can be operations of these classes. What an open does depends on its flags.
+/// The numbers of the system calls that can belong to these classes. An `open` is always included, because its class depends on
+/// its flags.
 pub(crate) fn numbers(classes: &[Class]) -> impl Iterator<Item = i64> {
     let can_be = move |call: &&Call| match call.class {
         Class::Open => !classes.is_empty(),
@@ -124,8 +125,8 @@ pub(crate) fn find(number: i64) -> Option<&'static Call> {
 }
 
 impl Call {
-    /// The class of this system call with the given arguments. An `open` that changes nothing is a read, and one that creates
-    /// a file makes a name.
+    /// The class of this system call with the given arguments. A read-only `open` is a `Read`, and an `open` with `O_CREAT` is a
+    /// `Make`.
     pub(crate) fn class(&self, arguments: &[u64; 6]) -> Class {
         if self.class != Class::Open {
             return self.class;

@@ -1,4 +1,4 @@
-//! The directory in which one thread of the campaign runs its cases: filled with a command's inputs, and read afterwards.
+//! The working directory of one campaign thread. Each case copies its inputs there, runs a command, and reads the results.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -19,7 +19,7 @@ pub(crate) const FOREIGN: &str = "notes.txt";
 
 pub(crate) struct Worker<'a> {
     pub(crate) fixtures: &'a Fixtures,
-    /// Holds `case`, and what programs print.
+    /// Contains the directory `case` and the output of programs.
     dir: PathBuf,
 }
 
@@ -29,7 +29,7 @@ impl<'a> Worker<'a> {
         Ok(Self { fixtures, dir })
     }
 
-    /// The directory that a case has for itself.
+    /// The directory in which the command runs.
     pub(crate) fn case(&self) -> PathBuf {
         self.dir.join("case")
     }
@@ -55,7 +55,7 @@ impl<'a> Worker<'a> {
         Ok(tree)
     }
 
-    /// Runs a command and counts operations of these classes, with a fault at one of them or without.
+    /// Runs a command, counts its operations of these classes, and optionally injects a fault into one of them.
     pub(crate) fn command(
         &self,
         command: &Command,
@@ -72,7 +72,7 @@ impl<'a> Worker<'a> {
         self.supervised(self.program(command), &command.line, "", &[], None, after)
     }
 
-    /// Runs a program with these arguments, none of which has a blank, to its end.
+    /// Runs a program to completion. Spaces separate the arguments in `line`.
     pub(crate) fn run(&self, program: &Path, line: &str) -> Result<Run> {
         self.supervised(program, line, "", &[], None, TIME_LIMIT)
     }
@@ -117,7 +117,7 @@ impl<'a> Worker<'a> {
         Ok(digest.to_owned())
     }
 
-    /// What the database `db` holds beside the tables of a snapshot.
+    /// The contents of the column families in `db` that a restore must not change.
     pub(crate) fn others(&self) -> Result<Contents> {
         contents(&self.case().join("db"), &OTHERS)
     }
@@ -128,11 +128,11 @@ impl<'a> Worker<'a> {
 pub(crate) struct Entry {
     /// Its type and permissions.
     mode: u32,
-    /// What is in a file, or what a link leads to.
+    /// The content of a file, or the target of a symlink.
     bytes: Vec<u8>,
 }
 
-/// All that is in a directory, by paths relative to it.
+/// The recursive contents of a directory, by relative path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tree(pub(crate) BTreeMap<PathBuf, Entry>);
 
@@ -172,7 +172,7 @@ impl Tree {
     }
 }
 
-/// Copies a file, or a directory and all that is in it, without links between the two.
+/// Copies a file or directory recursively, without hard links.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     let failed = || format!("cannot copy {} to {}", from.display(), to.display());
     if !from.is_dir() {

@@ -328,7 +328,7 @@ impl Rows {
         }
     }
 
-    /// The space of keys is divided evenly between the rows, and each row has a random key in its part.
+    /// The key space is divided evenly among the rows, and each row has a random key in its part.
     fn key(&mut self, number: u64, rows: u64) -> [u8; 32] {
         let mut key = self.bytes();
         let jitter = u128::from(self.rng.next_u64());

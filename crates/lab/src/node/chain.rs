@@ -41,14 +41,14 @@ impl Chain {
         self.lock().epoch
     }
 
-    /// Moves the chain on to `epoch`, unless it is further. Returns its epoch.
+    /// Advances the chain to at least `epoch`, and returns the chain's epoch.
     pub fn reach(&self, epoch: Epoch) -> Epoch {
         let mut state = self.lock();
         state.epoch = state.epoch.max(epoch);
         state.epoch
     }
 
-    /// The shards that the node owns in `epoch`: none, if it is no member of the committee.
+    /// The shards that the node owns in `epoch`. The list is empty if the node is not in the committee.
     pub fn shards(&self, epoch: Epoch) -> &[u16] {
         let of_epoch = usize::try_from(epoch.0).ok();
         let shards = of_epoch.and_then(|epoch| self.shards.get(epoch));

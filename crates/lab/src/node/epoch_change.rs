@@ -1,7 +1,7 @@
 //! How a node keeps its status, its shards and the data of blobs up to date, as nodes of release 1.56 do.
 //!
-//! Blobs come from other nodes, which have all that is valid. A node without storage for a shard that it owns stops at
-//! the first blob that it has to fetch, and again at each start.
+//! Other nodes supply the data of every valid blob. A node that owns a shard but has no storage for it fails at the first blob
+//! that it must fetch, and fails again after each restart.
 
 use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
 use rocksdb::WriteBatch;
@@ -25,7 +25,7 @@ impl ReferenceNode {
         }
         let mut status = self.tables.status()?;
         let shards = self.chain.shards(FIRST_EPOCH);
-        // No event begins the first epoch of a stream, which is that of a committee without blobs.
+        // The first epoch has no `EpochChangeStart` and no blobs, so a new node creates its shards here and is active at once.
         if self.next_event_index() == 0 && status == NodeStatus::Standby && !shards.is_empty() {
             for &shard in shards {
                 self.tables.create_shard(shard)?;
@@ -44,7 +44,7 @@ impl ReferenceNode {
         Ok(())
     }
 
-    /// Whether the node processes past events, and leaves blobs and shards for later.
+    /// Whether the node is replaying past events, and defers fetching blobs and changing shards.
     pub(crate) fn is_catching_up(&self) -> Result<bool, NodeError> {
         Ok(self.tables.status()? == NodeStatus::RecoveryCatchUp)
     }
@@ -66,7 +66,7 @@ impl ReferenceNode {
         self.cancel_syncs(None)
     }
 
-    /// Brings status and shards to `epoch`, which `event` begins.
+    /// Updates the node's status and shards for `epoch`, which starts with `event`.
     pub(crate) fn change_epoch(&mut self, event: &Event, epoch: Epoch) -> Result<(), NodeError> {
         self.event_epoch = Some(epoch);
         let catching_up = self.is_catching_up()?;
@@ -109,8 +109,8 @@ impl ReferenceNode {
                 }
             }
         }
-        // No test stops the node between the creation of the shards' storage and this line: a real node that is killed there
-        // may wait for its storage for ever.
+        // No crash is injected between creating the shards' storage and this line, because even a real node may hang forever
+        // after a crash there.
         self.tables.set_status(status)?;
         let unfinished = self.take_job(|_, job| *job == Job::Fill).is_some();
         let needs_fill = is_member && (unfinished || !gained.is_empty() || is_recovering(status));
@@ -150,7 +150,7 @@ impl ReferenceNode {
         self.tables.complete(event)
     }
 
-    /// Fetches what is missing of a certified blob. Returns whether other nodes had it.
+    /// Fetches the missing slivers of a certified blob. Returns whether other nodes had them.
     pub(crate) fn sync(&self, blob_id: &BlobId) -> Result<bool, NodeError> {
         if !self.chain.has(blob_id) {
             return Ok(false);
@@ -160,8 +160,8 @@ impl ReferenceNode {
         Ok(true)
     }
 
-    /// Fetches all that the node's shards lack, and attests that. Returns whether other nodes had it: a blob that they
-    /// know to be invalid is asked for without end.
+    /// Fetches all missing slivers of the node's shards, and attests that the node is synced. Returns `false` if that is
+    /// impossible: a node that missed a blob's invalidation requests the blob forever.
     pub(crate) fn fill(&self) -> Result<bool, NodeError> {
         let epoch = self.epoch();
         let status = self.tables.status()?;
@@ -194,7 +194,7 @@ impl ReferenceNode {
         Ok(true)
     }
 
-    /// Stops fetching the blobs that are not certified in `epoch`, or all without one, and completes their events.
+    /// Cancels the fetches of blobs that are not certified in `epoch`, or all fetches for `None`, and completes their events.
     fn cancel_syncs(&mut self, epoch: Option<Epoch>) -> Result<(), NodeError> {
         let mut cancelled = Vec::new();
         for (_, job) in &self.jobs {

@@ -17,8 +17,8 @@ pub enum NodeError {
         key: String,
         source: ValueError,
     },
-    /// The node has to fetch a blob for a shard that its epoch changes created no storage for. A real node panics, and the
-    /// event comes again at the next start.
+    /// The node must fetch a blob for a shard that has no storage. A real node panics here, and replays the event after each
+    /// restart.
     #[error(
         "shard {shard} is managed by this node, which has no storage for it; its status and event cursor are not those of \
          its tables"

@@ -27,7 +27,7 @@ pub enum EventKind {
         blob: BlobObject,
         was_certified: bool,
     },
-    /// The slivers of a blob do not fit its ID.
+    /// The slivers of a blob do not match its ID.
     InvalidBlobId {
         blob_id: BlobId,
         epoch: Epoch,
@@ -83,7 +83,7 @@ impl EventKind {
         }
     }
 
-    /// The epoch in which the event happened, which extensions do not contain.
+    /// The epoch in which the event happened. Extension events do not contain it.
     pub const fn epoch(&self) -> Option<Epoch> {
         match self {
             Self::BlobCertified {

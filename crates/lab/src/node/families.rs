@@ -1,6 +1,6 @@
 //! The column families of a node's database, and their options.
 //!
-//! The six that snapshots are about come from `snapshot-store`; here are the others that a node has.
+//! `snapshot-store` defines the six families that snapshots use. This file defines the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -25,7 +25,7 @@ pub const PENDING_RECOVER_BLOBS: &str = "pending_recover_blobs";
 /// One row: the epoch and blob ID of the node's latest snapshot.
 pub const SNAPSHOT_PUBLICATION: &str = "blob_info_snapshot_publication";
 
-/// The column families of a node that owns shard 0 which no restore replaces.
+/// The column families that a restore must not change, for a node that owns shard 0.
 pub const OTHERS: [&str; 8] = [
     DEFAULT,
     METADATA,
@@ -46,14 +46,14 @@ const OF_SHARD: [&str; 5] = [
     "pending-recover-slivers",
 ];
 
-/// Bytes from which on a primary sliver goes into a blob file. Secondary ones are in SST files.
+/// The minimum size in bytes of a primary sliver that is stored in a blob file. Secondary slivers are always in SST files.
 const MIN_BLOB_SIZE: u64 = 32;
 
 /// Settings of a node's RocksDB. None of them may change a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuning {
     pub write_buffer_bytes: usize,
-    /// Whether RocksDB compacts when it sees fit, or only when told to.
+    /// Whether RocksDB compacts automatically.
     pub auto_compaction: bool,
     pub compression: DBCompressionType,
     pub block_bytes: usize,
@@ -62,7 +62,7 @@ pub struct Tuning {
 }
 
 impl Default for Tuning {
-    /// As a node has it, but without an archive.
+    /// The settings of a real node, except that old WAL files are not archived.
     fn default() -> Self {
         Self {
             write_buffer_bytes: 64 << 20,
@@ -109,7 +109,7 @@ pub(crate) fn all(shards: &BTreeSet<u16>) -> Vec<String> {
     always.map(ToOwned::to_owned).chain(of_shards).collect()
 }
 
-/// The shards that the database in `path` has storage for; of no database, none.
+/// The shards for which the database in `path` has storage. The set is empty if the database does not exist.
 pub(crate) fn existing_shards(path: &Path) -> BTreeSet<u16> {
     let names = Db::list_cf(&Options::default(), path).unwrap_or_default();
     let shard = |name: &String| name.strip_prefix("shard-")?.split_once('/')?.0.parse().ok();

@@ -32,7 +32,7 @@ pub struct Follow {
     pub mode: Mode,
     /// Wait for background work at the start and after each boundary, not only at the end
     ///
-    /// The steps of a run come in the same order then, whenever it is repeated.
+    /// This makes the order of steps reproducible.
     #[arg(long)]
     pub settle: bool,
     /// Die by SIGKILL before the K-th step of the hook's work on disk, from 0
@@ -55,7 +55,7 @@ fn mode(name: &str) -> Result<Mode, serde_json::Error> {
     serde_json::from_value(name.into())
 }
 
-/// A message of the node. `next_event_index` is that of the event to handle next, `event_index` that of the boundary.
+/// A progress message. `next_event_index` is the next event to handle, and `event_index` is the boundary's event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum Message {
@@ -68,7 +68,7 @@ pub enum Message {
         outcome: String,
     },
     Dying {
-        /// The step or point it has come to.
+        /// The step or point at which the node kills itself.
         at: String,
         path: PathBuf,
     },
@@ -80,7 +80,7 @@ pub enum Message {
     },
 }
 
-/// Follows the stream from the node's next event to the end. `report` gets each message on the thread on which it arises.
+/// Follows the stream from the node's next event to the end. `report` may be called from any thread.
 pub fn follow(plan: &Follow, report: impl Fn(&Message) + Send + Sync + 'static) -> Result<()> {
     fs::create_dir_all(&plan.dir).with_context(|| format!("cannot make {}", plan.dir.display()))?;
     let killer = Arc::new(Killer {
@@ -125,7 +125,7 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
     }
     if let Some(cursor) = node.tables().event_cursor()? {
         let next = cursor.next_event_index();
-        // The cursor has the ID of the last event that was handled or, after a restore, of the one that comes next.
+        // The cursor has the ID of the last handled event or, after a restore, of the next event.
         let later = plan.stream.events().skip_while(|at| at.index + 1 < next);
         let near: Vec<_> = later.take(2).map(|event| event.id).collect();
         if !near.is_empty() && !near.contains(&cursor.event_id()) {
@@ -152,7 +152,7 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
                 node.snapshots().idle().await;
             }
         }
-        // A node's own handlers wait now and then, which lets the hook's background tasks begin. So does this.
+        // Yield as a real node's handlers do, so that the hook's background tasks can start.
         yield_now().await;
     }
     node.snapshots().idle().await;

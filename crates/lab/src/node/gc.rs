@@ -18,7 +18,7 @@ use crate::node::point::{NoWatch, Point, Watch};
 use crate::node::tables::{Tables, fixed, value_error};
 use crate::node::writes::Write;
 
-/// Entries of one batch, which is held in memory as a whole and ends only between rows.
+/// The number of entries at which a batch is written. The writes for one row are never split between batches.
 const BATCH: usize = 2000;
 
 pub type Collected = PerTable<u64>;
@@ -69,7 +69,7 @@ pub(crate) fn phase_one_watched(
     })
 }
 
-/// Whether a row has ended by `epoch`. `pools` are the storage pools that have not.
+/// Whether a row has expired by `epoch`. `pools` are the storage pools that are still live.
 fn has_ended(record: &Record, epoch: Epoch, pools: &HashSet<ObjectId>) -> bool {
     match record {
         Record::StoragePoolInfo(StoragePoolInfo::V1(pool)) => pool.end_epoch <= epoch,
@@ -82,8 +82,8 @@ fn has_ended(record: &Record, epoch: Epoch, pools: &HashSet<ObjectId>) -> bool {
     }
 }
 
-/// The merge operand for the aggregate row of a blob when an object's row is deleted. An object that is marked as deleted had
-/// its operand at that time.
+/// The merge operand that updates a blob's aggregate row when an object's row is removed. An object that is marked as deleted
+/// needs none, because its deletion already updated the aggregate row.
 fn aggregate_write(record: &Record) -> Option<Write> {
     let (blob_id, operand) = match record {
         Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(object)) if !object.deleted => {
@@ -106,8 +106,8 @@ fn aggregate_write(record: &Record) -> Option<Write> {
     Some(Write::aggregate(&blob_id, &operand))
 }
 
-/// Phase 2: goes through the aggregate rows alone. Deletes the data of each blob that is no longer registered, and the rows
-/// that count no object. Returns the number of these blobs. Phase 2 never changes the three tables of a snapshot.
+/// Phase 2: scans the aggregate rows. Deletes the data of each blob that is no longer registered, and the aggregate rows without
+/// objects. Returns the number of these blobs. Phase 2 never changes the three tables of a snapshot.
 pub fn phase_two(tables: &Tables) -> Result<u64, NodeError> {
     let (mut batch, mut deleted) = (WriteBatch::default(), 0);
     tables.aggregates(|blob_id, info| {

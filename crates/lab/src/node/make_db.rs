@@ -1,5 +1,5 @@
-//! A realistic database: several epochs of events and garbage collection, caught at a boundary with its entries in every
-//! state that a reader must cope with.
+//! Creates a realistic database from several epochs of events and garbage collection. The node stops at a boundary, with entries
+//! in compacted files, in level 0 and in the WAL.
 //!
 //! `workload` decides which events happen, and this file when the node flushes, compacts and stops.
 
@@ -22,10 +22,10 @@ use crate::workload::{Mix, Workload};
 /// The database within the directory that was asked for.
 pub const DATABASE: &str = "db";
 
-/// Fewest live rows: with fewer, some state of entries would have none.
+/// The minimum number of live rows. With fewer, the compacted files, level 0 or the WAL could be empty.
 const MIN_ENTRIES: u64 = 100;
 
-/// Fewest epochs: one to compact, one for level 0, one for the write-ahead log.
+/// The minimum number of epochs: one each for the compacted files, level 0 and the WAL.
 const MIN_EPOCHS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::Args)]
@@ -36,7 +36,7 @@ pub struct DemoPlan {
     /// Seed of the events
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Epochs to live through
+    /// Number of epochs
     #[arg(long, default_value_t = 6)]
     pub epochs: u32,
 }
@@ -57,7 +57,7 @@ pub struct DemoDb {
     pub collected: Collected,
 }
 
-/// Makes `dir` unless it exists, and requires it to be empty but for hidden files, with which callers may mark it.
+/// Creates `dir` if it is missing, and requires it to be empty. Hidden files are allowed, because callers use them as markers.
 pub fn take_empty_dir(dir: &Path) -> Result<()> {
     let cannot = || format!("cannot make or list {}", dir.display());
     fs::create_dir_all(dir).with_context(cannot)?;
@@ -170,7 +170,7 @@ impl History {
     }
 }
 
-/// RocksDB compacts only when it is told to.
+/// Turns automatic compaction off, so that entries stay in level 0.
 fn config() -> NodeConfig {
     NodeConfig {
         tuning: Tuning {

@@ -1,11 +1,10 @@
-//! A small storage node: follows the event stream and gets through epoch boundaries, blob info snapshots included.
+//! A small storage node that processes events and epoch boundaries, and takes blob info snapshots.
 //!
-//! `writes` has what an event writes, `gc` what a boundary deletes, and `epoch_change` what happens to shards and blobs. This
-//! file has the order in which these happen, which is the point of the reference node: [`ReferenceNode::handle`] shows where
-//! a node calls the hook (`docs/lifecycle.md`).
+//! `writes` defines the writes of each event, `gc` the deletions at a boundary, and `epoch_change` the handling of shards and
+//! blobs. This file defines their order: [`ReferenceNode::handle`] shows where a node calls the hook (`docs/lifecycle.md`).
 //!
-//! All that can influence a snapshot is as in a real node: the column families, the merge operands in the write path, garbage
-//! collection, and the order of steps at an epoch boundary. Network, committee and data of blobs are made up.
+//! Everything that can influence a snapshot works as in a real node: the column families, the merge operands, garbage collection,
+//! and the order of steps at an epoch boundary. The network, the committee and blob data are simulated.
 
 pub mod bench_db;
 pub mod chain;
@@ -46,11 +45,11 @@ use crate::node::tables::{Applied, Tables};
 /// Background work that is due some events later. Delays count events and not seconds, so that runs can be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Job {
-    /// The finisher of an epoch change: attests that the node is synced, if it lacks no data, and completes the event.
+    /// The finisher of an epoch change: attests that the node is synced, if it has all its data, and completes the event.
     Finish(Event, Option<Epoch>),
-    /// Fetches what is missing of a certified blob, and completes the event.
+    /// Fetches the missing slivers of a certified blob, and completes the event.
     Sync(Event, BlobId),
-    /// Fetches what the node's shards lack, and attests that the node is synced.
+    /// Fetches all missing slivers of the node's shards, and attests that the node is synced.
     Fill,
     PhaseTwo(Epoch),
     /// The node's own check of its tables, a scan.
@@ -67,10 +66,10 @@ pub struct NodeConfig {
     pub tuning: Tuning,
     /// Whether the database is flushed before the hook takes its checkpoint.
     pub prepare: bool,
-    /// Whether the writer of released nodes is left on beside the hook.
+    /// Whether upstream's snapshot writer runs in addition to the hook.
     pub released_writer: bool,
-    /// Whether the event handler waits for the file and votes. Otherwise the caller of [`ReferenceNode::vote`] is the
-    /// task that does so.
+    /// Whether the event handler waits for the file and votes. Otherwise the caller must call [`ReferenceNode::vote`], as a
+    /// background task would.
     pub votes_in_handler: bool,
     /// Events from a boundary to the finisher of its epoch change.
     pub finisher_delay: u64,
@@ -78,7 +77,7 @@ pub struct NodeConfig {
     pub phase_two_delay: u64,
     /// Events from a boundary to the node's own check of its tables.
     pub consistency_check_delay: u64,
-    /// Events that it takes to fetch blobs from other nodes. The event cursor waits meanwhile.
+    /// The time to fetch blobs from other nodes, in events. The event cursor does not advance during a fetch.
     pub sync_delay: u64,
 }
 
@@ -120,7 +119,7 @@ pub struct Instruments {
     /// Is called at each step of the hook's work on disk.
     pub probe: Option<Arc<dyn Probe>>,
     pub store: Option<WrapStore>,
-    /// The chain, if it is to know more than the node's events say.
+    /// A chain that the test controls. By default, the chain only follows the node's events.
     pub chain: Option<Arc<Chain>>,
 }
 
@@ -130,7 +129,7 @@ pub enum Handled {
     Applied,
     /// The event had been applied before, and changed nothing.
     Skipped,
-    /// The event began an epoch, and the node is through the boundary.
+    /// The event started an epoch, and the node has processed the boundary.
     Boundary(Boundary, Outcome),
 }
 
@@ -142,8 +141,7 @@ pub struct Boundary {
     pub event_id: EventId,
     pub event_index: u64,
     pub collected: Collected,
-    /// Whether later events had been applied before, so that the tables are past the boundary and no
-    /// longer those that other nodes had there.
+    /// Whether later events were already applied, so that the tables differ from other nodes' tables at this boundary.
     pub reprocessing: bool,
     /// Whether the node processes past events to catch up with the network.
     pub catching_up: bool,
@@ -172,7 +170,7 @@ pub struct ReferenceNode {
     pub(crate) config: NodeConfig,
     watch: Arc<dyn Watch>,
     pub(crate) chain: Arc<Chain>,
-    /// The epoch of the present events, once an event has contained it.
+    /// The epoch of the events being processed. It is unknown until an event contains it.
     pub(crate) event_epoch: Option<Epoch>,
     next_event_index: u64,
     /// The epoch in which the node has yet to vote.
@@ -182,10 +180,10 @@ pub struct ReferenceNode {
 }
 
 impl ReferenceNode {
-    /// Opens a node on the database in the directory `database`, which is created if missing. Its
-    /// checkpoints and snapshots go into a directory in there, as a node's other things do.
+    /// Opens a node on the database in the directory `database`, which is created if missing. As on a real node, the hook's
+    /// directory is inside it.
     ///
-    /// A garbage collection that has not ended runs again.
+    /// An interrupted garbage collection runs again.
     pub fn open(database: &Path, config: NodeConfig) -> Result<Self, NodeError> {
         Self::open_with(database, config, Instruments::default())
     }
@@ -252,8 +250,8 @@ impl ReferenceNode {
         &self.registry
     }
 
-    /// Handles an event, on a tokio runtime with time enabled if blob info snapshots are on. After an error the node must
-    /// be restarted, and the event comes again.
+    /// Handles an event. With blob info snapshots on, this needs a tokio runtime with time enabled. After an error, restart the
+    /// node and replay the event.
     pub async fn handle(&mut self, event: &Event) -> Result<Handled, NodeError> {
         if event.index < self.next_event_index {
             return Ok(Handled::Skipped);
@@ -276,7 +274,7 @@ impl ReferenceNode {
         })
     }
 
-    /// As [`handle`](Self::handle), without a runtime: for a node with blob info snapshots off, in which nothing waits.
+    /// As [`handle`](Self::handle), without a runtime. Blob info snapshots must be off, so that the handler never awaits.
     pub fn handle_now(&mut self, event: &Event) -> Result<Handled, NodeError> {
         let handling = pin!(self.handle(event));
         match handling.poll(&mut Context::from_waker(Waker::noop())) {
@@ -320,8 +318,8 @@ impl ReferenceNode {
         Ok(())
     }
 
-    /// Does what comes before a boundary's hook: finishes the epoch change before, collects garbage, and finds out
-    /// whether this is a repetition.
+    /// Runs the steps before the hook: finishes the previous epoch change, collects garbage, and detects whether the boundary is
+    /// a replay.
     pub fn reach_boundary(&mut self, event: &Event) -> Result<Boundary, NodeError> {
         self.expect_next(event)?;
         let EventKind::EpochChangeStart { epoch } = event.kind else {
@@ -337,7 +335,7 @@ impl ReferenceNode {
             reprocessing: false,
             catching_up: self.is_catching_up()?,
         };
-        // Optional: the checkpoint then has less to write while everything waits.
+        // An early flush shortens the pause for the checkpoint.
         if self.config.prepare {
             self.snapshots.prepare(boundary.for_hook());
         }
@@ -345,7 +343,7 @@ impl ReferenceNode {
         self.watch.at(Point::EarlierComplete)?;
         boundary.collected = self.collect_garbage(epoch)?;
         self.watch.at(Point::Collected)?;
-        // This must come before the boundary is finished: the cursor would then make a first run look like a repetition.
+        // Check this before the boundary is finished. Afterwards, the cursor would make a first run look like a replay.
         let latest = self.tables.latest_handled_event_index();
         boundary.reprocessing = latest.is_some_and(|latest| latest >= event.index);
         Ok(boundary)
@@ -367,8 +365,7 @@ impl ReferenceNode {
             .await
     }
 
-    /// Does what comes after the hook: executes the epoch change, whose finisher completes in the
-    /// background, and schedules the consistency check.
+    /// Runs the steps after the hook: executes the epoch change, and schedules its finisher and the consistency check.
     pub fn finish_boundary(&mut self, boundary: &Boundary) -> Result<(), NodeError> {
         self.next_event_index = boundary.next_event_index();
         let epoch = boundary.epoch;
@@ -398,7 +395,7 @@ impl ReferenceNode {
         }
     }
 
-    /// Runs the finisher of the boundary before, if it is still to come.
+    /// Runs the previous boundary's finisher, if it is still scheduled.
     pub(crate) fn finish_earlier_boundary(&mut self) -> Result<(), NodeError> {
         let finisher = self.take_job(|_, job| matches!(job, Job::Finish(..)));
         finisher.map_or(Ok(()), |finisher| self.run(finisher).map(drop))
@@ -409,7 +406,7 @@ impl ReferenceNode {
         self.jobs.push((due, job));
     }
 
-    /// Removes and returns the first job that `matches`, which also gets the event before which the job is due.
+    /// Removes and returns the first job that `matches`. The predicate gets the index at which the job is due, and the job.
     pub(crate) fn take_job(&mut self, matches: impl Fn(u64, &Job) -> bool) -> Option<Job> {
         let index = self.jobs.iter().position(|(due, job)| matches(*due, job))?;
         Some(self.jobs.remove(index).1)
@@ -425,7 +422,7 @@ impl ReferenceNode {
         Ok(())
     }
 
-    /// Runs all scheduled jobs, due or not. Those that wait for data which no other node has stay scheduled.
+    /// Runs all scheduled jobs, due or not. A job stays scheduled if no other node has the data that it needs.
     pub fn finish_jobs(&mut self) -> Result<(), NodeError> {
         let mut waiting = Vec::new();
         // Phase 2 comes last, as only an active node deletes data.
@@ -442,7 +439,7 @@ impl ReferenceNode {
         Ok(())
     }
 
-    /// Runs a job. Returns whether it has ended, and does not wait for other nodes.
+    /// Runs a job. Returns `false` if it must be retried, because it could not fetch its data.
     pub(crate) fn run(&mut self, job: Job) -> Result<bool, NodeError> {
         match job {
             Job::Finish(event, synced) => {

@@ -2,7 +2,7 @@
 
 use crate::node::error::NodeError;
 
-/// A point in a node's work: what was done last is written, what comes next is not.
+/// A point between two steps of a node's work. The writes of the earlier step are complete, and the later step has not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, clap::ValueEnum)]
 #[non_exhaustive]
 pub enum Point {
@@ -11,11 +11,11 @@ pub enum Point {
     Event,
     /// The event's rows are written; the node does not yet hold the blob's data.
     Applied,
-    /// The event is handled; the cursor is behind.
+    /// The event is handled. The cursor may not have reached it yet.
     Handled,
-    /// `EpochChangeStart` comes.
+    /// The node has received `EpochChangeStart`.
     Boundary,
-    /// All events before it are complete, and the cursor says so.
+    /// The previous boundary's finisher has run.
     EarlierComplete,
     /// Garbage collection deleted the pools that ended.
     PoolsCollected,

@@ -1,4 +1,4 @@
-//! The writer of blob info snapshots in released nodes. The hook replaces it, and must work beside it if it is left on.
+//! A model of upstream's snapshot writer. The hook replaces that writer, but must also work if a node runs both.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;

@@ -20,12 +20,12 @@ pub(crate) enum ShardStatus {
     /// Just created: its data has to be copied.
     New = 0,
     Active = 1,
-    /// Another node owns it now. Nothing in it changes any more.
+    /// Another node owns the shard, so its data is frozen.
     LockedToMove = 4,
 }
 
 impl Tables {
-    /// Creates storage for a shard. One that is there is kept as it is.
+    /// Creates storage for a shard, unless it exists.
     pub(crate) fn create_shard(&mut self, shard: u16) -> Result<(), NodeError> {
         if !self.shards.insert(shard) {
             return Ok(());
@@ -73,7 +73,7 @@ impl Tables {
         self.write(batch)
     }
 
-    /// Whether the storage of each shard is there, with both slivers of a blob.
+    /// Whether each shard has storage that contains both slivers of a blob.
     pub(crate) fn has_slivers(&self, blob_id: &BlobId, shards: &[u16]) -> Result<bool, NodeError> {
         for &shard in shards {
             if !self.shards.contains(&shard) {
@@ -155,7 +155,7 @@ impl Tables {
         Ok(stored)
     }
 
-    /// Adds the deletion of a blob's data to a batch. Shards that have moved keep theirs.
+    /// Adds the deletion of a blob's data to a batch. Shards that have moved keep their slivers.
     pub(crate) fn delete_blob(
         &self,
         batch: &mut WriteBatch,

@@ -33,10 +33,10 @@ pub enum Applied {
     Before,
 }
 
-/// A node's database: shards come and go while it is open.
+/// A node's database. It is multi-threaded, so that shards can be created and dropped through a shared handle.
 pub type NodeDb = DBWithThreadMode<MultiThreaded>;
 
-/// The open tables of one node. A clone is for the requests of clients, which other threads answer.
+/// The open tables of one node. Threads that serve clients use a clone.
 ///
 /// Dropping the last clone closes the database as a crash would: unflushed rows are only in the write-ahead log.
 #[derive(Clone, Debug)]
@@ -154,7 +154,7 @@ impl Tables {
         self.read(family, EVENT_CURSOR_KEY, StoredEventCursor::decode)
     }
 
-    /// The node's status. A database without one is that of a node on standby.
+    /// The node's status, which is `Standby` if the database has none.
     pub fn status(&self) -> Result<NodeStatus, NodeError> {
         let status = self.read(NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus::decode)?;
         Ok(status.unwrap_or(NodeStatus::Standby))
@@ -164,7 +164,7 @@ impl Tables {
         self.put(NODE_STATUS_FAMILY, NODE_STATUS_KEY, &status.encode())
     }
 
-    /// The last epoch whose garbage collection began or ended, as `key` says.
+    /// The last epoch whose garbage collection started or completed, depending on `key`.
     pub(crate) fn collection(&self, key: &[u8]) -> Result<Epoch, NodeError> {
         let epoch = self.read(GARBAGE_COLLECTOR_FAMILY, key, fixed)?;
         Ok(Epoch(epoch.map_or(0, u32::from_le_bytes)))
@@ -275,7 +275,7 @@ impl Tables {
     pub fn compact(&self) -> Result<(), NodeError> {
         self.flush(self.families())?;
         let mut options = CompactOptions::default();
-        // A file that is only moved down would keep its operands.
+        // Force a rewrite, because a file that is only moved to a lower level keeps its operands.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         for name in self.families() {
             let (family, whole) = (self.family(&name)?, None::<&[u8]>);
@@ -294,7 +294,7 @@ impl Tables {
         &self.path
     }
 
-    /// The rows that could not be merged so far; a node that works has none.
+    /// The rows that could not be merged so far. A healthy node has none.
     pub const fn merge_failures(&self) -> &MergeFailures {
         &self.failures
     }

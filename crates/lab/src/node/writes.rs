@@ -1,4 +1,4 @@
-//! What an event writes (`docs/tables.md`, "Merge operands"): a pure function, no database.
+//! Computes the writes of an event, without a database (`docs/tables.md`, "Merge operands").
 
 use node_tables::ColumnFamily;
 use node_tables::merge::{
@@ -66,8 +66,8 @@ impl Write {
     }
 }
 
-/// What `event` writes, apart from the latest handled event index that goes with it. Nothing for an
-/// `EpochChangeStart`, which does not count as handled.
+/// The writes of `event`, excluding the update of the latest handled event index. An `EpochChangeStart` has no writes, and does
+/// not count as handled.
 pub(crate) fn writes(event: &Event) -> Vec<Write> {
     let id = event.id;
     match event.kind {

@@ -18,7 +18,7 @@ use super::mutation::Mutation;
 use super::oracle::{Expected, Oracle, Rows, encode};
 use super::report::Finding;
 
-/// Files that the hook must not touch: some with names like its own, and one in the event storage beside its directory.
+/// Files that the hook must not touch. Some have names like its artifacts, and one is in the node's event storage.
 const FOREIGN: [&str; 7] = [
     "../events/CURRENT",
     "notes.txt",
@@ -54,7 +54,7 @@ pub(super) fn check_foreign(directory: &Path) -> Result<(), Finding> {
 pub(super) struct Artifacts {
     directory: PathBuf,
     pub(super) names: Vec<ArtifactName>,
-    /// The snapshots whose lists of invalid blobs are there, with or without the snapshot.
+    /// The snapshot names for which a list of invalid blobs exists, even if the snapshot is missing.
     pub(super) listed: Vec<ArtifactName>,
 }
 
@@ -93,11 +93,11 @@ impl Artifacts {
         self.names.iter().filter(|name| !name.unfinished).copied()
     }
 
-    /// Checks that nothing unfinished is left, and at most one artifact of each kind. With `reached`, artifacts of
-    /// later epochs do not count.
+    /// Checks that no temporary file and at most one artifact of each kind are left. Artifacts from epochs after `reached` do not
+    /// count.
     ///
-    /// In mode `live` nothing is flushed at a boundary. A power failure may therefore set the database back to before a
-    /// boundary whose snapshot is durable. That snapshot stays until the boundary comes again.
+    /// Mode `live` does not flush at a boundary, so a power failure can roll the database back to before a boundary whose
+    /// snapshot is durable. That snapshot stays until the boundary is replayed.
     pub(super) fn require_tidy(&self, reached: Option<Epoch>) -> Result<(), Finding> {
         let is_one_of_many = |kind| {
             let of_past = self.finished().filter(|name| {
@@ -132,7 +132,7 @@ impl Artifacts {
             let path = self.directory.join(name.to_string());
             let mut boundaries = oracle.boundaries.iter();
             let expected = boundaries.find(|boundary| boundary.epoch == name.epoch);
-            // These nodes sign nothing.
+            // Simulated nodes have no signer, so an attestation is unexpected.
             let expected = expected.filter(|_| name.kind != ArtifactKind::Attestation);
             let Some(expected) = expected else {
                 let text = format!("{name} is of no boundary that the node was at");
@@ -220,7 +220,7 @@ fn encode_checkpoint(
     created.collect()
 }
 
-/// A snapshot as it is, and encoded again in the other framing.
+/// A snapshot in both framings: the file itself, and its rows re-encoded in the other framing.
 fn encode_snapshot(path: &Path, expected: &Expected) -> anyhow::Result<Vec<Vec<u8>>> {
     let written = fs::read(path)?;
     let rows = rows_of(&written)?;

@@ -1,4 +1,4 @@
-//! The clients of a node, which have it store the metadata of blobs at any time.
+//! Simulated clients, which make a node store blob metadata concurrently with its event processing.
 
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
@@ -38,7 +38,7 @@ impl Clients {
         Ok(Self { thread, end })
     }
 
-    /// Waits for the end of the request under way. The thread's clone of the tables is dropped then.
+    /// Waits until the current request has ended and the thread has dropped its clone of the tables.
     pub(super) fn stop(self) -> Result<(), NodeError> {
         drop(self.end);
         let answered = self.thread.join();

@@ -27,7 +27,7 @@ pub fn simulate(
         .map_err(|finding| Failure::new(cluster.seed, position, finding))
 }
 
-/// Keeps the current node and epoch up to date, for the message of a failure.
+/// Runs the cluster. The last argument tracks the current node and epoch, for the error message.
 fn run(
     cluster: &Cluster,
     dir: &Path,

@@ -1,4 +1,5 @@
-//! Injects faults. A node, its hook and its store ask before each operation, which then succeeds, fails or ends the process.
+//! Injects faults. The node, its hook and its store call the injector before each operation, and the injector lets the operation
+//! succeed, fail or crash the simulated process.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -21,13 +22,13 @@ use crate::node::error::NodeError;
 use crate::node::point::{Point, Watch};
 use crate::node::tables::Tables;
 
-/// The faults of one node, over all its processes.
+/// The fault injector of one node. It persists across the node's restarts.
 #[derive(Debug)]
 pub(super) struct Injector {
     state: Mutex<State>,
-    /// Wakes background work that waits.
+    /// Wakes paused background work.
     gate: Condvar,
-    /// Whether background work has come to the step at which it has to wait.
+    /// Whether background work is paused at its planned step.
     held: watch::Sender<bool>,
     /// Whether background work begins as soon as the hook has returned, because the handler waits for the file or
     /// runs another writer.
@@ -46,16 +47,16 @@ pub(super) struct State {
     /// The thread on which the hook works at a boundary.
     boundary: Option<ThreadId>,
     pub(super) is_starting: bool,
-    /// Whether event processing waits for the hook. Background work is kept from beginning meanwhile, since the
-    /// threads' timing would decide whether it does, and a run must be the same whenever it is repeated.
+    /// Whether event processing is waiting for the hook. Background work is blocked during that time, because otherwise thread
+    /// timing would make runs irreproducible.
     waiting: bool,
     /// The number of the step at which background work has to wait.
     hold: Option<u32>,
     pub(super) names: UnsyncedNames,
-    /// How often each artifact got its name by a rename.
+    /// How often each artifact was renamed into place.
     renames: BTreeMap<ArtifactName, u64>,
     pub(super) power_failures: u64,
-    /// The newest epoch of which the hook said that something is durable.
+    /// The newest epoch for which the hook has reported a durable artifact.
     pub(super) durable: Option<Epoch>,
     /// How many faults were injected since background work last ended or the node stopped.
     pub(super) injected: u32,
@@ -105,7 +106,7 @@ impl Injector {
         }
     }
 
-    /// Notes that the hook has returned, and lets background work go on. Fails if a fault has ended the process.
+    /// Records that the hook has returned, and unblocks background work. Fails if a fault has ended the process.
     pub(super) fn end_boundary(&self) -> Result<(), NodeError> {
         let mut state = self.lock();
         let process = state.require_process();
@@ -117,9 +118,9 @@ impl Injector {
         process
     }
 
-    /// Waits until background work has come to the step at which it has to wait.
+    /// Waits until background work is paused at its planned step.
     pub(super) async fn held(&self) {
-        // The sender is held here, so there is no error.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.held.subscribe().wait_for(|held| *held).await;
     }
 
@@ -144,7 +145,7 @@ impl Injector {
         if state.crashed.is_none() {
             state.names.complete_step();
         }
-        // Every background job begins with this step, perhaps on the thread that worked at the boundary before.
+        // Every background job starts with this step, and may reuse the boundary's thread.
         if step == Step::ReadDirectory && state.work() == Work::Boundary {
             state.boundary = None;
         }
@@ -185,7 +186,7 @@ impl Injector {
 }
 
 impl State {
-    /// Fails if the process is gone.
+    /// Fails if the simulated process has crashed.
     pub(super) fn require_process(&self) -> Result<(), NodeError> {
         match self.crashed {
             None => Ok(()),
@@ -317,7 +318,7 @@ impl Probe for Injector {
     }
 }
 
-/// A node's store that asks the injector first.
+/// A node's store that calls the injector before each operation.
 pub(super) struct FaultyStore {
     pub(super) inner: Arc<dyn NodeStore>,
     pub(super) tables: Tables,
@@ -334,7 +335,7 @@ impl NodeStore for FaultyStore {
             return self.inner.create_checkpoint(path);
         };
         if let Effect::HalfThenFail | Effect::Crash | Effect::PowerLoss = effect {
-            // RocksDB leaves some files under another name when it ends half-way.
+            // An interrupted RocksDB checkpoint leaves an incomplete temporary directory.
             let unfinished = power::unfinished(path);
             self.inner.create_checkpoint(&unfinished)?;
             fs::remove_file(unfinished.join("CURRENT")).map_err(store_error)?;
@@ -361,7 +362,7 @@ impl NodeStore for FaultyStore {
         if self.injector.mutation != Some(Mutation::GuardAfterFinisher) {
             return Ok(latest);
         }
-        // The mistake: events that are marked complete count as handled.
+        // The injected bug: events that are marked complete count as handled.
         let cursor = self.tables.event_cursor().map_err(store_error)?;
         let next = cursor.map_or(0, |cursor| cursor.next_event_index());
         Ok(latest.max(next.checked_sub(1)))

@@ -1,4 +1,4 @@
-//! A node of the cluster: its processes, one after the other. Its artifacts are checked after each start and boundary.
+//! Runs one node of the cluster across its crashes and restarts, and checks its artifacts after each start and boundary.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,12 +33,12 @@ use crate::workload::FIRST_EPOCH;
 /// The directory that keeps removed files until a sync makes their removal durable.
 const ASIDE: &str = "aside";
 
-/// The most crashes that the plan of one epoch can cause. With more, the simulation itself is at fault.
+/// An upper bound on the crashes that one epoch's plan can cause. More crashes indicate a bug in the simulation.
 const MAX_CRASHES: u32 = 64;
 
 /// One node and its directory. Its methods fail with [`NodeError::Stopped`] when a fault has ended the process.
 pub(super) struct Member<'a> {
-    /// The directory of the node's database, with others in it.
+    /// The node's database directory, which also contains the hook's directory.
     pub(super) dir: PathBuf,
     pub(super) plan: NodePlan,
     rng: ChaCha8Rng,
@@ -49,22 +49,22 @@ pub(super) struct Member<'a> {
     pub(super) node: Option<ReferenceNode>,
     /// The clients that send requests to the node while it follows the stream.
     clients: Option<Clients>,
-    /// The rest of this epoch's plan, except for faults, which the injector has.
+    /// The remaining plan for this epoch. The injector holds its faults.
     epoch: EpochPlan,
-    /// The artifacts that were compared with what they must be, each with its number from `State::making`.
+    /// The artifacts that were already compared with the oracle, each with its number from `State::version`.
     pub(super) compared: BTreeSet<(ArtifactName, u64)>,
-    /// Whether background work of the last boundary still waits.
+    /// Whether the injector has paused the background work of the last boundary.
     held: bool,
     /// What the hook answered at the last boundary.
     pub(super) last: Option<(Epoch, Outcome)>,
     /// The latest epoch in which the node could not vote, because it lagged or its background work was held.
     pub(super) excused: Option<Epoch>,
-    /// Whether the node only does what it does by itself: no fault comes, and no request.
+    /// Whether faults and client requests are turned off, as they are for the final start.
     is_left_alone: bool,
 }
 
 impl<'a> Member<'a> {
-    /// A node in `dir`. It begins with a copy of the database in `new`, since creating column families takes long.
+    /// Creates a node in `dir`. It starts with a copy of the empty database in `new`, because creating column families is slow.
     pub(super) fn new(
         dir: PathBuf,
         new: &Path,
@@ -103,7 +103,7 @@ impl<'a> Member<'a> {
         Ok(member)
     }
 
-    /// Makes the directories and files that are there before the node's database.
+    /// Creates the directories and unrelated files that exist before the node first starts.
     fn prepare_directory(&self) -> Result<(), Finding> {
         fs::create_dir_all(self.dir.join(ASIDE))?;
         if self.plan.directory {
@@ -112,7 +112,7 @@ impl<'a> Member<'a> {
         Ok(())
     }
 
-    /// Removes the directory of a stopped node, with all that was durable in it.
+    /// Simulates a lost disk: removes the directory of a stopped node, including its durable artifacts.
     pub(super) fn lose_directory(&self) -> Result<(), Finding> {
         let mut state = self.injector.lock();
         state.durable = None;
@@ -121,7 +121,7 @@ impl<'a> Member<'a> {
         self.prepare_directory()
     }
 
-    /// Handles all events up to the end of the epoch of this number, with the faults that are planned for it.
+    /// Handles all events up to the end of epoch `number` of the plan, with that epoch's faults.
     pub(super) fn run_epoch(&mut self, number: usize, oracle: &Oracle) -> Result<(), Finding> {
         let mut epoch = self.plan.epochs.get(number).cloned().unwrap_or_default();
         // After the last epoch there are no events with which a node could catch up.
@@ -192,7 +192,7 @@ impl<'a> Member<'a> {
         )))
     }
 
-    /// Handles all events that there are.
+    /// Handles all events that the oracle has so far.
     fn follow(&mut self, oracle: &Oracle) -> Result<(), Finding> {
         if self.node.is_none() {
             self.start(oracle)?;
@@ -203,7 +203,7 @@ impl<'a> Member<'a> {
             && let Some(event) = oracle.events.get(node.next_event_index() as usize)
         {
             self.handle(event, oracle)?;
-            // Upkeep is taken out of the plan first, since the event may come again after a restart.
+            // Remove the upkeep from the plan before running it, because a restart may replay this event.
             let at = event.index.checked_sub(first);
             let due = |(after, _): &(u64, Upkeep)| at == Some(*after);
             while let Some(index) = self.epoch.upkeep.iter().position(due) {
@@ -240,7 +240,7 @@ impl<'a> Member<'a> {
         oracle: &Oracle,
     ) -> Result<(), Finding> {
         let is_last = oracle.events.last() == Some(event);
-        // Background work that was held since the boundary before goes on after this one, so nothing new is held.
+        // Work that has been paused since the previous boundary resumes after this boundary, so no new work is paused.
         let hold = self.epoch.hold.filter(|_| is_last && !self.held);
         self.injector.begin_boundary(hold);
         let node = self.node.as_mut().ok_or(NodeError::Stopped)?;
@@ -277,7 +277,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Waits until background work has come to the step at which it is held, or has ended.
+    /// Waits until background work is paused at its planned step, or has ended.
     fn until_held(&self) {
         let Some(node) = &self.node else { return };
         let (mut held, mut idle) = (pin!(self.injector.held()), pin!(node.snapshots().idle()));
@@ -288,8 +288,8 @@ impl<'a> Member<'a> {
             }));
     }
 
-    /// Waits for the end of background work, and checks what must hold at any time. Returns the artifacts if no fault was
-    /// injected meanwhile: only then must they be tidy.
+    /// Waits for background work to end, and checks the invariants. Returns the artifacts if no fault was injected into that
+    /// work, because only then must they pass `check_tidy`.
     fn settle(&mut self, oracle: &Oracle) -> Result<Option<Artifacts>, Finding> {
         self.injector.release();
         self.held = false;
@@ -305,7 +305,7 @@ impl<'a> Member<'a> {
         Ok(Some(artifacts).filter(|_| injected == 0))
     }
 
-    /// Starts a process, and waits until it has finished what the one before left.
+    /// Starts the node, and waits until its hook has recovered from the previous run.
     fn start(&mut self, oracle: &Oracle) -> Result<(), Finding> {
         let mut state = self.injector.begin_start();
         if !self.is_left_alone && state.stats.crash_count() > 0 {
@@ -349,7 +349,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Ends the process, if no fault has. A power failure takes what was not synced, too.
+    /// Stops the node, unless it has crashed already. After a power failure, also discards unsynced changes.
     pub(super) fn stop(&mut self) -> Result<(), Finding> {
         self.injector.kill();
         self.end_requests()?;
@@ -392,9 +392,9 @@ impl<'a> Member<'a> {
 
 impl Drop for Member<'_> {
     fn drop(&mut self) {
-        // Background work that is held would keep the runtime from ending.
+        // Paused background work would block the runtime's shutdown.
         self.injector.kill();
-        // The error that led here is reported, not one of the clients.
+        // Ignore errors of the clients, so that the original error is reported.
         let _ = self.end_requests();
     }
 }

@@ -1,13 +1,12 @@
-//! A cluster of nodes that follow one stream of events, with everything going wrong that can.
+//! Simulates a cluster of nodes that follow one stream of events while they crash and their disks fail.
 //!
-//! The whole system rests on the claim that every honest node writes the same bytes. It is tested here with real databases,
-//! the real hook and real files. A seed decides the events, the settings of each node, and all faults, so that a failure can
-//! be repeated by its seed (`docs/testing.md`, "Simulated clusters").
+//! The simulation tests that every honest node writes the same bytes, with real databases, the real hook and real files. A seed
+//! determines the events, each node's settings and all faults, so it reproduces a failure (`docs/testing.md`, "Simulated
+//! clusters").
 //!
-//! After each boundary and each start, these hold for each node: finished artifacts have the bytes that every node must have,
-//! in both framings; artifacts that were durable still exist; a node that took no snapshot had the right reason; there is at
-//! most one checkpoint and one snapshot, and nothing unfinished; foreign files are unchanged; healthy nodes
-//! voted for the right blob ID; and the epoch continued.
+//! After each boundary and each start, the simulation checks each node: its artifacts have the expected bytes in both framings;
+//! durable artifacts still exist; a skipped snapshot had a valid reason; at most one checkpoint, one snapshot and no temporary
+//! file are left; unrelated files are unchanged; a healthy node voted for the right blob ID; and the epoch continued.
 
 mod artifacts;
 mod clients;

@@ -1,4 +1,4 @@
-//! Deliberate mistakes that somebody could make in a node, a hook or a restore, to show that the simulation finds them.
+//! Plausible bugs in a node, a hook or a restore, which tests inject to show that the simulation detects them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -26,41 +26,41 @@ pub(super) const STRAY_BLOB: [u8; 32] = [0xee; 32];
 /// A deliberate mistake in every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, clap::ValueEnum)]
 pub enum Mutation {
-    /// The guard against a second run is computed after the finisher, which marks the event complete.
+    /// The check for a replayed boundary runs after the finisher has marked the event complete.
     GuardAfterFinisher,
     /// The checkpoint is taken before garbage collection.
     CheckpointBeforeGc,
     /// In mode `live`, the view is taken before garbage collection.
     ViewBeforeGc,
-    /// In mode `live`, the view shows what later events have changed.
+    /// In mode `live`, the view includes the changes of later events.
     ViewAfterNextEvent,
     /// The rows of a table are written in the order of a hash map.
     HashOrder,
-    /// The directory that names an artifact is not synced.
+    /// The directory is not synced after an artifact is renamed.
     NoDirectorySync,
     /// Phase 2 of garbage collection deletes rows of a snapshot table as well.
     PhaseTwoTouchesObjects,
-    /// The older checkpoint goes before the new one is durable.
+    /// The old checkpoint is removed before the new one is durable.
     OlderRemovedEarly,
     /// The node looks for its file right after the epoch change, without waiting for the hook.
     VoteWithoutWaiting,
     /// The node votes for the file of the previous epoch.
     VoteForPreviousFile,
 
-    // Mistakes of a restore, which show nowhere else: `is_of_restore` relies on the order.
+    // The remaining bugs affect only a restore. `is_of_restore` relies on this order.
     /// A restore counts the deletable objects of a blob wrongly.
     WrongAggregateRule,
     /// A restore leaves the node's status as it was.
     OldStatus,
-    /// A restore has the node go on after the event that began the epoch, not with it.
+    /// A restore sets the cursor past `EpochChangeStart`, so the node does not replay that event.
     LateCursor,
     /// A restore leaves the latest handled event as it was.
     OldLatestHandled,
-    /// A restore leaves a garbage collection of the old database under way.
+    /// A restore leaves the old database's garbage collection marked as in progress.
     OldCollection,
     /// A restore of version 1 is not given the list of invalid blobs.
     NoInvalidBlobs,
-    /// A restore leaves no rows for blobs that are gone.
+    /// A restore leaves no aggregate rows for expired blobs, so the node never deletes their data.
     NoRowsOfGoneBlobs,
     /// A restore of version 2 drops the mark of one invalid blob that has no object.
     DroppedMark,
@@ -122,7 +122,7 @@ impl Mutation {
         Ok(Handled::Boundary(boundary, outcome))
     }
 
-    /// The column family and the key of the row that a restore with this mistake leaves as it was.
+    /// The column family and key of the row that a restore with this bug fails to update.
     pub(super) const fn row_left(self) -> Option<(&'static str, &'static [u8])> {
         match self {
             Self::OldStatus => Some((NODE_STATUS_FAMILY, NODE_STATUS_KEY)),
@@ -136,8 +136,8 @@ impl Mutation {
         }
     }
 
-    /// Changes restored tables to those that a restore with this mistake leaves. `expected` describes the
-    /// snapshot; `old` is the value that the row of [`row_left`](Self::row_left) had before.
+    /// Applies this bug to correctly restored tables. `expected` describes the snapshot, and `old` is the previous value of the
+    /// row from [`row_left`](Self::row_left).
     pub(super) fn damage(
         self,
         tables: &Tables,
@@ -191,7 +191,7 @@ pub(super) fn remove_checkpoints(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Deletes the objects of invalid blobs, as if they were data of these blobs.
+/// Deletes the object rows of invalid blobs, which a correct phase 2 keeps.
 pub(super) fn delete_invalid_objects(tables: &Tables) -> Result<(), NodeError> {
     let invalid = tables.blobs(BlobInfo::is_invalid)?;
     let table = ColumnFamily::PerObjectBlobInfo;
@@ -207,7 +207,7 @@ pub(super) fn delete_invalid_objects(tables: &Tables) -> Result<(), NodeError> {
     tables.write(batch)
 }
 
-/// A view of a node's tables that shows them as they are when they are read, not when the view was taken.
+/// A faulty view, which returns the rows at the time of reading instead of at the time of its creation.
 pub(super) struct PresentView<'a> {
     pub(super) taken: &'a dyn NodeView,
     pub(super) store: &'a dyn NodeStore,

@@ -1,4 +1,4 @@
-//! Computes what every honest node must have at each boundary, from an account of its tables in memory.
+//! Computes the expected snapshots at each boundary from an in-memory model of the tables.
 //!
 //! The oracle shares nothing with the nodes but the events and the types of the rows: it uses no RocksDB, no merge
 //! operator and not their garbage collection. `docs/tables.md` says what each event does.
@@ -17,8 +17,8 @@ use super::report::Finding;
 use crate::node::event::{Event, EventKind};
 use crate::workload::{Mix, Workload};
 
-/// Lifetimes are short, so that every boundary has something to collect, and more blobs turn out
-/// invalid than do on the network.
+/// The events of the simulation. Short lifetimes give every boundary garbage to collect, and invalid blobs are more common than
+/// on the real network.
 pub(super) const MIX: Mix = Mix {
     invalidate: 20,
     invalidate_any: 15,
@@ -38,7 +38,7 @@ pub struct EventStream {
     /// Epochs of the stream; with 0, the node only starts and finishes what was interrupted
     #[arg(long, default_value_t = 6)]
     pub epochs: u32,
-    /// Events of each epoch before the one that ends it
+    /// Events in each epoch, excluding the final EpochChangeStart
     #[arg(long, default_value_t = 60)]
     pub events_per_epoch: u64,
     /// The first epoch whose snapshot has format version 2; without it, all snapshots have version 1
@@ -47,7 +47,7 @@ pub struct EventStream {
 }
 
 impl EventStream {
-    /// The events, from the first. More epochs only add to them.
+    /// All events. A stream with more epochs starts with the same events.
     pub fn events(self) -> impl Iterator<Item = Event> {
         let mut workload = Workload::new(self.seed, MIX);
         (0..self.epochs).flat_map(move |_| {
@@ -59,7 +59,7 @@ impl EventStream {
     }
 }
 
-/// The tables after the events so far, and what every honest node must have at each of their boundaries.
+/// The model's current tables, and the expected results at each past boundary.
 #[derive(Debug, Default)]
 pub struct Oracle {
     activation_epoch: Option<Epoch>,
@@ -84,7 +84,7 @@ pub(super) struct Expected {
     pub(super) invalid: InvalidBlobs,
     /// The invalid blobs that have no object, so that only their marks record them.
     pub(super) without_object: BTreeSet<BlobId>,
-    /// The valid blobs with an object. A node may have data of no others.
+    /// The valid blobs with an object. A node must not keep data for any other blob.
     pub(super) registered: BTreeSet<BlobId>,
     /// The valid blobs with a certified object, whose data each member of the committee must have.
     pub(super) certified: BTreeSet<BlobId>,
@@ -234,7 +234,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Drops the rows that end with the beginning of `epoch`, and returns what a node must have then.
+    /// Drops the rows that expire when `epoch` starts, and returns the expected results at that boundary.
     fn begin_epoch(&mut self, epoch: Epoch, event: Event) -> Result<Expected, Finding> {
         self.pools.retain(|_, pool| pool.end_epoch > epoch);
         self.objects.retain(|_, row| row.end_epoch > epoch);

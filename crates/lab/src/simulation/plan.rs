@@ -27,8 +27,7 @@ pub struct Cluster {
     pub events: Option<usize>,
     /// Whether a node is down for a time, and is restored from a snapshot.
     pub restore: bool,
-    /// Where all nodes but the first crash, each time they get there first in an epoch, instead of
-    /// where the seed decides.
+    /// Replaces the seed's faults: every node except the first crashes when it first reaches this trigger in an epoch.
     pub crash_at: Option<Trigger>,
     /// A deliberate mistake in every node.
     pub mutation: Option<Mutation>,
@@ -45,7 +44,7 @@ impl Cluster {
 
 #[derive(Clone, Debug)]
 pub(super) struct ClusterPlan {
-    /// Events of each epoch before the one that ends it.
+    /// The number of events in each epoch, excluding the final `EpochChangeStart`.
     pub(super) epochs: Vec<usize>,
     pub(super) nodes: Vec<NodePlan>,
     /// The first epoch whose snapshot has format version 2. The last boundary always has that version.
@@ -55,10 +54,10 @@ pub(super) struct ClusterPlan {
 #[derive(Clone, Debug)]
 pub(super) struct NodePlan {
     pub(super) config: NodeConfig,
-    /// Whether its directory of checkpoints and snapshots is there before it first starts.
+    /// Whether the hook's directory exists before the node first starts.
     pub(super) directory: bool,
-    /// Whether clients store metadata all the time. Nodes with faults have none: the loss of their writes in a power failure
-    /// could not be repeated by a seed.
+    /// Whether clients continuously store metadata. Nodes with faults have no clients, because a seed could not reproduce which
+    /// of their writes a power failure loses.
     pub(super) requests: bool,
     /// The shards that it owns in each epoch, as [`Chain::new`] takes them.
     pub(super) shards: Vec<Vec<u16>>,
@@ -71,18 +70,18 @@ pub(super) struct EpochPlan {
     /// Whether the chain is an epoch ahead when the node gets to the boundary that ends the epoch.
     pub(super) lags: bool,
     pub(super) faults: Vec<Fault>,
-    /// The background step after the boundary that waits until the next boundary is over.
+    /// The number of the step at which background work pauses until the next boundary is over.
     pub(super) hold: Option<u32>,
     /// Maintenance work of the node, each with the number of the epoch's event after which it is done.
     pub(super) upkeep: Vec<(u64, Upkeep)>,
 }
 
-/// Where a fault strikes: at the occurrence of a certain number, from 0, in the node's present epoch.
+/// An event at which a fault can be injected. The injector counts its occurrences in each epoch, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trigger {
     /// A point of the node's own work.
     Point(Point),
-    /// Any step of the hook's work on disk, counted in one piece of work.
+    /// Any disk operation of the hook in this phase.
     Work(Work),
     Step(Step),
     /// The hook makes a checkpoint of the node's store, or takes a view of it.
@@ -91,7 +90,7 @@ pub enum Trigger {
     LatestHandled,
 }
 
-/// A piece of the hook's work.
+/// A phase of the hook's work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
     Start,
@@ -104,7 +103,7 @@ pub enum Work {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fault {
     pub(super) trigger: Trigger,
-    /// How many occurrences of the trigger pass before it.
+    /// How many occurrences of the trigger pass before the fault is injected.
     pub(super) after: u32,
     pub(super) effect: Effect,
 }
@@ -121,15 +120,15 @@ impl Fault {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Effect {
-    /// The process is gone, as with `kill -9`: nothing that comes after happens. A checkpoint under way is half made.
+    /// The process ends at once, as with `kill -9`. A checkpoint in progress stays incomplete.
     #[error("crash")]
     Crash,
-    /// As a crash, of the machine: what was not synced may be lost, names in directories above all.
+    /// The machine crashes, so unsynced renames, removals and WAL records may be lost.
     #[error("power loss")]
     PowerLoss,
     #[error("fails: {0}")]
     Fail(io::ErrorKind),
-    /// From here on, nothing more can be written, until the piece of work ends.
+    /// All writes fail until the next boundary or start.
     #[error("the disk is full from here on")]
     DiskFull,
     #[error("panics")]
@@ -138,14 +137,14 @@ pub(super) enum Effect {
     HalfThenFail,
 }
 
-/// Maintenance that a node does at a time of its own choice.
+/// Maintenance that a node may do between any two events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Upkeep {
     Flush,
-    /// Flushes those of some column families, so that logs stay.
+    /// Flushes only some column families, so that RocksDB keeps old WAL files.
     FlushSome,
     Compact,
-    /// Stops in good order and starts again.
+    /// Shuts down cleanly and starts again.
     Restart,
     /// Lets held background work finish.
     Release,
@@ -181,7 +180,7 @@ impl ClusterPlan {
         }
     }
 
-    /// Replaces what goes wrong by a crash at one place, for nodes of all modes in turn.
+    /// Replaces the planned faults with a crash at `trigger`, and assigns the modes to the nodes round-robin.
     fn crash_at(rng: &mut ChaCha8Rng, trigger: Trigger, nodes: &mut [NodePlan]) {
         let modes = [Mode::Checkpoint, Mode::Snapshot, Mode::Live];
         for (node, mode) in nodes.iter_mut().skip(1).zip(modes.into_iter().cycle()) {
@@ -229,9 +228,10 @@ impl NodePlan {
                 block_bytes: pick(rng, &[1 << 10, 4 << 10, 64 << 10]),
                 archive_logs: true,
             },
-            // The injector would take its thread for that of the boundary, and no seed repeats the order of its steps.
+            // The injector would mistake the thread of `prepare` for the boundary's thread, and a seed cannot reproduce its
+            // timing.
             prepare: false,
-            // With either of these, the hook's background steps come in no order that a seed repeats.
+            // With either setting, a seed cannot reproduce the order of the hook's background steps.
             released_writer: released_writer && !faults,
             votes_in_handler: pick(&mut more.clone(), &[false, true]) && !faults,
             finisher_delay: pick(rng, &[0, 1, 5, 40, 1000]),
@@ -243,7 +243,7 @@ impl NodePlan {
         let plans = epochs.iter();
         let plans = plans.map(|&events| EpochPlan::new(rng, events, mode, faults));
         let mut plans: Vec<EpochPlan> = plans.collect();
-        // The next boundary cancels a view that is still held. These views are read earlier, after half an epoch of events.
+        // The next boundary would cancel a paused view, so resume some views earlier, after half an epoch of events.
         for (number, &events) in epochs.iter().enumerate().skip(1) {
             if faults && mode == Mode::Live && more.random_range(0..4) == 0 {
                 plans[number - 1].hold.get_or_insert(0);
@@ -324,7 +324,7 @@ fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> Fault {
                 crash_or_failure(rng),
             )
         }
-        // The same at a step that comes rarely.
+        // A crash or failure at a specific step, so that rare steps are covered too.
         75..85 => {
             let (step, effect) = (pick(rng, &Step::ALL), crash_or_failure(rng));
             Fault::new(Trigger::Step(step), rng.random_range(0..2), effect)

@@ -1,7 +1,7 @@
-//! Simulates what a node loses in a power failure: unsynced changes of names, and the end of the database's newest log.
+//! Simulates a power failure, which loses unsynced renames and removals, and the end of the database's newest WAL.
 //!
-//! The content of files is kept, as the hook syncs it before it gives a file its name. Changes of names are undone: each
-//! change since the last sync may be lost, independently of the others.
+//! File contents survive, because the hook syncs a file before it renames it. Each rename or removal since the last directory
+//! sync may be undone, independently of the others.
 
 use std::fs::{self, DirEntry, OpenOptions};
 use std::io;
@@ -12,15 +12,15 @@ use crate::remove;
 use node_hook::Step;
 use rand::Rng;
 
-/// The changes of names in a node's directory of checkpoints and snapshots that no sync has made durable yet.
+/// The renames and removals in the hook's directory that have not been synced yet.
 #[derive(Debug, Default)]
 pub(super) struct UnsyncedNames {
     changes: Vec<Change>,
-    /// The directory itself, if its own name is not synced.
+    /// The hook's directory, if it is new and its parent has not been synced.
     made: Option<PathBuf>,
-    /// Which thread is taking a step that syncs: the step is done when that thread goes on.
+    /// The sync in progress and its thread. The sync counts as complete when that thread reaches its next step.
     syncing: Option<(ThreadId, Step)>,
-    /// The directory for links to removed files, on the same file system.
+    /// The directory that holds hard links to removed files, so that a removal can be undone.
     aside: PathBuf,
     /// How many files and directories were removed so far.
     removed: u64,
@@ -30,7 +30,7 @@ pub(super) struct UnsyncedNames {
 struct Change {
     /// The path of the file or directory before the change.
     before: PathBuf,
-    /// Its path now; of something removed, that of the link to it.
+    /// Its current path. For a removed file, this is its hard link in `aside`.
     now: PathBuf,
 }
 
@@ -42,7 +42,7 @@ impl UnsyncedNames {
         }
     }
 
-    /// Notes that this thread has gone on, so that its last step is complete.
+    /// Marks the sync in progress as complete, if the calling thread started it.
     pub(super) fn complete_step(&mut self) {
         let this = thread::current().id();
         if self.syncing.is_some_and(|(thread, _)| thread == this) {
@@ -50,7 +50,7 @@ impl UnsyncedNames {
         }
     }
 
-    /// Notes that all threads have gone on, so that their last steps are complete.
+    /// Marks the sync in progress as complete, whichever thread started it.
     pub(super) fn complete_all_steps(&mut self) {
         match self.syncing.take() {
             Some((_, Step::SyncStorage)) => self.made = None,
@@ -59,12 +59,12 @@ impl UnsyncedNames {
         }
     }
 
-    /// Notes that the process ended during its last step: a sync under way made nothing durable.
+    /// Records a crash. The sync in progress, if any, has no effect.
     pub(super) const fn interrupted(&mut self) {
         self.syncing = None;
     }
 
-    /// Records the change of names that this thread is about to make.
+    /// Records the rename, removal or sync that the calling thread is about to perform.
     pub(super) fn step(&mut self, step: Step, path: &Path) -> io::Result<()> {
         let path = path.to_path_buf();
         match step {
@@ -98,11 +98,11 @@ impl UnsyncedNames {
             if rng.random_range(0..2) == 0 {
                 continue;
             }
-            // An unfinished artifact of a later try gives way to the one that comes back.
+            // A later attempt may have reused the temporary name. The reverted file replaces that attempt's file.
             if is_unfinished(&before) && exists(&now) {
                 remove(&before)?;
             }
-            // Another change that was undone may have moved either of them.
+            // Undoing another change may have moved either path.
             if exists(&now) && !exists(&before) {
                 fs::rename(now, before)?;
             }
@@ -117,7 +117,7 @@ impl UnsyncedNames {
     }
 }
 
-/// The path of an artifact until it gets its final name. A snapshot and its list of invalid blobs share one.
+/// The temporary path of an artifact. A snapshot and its list of invalid blobs use the same temporary path.
 pub(super) fn unfinished(path: &Path) -> PathBuf {
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("bin" | "invalid-blobs") => path.with_extension("bin.unfinished"),
@@ -125,7 +125,7 @@ pub(super) fn unfinished(path: &Path) -> PathBuf {
     }
 }
 
-/// Whether an artifact with this name is still being made, or was when its process ended.
+/// Whether this is the temporary path of an artifact.
 fn is_unfinished(path: &Path) -> bool {
     let extension = path.extension().and_then(|extension| extension.to_str());
     matches!(extension, Some("tmp" | "unfinished"))
@@ -135,7 +135,7 @@ fn exists(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok()
 }
 
-/// Links a file, or all files of a directory, to `to`: the same content under another name.
+/// Hard-links a file, or all files in a directory, to `to`.
 fn link(from: &Path, to: &Path) -> io::Result<()> {
     if !fs::symlink_metadata(from)?.is_dir() {
         return fs::hard_link(from, to);
@@ -148,10 +148,10 @@ fn link(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Cuts a random number of bytes off the newest log of the database in `directory`, if it has one.
+/// Truncates the newest WAL of the database in `directory` to a random length.
 ///
-/// A node does not sync its write-ahead log with each event. RocksDB syncs a log when it begins the
-/// next one, so only the newest can lose anything.
+/// A node does not sync its WAL after each event. RocksDB syncs a WAL when it starts the next one, so only the newest WAL can
+/// lose records.
 pub(super) fn cut_newest_log(directory: &Path, rng: &mut impl Rng) -> io::Result<()> {
     let entries: Vec<DirEntry> = fs::read_dir(directory)?.collect::<io::Result<_>>()?;
     let logs = entries.iter().map(DirEntry::path);
@@ -170,8 +170,7 @@ mod tests {
     use rand::SeedableRng as _;
     use rand_chacha::ChaCha8Rng;
 
-    /// What is there after a power failure, over many draws, for a new name that was or was not synced
-    /// before an older one was removed.
+    /// The possible directory contents after a rename, an optional sync, the removal of an older file, and a power failure.
     fn survivors(sync: bool) -> Vec<Vec<String>> {
         let survivors = (0..32).map(|seed| {
             let dir = tempfile::tempdir().unwrap();

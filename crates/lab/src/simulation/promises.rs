@@ -1,4 +1,4 @@
-//! The promises that are checked for each node: after boundaries and starts, at any time, and after all work.
+//! The guarantees that the simulation checks for each node.
 
 use node_hook::{DIRECTORY, Framing, Mode, Outcome, SkipReason};
 use node_tables::NodeStatus;
@@ -11,7 +11,7 @@ use super::report::{Finding, Statistics};
 use crate::node::{Boundary, vote};
 
 impl Member<'_> {
-    /// Checks that the hook had a reason for its answer. `latest` is the latest event that was handled before.
+    /// Checks that the hook's outcome is justified. `latest` is the latest event that was handled before the boundary.
     pub(super) fn judge(
         &self,
         outcome: Outcome,
@@ -40,7 +40,7 @@ impl Member<'_> {
         )))
     }
 
-    /// Checks that the artifacts are there that must be after work without a fault, and no others.
+    /// Checks that exactly the expected artifacts exist after work without a fault.
     pub(super) fn check_tidy(&self, artifacts: &Artifacts) -> Result<(), Finding> {
         let mode = self.plan.config.blob_info_snapshot.mode;
         let is_set_back = mode == Mode::Live && self.injector.lock().power_failures > 0;
@@ -75,8 +75,8 @@ impl Member<'_> {
         )))
     }
 
-    /// Checks what holds at any time: finished artifacts are right, nothing durable is lost, and foreign files are
-    /// unchanged. Returns the artifacts.
+    /// Checks the invariants: complete artifacts are correct, no durable artifact is lost, and unrelated files are unchanged.
+    /// Returns the artifacts.
     pub(super) fn compare(&mut self, oracle: &Oracle) -> Result<Artifacts, Finding> {
         let directory = self.dir.join(DIRECTORY);
         let artifacts = Artifacts::list(&directory)?;
@@ -98,8 +98,8 @@ impl Member<'_> {
         Ok(artifacts)
     }
 
-    /// Checks that every vote is correct, and that a healthy node has voted at the last boundary. `before` are the node's
-    /// counts before that epoch. In mode `snapshot`, a crash is no excuse.
+    /// Checks that every vote is correct, and that a healthy node has voted at the last boundary. `before` has the node's counts
+    /// before that epoch. In mode `snapshot`, a node must vote even after a crash.
     pub(super) fn check_votes(&self, oracle: &Oracle, before: &Statistics) -> Result<(), Finding> {
         let votes = self.chain.lock().votes.clone();
         let config = self.plan.config.blob_info_snapshot;
@@ -129,8 +129,8 @@ impl Member<'_> {
         Ok(())
     }
 
-    /// Checks a node that has nothing left to do, right after the last boundary of the stream: it is active if it is a
-    /// member of the committee, and has all that its shards need.
+    /// Checks an idle node after the last boundary: a committee member must be active, and must have the slivers of all certified
+    /// blobs.
     pub(super) fn check_data(&self, oracle: &Oracle) -> Result<(), Finding> {
         let (Some(node), Some(expected)) = (&self.node, oracle.boundaries.last()) else {
             return Ok(());
@@ -161,8 +161,8 @@ impl Member<'_> {
         Ok(())
     }
 
-    /// Checks that an active node has deleted the data of all blobs that are gone. This holds from the first garbage
-    /// collection after a restore on.
+    /// Checks that an active node has deleted the data of all expired, deleted and invalid blobs. After a restore, this holds
+    /// once garbage collection has run.
     pub(super) fn check_collected(&self, oracle: &Oracle) -> Result<(), Finding> {
         let (Some(node), Some(expected)) = (&self.node, oracle.boundaries.last()) else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The results of a simulation: counts, or the promise that was broken.
+//! The results of a simulation: statistics, or the guarantee that was violated.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -15,19 +15,19 @@ use crate::node::error::NodeError;
 pub struct Statistics {
     pub seeds: u64,
     pub nodes: u64,
-    /// Events handled, repetitions included.
+    /// Events handled, including replays.
     pub events: u64,
     /// Boundaries of a cluster at which at least two nodes had something to compare.
     pub boundaries_compared: u64,
-    /// Checkpoints and snapshots compared byte for byte with what they must be, in both framings.
+    /// Checkpoints and snapshots compared byte for byte with the oracle, in both framings.
     pub artifacts_compared: u64,
-    /// What the hook answered, by answer.
+    /// The number of times that the hook returned each outcome.
     pub outcomes: BTreeMap<String, u64>,
     /// Correct votes, by mode and format version.
     pub votes: BTreeMap<String, u64>,
     /// Times that a node was started.
     pub starts: u64,
-    /// Crashes, by where and how.
+    /// Crashes, by location and kind.
     pub crashes: BTreeMap<String, u64>,
     /// Nodes restored from a snapshot of any version.
     pub restores: u64,
@@ -40,7 +40,7 @@ pub struct Statistics {
     pub marks_without_object: u64,
     /// Rows of `aggregate_blob_info` of restored nodes, compared with a node that saw all events.
     pub aggregate_rows_compared: u64,
-    /// Faults that were no crashes, by where and how.
+    /// Faults other than crashes, by location and kind.
     pub faults: BTreeMap<String, u64>,
 }
 
@@ -105,53 +105,53 @@ impl AddAssign<&Self> for Statistics {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BoundaryReport {
     pub epoch: Epoch,
-    /// In the order of their numbers.
+    /// Ordered by node number.
     pub nodes: Vec<NodeReport>,
 }
 
 /// What a node had at a boundary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeReport {
-    /// What it keeps of each boundary.
+    /// The mode of its hook.
     pub mode: Mode,
-    /// The digest of its sealed snapshot with the boundary's cursor, if there was one to look at.
+    /// The digest of its sealed snapshot with the boundary's cursor, if the node had an artifact for this boundary.
     pub digest: Option<String>,
-    /// Why there was none, or what else happened: nothing, if all went well.
+    /// Why the hook skipped or failed this boundary, if it did.
     pub remark: Option<String>,
     /// How often the node crashed so far.
     pub crashes: u64,
 }
 
-/// What was found wrong with a node, in words.
+/// A violation that the simulation found in a node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Finding {
-    /// A snapshot is not what every honest node must have.
+    /// A snapshot differs from the oracle's.
     #[error("{0}")]
     Differs(String),
-    /// Something with a finished name cannot be read.
+    /// An artifact with its final name is unreadable.
     #[error("{0}")]
     NotWhole(String),
     #[error("the node is healthy, but did not vote")]
     MissedVote,
     #[error("the node voted for another blob ID than the committee in epoch {0}")]
     WrongVote(Epoch),
-    /// The hook had no reason for its answer.
+    /// The hook returned an unjustified outcome.
     #[error("{0}")]
     Outcome(String),
-    /// What was durable is gone.
+    /// A durable artifact was lost.
     #[error("{0}")]
     Lost(String),
     /// The aggregate row of a blob differs between a restored node and one that saw all events.
     #[error("{0}")]
     Aggregate(String),
-    /// A node that has nothing left to do lacks something, or has too much.
+    /// An idle node has the wrong status, is missing data, or keeps data that it should have deleted.
     #[error("with all done, the node {0}")]
     Data(String),
     /// Files are missing, left over or changed, or a restore failed.
     #[error("{0}")]
     Other(String),
-    /// The node stopped although nothing of its own failed.
+    /// The node stopped with an error that was not injected.
     #[error("the node failed")]
     Node(#[from] NodeError),
     #[error("the simulation itself failed: {0}")]
@@ -170,7 +170,7 @@ impl From<io::Error> for Finding {
     }
 }
 
-/// A finding, with where it was made.
+/// A violation, with its seed, node and epoch.
 #[derive(Debug, thiserror::Error)]
 #[error("seed {seed}, node {node}, epoch {epoch}: {}", with_causes(finding))]
 pub struct Failure {

@@ -1,5 +1,5 @@
-//! Tests that a restore equals a replay. A node is down while the chain goes on, and is restored from a snapshot. It
-//! processes the later events, fetches what it lacks, and must then be like the others.
+//! Tests that a restore equals a replay. A node is down while the chain advances, and is restored from a snapshot. It processes
+//! the later events and fetches its missing data, and must then match the other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -28,7 +28,7 @@ use crate::node::tables::Tables;
 /// Epochs by which the chain may be ahead of the snapshot.
 const MAX_AGE: usize = 3;
 
-/// What a seed decides about the restore. Boundaries are counted from 0.
+/// The parameters of a restore, derived from the seed. Boundaries are counted from 0.
 #[derive(Clone, Debug)]
 pub(super) struct RestorePlan {
     /// The node that is restored; never the first.
@@ -37,7 +37,7 @@ pub(super) struct RestorePlan {
     pub(super) shards: Vec<Vec<u16>>,
     /// The last boundary that the node processes before it goes down.
     stops: usize,
-    /// The boundary of the snapshot: before the old database's last one, the same, or after it.
+    /// The boundary of the snapshot, which may be before, at or after the old database's last boundary.
     snapshot: usize,
     /// The boundary that the chain is at when the node starts again; never the last.
     pub(super) starts: usize,
@@ -234,7 +234,8 @@ fn mark(info: Option<&BlobInfo>) -> Option<(Epoch, EventId)> {
 /// whether the blob is registered and certified.
 type Facts = ([u32; 4], [Option<(u32, Epoch)>; 2], [bool; 2]);
 
-/// The facts of a row in `epoch`. A missing row equals one that counts nothing, which phase 2 deletes at some time.
+/// The facts of a row in `epoch`. A missing row equals a row whose counts are zero, because nodes delete such rows in phase 2 at
+/// different times.
 fn facts(info: Option<&BlobInfo>, epoch: Epoch) -> Facts {
     let (info, row): (_, ValidBlobInfoV2) = match info {
         Some(info @ BlobInfo::V1(BlobInfoV1::Valid(row))) => (info, (*row).into()),

@@ -1,4 +1,4 @@
-//! Runs the clusters of many seeds, on all processors.
+//! Runs the clusters of many seeds, on all cores.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,8 +13,8 @@ use super::mutation::Mutation;
 use super::plan::Cluster;
 use super::report::{Failure, Finding, Statistics};
 
-/// Bytes that must be free where the nodes run: with less, the hook rightly removes an older checkpoint
-/// before it makes the next one, which would be taken for a loss.
+/// The free space that the nodes need, in bytes. With less, the hook removes the old checkpoint before it takes a new one, and
+/// the simulation would report that as data loss.
 const ROOM: u64 = 2 << 30;
 
 /// Which seeds to run, and how.
@@ -23,19 +23,19 @@ pub struct Run {
     /// Seeds to run
     #[arg(long = "seeds", default_value_t = 100, value_name = "N")]
     pub count: u64,
-    /// The first of them
+    /// The first seed
     #[arg(long = "seed", default_value_t = 1, value_name = "S")]
     pub first: u64,
-    /// Directory in which the nodes run; in memory, if there is room
+    /// Directory for the nodes; the default is in memory if there is enough space
     #[arg(long = "dir", value_name = "DIR", default_value_os_t = default_root())]
     pub root: PathBuf,
-    /// Seeds under way at a time, as many as there are processors
+    /// Seeds to run in parallel; the default is one per core
     #[arg(long, default_value_t = thread::available_parallelism().map_or(1, usize::from))]
     pub threads: usize,
-    /// In each cluster, let a node stop, and restore it from a snapshot when the chain has gone on
+    /// In each cluster, stop one node, let the chain advance, and restore the node from a snapshot
     #[arg(long)]
     pub restore: bool,
-    /// Make every node make a mistake, to see it found
+    /// Inject this bug into every node, to test that the simulation detects it
     #[arg(long = "mutate", value_name = "MISTAKE", value_enum)]
     pub mutation: Option<Mutation>,
 }
@@ -49,8 +49,8 @@ pub fn default_root() -> PathBuf {
     }
 }
 
-/// Runs seeds until the first failure, and tells `on_progress` how many are done now and then. Of failures on several
-/// threads, the one with the lowest seed is returned.
+/// Runs seeds until the first failure, and calls `on_progress` with the number of completed seeds. If several threads fail,
+/// returns the failure with the lowest seed.
 pub fn run(run: &Run, on_progress: impl Fn(u64) + Sync) -> Result<Statistics, Box<Failure>> {
     let failure = |seed, finding| Failure::new(seed, (0, Epoch(0)), finding);
     require_room(&run.root).map_err(|finding| failure(run.first, finding))?;
