@@ -29,7 +29,7 @@ use crate::error::{BuildError, HookError, SnapshotFileError};
 use crate::locks::{ArtifactLocks, Claim, Waiting};
 use crate::metrics::{Group, Metrics};
 use crate::panics::{self, lock};
-use crate::pipeline::{Job, Pipeline};
+use crate::pipeline::{BoundaryJob, Pipeline};
 use crate::probe::{NoProbe, Probe};
 use crate::report::{self, Report};
 use crate::scheduler::{self, Queue, Scheduler};
@@ -316,7 +316,7 @@ impl SnapshotHook {
         let (pipeline, epoch, started) = (&self.pipeline, boundary.epoch, Instant::now());
         let file = Promise::default();
         lock(&self.sources).boundary = Some((epoch, file.subscribe()));
-        let job = Job {
+        let job = BoundaryJob {
             boundary: (&boundary).into(),
             version,
             file: file.clone(),
@@ -341,7 +341,7 @@ impl SnapshotHook {
     }
 
     /// Starts the pipeline, and waits until the checkpoint or view is taken or the time limit expires.
-    async fn capture(&self, job: Job) -> Result<Outcome, HookError> {
+    async fn capture(&self, job: BoundaryJob) -> Result<Outcome, HookError> {
         scheduler::require_runtime()?;
         let (config, epoch) = (self.pipeline.config, job.boundary.epoch);
         let claim = Arc::new(Claim::default());

@@ -45,7 +45,7 @@ pub(crate) struct Pipeline {
 
 /// A boundary on its way through the pipeline.
 #[derive(Clone)]
-pub(crate) struct Job {
+pub(crate) struct BoundaryJob {
     pub(crate) boundary: BoundaryRecord,
     pub(crate) version: FormatVersion,
     pub(crate) file: Promise,
@@ -91,7 +91,7 @@ impl Pipeline {
     pub(crate) fn capture_view(
         self: &Arc<Self>,
         store: &dyn NodeStore,
-        job: &Job,
+        job: &BoundaryJob,
         claim: &Claim,
         resume_node: &dyn Fn(),
     ) -> Outcome {
@@ -127,7 +127,7 @@ impl Pipeline {
     pub(crate) fn capture_checkpoint(
         self: &Arc<Self>,
         store: &dyn NodeStore,
-        job: Job,
+        job: BoundaryJob,
         claim: &Claim,
     ) -> Outcome {
         let decision = self.stage(&job.file, Stage::Decide, || {
@@ -162,7 +162,12 @@ impl Pipeline {
     }
 
     /// Takes the checkpoint, unless the boundary is replayed and already has a checkpoint or snapshot.
-    fn take_checkpoint(&self, store: &dyn NodeStore, job: &Job, claim: &Claim) -> Result<()> {
+    fn take_checkpoint(
+        &self,
+        store: &dyn NodeStore,
+        job: &BoundaryJob,
+        claim: &Claim,
+    ) -> Result<()> {
         let Self {
             artifacts,
             scheduler,
@@ -196,7 +201,7 @@ impl Pipeline {
     }
 
     /// Verifies the new checkpoint in the background, and retires the older ones.
-    fn verify_checkpoint(self: &Arc<Self>, job: &Job) -> Result<()> {
+    fn verify_checkpoint(self: &Arc<Self>, job: &BoundaryJob) -> Result<()> {
         self.artifacts.close_build_directory();
         let (mut job, epoch) = (job.clone(), job.boundary.epoch);
         let is_mode_snapshot = self.config.mode == Mode::Snapshot;
@@ -228,7 +233,7 @@ impl Pipeline {
 
     /// Runs the remaining steps for a verified checkpoint. Startup enters the pipeline here. After an error the checkpoint
     /// stays, so that the next start can retry.
-    pub(crate) fn finish_checkpoint(self: &Arc<Self>, job: &Job) -> Result<()> {
+    pub(crate) fn finish_checkpoint(self: &Arc<Self>, job: &BoundaryJob) -> Result<()> {
         if self.config.mode != Mode::Checkpoint {
             return self.write_snapshot(job, Rows::Checkpoint, &self.scheduler.token());
         }
@@ -240,7 +245,12 @@ impl Pipeline {
     }
 
     /// Steps 3 to 6, which are the same for a checkpoint and a view.
-    fn write_snapshot(self: &Arc<Self>, job: &Job, rows: Rows<'_>, token: &Token) -> Result<()> {
+    fn write_snapshot(
+        self: &Arc<Self>,
+        job: &BoundaryJob,
+        rows: Rows<'_>,
+        token: &Token,
+    ) -> Result<()> {
         let epoch = job.boundary.epoch;
         let _writing = lock(&self.writing);
         let snapshot = self.serialize(job, rows, token)?;
@@ -266,7 +276,7 @@ impl Pipeline {
     // 3. Serialize
 
     /// Writes the snapshot, unless a valid one exists.
-    fn serialize(&self, job: &Job, rows: Rows<'_>, token: &Token) -> Result<SnapshotFile> {
+    fn serialize(&self, job: &BoundaryJob, rows: Rows<'_>, token: &Token) -> Result<SnapshotFile> {
         let existing = || {
             self.report_other_writer();
             let existing = self.artifacts.existing_snapshot(&job.boundary, token);

@@ -90,13 +90,13 @@ impl Scheduler {
 
     /// A token that only [`stop`](Self::stop) cancels.
     pub(crate) fn token(self: &Arc<Self>) -> Token {
-        Token(Arc::clone(self), Job::Durable)
+        Token(Arc::clone(self), WorkKind::Durable)
     }
 
     /// Cancels the snapshot of the previous view, because each view keeps old row versions on disk.
     pub(crate) fn start_view(self: &Arc<Self>, epoch: Epoch) -> Token {
         self.view.store(epoch.0, SeqCst);
-        Token(Arc::clone(self), Job::View(epoch))
+        Token(Arc::clone(self), WorkKind::View(epoch))
     }
 
     pub(crate) fn latest_view(&self) -> Epoch {
@@ -107,7 +107,7 @@ impl Scheduler {
     pub(crate) fn start_derivation(self: &Arc<Self>) -> Token {
         let number = self.derivation.fetch_add(1, SeqCst) + 1;
         self.wake();
-        Token(Arc::clone(self), Job::Derivation(number))
+        Token(Arc::clone(self), WorkKind::Derivation(number))
     }
 
     /// Cancels all jobs, present and future.
@@ -178,10 +178,10 @@ impl Drop for Running {
 
 /// Tells a job whether to continue.
 #[derive(Clone)]
-pub(crate) struct Token(Arc<Scheduler>, Job);
+pub(crate) struct Token(Arc<Scheduler>, WorkKind);
 
 #[derive(Clone, Copy)]
-enum Job {
+enum WorkKind {
     /// Work on files, which the next start can resume.
     Durable,
     View(Epoch),
@@ -193,9 +193,9 @@ impl Token {
         let Self(scheduler, job) = self;
         scheduler.is_stopped()
             || match *job {
-                Job::Durable => false,
-                Job::View(epoch) => scheduler.latest_view() != epoch,
-                Job::Derivation(number) => scheduler.derivation.load(SeqCst) != number,
+                WorkKind::Durable => false,
+                WorkKind::View(epoch) => scheduler.latest_view() != epoch,
+                WorkKind::Derivation(number) => scheduler.derivation.load(SeqCst) != number,
             }
     }
 
@@ -205,7 +205,7 @@ impl Token {
         Progress::cancelled_when(move || {
             let Self(scheduler, job) = &token;
             let must_pause = || scheduler.urgent.load(SeqCst) > 0 && !token.is_cancelled();
-            if matches!(job, Job::Derivation(_)) && must_pause() {
+            if matches!(job, WorkKind::Derivation(_)) && must_pause() {
                 scheduler.probe.iter().for_each(|probe| probe.paused());
                 scheduler.wait_while(Duration::MAX, must_pause);
             }

@@ -12,7 +12,7 @@ use crate::config::Mode;
 use crate::durable::Promise;
 use crate::error::{HookError, Result, SnapshotFileError};
 use crate::panics::{self, lock};
-use crate::pipeline::{Job, Pipeline};
+use crate::pipeline::{BoundaryJob, Pipeline};
 use crate::report;
 use crate::retention::{self, ValidArtifact};
 
@@ -80,7 +80,7 @@ pub(crate) fn run(
             report::resuming(boundary.epoch);
         }
         let file = file.clone();
-        let job = Job {
+        let job = BoundaryJob {
             boundary,
             version,
             file,

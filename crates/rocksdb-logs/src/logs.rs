@@ -13,7 +13,7 @@ use crate::error::{Fault, LogKind, WalError, io_error};
 use crate::files::{opened_for_writing, reported_ingestions, reported_logs, wal_files, was_killed};
 use crate::manifest::{Manifest, read_manifest};
 use crate::physical::{BLOCK, Log, Tail};
-use crate::records::{Record, read_log};
+use crate::records::{LogicalRecord, read_log};
 
 /// Length of the header of a write batch: a sequence number and a count. What follows is not read.
 const HEAD: usize = 12;
@@ -109,7 +109,7 @@ impl WalVerifier {
         self.summary
     }
 
-    fn push(&mut self, log: Log<'_>, record: Record, head: &[u8]) -> Result<(), WalError> {
+    fn push(&mut self, log: Log<'_>, record: LogicalRecord, head: &[u8]) -> Result<(), WalError> {
         let head = head.split_first_chunk();
         let head = head.and_then(|(sequence, rest)| Some((sequence, rest.first_chunk()?)));
         let Some((sequence, count)) = head else {

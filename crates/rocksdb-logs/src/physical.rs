@@ -121,7 +121,7 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         let offset = self.start + self.at as u64;
         let record = match parse(self.rest(), BLOCK - self.at) {
             Ok(record) if record.number.is_none_or(|number| number == self.number) => record,
-            Ok(Record { number, .. }) => {
+            Ok(PhysicalRecord { number, .. }) => {
                 // A recycled file that has no record of its own yet begins with one of the older file.
                 self.numbered.get_or_insert(true);
                 let (expected, got) = (self.number, number.unwrap_or_default());
@@ -276,7 +276,7 @@ struct Remainder {
 }
 
 /// A record whose checksum matches.
-struct Record {
+struct PhysicalRecord {
     type_byte: u8,
     number: Option<u32>,
     lengths: Lengths,
@@ -304,7 +304,7 @@ impl Lengths {
 }
 
 /// Parses the record at the start of `rest`. The block has `room` bytes left, and `rest` fewer if the file ends in it.
-fn parse(rest: &[u8], room: usize) -> Result<Record, Fault> {
+fn parse(rest: &[u8], room: usize) -> Result<PhysicalRecord, Fault> {
     let truncated_header = Fault::TruncatedHeader { got: rest.len() };
     let (Some(expected), Some(type_byte)) = (checksum_of(rest), rest.get(HEADER - 1)) else {
         return Err(truncated_header);
@@ -332,7 +332,7 @@ fn parse(rest: &[u8], room: usize) -> Result<Record, Fault> {
     if got != expected {
         return Err(Fault::Checksum { expected, got });
     }
-    Ok(Record {
+    Ok(PhysicalRecord {
         type_byte: *type_byte,
         number: number_of(rest).filter(|_| header > HEADER),
         lengths,

@@ -9,7 +9,7 @@ use crate::physical::{Log, PhysicalReader, Role, Tail};
 
 /// A logical record, or the part of it that was read.
 #[derive(Clone, Copy)]
-pub(crate) struct Record {
+pub(crate) struct LogicalRecord {
     /// The offset of the first header, in bytes from the start of the file.
     pub(crate) offset: u64,
     /// The length in bytes, without headers.
@@ -35,13 +35,13 @@ pub(crate) fn read_log<R: Read>(
     log: Log<'_>,
     source: R,
     keep: usize,
-    mut each: impl FnMut(Record, &[u8]) -> Result<(), WalError>,
+    mut each: impl FnMut(LogicalRecord, &[u8]) -> Result<(), WalError>,
 ) -> Result<Contents, WalError> {
     let is_manifest = log.kind == LogKind::Manifest;
     let mut reader = PhysicalReader::new(source, log);
     let mut contents = Contents::default();
     let mut head = Vec::new();
-    let mut incomplete: Option<Record> = None;
+    let mut incomplete: Option<LogicalRecord> = None;
     loop {
         let physical = match reader.next() {
             Ok(Some(physical)) => physical,
@@ -52,7 +52,7 @@ pub(crate) fn read_log<R: Read>(
         let fault = match (physical.role, incomplete) {
             (Role::Middle | Role::Last, None) => Some(Fault::OrphanFragment),
             (Role::Middle | Role::Last, Some(_)) => None,
-            (_, Some(Record { offset, .. })) => Some(Fault::Interrupted { started: offset }),
+            (_, Some(LogicalRecord { offset, .. })) => Some(Fault::Interrupted { started: offset }),
             (Role::Compression, None) if physical.offset > 0 => Some(Fault::LateCompression),
             _ => None,
         };
@@ -68,7 +68,7 @@ pub(crate) fn read_log<R: Read>(
             Role::Full | Role::First => head.clear(),
             Role::Middle | Role::Last => {}
         }
-        let mut record = incomplete.take().unwrap_or(Record {
+        let mut record = incomplete.take().unwrap_or(LogicalRecord {
             offset: physical.offset,
             length: 0,
         });
@@ -86,7 +86,7 @@ pub(crate) fn read_log<R: Read>(
     }
     (contents.bytes, contents.tail) = (reader.end, reader.tail);
     match incomplete {
-        Some(Record { offset, .. }) if !is_manifest || contents.tail.is_some() => {
+        Some(LogicalRecord { offset, .. }) if !is_manifest || contents.tail.is_some() => {
             Err(log.damaged(contents.bytes, Fault::Unfinished { started: offset }))
         }
         _ => Ok(contents),

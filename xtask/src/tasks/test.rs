@@ -57,9 +57,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let (mut number, mut outcomes, mut again) = (0, Vec::new(), Vec::new());
     for step in &steps {
         let outcome = match left_out(options, step) {
-            Some(why) => Outcome::Skipped(why.to_owned()),
+            Some(why) => StepOutcome::Skipped(why.to_owned()),
             None if !again.is_empty() && !options.keep_going => {
-                Outcome::Skipped("an earlier step failed".to_owned())
+                StepOutcome::Skipped("an earlier step failed".to_owned())
             }
             None => {
                 number += 1;
@@ -68,7 +68,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 attempt(&context, step)
             }
         };
-        if matches!(outcome, Outcome::Failed(_)) {
+        if matches!(outcome, StepOutcome::Failed(_)) {
             again.push(format!("--only {}", step.name));
         }
         outcomes.push((step.name, outcome));
@@ -89,40 +89,40 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 /// How a step ended: after how many seconds, or why it did not run.
-enum Outcome {
+enum StepOutcome {
     Passed(u64),
     Failed(u64),
     Skipped(String),
 }
 
-fn attempt(context: &Context<'_>, step: &Step) -> Outcome {
+fn attempt(context: &Context<'_>, step: &Step) -> StepOutcome {
     let start = Instant::now();
     let result = match step.tool.filter(|tool| !succeeds(context.sh, tool.probe)) {
         Some(Tool { source, .. }) if context.sh.var_os("CI").is_none() => {
             let why = format!("its tool is missing: {source}");
             print::note(&format!("skipped, because {why}"));
-            return Outcome::Skipped(why);
+            return StepOutcome::Skipped(why);
         }
         Some(Tool { source, .. }) => Err(anyhow!("its tool is required in CI: {source}")),
         None => step.run(context),
     };
     match result {
-        Ok(()) => Outcome::Passed(start.elapsed().as_secs()),
+        Ok(()) => StepOutcome::Passed(start.elapsed().as_secs()),
         Err(error) => {
             eprintln!("error: {} failed: {error:#}", step.name);
-            Outcome::Failed(start.elapsed().as_secs())
+            StepOutcome::Failed(start.elapsed().as_secs())
         }
     }
 }
 
 /// A line for each step, and one that counts them.
-fn summary(outcomes: &[(&str, Outcome)]) -> Vec<String> {
+fn summary(outcomes: &[(&str, StepOutcome)]) -> Vec<String> {
     let (mut lines, mut passed, mut failed, mut skipped) = (Vec::new(), 0, 0, 0);
     for (name, outcome) in outcomes {
         let (count, text) = match outcome {
-            Outcome::Passed(seconds) => (&mut passed, format!("ok       {seconds} s")),
-            Outcome::Failed(seconds) => (&mut failed, format!("FAILED   {seconds} s")),
-            Outcome::Skipped(why) => (&mut skipped, format!("skipped  {why}")),
+            StepOutcome::Passed(seconds) => (&mut passed, format!("ok       {seconds} s")),
+            StepOutcome::Failed(seconds) => (&mut failed, format!("FAILED   {seconds} s")),
+            StepOutcome::Skipped(why) => (&mut skipped, format!("skipped  {why}")),
         };
         *count += 1;
         lines.push(format!("{name:<15} {text}"));
@@ -224,14 +224,17 @@ mod tests {
         };
         let step = steps().into_iter().find(|step| step.name == "links");
         let outcome = attempt(&context, &step.unwrap());
-        assert!(matches!(outcome, Outcome::Failed(_)));
+        assert!(matches!(outcome, StepOutcome::Failed(_)));
     }
 
     #[test]
     fn a_step_that_did_not_run_counts_as_skipped() {
         let outcomes = [
-            ("fmt", Outcome::Passed(2)),
-            ("fuzz", Outcome::Skipped("its tool is missing".to_owned())),
+            ("fmt", StepOutcome::Passed(2)),
+            (
+                "fuzz",
+                StepOutcome::Skipped("its tool is missing".to_owned()),
+            ),
         ];
         let expected = [
             "fmt             ok       2 s",

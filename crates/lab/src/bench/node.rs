@@ -54,7 +54,7 @@ const LEAD_PER_ROW: Duration = Duration::from_micros(5);
 type DbRow = (Box<[u8]>, Box<[u8]>);
 
 /// A node: its tables, and what the hook needs.
-struct Node {
+struct BenchNode {
     tables: Tables,
     dir: PathBuf,
     runtime: Runtime,
@@ -63,7 +63,7 @@ struct Node {
     rows: Vec<DbRow>,
 }
 
-impl Node {
+impl BenchNode {
     /// A node with `rows` rows. Compactions would disturb one side of a comparison or the other, so most nodes have none.
     fn new(bench: &Bench, rows: u64, auto_compaction: bool) -> Result<Self> {
         let tuning = Tuning {
@@ -233,7 +233,7 @@ impl Bench {
     pub(super) fn pause(&self) -> Result<Vec<Row>> {
         let mut table = Vec::new();
         for rows in [self.rows / 200, self.rows / 20, self.rows / 2] {
-            let node = Node::new(self, rows, false)?;
+            let node = BenchNode::new(self, rows, false)?;
             let hooks = [node.hook(Mode::Checkpoint)?, node.hook(Mode::Snapshot)?];
             let samples = in_rounds(hooks.len() + 1, self.runs, |side| {
                 machine::sync(&self.dir)?;
@@ -257,7 +257,7 @@ impl Bench {
 
     /// The pause in mode `live` of a node with full memtables, against checkpoints.
     pub(super) fn live(&self) -> Result<Vec<Row>> {
-        let node = Node::new(self, self.rows / 10, false)?;
+        let node = BenchNode::new(self, self.rows / 10, false)?;
         let bytes = self.rows as usize * UNFLUSHED_PER_ROW;
         node.fill_shards(bytes)?;
         let hook = node.hook(Mode::Live)?;
@@ -305,7 +305,7 @@ impl Bench {
             let mut slowest_write: f64 = 0.0;
             for _ in 0..CHECKPOINTS {
                 // The client writes gigabytes, so each boundary gets a new node, which replaces the previous one.
-                let node = Node::new(self, self.rows / 10, true)?;
+                let node = BenchNode::new(self, self.rows / 10, true)?;
                 let hook = node.hook(mode)?;
                 let (pause, write) =
                     node.boundary_at_full_rate(&hook, self.rows, lead, prepared)?;

@@ -307,10 +307,10 @@ fn alone(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<bool> {
 
 /// The final table of results, by command and disturbance.
 #[derive(Default)]
-struct Tally(BTreeMap<(String, String), Row>);
+struct Tally(BTreeMap<(String, String), TallyRow>);
 
 #[derive(Clone, Copy, Default)]
-struct Row {
+struct TallyRow {
     /// Operations at which the disturbance can take place.
     operations: usize,
     tried: usize,
@@ -318,7 +318,7 @@ struct Row {
 }
 
 impl Tally {
-    fn row(&mut self, command: &Command, what: &dyn fmt::Display) -> &mut Row {
+    fn row(&mut self, command: &Command, what: &dyn fmt::Display) -> &mut TallyRow {
         let key = (command.name.clone(), what.to_string());
         self.0.entry(key).or_default()
     }
@@ -346,7 +346,7 @@ impl Tally {
             "\n{:<22} {:<26} operations    tried violations",
             "command", "kind"
         );
-        let mut total = Row::default();
+        let mut total = TallyRow::default();
         let tried = self.0.iter().filter(|(_, row)| row.tried > 0);
         for ((command, what), row) in tried {
             row.print(command, what);
@@ -359,7 +359,7 @@ impl Tally {
     }
 }
 
-impl Row {
+impl TallyRow {
     fn print(&self, command: &str, what: &str) {
         let Self {
             operations,

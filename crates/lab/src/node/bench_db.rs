@@ -136,11 +136,11 @@ fn ingest(
     family: ColumnFamily,
     count: u64,
     plan: &BenchPlan,
-    entry: impl Fn(&mut Rows, u64) -> ([u8; 32], Vec<u8>) + Sync,
+    entry: impl Fn(&mut RowGenerator, u64) -> ([u8; 32], Vec<u8>) + Sync,
 ) -> Result<()> {
     let scratch = tempfile::tempdir_in(tables.path())?;
     let write_file = |first: u64| -> Result<PathBuf> {
-        let mut rows = Rows::new(plan);
+        let mut rows = RowGenerator::new(plan);
         let numbers = first..count.min(first + ROWS_PER_FILE);
         let path = scratch.path().join(format!("{first}.sst"));
         let options = options::writer_options(family, &MergeFailures::new());
@@ -189,7 +189,7 @@ fn move_into(db: &NodeDb, family: &str, files: Vec<PathBuf>) -> Result<()> {
 
 /// Writes `aggregate_blob_info`. Each object has a different blob. Sorting the blobs takes 48 bytes of memory for each.
 fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
-    let mut rows = Rows::new(plan);
+    let mut rows = RowGenerator::new(plan);
     let mut blobs = Vec::new();
     for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
         for number in 0..plan.counts()[table] {
@@ -269,17 +269,17 @@ fn write_cursor(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     let (family, latest) = (ColumnFamily::LatestHandledEventIndex.name(), events - 1);
     let key = LATEST_HANDLED_EVENT_INDEX_KEY;
     tables.put(family, key, &latest.to_le_bytes())?;
-    let last = Rows::new(plan).row(Table::PerObjectBlobInfo, plan.rows - 1);
+    let last = RowGenerator::new(plan).row(Table::PerObjectBlobInfo, plan.rows - 1);
     Ok(tables.advance_cursor(last.info.status_event, events)?)
 }
 
-struct Rows {
+struct RowGenerator {
     rng: ChaCha8Rng,
     counts: PerTable<u64>,
 }
 
 /// A row of a certified object, or of a storage pool.
-struct Row {
+struct GeneratedRow {
     key: [u8; 32],
     table: Table,
     info: ChangeInfo,
@@ -287,7 +287,7 @@ struct Row {
     pool: Option<ObjectId>,
 }
 
-impl Rows {
+impl RowGenerator {
     fn new(plan: &BenchPlan) -> Self {
         Self {
             rng: ChaCha8Rng::seed_from_u64(plan.seed),
@@ -296,7 +296,7 @@ impl Rows {
     }
 
     /// The row of `table` with this number; keys ascend with the numbers.
-    fn row(&mut self, table: Table, number: u64) -> Row {
+    fn row(&mut self, table: Table, number: u64) -> GeneratedRow {
         let pool = (table == Table::PerObjectPooledBlobInfo).then(|| {
             let pool = number % self.counts.storage_pool_info;
             ObjectId::new(self.row(Table::StoragePoolInfo, pool).key)
@@ -320,7 +320,7 @@ impl Rows {
                 event_seq: u64::from(dice >> 30),
             },
         };
-        Row {
+        GeneratedRow {
             key,
             table,
             info,
@@ -348,7 +348,7 @@ impl Rows {
     }
 }
 
-impl Row {
+impl GeneratedRow {
     /// The value of this object's blob in `aggregate_blob_info`.
     fn aggregate_value(&self, is_invalid: bool) -> Vec<u8> {
         let life = LIFE.map(|change| match self.pooled_info() {

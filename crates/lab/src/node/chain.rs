@@ -10,11 +10,11 @@ use snapshot_format::{BlobId, Epoch};
 pub struct Chain {
     /// The shards that the node owns in each epoch, from epoch 0. The last entry holds for later epochs too.
     shards: Vec<Vec<u16>>,
-    state: Mutex<State>,
+    state: Mutex<ChainState>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct ChainState {
     epoch: Epoch,
     invalid: HashSet<BlobId>,
     synced: Epoch,
@@ -75,7 +75,7 @@ impl Chain {
         self.lock().synced
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ChainState> {
         // Each change is one assignment, so a panic leaves nothing half changed.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -10,7 +10,7 @@ use snapshot_format::{BlobId, Epoch};
 use crate::node::error::NodeError;
 use crate::node::event::{Event, EventKind};
 use crate::node::shards::ShardStatus;
-use crate::node::{Job, ReferenceNode};
+use crate::node::{DeferredWork, ReferenceNode};
 use crate::workload::FIRST_EPOCH;
 
 impl ReferenceNode {
@@ -39,7 +39,7 @@ impl ReferenceNode {
             needs_fill |= self.tables.has_shard_status(shard, ShardStatus::New)?;
         }
         if needs_fill {
-            self.schedule(self.config.sync_delay, Job::Fill);
+            self.schedule(self.config.sync_delay, DeferredWork::Fill);
         }
         Ok(())
     }
@@ -62,7 +62,7 @@ impl ReferenceNode {
 
     fn fall_behind(&mut self) -> Result<(), NodeError> {
         self.tables.set_status(NodeStatus::RecoveryCatchUp)?;
-        self.take_job(|_, job| *job == Job::Fill);
+        self.take_job(|_, job| *job == DeferredWork::Fill);
         self.cancel_syncs(None)
     }
 
@@ -112,13 +112,16 @@ impl ReferenceNode {
         // No crash is injected between creating the shards' storage and this line, because even a real node may hang forever
         // after a crash there.
         self.tables.set_status(status)?;
-        let unfinished = self.take_job(|_, job| *job == Job::Fill).is_some();
+        let unfinished = self.take_job(|_, job| *job == DeferredWork::Fill).is_some();
         let needs_fill = is_member && (unfinished || !gained.is_empty() || is_recovering(status));
         if needs_fill {
-            self.schedule(self.config.sync_delay, Job::Fill);
+            self.schedule(self.config.sync_delay, DeferredWork::Fill);
         }
         let synced = (is_member && !needs_fill).then_some(epoch);
-        self.schedule(self.config.finisher_delay, Job::Finish(*event, synced));
+        self.schedule(
+            self.config.finisher_delay,
+            DeferredWork::Finish(*event, synced),
+        );
         Ok(())
     }
 
@@ -137,7 +140,7 @@ impl ReferenceNode {
                 && self.tables.is_certified(&blob_id, epoch)?
                 && !self.tables.has_slivers(&blob_id, shards)?
             {
-                let sync = Job::Sync(*event, blob_id);
+                let sync = DeferredWork::Sync(*event, blob_id);
                 if self.config.sync_delay > 0 || !self.run(sync)? {
                     self.tables.add_pending(&blob_id)?;
                     self.schedule(self.config.sync_delay, sync);
@@ -198,15 +201,16 @@ impl ReferenceNode {
     fn cancel_syncs(&mut self, epoch: Option<Epoch>) -> Result<(), NodeError> {
         let mut cancelled = Vec::new();
         for (_, job) in &self.jobs {
-            if let Job::Sync(event, blob_id) = job
+            if let DeferredWork::Sync(event, blob_id) = job
                 && !epoch.map_or(Ok(false), |epoch| self.tables.is_certified(blob_id, epoch))?
             {
                 self.tables.remove_pending(blob_id)?;
                 cancelled.push(*event);
             }
         }
-        self.jobs
-            .retain(|(_, job)| !matches!(job, Job::Sync(event, _) if cancelled.contains(event)));
+        self.jobs.retain(
+            |(_, job)| !matches!(job, DeferredWork::Sync(event, _) if cancelled.contains(event)),
+        );
         cancelled
             .iter()
             .try_for_each(|event| self.tables.complete(event))

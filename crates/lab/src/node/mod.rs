@@ -44,7 +44,7 @@ use crate::node::tables::{Applied, Tables};
 
 /// Background work that is due some events later. Delays count events and not seconds, so that runs can be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Job {
+pub(crate) enum DeferredWork {
     /// The finisher of an epoch change: attests that the node is synced, if it has all its data, and completes the event.
     Finish(Event, Option<Epoch>),
     /// Fetches the missing slivers of a certified blob, and completes the event.
@@ -176,7 +176,7 @@ pub struct ReferenceNode {
     /// The epoch in which the node has yet to vote.
     pending_vote: Option<Epoch>,
     /// Jobs in the order in which they were scheduled, each with the index of the event before which it is due.
-    pub(crate) jobs: Vec<(u64, Job)>,
+    pub(crate) jobs: Vec<(u64, DeferredWork)>,
 }
 
 impl ReferenceNode {
@@ -352,8 +352,8 @@ impl ReferenceNode {
     pub(crate) fn collect_garbage(&mut self, epoch: Epoch) -> Result<Collected, NodeError> {
         self.tables.set_collection(COLLECTION_STARTED_KEY, epoch)?;
         let collected = gc::phase_one_watched(&self.tables, epoch, &*self.watch)?;
-        self.take_job(|_, job| matches!(job, Job::PhaseTwo(_)));
-        self.schedule(self.config.phase_two_delay, Job::PhaseTwo(epoch));
+        self.take_job(|_, job| matches!(job, DeferredWork::PhaseTwo(_)));
+        self.schedule(self.config.phase_two_delay, DeferredWork::PhaseTwo(epoch));
         Ok(collected)
     }
 
@@ -376,7 +376,10 @@ impl ReferenceNode {
         };
         self.change_epoch(&event, epoch)?;
         self.pending_vote = Some(epoch).filter(|_| !boundary.catching_up);
-        self.schedule(self.config.consistency_check_delay, Job::ConsistencyCheck);
+        self.schedule(
+            self.config.consistency_check_delay,
+            DeferredWork::ConsistencyCheck,
+        );
         self.watch.at(Point::EpochChanged)?;
         if self.config.finisher_delay == 0 {
             self.finish_earlier_boundary()?;
@@ -397,17 +400,20 @@ impl ReferenceNode {
 
     /// Runs the previous boundary's finisher, if it is still scheduled.
     pub(crate) fn finish_earlier_boundary(&mut self) -> Result<(), NodeError> {
-        let finisher = self.take_job(|_, job| matches!(job, Job::Finish(..)));
+        let finisher = self.take_job(|_, job| matches!(job, DeferredWork::Finish(..)));
         finisher.map_or(Ok(()), |finisher| self.run(finisher).map(drop))
     }
 
-    pub(crate) fn schedule(&mut self, delay: u64, job: Job) {
+    pub(crate) fn schedule(&mut self, delay: u64, job: DeferredWork) {
         let due = self.next_event_index.saturating_add(delay);
         self.jobs.push((due, job));
     }
 
     /// Removes and returns the first job that `matches`. The predicate gets the index at which the job is due, and the job.
-    pub(crate) fn take_job(&mut self, matches: impl Fn(u64, &Job) -> bool) -> Option<Job> {
+    pub(crate) fn take_job(
+        &mut self,
+        matches: impl Fn(u64, &DeferredWork) -> bool,
+    ) -> Option<DeferredWork> {
         let index = self.jobs.iter().position(|(due, job)| matches(*due, job))?;
         Some(self.jobs.remove(index).1)
     }
@@ -426,7 +432,7 @@ impl ReferenceNode {
     pub fn finish_jobs(&mut self) -> Result<(), NodeError> {
         let mut waiting = Vec::new();
         // Phase 2 comes last, as only an active node deletes data.
-        let is_early = |_, job: &Job| !matches!(job, Job::PhaseTwo(_));
+        let is_early = |_, job: &DeferredWork| !matches!(job, DeferredWork::PhaseTwo(_));
         while let Some(job) = self
             .take_job(is_early)
             .or_else(|| self.take_job(|_, _| true))
@@ -440,9 +446,9 @@ impl ReferenceNode {
     }
 
     /// Runs a job. Returns `false` if it must be retried, because it could not fetch its data.
-    pub(crate) fn run(&mut self, job: Job) -> Result<bool, NodeError> {
+    pub(crate) fn run(&mut self, job: DeferredWork) -> Result<bool, NodeError> {
         match job {
-            Job::Finish(event, synced) => {
+            DeferredWork::Finish(event, synced) => {
                 self.watch.at(Point::Finisher)?;
                 if let Some(epoch) = synced {
                     self.chain.attest(epoch);
@@ -450,15 +456,15 @@ impl ReferenceNode {
                 self.tables.complete(&event)?;
                 self.watch.at(Point::Finished)?;
             }
-            Job::Sync(event, blob_id) => {
+            DeferredWork::Sync(event, blob_id) => {
                 if !self.sync(&blob_id)? {
                     return Ok(false);
                 }
                 self.tables.remove_pending(&blob_id)?;
                 self.tables.complete(&event)?;
             }
-            Job::Fill => return self.fill(),
-            Job::PhaseTwo(epoch) => {
+            DeferredWork::Fill => return self.fill(),
+            DeferredWork::PhaseTwo(epoch) => {
                 self.watch.at(Point::PhaseTwo)?;
                 if self.tables.status()? == NodeStatus::Active {
                     gc::phase_two(&self.tables)?;
@@ -467,7 +473,7 @@ impl ReferenceNode {
                 }
                 self.watch.at(Point::PhaseTwoDone)?;
             }
-            Job::ConsistencyCheck => self.tables.count_rows().map(drop)?,
+            DeferredWork::ConsistencyCheck => self.tables.count_rows().map(drop)?,
         }
         Ok(true)
     }

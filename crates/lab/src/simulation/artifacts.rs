@@ -15,7 +15,7 @@ use snapshot_format::{Epoch, Event, Framing, Item, Table};
 use snapshot_store::{CreateOptions, Database, OpenOptions, create_versioned};
 
 use super::mutation::Mutation;
-use super::oracle::{Expected, Oracle, Rows, encode};
+use super::oracle::{DecodedRows, Expected, Oracle, encode};
 use super::report::Finding;
 
 /// Files that the hook must not touch. Some have names like its artifacts, and one is in the node's event storage.
@@ -234,8 +234,8 @@ fn encode_snapshot(path: &Path, expected: &Expected) -> anyhow::Result<Vec<Vec<u
     snapshots.collect()
 }
 
-fn rows_of(snapshot: &[u8]) -> Result<Rows, ReadError> {
-    let mut rows = Rows::default();
+fn rows_of(snapshot: &[u8]) -> Result<DecodedRows, ReadError> {
+    let mut rows = DecodedRows::default();
     let progress = Progress::new();
     decode_versioned(snapshot, Hashing::File, &progress, |item| match item {
         Item::Version(version) => rows.version = version,

@@ -15,7 +15,7 @@ use snapshot_format::Epoch;
 use tokio::sync::watch;
 
 use super::mutation::{self, Mutation, PresentView};
-use super::plan::{Effect, Fault, Trigger, Work};
+use super::plan::{Effect, PlannedFault, Trigger, Work};
 use super::power::{self, UnsyncedNames};
 use super::report::Statistics;
 use crate::node::error::NodeError;
@@ -38,7 +38,7 @@ pub(super) struct Injector {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    pub(super) planned_faults: Vec<Fault>,
+    pub(super) planned_faults: Vec<PlannedFault>,
     /// How often each trigger occurred in this epoch.
     pub(super) seen: BTreeMap<Trigger, u32>,
     /// The fault that ended the process, if one did.
@@ -212,7 +212,7 @@ impl State {
     fn occurs(&mut self, trigger: Trigger) -> Option<Effect> {
         let number = self.occurrences(trigger);
         self.seen.insert(trigger, number + 1);
-        let strikes = |fault: &Fault| fault.trigger == trigger && fault.after == number;
+        let strikes = |fault: &PlannedFault| fault.trigger == trigger && fault.after == number;
         let index = self.planned_faults.iter().position(strikes)?;
         Some(self.planned_faults.swap_remove(index).effect)
     }

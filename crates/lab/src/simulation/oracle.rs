@@ -98,7 +98,7 @@ pub(super) struct Snapshot {
 
 /// The content of a snapshot.
 #[derive(Default)]
-pub(super) struct Rows {
+pub(super) struct DecodedRows {
     pub(super) version: FormatVersion,
     /// Keys and encoded values of each table.
     pub(super) tables: PerTable<Vec<(ObjectId, Vec<u8>)>>,
@@ -109,7 +109,7 @@ pub(super) struct Rows {
 /// Encodes a snapshot of rows that are in order.
 pub(super) fn encode(
     header: &Header,
-    rows: &Rows,
+    rows: &DecodedRows,
 ) -> Result<Encoded<Vec<u8>>, EncodeError<Infallible>> {
     let mut encoder = match header {
         Header::Sealed(header) => Encoder::sealed_versioned(Vec::new(), header, rows.version)?,
@@ -285,7 +285,7 @@ impl Oracle {
         })
     }
 
-    fn rows(&self, epoch: Epoch) -> Rows {
+    fn rows(&self, epoch: Epoch) -> DecodedRows {
         let objects = self.objects.iter();
         let objects = objects.map(|(id, row)| (*id, PerObjectBlobInfo::V1(*row).encode()));
         let pooled = self.pooled.iter();
@@ -301,7 +301,7 @@ impl Oracle {
             true => (FormatVersion::V2, self.invalid.values().copied().collect()),
             false => (FormatVersion::V1, Vec::new()),
         };
-        Rows {
+        DecodedRows {
             version,
             tables,
             marks,

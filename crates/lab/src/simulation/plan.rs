@@ -69,7 +69,7 @@ pub(super) struct NodePlan {
 pub(super) struct EpochPlan {
     /// Whether the chain is an epoch ahead when the node gets to the boundary that ends the epoch.
     pub(super) lags: bool,
-    pub(super) faults: Vec<Fault>,
+    pub(super) faults: Vec<PlannedFault>,
     /// The number of the step at which background work pauses until the next boundary is over.
     pub(super) hold: Option<u32>,
     /// Maintenance work of the node, each with the number of the epoch's event after which it is done.
@@ -101,14 +101,14 @@ pub enum Work {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Fault {
+pub(super) struct PlannedFault {
     pub(super) trigger: Trigger,
     /// How many occurrences of the trigger pass before the fault is injected.
     pub(super) after: u32,
     pub(super) effect: Effect,
 }
 
-impl Fault {
+impl PlannedFault {
     const fn new(trigger: Trigger, after: u32, effect: Effect) -> Self {
         Self {
             trigger,
@@ -187,7 +187,7 @@ impl ClusterPlan {
             node.config.blob_info_snapshot.enabled = true;
             node.config.blob_info_snapshot.mode = mode;
             for epoch in &mut node.epochs {
-                epoch.faults = vec![Fault::new(trigger, 0, crash(rng))];
+                epoch.faults = vec![PlannedFault::new(trigger, 0, crash(rng))];
                 epoch.lags = false;
                 epoch.hold = None;
             }
@@ -292,7 +292,7 @@ impl EpochPlan {
 }
 
 /// Draws a fault for an epoch with `events` events.
-fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> Fault {
+fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> PlannedFault {
     let background_steps = match mode {
         Mode::Checkpoint => 8,
         Mode::Snapshot => 20,
@@ -309,16 +309,16 @@ fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> Fault {
                 }
                 _ => 0,
             };
-            Fault::new(Trigger::Point(point), after, crash(rng))
+            PlannedFault::new(Trigger::Point(point), after, crash(rng))
         }
         // A crash somewhere in the hook's work, or an operation of it that fails.
         25..50 => {
             let after = rng.random_range(0..14);
-            Fault::new(Trigger::Work(Work::Boundary), after, crash_or_failure(rng))
+            PlannedFault::new(Trigger::Work(Work::Boundary), after, crash_or_failure(rng))
         }
         50..75 => {
             let after = rng.random_range(0..background_steps);
-            Fault::new(
+            PlannedFault::new(
                 Trigger::Work(Work::Background),
                 after,
                 crash_or_failure(rng),
@@ -327,7 +327,7 @@ fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> Fault {
         // A crash or failure at a specific step, so that rare steps are covered too.
         75..85 => {
             let (step, effect) = (pick(rng, &Step::ALL), crash_or_failure(rng));
-            Fault::new(Trigger::Step(step), rng.random_range(0..2), effect)
+            PlannedFault::new(Trigger::Step(step), rng.random_range(0..2), effect)
         }
         85..95 => {
             let effects = [
@@ -337,27 +337,27 @@ fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> Fault {
                 Effect::Crash,
                 Effect::PowerLoss,
             ];
-            Fault::new(Trigger::CreateCheckpoint, 0, pick(rng, &effects))
+            PlannedFault::new(Trigger::CreateCheckpoint, 0, pick(rng, &effects))
         }
         _ => {
             let effect = Effect::Fail(io::ErrorKind::Other);
-            Fault::new(Trigger::LatestHandled, 0, effect)
+            PlannedFault::new(Trigger::LatestHandled, 0, effect)
         }
     }
 }
 
 /// Draws a fault for a start of the node. Most starts have none.
-pub(super) fn fault_at_start(rng: &mut impl Rng) -> Option<Fault> {
+pub(super) fn fault_at_start(rng: &mut impl Rng) -> Option<PlannedFault> {
     let step_of_start = Trigger::Work(Work::Start);
     if rng.random_range(0..4) == 0 {
         let (trigger, after) = match rng.random_range(0..4) {
             0 => (Trigger::Point(Point::Opened), 0),
             _ => (step_of_start, rng.random_range(0..14)),
         };
-        Some(Fault::new(trigger, after, crash(rng)))
+        Some(PlannedFault::new(trigger, after, crash(rng)))
     } else if rng.random_range(0..8) == 0 {
         let after = rng.random_range(0..10);
-        Some(Fault::new(step_of_start, after, failure(rng)))
+        Some(PlannedFault::new(step_of_start, after, failure(rng)))
     } else {
         None
     }
