@@ -30,7 +30,7 @@ impl Owner {
     /// Takes them from the directory in which the new file or directory appears, without write permission for all
     /// users.
     pub fn of_parent(parent: &Metadata, is_dir: bool) -> Self {
-        Self::masked(parent, if is_dir { 0o775 } else { 0o664 })
+        Self::masked(parent, if is_dir { 0o2775 } else { 0o664 })
     }
 
     fn masked(like: &Metadata, kept: u32) -> Self {
@@ -46,7 +46,8 @@ impl Owner {
     ///
     /// # Errors
     ///
-    /// If something could not be changed. The file is usable nevertheless.
+    /// If something could not be changed, unless the group gives the owner the same access. The file is usable
+    /// nevertheless.
     pub fn give(self, file: &File) -> io::Result<()> {
         let found = file.metadata()?;
         let mut mode = self.mode;
@@ -59,12 +60,27 @@ impl Owner {
             if !has_group {
                 // The group that the file has now gets the permissions of all other users.
                 mode = mode & !0o70 | (mode & 0o7) << 3;
+            } else if self.is_shared_by_group() {
+                owned = Ok(());
             }
         }
         if file.metadata()?.mode() & 0o7777 != mode {
             file.set_permissions(Permissions::from_mode(mode))?;
         }
         owned
+    }
+
+    /// Whether the owner needs only the group, as on a Kubernetes volume with `fsGroup`. A user of this machine with another
+    /// primary group may not be a member.
+    fn is_shared_by_group(self) -> bool {
+        let (uid, gid) = (self.uid.to_string(), self.gid.to_string());
+        let is_outsider = |line: &str| {
+            let mut ids = line.split(':').skip(2);
+            ids.next() == Some(&uid) && ids.next() != Some(&gid)
+        };
+        let users = || fs::read_to_string("/etc/passwd").unwrap_or_default();
+        (self.mode >> 3) & !self.mode & 0o70 == 0
+            && (self.uid == 0 || !users().lines().any(is_outsider))
     }
 
     /// As [`Self::give`], but returns `false` if this user may not change the owner.

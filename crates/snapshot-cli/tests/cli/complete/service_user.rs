@@ -77,6 +77,40 @@ fn restore_dry_run_reports_leftover_of_killed_root_run() {
 }
 
 #[test]
+fn restore_to_volume_with_group_access_asks_for_no_chown() {
+    let Some(dir) = home() else { return };
+    let dir = dir.path();
+    let restore = "./bin restore s.bin --without-cursor --db volume/db";
+    let as_user = |user: u32, options: &str| {
+        let user = format!("setpriv --reuid {user} --regid {user} --groups 52000");
+        as_root(dir, &format!("{user} {restore} {options}"))
+            .exits(0)
+            .stderr
+    };
+    // This is what Kubernetes does for `fsGroup` at each mount.
+    let mount = "chgrp -R 52000 volume; chmod -R g+rwX volume; chmod g+s volume";
+    as_root(
+        dir,
+        &format!("chmod 755 .; cp $0 bin; mkdir volume; {mount}"),
+    )
+    .exits(0);
+    for (user, options) in [
+        (51000, "--dry-run"),
+        (51000, ""),
+        (51001, "--replace-tables"),
+    ] {
+        let stderr = as_user(user, options);
+        assert!(!stderr.contains("chown"), "{stderr}");
+    }
+    let current = fs::metadata(dir.join("volume/db/CURRENT")).expect("restored");
+    assert_eq!((current.gid(), current.mode() & 0o60), (52000, 0o60));
+
+    // This owner is not in the group, and would lose its access.
+    as_root(dir, &format!("rm -r volume/db; chown {NOBODY} volume")).exits(0);
+    assert!(as_user(51000, "").contains("chown"));
+}
+
+#[test]
 fn outputs_of_root_get_owner_of_their_directory() {
     let Some(dir) = home() else { return };
     let script =
