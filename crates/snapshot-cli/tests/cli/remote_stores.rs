@@ -333,6 +333,55 @@ fn public_bucket_is_read_unless_the_machine_has_a_role() {
 }
 
 #[test]
+fn aws_virtual_hosted_requests_name_the_bucket() {
+    let dir = published();
+    let profile = "[default]\ns3 =\n  addressing_style = virtual\n";
+    fs::write(dir.path().join("config"), profile).expect("written");
+    let variable = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true";
+    for (setting, endpoint, expected) in [
+        ("AWS_CONFIG_FILE=config", "s3.test", "my-bucket.s3.test"),
+        (variable, "s3.test", "my-bucket.s3.test"),
+        (variable, "my-bucket.s3.test", "my-bucket.s3.test"),
+        (variable, "127.0.0.1:9", "127.0.0.1:9/my-bucket"),
+        (variable, "127.0.0.1:9/my-bucket", "127.0.0.1:9/my-bucket"),
+        ("", "s3.test", "s3.test/my-bucket"),
+    ] {
+        for name in ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"] {
+            // The proxy sees the complete URL, and no name is resolved.
+            let proxy = Scripted::start(|_| answer(403, ""));
+            let variables = format!(
+                "http_proxy={} {KEYS} {setting} {name}=http://{endpoint}",
+                proxy.url()
+            );
+            let line = format!("{variables} publish 11.bin --to s3://my-bucket/backups");
+            let stderr = shell(&dir, &line).exits(3).stderr;
+            assert!(!stderr.contains("is ignored"), "{stderr}");
+            let (heads, expected) = (proxy.heads(), format!(" http://{expected}/backups/"));
+            assert!(
+                !heads.is_empty() && heads.iter().all(|it| it.contains(&expected)),
+                "{heads:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn aws_variables_of_other_tools_are_not_validated() {
+    let dir = published();
+    let server = bucket(&dir, |_| None);
+    let variables = "AWS_S3_US_EAST_1_REGIONAL_ENDPOINT=regional AWS_USE_FIPS_ENDPOINT=False AWS_USE_DUALSTACK_ENDPOINT=0 \
+        AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=False AWS_ENDPOINT_URL_DYNAMODB=localhost:8000 AWS_SDK_UA_APP_ID=caf\u{e9}";
+    let with = |endpoint: &str| {
+        shell(
+            &dir,
+            &format!("{variables} {KEYS} AWS_ENDPOINT_URL={endpoint} {FETCH} s3://bucket"),
+        )
+    };
+    with(&server.url()).exits(0);
+    with(&server.host).refused(3, &["AWS_ENDPOINT_URL has an invalid value"]);
+}
+
+#[test]
 fn aws_settings_are_used_or_reported() {
     let dir = published();
     let server = bucket(&dir, |_| None);

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::env;
 use std::fs::File;
 
+use object_store::aws::AmazonS3ConfigKey;
+use object_store::azure::AzureConfigKey;
+use object_store::gcp::GoogleConfigKey;
 use url::Url;
 
 use super::profile::Profile;
@@ -11,16 +14,12 @@ use crate::location::Location;
 use crate::secrets::Secrets;
 
 /// Settings of Amazon's tools that have no effect here, by their names in a profile, and what to use instead.
-const IGNORED: [(&str, &str); 6] = [
+const IGNORED: [(&str, &str); 5] = [
     ("ca_bundle", "set SSL_CERT_FILE"),
     ("proxy_ca_certificate", "set SSL_CERT_FILE"),
     ("use_fips_endpoint", "set AWS_ENDPOINT_URL"),
     ("use_dualstack_endpoint", "set AWS_ENDPOINT_URL"),
     ("ignore_configured_endpoint_urls", "unset the endpoint URLs"),
-    (
-        "s3.addressing_style",
-        "set AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
-    ),
 ];
 
 /// Settings of the library, each with a variable or a setting of the profile that stands in for it. The first one found counts.
@@ -71,12 +70,18 @@ impl Settings {
             _ => Some(format!("a public bucket needs {prefix}SKIP_SIGNATURE=true")),
         };
         for (name, value) in settings.values.clone() {
-            if !is_usable(&name, &value) {
+            // The provider's tools have many other variables, whose values do not matter here.
+            let is_read = match url.scheme() {
+                "s3" => name.parse::<AmazonS3ConfigKey>().is_ok(),
+                "gs" => name.parse::<GoogleConfigKey>().is_ok(),
+                _ => name.parse::<AzureConfigKey>().is_ok(),
+            };
+            if is_read && !is_usable(&name, &value) {
                 let name = name.to_ascii_uppercase();
                 return Err(format!(
                     "{name} has an invalid value: URLs start with http:// or https://, and keys are one line of ASCII"
                 ));
-            } else if name.contains("endpoint") && value.starts_with("http://") {
+            } else if is_read && name.contains("endpoint") && value.starts_with("http://") {
                 settings.set("allow_http", "true");
             }
         }
@@ -117,6 +122,33 @@ impl Settings {
         secrets
     }
 
+    /// Makes sure that requests to a custom endpoint name the bucket. For virtual-hosted requests, Amazon's tools add it to
+    /// the host, but the library expects it in the endpoint, and would use the prefix as the bucket.
+    fn choose_addressing(&mut self, profile: &Profile) {
+        const VIRTUAL: &str = "aws_virtual_hosted_style_request";
+        let is_virtual = match self.get(VIRTUAL) {
+            Some(value) => is_true(value),
+            None => profile.get("s3.addressing_style") == Some("virtual"),
+        };
+        let endpoint = (self.get("aws_endpoint_url_s3")).or(self.get("aws_endpoint_url"));
+        let Some(mut url) = endpoint.and_then(|it| Url::parse(it).ok().filter(|_| is_virtual))
+        else {
+            return;
+        };
+        let bucket = self.url.host_str().unwrap_or_default();
+        let domain = url.domain().filter(|it| *it != "localhost");
+        let has_bucket = domain.is_some_and(|it| it.starts_with(&format!("{bucket}.")))
+            || url.path().trim_matches('/') == bucket;
+        if has_bucket && self.is_true(VIRTUAL) {
+            return;
+        }
+        // An IP address has no subdomains, so the bucket goes into the path.
+        let host = domain.map(|domain| format!("{bucket}.{domain}"));
+        let is_virtual = host.is_some_and(|host| url.set_host(Some(&host)).is_ok());
+        self.set(VIRTUAL, &is_virtual.to_string());
+        self.set("aws_endpoint_url_s3", url.as_str().trim_end_matches('/'));
+    }
+
     /// Adds what the variables leave open, as Amazon's own tools do. Returns as [`Self::read`].
     fn add_profile(&mut self, profile: &Profile) -> Result<Option<String>, String> {
         for (name, other) in FALLBACKS {
@@ -125,6 +157,7 @@ impl Settings {
                 self.set(name, value.trim_end_matches('/'));
             }
         }
+        self.choose_addressing(profile);
         let (has, name) = (|name| self.get(name).is_some(), &profile.name);
         if let Some(services) = profile.get("services").filter(|_| !has("aws_endpoint_url")) {
             return Err(format!(
@@ -184,9 +217,12 @@ pub fn ignored_settings(location: &Location) -> Vec<String> {
         let variable = format!("AWS_{}", name.to_ascii_uppercase());
         let (name, value) = match env::var(&variable) {
             Ok(value) => (&*variable, value.to_ascii_lowercase()),
-            Err(_) => (name, profile.get(name).unwrap_or_default().to_owned()),
+            Err(_) => (
+                name,
+                profile.get(name).unwrap_or_default().to_ascii_lowercase(),
+            ),
         };
-        if !["", "false", "path", "auto"].contains(&&*value) {
+        if !["", "false"].contains(&&*value) {
             warnings.push(format!("the AWS setting {name} is ignored: {instead}"));
         }
     }
@@ -200,7 +236,7 @@ pub(super) fn is_true(value: &str) -> bool {
 /// Whether the library can use a setting: it panics for one that it cannot use.
 fn is_usable(name: &str, value: &str) -> bool {
     let is_address = name.ends_with("endpoint") || name.contains("endpoint_url");
-    if is_address && !["true", "false"].contains(&value) {
+    if is_address && name != "azure_use_fabric_endpoint" {
         return Url::parse(value)
             .is_ok_and(|url| ["http", "https"].contains(&url.scheme()) && url.has_host());
     }
@@ -220,7 +256,8 @@ mod tests {
             ("aws_endpoint_url", "http://127.0.0.1:9000", true),
             ("aws_endpoint_url", "localhost:9000", false),
             ("aws_metadata_endpoint", "nonsense", false),
-            ("aws_use_dualstack_endpoint", "true", true),
+            ("aws_endpoint_url", "true", false),
+            ("azure_use_fabric_endpoint", "True", true),
             ("aws_access_key_id", "key", true),
             ("aws_access_key_id", "key\r", false),
             ("aws_secret_access_key", "schl\u{fc}ssel", false),
