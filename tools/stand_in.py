@@ -14,13 +14,16 @@ client. DESCRIPTION is a JSON file that is read again for each request:
 
 These make the full node misbehave: `age_seconds` of its latest checkpoint, another `chain_id`, the
 gRPC status with which all calls `fail`, a list of `missing` objects ("system", "package", "inner",
-"snapshots"), and a number of `trailing` bytes after the snapshot state.
+"snapshots"), and a number of `trailing` bytes after the snapshot state. `turns` is a list of such
+changes that apply to one call each, in rotation, as behind a load balancer. With `date_age_seconds`,
+answers have a `date` header that is so old.
 """
 
 from __future__ import annotations
 
 import base64
 import hashlib
+import itertools
 import json
 import re
 import socketserver
@@ -28,6 +31,7 @@ import struct
 import sys
 import threading
 import time
+from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -36,6 +40,7 @@ CHAIN_ID = "69WiPg3DAQiwdxfncX6wYQ2siKwAe6L9BZthQea3JNMD"
 SYSTEM = bytes.fromhex("6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af")
 PACKAGE, ORIGIN, VERSION = b"\x05" * 32, b"\x04" * 32, struct.pack("<Q", 5)
 NOT_FOUND = 5
+CALLS = itertools.count()
 
 # Frame types and flags of HTTP/2.
 DATA, HEADERS, SETTINGS = 0, 1, 4
@@ -106,9 +111,8 @@ def objects(chain: dict[str, Any]) -> dict[bytes, bytes]:
     return dict(entry for role, entry in found.items() if role not in chain.get("missing", []))
 
 
-def answer(request: bytes) -> tuple[int, bytes]:
+def answer(chain: dict[str, Any], request: bytes) -> tuple[int, bytes]:
     """The gRPC status and the message. Only GetServiceInfo has a request without an object ID."""
-    chain = description()
     if "fail" in chain:
         return chain["fail"], b""
     wanted = re.search(rb"0x([0-9a-f]{64})", request)
@@ -137,12 +141,21 @@ class FullNode(socketserver.StreamRequestHandler):
             elif kind == DATA:
                 request += payload
                 if flags & END_STREAM:
-                    self.reply(stream, *answer(request))
+                    self.reply(stream, request)
                     request = b""
 
-    def reply(self, stream: int, status: int, message: bytes) -> None:
+    def reply(self, stream: int, request: bytes) -> None:
+        chain = description()
+        if "turns" in chain:
+            chain |= chain["turns"][next(CALLS) % len(chain["turns"])]
+        status, message = answer(chain, request)
         # In HPACK, 0x88 is `:status: 200`, and 0x00 begins a literal name and value.
         headers = b"\x88\0" + sized(b"content-type") + sized(b"application/grpc")
+        checkpoint = time.time() - chain.get("age_seconds", 0)
+        headers += b"\0" + sized(b"x-sui-timestamp-ms") + sized(b"%d" % (checkpoint * 1000))
+        if "date_age_seconds" in chain:
+            date = formatdate(time.time() - chain["date_age_seconds"], usegmt=True)
+            headers += b"\0" + sized(b"date") + sized(date.encode())
         trailers = b"\0" + sized(b"grpc-status") + sized(b"%d" % status)
         if status:
             self.send(HEADERS, END_HEADERS | END_STREAM, stream, headers + trailers)

@@ -108,6 +108,7 @@ impl FileKind {
         }
         let text = text.trim();
         let has = |field: &str| text.starts_with('{') && text.contains(&format!("\"{field}\":"));
+        let has_key = |key| text.lines().any(|line| line.starts_with(key));
         let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/".contains(c);
         Some(match text.chars().next() {
             None => Self::Empty,
@@ -119,7 +120,7 @@ impl FileKind {
             _ if has("statement") => Self::Attestation,
             _ if has("members") && has("n_shards") => Self::Committee,
             Some('{') => Self::Json,
-            _ if text.lines().any(|line| line.starts_with("storage_path:")) => Self::NodeConfig,
+            _ if has_key("storage_path:") || has_key("sui:") => Self::NodeConfig,
             _ if text.len() == 44 && text.chars().all(is_base64) => Self::Key,
             _ => Self::Text,
         })

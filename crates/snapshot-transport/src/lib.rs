@@ -19,7 +19,7 @@ mod store;
 
 pub use bucket::ignored_settings;
 pub use catalog::{CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATALOG};
-pub use chain::{Chain, ChainError, ChainState};
+pub use chain::{Chain, ChainError, ChainFault, ChainState};
 pub use fetch::{
     Event, FetchError, FetchOptions, Fetched, FetchedInvalidBlobs, Found, Prefix, PrefixReader,
     Proof, Refusal, SourceFailure, fetch, fetch_invalid_blobs, fetch_undecoded, find, read_catalog,

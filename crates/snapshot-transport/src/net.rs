@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::error::Error;
 use std::fs::File;
 use std::future::Future;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::Read as _;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
@@ -15,7 +16,8 @@ use std::{env, io};
 
 use bytes::Bytes;
 use chrono::DateTime;
-use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, ClientBuilder};
 use rustls::{CertificateError, Error as TlsError};
@@ -23,7 +25,6 @@ use snapshot_file::{Progress, Stage, Unit};
 use snapshot_trust::plain_text;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
-use url::{Position, Url};
 
 /// Time between two checks whether a job was cancelled.
 const TICK: Duration = Duration::from_millis(100);
@@ -39,6 +40,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a mirror or bucket may take to start its answer to a read.
 pub(crate) const SILENCE: Duration = Duration::from_secs(20);
+
+/// The pause after the first failure; each further one doubles it.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// No pause is longer, unless a server asks for it.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// The variables that name a proxy.
 const PROXIES: [&str; 6] = [
@@ -126,8 +133,14 @@ pub(crate) struct Obstacle(pub(crate) String);
 
 impl Obstacle {
     /// Looks for an obstacle among the causes of `request`, the error with which a request to `host` ended. `plain` is the
-    /// address that was asked, as it is written without encryption.
-    pub(crate) fn find(request: &(dyn Error + 'static), host: &str, plain: &str) -> Option<Self> {
+    /// address that was asked, as it is written without encryption. `proxied` is the request's scheme, if the client
+    /// follows the proxy variables.
+    pub(crate) fn find(
+        request: &(dyn Error + 'static),
+        proxied: Option<&str>,
+        host: &str,
+        plain: &str,
+    ) -> Option<Self> {
         let mut next = Some(request);
         while let Some(error) = next {
             let io = error.downcast_ref::<io::Error>();
@@ -138,7 +151,8 @@ impl Obstacle {
                 }
                 None if error.to_string().starts_with("SOCKS error") => Some(explain_socks(error)),
                 None => io.and_then(|error| {
-                    explain_proxy(error, request).or_else(|| explain_connection(error, host, plain))
+                    let proxy = proxied.and_then(|scheme| explain_proxy(error, scheme, host));
+                    proxy.or_else(|| explain_connection(error, host, plain))
                 }),
             };
             if message.is_some() {
@@ -168,34 +182,27 @@ fn explain_tls(error: &TlsError, host: &str, plain: &str) -> Option<String> {
     }
 }
 
-/// Names the proxy that cannot be reached, if `error` is of the connection to one, with the variables that name it.
-fn explain_proxy(error: &io::Error, request: &dyn Error) -> Option<String> {
+/// Names the proxy and its variables, if `error` is a failure to connect and requests to `host` go through a proxy.
+fn explain_proxy(error: &io::Error, scheme: &str, host: &str) -> Option<String> {
     let is_unknown = error.to_string().ends_with(UNKNOWN_HOST);
     if !is_unknown && error.kind() != io::ErrorKind::ConnectionRefused {
         return None;
     }
-    // Only the debugging output of the library's errors has the address that was connected to.
-    let request = format!("{request:?}");
-    let mut proxy = None;
-    let mut names = Vec::new();
-    for name in PROXIES {
-        let Ok(value) = env::var(name) else { continue };
-        // A # in a password would end the address there, and the host would be a part of the password.
-        let is_whole = |url: &Url| url.has_host() && url.fragment().is_none();
-        let url = Url::parse(&value).ok().filter(is_whole);
-        let url = url.or_else(|| Url::parse(&format!("http://{value}")).ok());
-        let Some(url) = url else { continue };
-        let is_meant = match url.socket_addrs(|| None) {
-            Ok(addresses) => (addresses.iter()).any(|it| request.contains(&format!(" {it},"))),
-            Err(_) => is_unknown,
-        };
-        if is_meant {
-            // The address may have a password before the host.
-            proxy = Some(url[Position::BeforeHost..Position::AfterPort].to_owned());
-            names.push(name);
-        }
-    }
-    let (proxy, names) = (proxy?, names.join(" "));
+    // reqwest selects the proxy with this matcher.
+    let server = format!("{scheme}://{host}").parse().ok()?;
+    let select = |matcher: Matcher| Some(matcher.intercept(&server)?.uri().clone());
+    let used = select(Matcher::from_system())?;
+    let is_used =
+        |value: &String| select(Matcher::builder().all(value).build()).as_ref() == Some(&used);
+    let set = PROXIES.map(|name| Some((name, env::var(name).ok().filter(is_used)?)));
+    let (names, values): (Vec<_>, Vec<_>) = set.into_iter().flatten().unzip();
+    // The parsed host is a part of the password if that has a #.
+    let proxy = values
+        .first()?
+        .trim_end_matches('/')
+        .rsplit(['@', '/'])
+        .next()?;
+    let names = names.join(" ");
     Some(format!(
         "cannot connect to the proxy {proxy}, which is set in {names}: correct it, or run `unset {names}` to connect directly"
     ))
@@ -269,20 +276,28 @@ pub(crate) fn enter(progress: &Progress, name: &'static str, total: u64) {
     progress.enter(Stage { name, unit }, total);
 }
 
+/// The pause before a request that was retried `retries` times is sent again.
+pub(crate) fn pause(retries: u32) -> Duration {
+    let pause = PAUSE.saturating_mul(1 << retries.min(10)).min(MAX_PAUSE);
+    // Many nodes may have been cut off at once, and must not all come back at once.
+    let random = RandomState::new().hash_one(0) % 512;
+    pause.mul_f64((512 + random) as f64 / 1024.0)
+}
+
 /// The pause that a server asks for before the next request. A date is compared with the server's clock, if it sends that.
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
-    let date = |name| {
-        DateTime::parse_from_rfc2822(text(name)?)
-            .ok()
-            .map(SystemTime::from)
-    };
-    match text(RETRY_AFTER)?.parse() {
+    match headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse() {
         Ok(seconds) => Some(Duration::from_secs(seconds)),
-        Err(_) => date(RETRY_AFTER)?
-            .duration_since(date(DATE).unwrap_or_else(SystemTime::now))
+        Err(_) => date(headers, RETRY_AFTER)?
+            .duration_since(date(headers, DATE).unwrap_or_else(SystemTime::now))
             .ok(),
     }
+}
+
+/// The time in the header `name`.
+pub(crate) fn date(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
+    let text = headers.get(name)?.to_str().ok()?.trim();
+    DateTime::parse_from_rfc2822(text).ok().map(Into::into)
 }
 
 /// Reads the bytes `range` of a file, `size` at a time.

@@ -298,7 +298,7 @@ impl Request<'_> {
         let host = &self.publisher[Position::BeforeHost..Position::AfterPort];
         let plain = format!("walrus+{}", self.name.replacen("https://", "http://", 1));
         let message = |reason| format!("cannot reach {}: {reason}", self.name);
-        match Obstacle::find(&error, host, &plain) {
+        match Obstacle::find(&error, Some(self.publisher.scheme()), host, &plain) {
             Some(Obstacle(reason)) => PublisherError::Refused(message(reason)),
             // Another attempt would wait as long again.
             None if error.is_timeout() && !error.is_connect() => {

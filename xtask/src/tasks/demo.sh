@@ -155,7 +155,7 @@ set_up_node() {
     blob-snapshot --quiet restore "$2" --db "$1/db" > /dev/null 2> .errors || fail "$(cat .errors)"
     mkdir "$1/db/blob_info_snapshots"
     cp "$2" "$1/db/blob_info_snapshots/snapshot_epoch_$epoch.bin"
-    printf 'storage_path: %s\nsui:\n  rpc: %s\n  system_object: %s\n' "$1/db" "$full_node" \
+    printf 'storage_path: %s\nsui:\n  rpc: %s\n  system_object: %s\n' "$PWD/$1/db" "$full_node" \
         0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af > "$1/walrus-node.yaml"
 }
 set_up_node node-a "$second"

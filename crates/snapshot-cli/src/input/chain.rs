@@ -1,11 +1,13 @@
 //! The options that name a network's chain, and what the chain proves.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use clap::{Args, ValueHint};
 use snapshot_format::ObjectId;
-use snapshot_transport::{Chain, ChainError, ChainState};
+use snapshot_transport::{Chain, ChainFault, ChainState, Location};
 use snapshot_trust::Network;
 use snapshot_trust::chain::SnapshotState;
 
@@ -37,9 +39,20 @@ pub(crate) struct ChainArgs {
     /// BLOB_SNAPSHOT_SUI_HEADER, such as 'x-api-key: TOKEN' [default: from the configuration, or the public full node]
     #[arg(long, value_name = "URL", value_hint = ValueHint::Url, help_heading = HEADING)]
     sui_rpc: Vec<String>,
+    /// The contents of `config`, which may be a pipe or change during a run. Clones share them.
+    #[arg(skip)]
+    parsed: Arc<OnceLock<NodeConfig>>,
 }
 
 impl ChainArgs {
+    /// The options `--config PATH`.
+    pub(crate) fn of_config(path: &Path) -> Self {
+        Self {
+            config: Some(path.to_owned()),
+            ..Self::default()
+        }
+    }
+
     pub(crate) const fn is_given(&self) -> bool {
         self.config.is_some()
             || self.network.is_some()
@@ -60,37 +73,83 @@ impl ChainArgs {
         self.config.as_deref()
     }
 
-    pub(crate) fn config(&self) -> Result<Option<NodeConfig>> {
-        self.config_path().map(NodeConfig::read).transpose()
+    /// The node's configuration, which is read once. Fails if the options name another network.
+    pub(crate) fn config(&self) -> Result<Option<&NodeConfig>> {
+        let Some(path) = self.config_path() else {
+            return Ok(None);
+        };
+        let config = match self.parsed.get() {
+            Some(config) => config,
+            None => NodeConfig::read(path).map(|it| self.parsed.get_or_init(|| it))?,
+        };
+        match (self.named_network(), config.network) {
+            (Some(named), Some(configured)) if named != configured => {
+                Err(CliError::usage(format!(
+                    "the command line names the network {named}, but {} is for {configured}: remove --network or \
+                 --system-object, or pass that network's configuration",
+                    path.display()
+                )))
+            }
+            _ => Ok(Some(config)),
+        }
+    }
+
+    fn named_network(&self) -> Option<Network> {
+        self.network.or(self.system_object.map(Network::new))
     }
 
     /// The chain that the options or the configuration name, if any. Nothing is contacted.
     pub(crate) fn chain(&self) -> Result<Option<Chain>> {
-        let (configured, endpoints) = self.config()?.map_or((None, Vec::new()), |config| {
-            (config.network, config.endpoints)
-        });
-        let Some(network) = self
-            .network
-            .or(self.system_object.map(Network::new))
-            .or(configured)
-        else {
+        self.chain_of(|_| true)
+    }
+
+    /// As [`Self::chain`], for a proof: full nodes whose answers can be forged are left out.
+    pub(crate) fn trusted_chain(&self, out: &mut Output) -> Result<Option<Chain>> {
+        let all = self.chain()?;
+        let (trusted, others): (Vec<_>, Vec<_>) =
+            (all.iter().flat_map(Chain::hosts)).partition(|host| is_authenticated(host));
+        if let (None, Some(host)) = (trusted.first(), others.first()) {
+            return Err(CliError::usage(forgeable(host, "cannot be a proof")).advise(
+                "pass an https:// full node with --sui-rpc, or reach this one through a tunnel on localhost",
+            ));
+        }
+        for host in others {
+            out.warn(forgeable(&host, "is not used"));
+        }
+        self.chain_of(is_authenticated)
+    }
+
+    /// The chain with the endpoints whose hosts `is_wanted` accepts.
+    fn chain_of(&self, is_wanted: fn(&str) -> bool) -> Result<Option<Chain>> {
+        let config = self.config()?;
+        let Some(network) = (self.named_network()).or(config.and_then(|it| it.network)) else {
             return if self.sui_rpc.is_empty() {
                 Ok(None)
             } else {
                 Err(no_network())
             };
         };
-        let mut chain = match self.config_path() {
-            Some(path) if self.sui_rpc.is_empty() => Chain::new(network, &endpoints)
-                .map_err(|error| CliError::new("config", error).context(path.display())),
-            _ => Chain::new(network, &self.sui_rpc)
-                .map_err(|error| CliError::usage(error).context("--sui-rpc")),
-        }?;
-        for line in env::var(HEADER_VARIABLE)
-            .unwrap_or_default()
-            .lines()
-            .filter(|line| !line.trim().is_empty())
-        {
+        let configured = config.filter(|_| self.sui_rpc.is_empty());
+        let all = configured.map_or(&self.sui_rpc, |config| &config.endpoints);
+        let is_usable = |url: &&String| {
+            let alone = Chain::new(network, std::slice::from_ref(url));
+            // A node runs with an invalid endpoint beside a valid one. On the command line, it is an error.
+            alone.map_or(configured.is_none(), |it| {
+                it.hosts().all(|it| is_wanted(&it))
+            })
+        };
+        let usable: Vec<String> = all.iter().filter(is_usable).cloned().collect();
+        let endpoints = if usable.is_empty() { all } else { &usable };
+        let mut chain = Chain::new(network, endpoints).map_err(|error| {
+            match self.config_path().filter(|_| configured.is_some()) {
+                Some(path) => CliError::new("config", error).context(path.display()),
+                None => CliError::usage(error).context("--sui-rpc"),
+            }
+        })?;
+        // The headers are for the first endpoint's provider, and must not go to a fallback.
+        let headers = env::var(HEADER_VARIABLE).ok();
+        let headers = headers.filter(|_| endpoints.first() == all.first());
+        for line in (headers.unwrap_or_default().lines()).filter(|line| !line.trim().is_empty()) {
             chain
                 .add_header(line)
                 .map_err(|error| CliError::usage(error).context(HEADER_VARIABLE))?;
@@ -104,8 +163,7 @@ impl ChainArgs {
             .config_path()
             .map(|path| format!(" --config {}", quoted(&path.to_string_lossy())));
         let network = self
-            .network
-            .or(self.system_object.map(Network::new))
+            .named_network()
             .map(|network| format!(" --network {network}"));
         let endpoints = self.sui_rpc.iter().map(|url| {
             let is_host = url.split_once("://").is_some_and(|(_, rest)| {
@@ -118,7 +176,8 @@ impl ChainArgs {
 
     /// Reads the chain as a proof. A chain that has certified no snapshot is an error.
     pub(crate) fn certified(&self, out: &mut Output) -> Result<(Chain, ChainState, SnapshotState)> {
-        let chain = self.or_default_config().chain()?.ok_or_else(no_network)?;
+        let chain = self.or_default_config().trusted_chain(out)?;
+        let chain = chain.ok_or_else(no_network)?;
         let mut state = read_chain(&chain, out)?;
         let cause = match state.snapshots.take() {
             Some(snapshots) if !snapshots.certified.is_empty() => {
@@ -140,16 +199,41 @@ fn no_network() -> CliError {
     )
 }
 
+fn is_authenticated(host: &str) -> bool {
+    host.parse().is_ok_and(|it: Location| it.is_authenticated())
+}
+
+fn forgeable(host: &str, consequence: &str) -> String {
+    format!(
+        "the full node {host} {consequence}: without https://, its answers can be forged on the way"
+    )
+}
+
 pub(crate) fn read_chain(chain: &Chain, out: &mut Output) -> Result<ChainState> {
-    out.meter()
-        .stages(|progress| chain.read(progress))
-        .map_err(|error| {
-            let advice = match error {
-                ChainError::Unanswered { .. } => {
-                    "retry later, or name another full node with --sui-rpc"
-                }
-                _ => "",
-            };
-            CliError::new("chain", error).advise(advice)
-        })
+    for host in chain.hosts().filter(|host| !is_authenticated(host)) {
+        out.warn(forgeable(&host, "cannot be a proof for a recovery"));
+    }
+    let mut faults = BTreeSet::new();
+    let read = (out.meter()).stages(|it| chain.read_reporting(it, &mut |it| _ = faults.insert(it)));
+    read.map_err(|error| {
+        let advice = faults.into_iter().map(advice_on_fault);
+        CliError::new("chain", error).advise(advice.collect::<Vec<_>>().join("; "))
+    })
+}
+
+fn advice_on_fault(fault: ChainFault) -> String {
+    let key = format!(
+        "put the provider's API key in the URL, or for the first full node in {HEADER_VARIABLE}, as in `x-api-key: KEY`"
+    );
+    match fault {
+        ChainFault::Denied => key,
+        ChainFault::NoService => {
+            format!("pass the gRPC endpoint of a Sui full node with --sui-rpc, or {key}")
+        }
+        ChainFault::Clock => "check the clock of this machine with `timedatectl`".to_owned(),
+        ChainFault::Unavailable => {
+            "retry later, or name another full node with --sui-rpc".to_owned()
+        }
+        _ => "correct the cause, or name another full node with --sui-rpc".to_owned(),
+    }
 }

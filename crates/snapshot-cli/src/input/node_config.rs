@@ -2,49 +2,45 @@
 //!
 //! The file can hold private keys and tokens, so no error quotes it, not even through the parser's message.
 
+mod yaml;
+
+use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
 use snapshot_trust::{Network, plain_text};
 
+use self::yaml::{Document, YamlError};
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, read_limited};
 use crate::hint::passwd_field;
 
 /// The longest file that is read, in bytes. A real one has about 10 KiB.
 const MAX_LEN: usize = 1 << 20;
-/// The time that the parser needs grows with the square of the nesting depth. A real file has about ten brackets.
-const MAX_BRACKETS: usize = 1000;
 
+/// The node's default for `storage_path`.
+const DEFAULT_STORAGE_PATH: &str = "/opt/walrus/db";
+
+/// The keys that are read. Each release of the node changes some of the others.
 pub(crate) struct NodeConfig {
-    pub(crate) storage_path: PathBuf,
+    path: PathBuf,
+    storage_path: PathBuf,
     /// `None` if the file has no `sui.system_object`.
     pub(super) network: Option<Network>,
     pub(super) endpoints: Vec<String>,
 }
 
-/// The keys that are read. Each release of the node changes some of the others.
-#[derive(Deserialize)]
-struct Keys {
-    storage_path: Option<PathBuf>,
-    sui: Option<SuiKeys>,
-}
-
-#[derive(Default, Deserialize)]
-struct SuiKeys {
-    rpc: Option<String>,
-    additional_rpc_endpoints: Option<Vec<String>>,
-    system_object: Option<String>,
+impl fmt::Debug for NodeConfig {
+    /// Omits the endpoints, which can have tokens.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.path.fmt(f)
+    }
 }
 
 impl NodeConfig {
     pub(super) fn read(path: &Path) -> Result<Self> {
-        let unusable = |cause: String| {
-            let context = format!("cannot use the node's configuration {}", path.display());
-            (CliError::new("config", cause).context(context)).expecting(path, FileKind::NodeConfig)
-        };
+        let unusable = |cause: String| unusable(path, cause).expecting(path, FileKind::NodeConfig);
         let file = File::open(path).map_err(|error| {
             unusable(error.to_string()).advise(
                 "run this as the node's user, or pass the node's walrus-node.yaml with --config",
@@ -52,51 +48,72 @@ impl NodeConfig {
         })?;
         let bytes = read_limited(&file, MAX_LEN, FileKind::NodeConfig)
             .map_err(|error| unusable(error.to_string()))?;
-        if bytes.iter().filter(|byte| b"[{".contains(byte)).count() > MAX_BRACKETS {
-            return Err(unusable(format!(
-                "it has more than {MAX_BRACKETS} opening brackets, the limit for a node's configuration"
-            )));
+        let bytes = plain_text(&bytes);
+        let text = String::from_utf8_lossy(&bytes);
+        let invalid = |error| unusable(explain(&text, &error));
+        // The node rejects these characters, and this parser does not.
+        if str::from_utf8(&bytes).is_err() || text.contains(is_control) {
+            return Err(invalid(YamlError::Line(1)));
         }
-        let text = plain_text(&bytes);
-        let keys: Keys = serde_yaml_ng::from_slice(&text)
-            .map_err(|error| unusable(syntax_error(&text, &error)))?;
-        let storage_path = keys
-            .storage_path
-            .filter(|path| !path.as_os_str().is_empty());
-        let mut storage_path =
-            storage_path.ok_or_else(|| unusable("it has no storage_path".to_owned()))?;
-        if let Ok(below) = storage_path.strip_prefix("~") {
-            let home = home_of(file.metadata().map_or(0, |it| it.uid())).ok_or_else(|| {
-                unusable("storage_path begins with ~, and the home directory of the node's user is unknown: write the full path".to_owned())
-            })?;
-            storage_path = home.join(below);
-        }
-        if storage_path.to_string_lossy().contains('\u{a0}') && !storage_path.exists() {
+        let yaml = Document::parse(&text).map_err(invalid)?;
+        let storage_path = yaml.text(&["storage_path"]).map_err(invalid)?;
+        let network = yaml.text(&["sui", "system_object"]).map_err(invalid)?;
+        let rpc = yaml.text(&["sui", "rpc"]).map_err(invalid)?;
+        let others = yaml.texts(&["sui", "additional_rpc_endpoints"]);
+        let endpoints = rpc.into_iter().chain(others.map_err(invalid)?);
+        // Any other YAML file would stand for the default database.
+        if storage_path.or(network).or(rpc).is_none() {
             return Err(unusable(
-                "storage_path has a no-break space: remove it".to_owned(),
+                "it has no storage_path and no sui section".to_owned(),
             ));
         }
-        let sui = keys.sui.unwrap_or_default();
-        let network = sui.system_object.map(|id| id.parse()).transpose();
+        let mut storage_path = PathBuf::from(storage_path.unwrap_or(DEFAULT_STORAGE_PATH));
+        if let Ok(below) = storage_path.strip_prefix("~")
+            && let Some(home) = home_of(file.metadata().map_or(0, |it| it.uid()))
+        {
+            storage_path = home.join(below);
+        }
         Ok(Self {
+            path: path.to_owned(),
             storage_path,
-            network: network.map_err(|_| {
+            network: network.map(str::parse).transpose().map_err(|_| {
                 unusable("sui.system_object is not 0x and 64 hex digits".to_owned())
             })?,
-            endpoints: sui
-                .rpc
-                .into_iter()
-                .chain(sui.additional_rpc_endpoints.unwrap_or_default())
-                .collect(),
+            endpoints: endpoints.map(str::to_owned).collect(),
         })
+    }
+
+    /// The node's storage directory. Fails if the file does not say where that is.
+    pub(crate) fn storage_path(&self) -> Result<&Path> {
+        let path = &self.storage_path;
+        let cause = if path.to_string_lossy().contains('\u{a0}') && !path.exists() {
+            "storage_path has a no-break space: remove it"
+        } else if path.starts_with("~") {
+            "storage_path begins with ~, and the home directory of the node's user is unknown"
+        } else if path.is_relative() {
+            "storage_path is relative, and the node resolves it against its own working directory, which is unknown"
+        } else {
+            return Ok(path);
+        };
+        Err(unusable(&self.path, cause.to_owned()).advise(
+            "write the full path in storage_path; or pass the node's database with --db; or pass its \
+             blob_info_snapshots directory with --snapshot-dir",
+        ))
     }
 }
 
+fn unusable(path: &Path, cause: String) -> CliError {
+    let context = format!("cannot use the node's configuration {}", path.display());
+    CliError::new("config", cause).context(context)
+}
+
+fn is_control(c: char) -> bool {
+    c.is_control() && !"\t\r\n\u{85}".contains(c)
+}
+
 /// Describes `error`. Editors and web pages leave characters that are hard to see, and the parser may fail at another line.
-fn syntax_error(text: &[u8], error: &serde_yaml_ng::Error) -> String {
-    let text = String::from_utf8_lossy(text);
+fn explain(text: &str, error: &YamlError) -> String {
     let found = text.lines().zip(1..).find_map(|(line, number)| {
-        let is_control = |c: char| c.is_control() && !"\t\r".contains(c);
         let problem = match line.split('#').next()?.trim_matches(' ') {
             // These two are errors in a comment too.
             _ if line.contains(['\0', '\u{fffd}']) => "is not UTF-8: save the file as UTF-8",
@@ -108,20 +125,11 @@ fn syntax_error(text: &[u8], error: &serde_yaml_ng::Error) -> String {
         };
         Some(format!("line {number} {problem}"))
     });
-    let line = error.location().map_or(1, |location| location.line());
-    let message = error.to_string();
-    let keys = [
-        "storage_path",
-        "sui",
-        "rpc",
-        "additional_rpc_endpoints",
-        "system_object",
-    ];
-    let is_repeated = |key: &&str| message.contains(&format!("duplicate field `{key}`"));
-    let repeated = keys.into_iter().find(is_repeated);
-    let repeated = repeated.map(|key| format!("it has the key {key} twice: remove one"));
-    found.or(repeated).unwrap_or_else(|| {
-        format!("line {line} is not valid YAML, or has a value of the wrong type")
+    found.unwrap_or_else(|| match error {
+        YamlError::RepeatedKey(key) => format!("it has the key {key} twice: remove one"),
+        YamlError::Line(line) => {
+            format!("line {line} is not valid YAML, or has a value of the wrong type")
+        }
     })
 }
 

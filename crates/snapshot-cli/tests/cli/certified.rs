@@ -2,10 +2,13 @@
 
 use std::fs;
 use std::path::Path;
+use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::common::{Outcome, TempDir, blob_snapshot, command, fixture_bytes, run, temp_dir};
+use crate::common::{
+    Outcome, TempDir, blob_snapshot, command, fixture_bytes, run, run_with_input, temp_dir,
+};
 use crate::stand_in::StandIn;
 
 const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
@@ -74,6 +77,10 @@ impl Network {
 
     fn configure(&self, db: &str, more: &str) {
         let rpc = &self.servers.url;
+        let db = match db.starts_with('~') {
+            true => db.to_owned(),
+            false => self.path().join(db).display().to_string(),
+        };
         let text = format!(
             "storage_path: {db}\nprotocol_key_pair: SECRET\nsui:\n  rpc: {rpc}\n  system_object: {TESTNET}\n{more}"
         );
@@ -157,6 +164,95 @@ fn verify_certified_gives_no_verdict_from_a_faulty_full_node() {
 }
 
 #[test]
+fn chain_calls_are_retried_after_temporary_failures() {
+    for status in [4, 8, 13, 14] {
+        let network = Network::new();
+        network.describe(&json!({ "turns": [{}, {}, { "fail": status }] }));
+        network.run("verify good.bin --certified").exits(0);
+    }
+}
+
+#[test]
+fn chain_repeats_stale_answers_behind_a_load_balancer() {
+    for stale in [
+        json!({ "age_seconds": 259_200, "epoch": 8, "certified": [] }),
+        json!({ "age_seconds": 259_200, "missing": ["system", "package", "snapshots", "inner"] }),
+    ] {
+        let network = Network::new();
+        network.describe(&json!({ "turns": [{}, stale] }));
+        network.run("verify good.bin --certified").exits(0);
+    }
+}
+
+#[test]
+fn chain_failures_get_their_own_advice() {
+    let [key, address, clock, later] =
+        ["SUI_HEADER", "gRPC endpoint", "timedatectl", "retry later"];
+    let cases = [
+        (
+            json!({ "fail": 16 }),
+            "API key is missing or wrong",
+            vec![key],
+        ),
+        (
+            json!({ "fail": 5 }),
+            "or requires an API key",
+            vec![key, address],
+        ),
+        (json!({ "fail": 8 }), "rate limit", vec![later]),
+        (
+            json!({ "age_seconds": -3600 }),
+            "minutes behind",
+            vec![clock],
+        ),
+        (
+            json!({ "age_seconds": 3600, "date_age_seconds": 3600 }),
+            "minutes ahead",
+            vec![clock],
+        ),
+        (
+            json!({ "age_seconds": 3600, "date_age_seconds": 0 }),
+            "the node lags:",
+            vec![later],
+        ),
+        (
+            json!({ "age_seconds": 3600 }),
+            "or the clock of this machine",
+            vec![later],
+        ),
+    ];
+    thread::scope(|scope| {
+        for (change, cause, advice) in &cases {
+            scope.spawn(move || {
+                let network = Network::new();
+                network.describe(change);
+                let outcome = network.run("verify good.bin --certified");
+                let stderr = outcome.refused(3, &[cause]).stderr;
+                for word in [key, address, clock, later] {
+                    assert_eq!(stderr.contains(word), advice.contains(&word), "{stderr}");
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn chain_proof_rejects_a_remote_full_node_without_tls() {
+    let network = Network::new();
+    // This is not a loopback address, but a connection to it reaches the stand-in.
+    let remote = &network.servers.url.replace("127.0.0.1", "0.0.0.0");
+    let verify = format!("verify good.bin --certified --sui-rpc {remote}");
+    network.run(&verify).refused(2, &[remote, "can be forged"]);
+    let beside = network.run(&format!("{verify} --sui-rpc {}", network.servers.url));
+    assert!(beside.exits(0).stderr.contains("is not used"));
+    let status = network.run(&format!(
+        "status --state state --snapshot-dir . --sui-rpc {remote}"
+    ));
+    let warning = format!("warning: the full node {remote}");
+    assert!(status.stderr.contains(&warning), "{}", status.stderr);
+}
+
+#[test]
 fn verify_certified_tries_the_next_endpoint() {
     let network = Network::new();
     let lagging = StandIn::start(network.path(), json!({ "epoch": 1, "age_seconds": 3600 }));
@@ -200,6 +296,79 @@ fn node_config_is_read_as_editors_save_it() {
         fs::write(&path, bytes).expect("written");
         network.run("verify good.bin --certified").exits(0);
     }
+}
+
+#[test]
+fn node_config_is_usable_if_the_node_runs_with_it() {
+    let network = Network::new();
+    let (rpc, id) = (&network.servers.url, TESTNET);
+    let sui = format!("sui:\n  system_object: {id}\n  rpc: {rpc}\n");
+    // The aliases would expand to 40 GB.
+    let (long, aliases) = ("x".repeat(400_000), "*long,".repeat(100_000));
+    let laughs = (1..40).map(|it| format!("a{it}: &a{it} [*a{0}, *a{0}]\n", it - 1));
+    for text in [
+        sui.clone(),
+        format!("storage_path: relative\n{sui}"),
+        format!("{sui}  additional_rpc_endpoints: [\n'127.0.0.1:9', '', SECRET,\n]\n"),
+        format!("{sui}  additional_rpc_endpoints:\n# {}\n", "[".repeat(2000)),
+        format!(
+            "sui: {{system_object: !!str {id}, rpc: SECRET, additional_rpc_endpoints: ['{rpc}']}}"
+        ),
+        format!("url: &url {rpc}\nbase: &base {{rpc: *url, system_object: {id}}}\nsui: *base\n"),
+        format!("name: &long {long}\n{sui}  additional_rpc_endpoints: [{aliases}]\n"),
+        format!("a0: &a0 x\n{}{sui}", laughs.collect::<String>()),
+    ] {
+        fs::write(network.path().join("node.yaml"), text).expect("written");
+        network.run("verify good.bin --certified").exits(0);
+    }
+}
+
+#[test]
+fn node_config_is_read_once() {
+    let network = Network::new();
+    fs::create_dir_all(network.path().join("db/blob_info_snapshots")).expect("created");
+    let own = network
+        .path()
+        .join("db/blob_info_snapshots/snapshot_epoch_11.bin");
+    fs::copy(network.path().join("good.bin"), own).expect("copied");
+    let config = fs::read(network.path().join("node.yaml")).expect("written");
+    let mut status = blob_snapshot();
+    status.args(["status", "--state", "state", "--config", "/dev/stdin"]);
+    let outcome = run_with_input(status.current_dir(network.path()), config);
+    assert!(outcome.exits(0).text().contains("agrees"));
+}
+
+#[test]
+fn node_config_must_match_the_named_network() {
+    let network = Network::new();
+    let other = format!("--system-object 0x{}", "1".repeat(64));
+    for option in ["--network mainnet", &other] {
+        for line in ["verify good.bin --certified", "status --state state"] {
+            let outcome = network.run(&format!("{line} {option}"));
+            outcome.refused(2, &["node.yaml is for testnet"]);
+        }
+    }
+    network
+        .run("verify good.bin --certified --network testnet")
+        .exits(0);
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn node_config_with_relative_storage_path_needs_the_directory() {
+    let network = Network::new();
+    let path = network.path().join("node.yaml");
+    let text = fs::read_to_string(&path).expect("written");
+    let (_, rest) = text.split_once('\n').expect("lines");
+    fs::write(&path, format!("storage_path: db\n{rest}")).expect("written");
+    network
+        .fetching("bootstrap")
+        .refused(3, &["is relative", "--db"]);
+    network
+        .run("status --state state")
+        .refused(3, &["is relative", "--snapshot-dir"]);
+    assert!(!network.path().join("db").exists());
+    network.fetching("bootstrap --db db").exits(0);
 }
 
 #[test]

@@ -30,7 +30,8 @@ impl Node {
         let cursor = crate::common::cursor().join(" ");
         node.run(&format!("convert sealed.bin -o wrong.bin {cursor}"))
             .exits(0);
-        node.write("node.yaml", "storage_path: db\n");
+        let db = node.dir().join("db");
+        node.write("node.yaml", format!("storage_path: {}\n", db.display()));
         node.has(11, "11.bin");
         node
     }
@@ -572,7 +573,11 @@ fn status_keeps_the_version_that_a_checkpoint_records() {
 fn status_replaces_the_metrics_after_a_configuration_error() {
     let node = Node::new();
     let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
-    node.write("node.yaml", "storage_path: db\nsui:\n  rpc: 127.0.0.1:9\n");
+    let db = node.dir().join("db");
+    node.write(
+        "node.yaml",
+        format!("storage_path: {}\nsui:\n  rpc: 127.0.0.1:9\n", db.display()),
+    );
     for (options, code) in [
         ("--network testnet", 3),
         ("--network testnet --sui-rpc nonsense", 2),

@@ -15,7 +15,7 @@ use reqwest::{NoProxy, Proxy, StatusCode};
 use snapshot_file::with_causes;
 use tokio::time::timeout;
 
-use super::error::{NOT_IMPLEMENTED, local};
+use super::error::{NotImplemented, local};
 use super::settings::is_true;
 use crate::net::{self, Obstacle};
 
@@ -51,7 +51,8 @@ impl HttpConnector for Connector {
             client = client.redirect(Policy::default());
         }
         // The library has this timeout for metadata services only. A proxy must not see their credentials.
-        if option(Key::ConnectTimeout).is_some_and(|it| it == "1s") {
+        let is_metadata = option(Key::ConnectTimeout).is_some_and(|it| it == "1s");
+        if is_metadata {
             client = client.connect_timeout(Duration::from_secs(1)).no_proxy();
         } else if let Some(proxy) = option(Key::ProxyUrl) {
             let excluded = option(Key::ProxyExcludes).and_then(|it| NoProxy::from_string(&it));
@@ -59,6 +60,7 @@ impl HttpConnector for Connector {
         }
         Ok(HttpClient::new(Connection {
             client: HttpClient::new(net::client(client).map_err(local)?),
+            follows_proxy_variables: !is_metadata && option(Key::ProxyUrl).is_none(),
             observed: Arc::clone(&self.observed),
         }))
     }
@@ -67,6 +69,7 @@ impl HttpConnector for Connector {
 #[derive(Debug)]
 struct Connection {
     client: HttpClient,
+    follows_proxy_variables: bool,
     observed: Arc<Observed>,
 }
 
@@ -77,6 +80,8 @@ impl Connection {
         let give_up = |text: &str| HttpError::new(HttpErrorKind::Unknown, Obstacle(text.into()));
         let authority = request.uri().authority().map_or("", |it| it.as_str());
         let host = authority.rsplit('@').next().unwrap_or_default().to_owned();
+        let scheme = request.uri().scheme_str().map(str::to_owned);
+        let proxied = scheme.as_deref().filter(|_| self.follows_proxy_variables);
         // A server that has answered before may be restarting.
         let is_first = !observed.has_answered.load(Ordering::Relaxed);
         let patience = if is_first || request.method().is_safe() {
@@ -90,7 +95,7 @@ impl Connection {
             Err(_) if is_first => return Err(give_up(&silent)),
             Err(_) => return Err(HttpError::new(HttpErrorKind::Timeout, Obstacle(silent))),
             Ok(Err(error)) => {
-                let obstacle = Obstacle::find(&error, &host, &format!("http://{host}"));
+                let obstacle = Obstacle::find(&error, proxied, &host, &format!("http://{host}"));
                 if let Some(Obstacle(message)) = obstacle.filter(|_| is_first) {
                     return Err(give_up(&message));
                 }
@@ -109,7 +114,7 @@ impl Connection {
             region.and_then(Result::ok).filter(is_label),
         ) {
             (407, _) => return Err(give_up(net::PROXY_PASSWORD)),
-            (501, _) => return Err(give_up(NOT_IMPLEMENTED)),
+            (501, _) => return Err(HttpError::new(HttpErrorKind::Unknown, NotImplemented)),
             (301 | 307 | 400, Some(region)) => _ = observed.region.set(region.to_owned()),
             (429 | 500.., _) => _ = observed.delay.set(format!("{host} answers {status}")),
             // Some servers, such as rclone, answer with a part of a file and the status of a whole one.

@@ -14,7 +14,10 @@ const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
 /// Part of the library's message when Amazon answers that the bucket is in another region.
 const OTHER_REGION: &str = "redirect without LOCATION";
 
-pub(super) const NOT_IMPLEMENTED: &str = "501 Not Implemented";
+/// The answer 501, which the library would retry.
+#[derive(Debug, thiserror::Error)]
+#[error("501 Not Implemented")]
+pub(super) struct NotImplemented;
 
 /// Turns an error of this machine into one of the library.
 pub(crate) fn local(error: impl StdError + Send + Sync + 'static) -> Error {
@@ -32,14 +35,15 @@ pub(crate) fn is_transient(error: &Error) -> bool {
     let answer = answer(error);
     match answer.get(..3).and_then(|status| status.parse().ok()) {
         Some(status) => matches!(status, 408 | 429 | 500 | 502_u16..),
-        None => !last_cause(error).is::<Obstacle>() && !answer.contains(OTHER_REGION),
+        None => !is_own(error) && !answer.contains(OTHER_REGION),
     }
 }
 
 /// Whether the store does not understand a request, or one of its headers.
 pub(crate) fn is_unsupported(error: &Error) -> bool {
     matches!(error, Error::NotImplemented { .. })
-        || matches!(answer(error).get(..3), Some("400" | "501"))
+        || last_cause(error).is::<NotImplemented>()
+        || answer(error).starts_with("400")
 }
 
 /// Whether the store has no space left, or its quota is used up.
@@ -50,6 +54,9 @@ pub(crate) fn is_full(error: &Error) -> bool {
 
 /// The provider's own words if it answered, else the last cause. The library's other messages repeat each other.
 pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
+    if is_own(error) {
+        return secrets.hide(&last_cause(error).to_string());
+    }
     let answer = secrets.hide(&answer(error));
     if answer.contains(OTHER_REGION) {
         return "the bucket is in another region: set AWS_REGION to it".to_owned();
@@ -75,8 +82,16 @@ pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
     format!("{}{advice}", text.trim_end_matches([':', ' ', '.']))
 }
 
-/// The HTTP status and the body of the answer, which the library has only in its message; else the last cause.
+/// Whether the error is from `connection.rs`, and not from the library.
+fn is_own(error: &Error) -> bool {
+    last_cause(error).is::<Obstacle>() || last_cause(error).is::<NotImplemented>()
+}
+
+/// The HTTP status and the body of the answer, which the library has only in its message; else its last cause.
 fn answer(error: &Error) -> String {
+    if is_own(error) {
+        return String::new();
+    }
     let message = last_cause(error).to_string();
     message.replacen("Server returned non-2xx status code: ", "", 1)
 }

@@ -1,51 +1,99 @@
 //! Unary gRPC calls to the ledger service of a Sui full node (`docs/adr/0009-grpc-over-reqwest.md`).
 
-use std::time::Duration;
+use std::cell::Cell;
+use std::time::{Duration, SystemTime};
 
 use http_body_util::{BodyExt as _, Limited};
 use prost::encoding::{self, DecodeContext, WireType};
-use reqwest::header::{CONTENT_TYPE, HeaderMap, TE};
+use reqwest::header::{CONTENT_TYPE, DATE, HeaderMap, TE};
 use reqwest::{Body, Client};
 use snapshot_file::with_causes;
+use tokio::time::{Instant, sleep, timeout_at};
 use url::{Position, Url};
 
+use super::failure::{ChainFault, Failure, check_age};
 use crate::net::{self, Obstacle};
 
 /// The longest answer in bytes. Sui limits objects to 250 KiB.
 const MAX_ANSWER: usize = 4 << 20;
 
 /// The gRPC status of an object that does not exist.
-const NOT_FOUND: &str = "5";
+pub(super) const NOT_FOUND: u8 = 5;
 
-/// A connection to one full node. Errors are messages that have no path, password or header of the endpoint.
+/// How often a call is retried. The pauses add up to between 4 and 8 seconds.
+const RETRIES: u32 = 5;
+
+/// A connection to one full node.
 pub(super) struct FullNode<'a> {
     client: Client,
     url: &'a Url,
-    headers: HeaderMap,
+    headers: &'a HeaderMap,
+    /// The time limit of a call with its retries.
+    timeout: Duration,
+    /// When all calls must have ended.
+    deadline: Option<Instant>,
+    has_answered: Cell<bool>,
+}
+
+/// The answer to a call.
+pub(super) struct Answer {
+    /// `None` for the status NOT_FOUND.
+    pub(super) message: Option<Vec<u8>>,
+    /// The server's clock.
+    pub(super) date: Option<SystemTime>,
 }
 
 impl<'a> FullNode<'a> {
-    /// `timeout` limits each call.
-    pub(super) fn new(url: &'a Url, headers: HeaderMap, timeout: Duration) -> Result<Self, String> {
-        let mut options = net::options().http2_prior_knowledge().timeout(timeout);
+    pub(super) fn new(
+        url: &'a Url,
+        headers: &'a HeaderMap,
+        timeout: Duration,
+        deadline: Option<Instant>,
+    ) -> Result<Self, String> {
+        let mut options = net::options().http2_prior_knowledge();
         if url.scheme() == "http" {
             // Proxies do not forward unencrypted HTTP/2.
             options = options.no_proxy();
         }
-        let client = net::client(options).map_err(|error| with_causes(&error))?;
         Ok(Self {
-            client,
+            client: net::client(options).map_err(|error| with_causes(&error))?,
             url,
             headers,
+            timeout,
+            deadline,
+            has_answered: Cell::new(false),
         })
     }
 
-    /// Calls `method`, and returns the answer; `None` for the status NOT_FOUND.
-    pub(super) async fn call(
+    /// Calls `method`, and passes the answer to `read`. Both are repeated while the node is unavailable.
+    pub(super) async fn call<T>(
         &self,
         method: &str,
         request: &[u8],
-    ) -> Result<Option<Vec<u8>>, String> {
+        read: impl Fn(Answer) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        // A longer limit could overflow.
+        let end = Instant::now() + self.timeout.min(Duration::from_secs(u32::MAX.into()));
+        let end = self.deadline.map_or(end, |deadline| deadline.min(end));
+        let mut failure = Failure::from("no answer within the timeout".to_owned());
+        for retry in 0..=RETRIES {
+            let Ok(answer) = timeout_at(end, self.call_once(method, request)).await else {
+                break;
+            };
+            failure = match answer.and_then(&read) {
+                Err(failure) if failure.fault == ChainFault::Unavailable => failure,
+                other => return other,
+            };
+            let pause = net::pause(retry).max(failure.retry_after.unwrap_or_default());
+            if retry == RETRIES || pause >= end.saturating_duration_since(Instant::now()) {
+                break;
+            }
+            sleep(pause).await;
+        }
+        Err(failure)
+    }
+
+    async fn call_once(&self, method: &str, request: &[u8]) -> Result<Answer, Failure> {
         let mut url = self.url.clone();
         url.set_path(&format!(
             "{}/sui.rpc.v2.LedgerService/{method}",
@@ -59,45 +107,61 @@ impl<'a> FullNode<'a> {
             .header(TE, "trailers")
             .body([&frame_prefix(request)[..], request].concat());
         let response = request.send().await.map_err(|error| self.explain(error))?;
+        self.has_answered.set(true);
+        let mut headers = response.headers().clone();
+        let (retry_after, date) = (net::retry_after(&headers), net::date(&headers, DATE));
+        let refused = |failure| Failure {
+            retry_after,
+            ..failure
+        };
         if !response.status().is_success() {
-            return Err(format!(
-                "HTTP status {}; check that this is the gRPC endpoint of a Sui full node",
-                response.status()
-            ));
+            return Err(refused(Failure::of_http(response.status())));
         }
-        let headers = response.headers().clone();
         let body = Limited::new(Body::from(response), MAX_ANSWER)
             .collect()
             .await;
         let body = body.map_err(|error| match error.downcast::<reqwest::Error>() {
             Ok(error) => self.explain(*error),
-            Err(_) => "the answer exceeds the limit of 4 MiB".to_owned(),
+            Err(_) => "the answer exceeds the limit of 4 MiB".to_owned().into(),
         })?;
         // An immediate error has its status in the headers.
-        let status = body.trailers().unwrap_or(&headers).get("grpc-status");
-        match status.and_then(|status| status.to_str().ok()) {
-            Some("0") => {}
-            Some(NOT_FOUND) => return Ok(None),
-            // The server's own message may repeat a token, so it is not shown.
-            status => return Err(explain_status(status)),
+        headers.extend(body.trailers().cloned().unwrap_or_default());
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        let status = match text("grpc-status").and_then(|it| it.parse().ok()) {
+            Some(status @ (0 | NOT_FOUND)) => status,
+            Some(status) => return Err(refused(Failure::of_grpc(status))),
+            None => return Err(ChainFault::NoService.because("the answer has no gRPC status")),
+        };
+        // Behind a load balancer, each call may reach another node.
+        if let Some(time) = text("x-sui-timestamp-ms").and_then(|it| it.parse().ok()) {
+            check_age(Duration::from_millis(time), date)?;
         }
-        match body.to_bytes().split_first_chunk() {
-            Some((prefix, message)) if *prefix == frame_prefix(message) => {
-                Ok(Some(message.to_vec()))
+        let message = match body.to_bytes().split_first_chunk() {
+            _ if status == NOT_FOUND => None,
+            Some((prefix, message)) if *prefix == frame_prefix(message) => Some(message.to_vec()),
+            _ => {
+                return Err(
+                    ChainFault::Other.because("the answer is not one uncompressed gRPC message")
+                );
             }
-            _ => Err("the answer is not one uncompressed gRPC message".to_owned()),
-        }
+        };
+        Ok(Answer { message, date })
     }
 
-    fn explain(&self, error: reqwest::Error) -> String {
+    fn explain(&self, error: reqwest::Error) -> Failure {
         let host = &self.url[Position::BeforeHost..Position::AfterPort];
-        match Obstacle::find(&error, host, &format!("http://{host}")) {
-            Some(Obstacle(message)) => message,
-            None if error.is_timeout() => "no answer within the timeout".to_owned(),
-            None => format!(
+        let proxied = Some(self.url.scheme()).filter(|scheme| *scheme == "https");
+        match Obstacle::find(&error, proxied, host, &format!("http://{host}")) {
+            Some(Obstacle(message)) => message.into(),
+            None if error.is_timeout() => ChainFault::Other.because("no answer within the timeout"),
+            // gRPC counts a broken connection as UNAVAILABLE.
+            None if self.has_answered.get() => {
+                ChainFault::Unavailable.because(with_causes(&error.without_url()))
+            }
+            None => ChainFault::Other.because(format!(
                 "{}; check that the endpoint serves gRPC, which needs HTTP/2",
                 with_causes(&error.without_url())
-            ),
+            )),
         }
     }
 }
@@ -106,21 +170,6 @@ impl<'a> FullNode<'a> {
 fn frame_prefix(message: &[u8]) -> [u8; 5] {
     let [a, b, c, d] = (message.len() as u32).to_be_bytes();
     [0, a, b, c, d]
-}
-
-fn explain_status(status: Option<&str>) -> String {
-    let Some(code) = status.and_then(|status| status.parse::<u8>().ok()) else {
-        return "the answer has no gRPC status; check that this is the gRPC endpoint of a Sui full node".to_owned();
-    };
-    let meaning = match code {
-        4 => "the node timed out",
-        7 | 16 => "access denied; check the provider's token",
-        8 => "rate limit exceeded",
-        12 => "the node does not serve sui.rpc.v2",
-        14 => "the node is unavailable",
-        _ => "the call failed",
-    };
-    format!("{meaning} (gRPC status {code})")
 }
 
 /// Encodes a `GetObjectRequest` for the fields `paths` of an object.

@@ -1,9 +1,10 @@
 //! Reads the certified snapshots of a Walrus network from Sui full nodes (`docs/chain.md`).
 
+mod failure;
 mod grpc;
 
 use std::fmt::Write as _;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant};
 use std::{io, str};
 
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
@@ -13,12 +14,11 @@ use snapshot_trust::chain::{InnerState, KEY_MODULE, KEY_TYPE, SnapshotState, Sys
 use snapshot_trust::{Network, ShardCount};
 use url::{Position, Url};
 
-use self::grpc::{FullNode, field, fields, object_request};
+pub use self::failure::ChainFault;
+use self::failure::{Failure, check_age};
+use self::grpc::{Answer, FullNode, NOT_FOUND, field, fields, object_request};
 use crate::location::Location;
 use crate::net;
-
-/// How far the latest checkpoint of a full node may be from the local clock. Sui makes several checkpoints per second.
-const MAX_LAG: Duration = Duration::from_secs(10 * 60);
 
 /// The chain and the public services of a network.
 struct PublicNetwork {
@@ -48,8 +48,10 @@ const PUBLIC_NETWORKS: [PublicNetwork; 2] = [
 pub struct Chain {
     /// The network.
     pub network: Network,
-    /// The time limit of each call.
+    /// The time limit of each call, including its retries.
     pub timeout: Duration,
+    /// When reading must have ended.
+    pub deadline: Option<Instant>,
     endpoints: Vec<Url>,
     headers: HeaderMap,
 }
@@ -77,7 +79,9 @@ pub enum ChainError {
     Endpoint(usize),
     #[error("the network {0} has no default full node: specify one")]
     NoEndpoint(Network),
-    #[error("a header does not have the form `NAME: VALUE`")]
+    #[error(
+        "a header does not have the form `NAME: VALUE`, or its name has a quote or another special character"
+    )]
     Header,
     #[error("no Sui full node reported the state of {network}:{causes}")]
     Unanswered { network: Network, causes: String },
@@ -109,6 +113,7 @@ impl Chain {
         Ok(Self {
             network,
             timeout: Duration::from_secs(20),
+            deadline: None,
             endpoints: texts
                 .iter()
                 .enumerate()
@@ -119,15 +124,20 @@ impl Chain {
     }
 
     /// Adds a header, written as `NAME: VALUE`. Only the first endpoint gets it, because a token belongs to one provider, and
-    /// a network's public full node never does.
+    /// a network's public full node never does. Quotes around the line or the value are removed: some tools pass them on.
     ///
     /// # Errors
     ///
     /// If `line` is not a header.
     pub fn add_header(&mut self, line: &str) -> Result<(), ChainError> {
-        let (name, value) = line.split_once(':').ok_or(ChainError::Header)?;
-        let name = HeaderName::try_from(name.trim()).map_err(|_| ChainError::Header)?;
-        let value = HeaderValue::try_from(value.trim()).map_err(|_| ChainError::Header)?;
+        let (name, value) = unquoted(line).split_once(':').ok_or(ChainError::Header)?;
+        let name = unquoted(name);
+        // gRPC allows fewer characters in a name than HTTP.
+        if name.contains(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c)) {
+            return Err(ChainError::Header);
+        }
+        let name = HeaderName::try_from(name).map_err(|_| ChainError::Header)?;
+        let value = HeaderValue::try_from(unquoted(value)).map_err(|_| ChainError::Header)?;
         let first = self.endpoints.first();
         if PUBLIC_NETWORKS
             .iter()
@@ -163,17 +173,30 @@ impl Chain {
     ///
     /// If every endpoint fails, lags, belongs to another chain or returns an unknown layout.
     pub fn read(&self, progress: &Progress) -> Result<ChainState, ChainError> {
+        self.read_reporting(progress, &mut |_| {})
+    }
+
+    /// As [`Self::read`], and calls `on_fault` for each endpoint that is given up.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn read_reporting(
+        &self,
+        progress: &Progress,
+        on_fault: &mut dyn FnMut(ChainFault),
+    ) -> Result<ChainState, ChainError> {
         let runtime = net::runtime()?;
         let (mut causes, mut headers) = (String::new(), self.headers.clone());
         for (url, host) in self.endpoints.iter().zip(self.hosts()) {
             let headers = std::mem::take(&mut headers);
-            let reading = async {
-                self.read_from(&FullNode::new(url, headers, self.timeout)?)
-                    .await
-            };
+            let reading = self.read_endpoint(url, &headers);
             match runtime.block_on(net::wait(reading, || progress.check()))? {
                 Ok(state) => return Ok(state),
-                Err(cause) => _ = write!(causes, "\n  {host}: {cause}"),
+                Err(Failure { fault, message, .. }) => {
+                    on_fault(fault);
+                    _ = write!(causes, "\n  {host}: {message}");
+                }
             }
         }
         Err(ChainError::Unanswered {
@@ -182,8 +205,25 @@ impl Chain {
         })
     }
 
-    async fn read_from(&self, node: &FullNode<'_>) -> Result<ChainState, String> {
-        self.check_service(node).await?;
+    /// Reads with the path of `url`, which may be a provider's token, and then without it, as a storage node does.
+    async fn read_endpoint(&self, url: &Url, headers: &HeaderMap) -> Result<ChainState, Failure> {
+        let mut root = url.clone();
+        root.set_path("/");
+        match self.read_from(url, headers).await {
+            Err(first) if root != *url && first.fault == ChainFault::NoService => {
+                self.read_from(&root, headers).await
+            }
+            Err(first) if root != *url && first.fault == ChainFault::Denied => {
+                self.read_from(&root, headers).await.or(Err(first))
+            }
+            read => read,
+        }
+    }
+
+    async fn read_from(&self, url: &Url, headers: &HeaderMap) -> Result<ChainState, Failure> {
+        let node = &FullNode::new(url, headers, self.timeout, self.deadline.map(Into::into))?;
+        node.call("GetServiceInfo", &[], |it| self.check_service(it))
+            .await?;
         // A migration of the contract moves the inner state, so the system object is read once more.
         for _ in 0..2 {
             let system = read_system(node, *self.network.system_object()).await?;
@@ -201,39 +241,30 @@ impl Chain {
         Err(missing("system state"))
     }
 
-    /// Rejects a full node of another chain, and one that lags: it would return old state without an error.
-    async fn check_service(&self, node: &FullNode<'_>) -> Result<(), String> {
-        let info = node
-            .call("GetServiceInfo", &[])
-            .await?
-            .ok_or_else(|| missing("service"))?;
+    /// Rejects a full node of another chain, and one that lags.
+    fn check_service(&self, answer: Answer) -> Result<(), Failure> {
+        let info = answer.message.ok_or_else(|| Failure::of_grpc(NOT_FOUND))?;
         if let Some(public) = public(self.network)
             && field(&info, &[1])? != public.chain_id.as_bytes()
         {
-            return Err(format!(
+            return Err(ChainFault::Other.because(format!(
                 "the full node belongs to another chain, not to {}",
                 self.network
-            ));
+            )));
         }
         let seconds = prost::encoding::decode_varint(&mut field(&info, &[5, 1])?)
             .map_err(|error| error.to_string())?;
-        let now = SystemTime::UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .as_secs();
-        let minutes = now.abs_diff(seconds) / 60;
-        if seconds > now + MAX_LAG.as_secs() {
-            Err(format!(
-                "the node's latest checkpoint is {minutes} minutes in the future; check the clock of this machine"
-            ))
-        } else if now > seconds + MAX_LAG.as_secs() {
-            Err(format!(
-                "the node lags: its latest checkpoint is {minutes} minutes old"
-            ))
-        } else {
-            Ok(())
-        }
+        check_age(Duration::from_secs(seconds), answer.date)
     }
+}
+
+fn unquoted(text: &str) -> &str {
+    let text = text.trim();
+    let inside = |quote: char| {
+        let inside = text.strip_prefix(quote)?.strip_suffix(quote)?;
+        (!inside.contains(quote)).then_some(inside)
+    };
+    inside('"').or_else(|| inside('\'')).unwrap_or(text).trim()
 }
 
 fn public(network: Network) -> Option<&'static PublicNetwork> {
@@ -251,29 +282,29 @@ async fn object(
     node: &FullNode<'_>,
     id: ObjectId,
     paths: &[&str],
-) -> Result<Option<Vec<u8>>, String> {
-    node.call("GetObject", &object_request(&id.to_string(), paths))
-        .await
+) -> Result<Option<Vec<u8>>, Failure> {
+    let request = object_request(&id.to_string(), paths);
+    node.call("GetObject", &request, |it| Ok(it.message)).await
 }
 
-fn missing(what: &str) -> String {
-    format!("the node does not have the {what}")
+fn missing(what: &str) -> Failure {
+    format!("the node does not have the {what}").into()
 }
 
-async fn read_system(node: &FullNode<'_>, id: ObjectId) -> Result<System, String> {
+async fn read_system(node: &FullNode<'_>, id: ObjectId) -> Result<System, Failure> {
     let object = object(node, id, &["object_type", "contents"]).await?;
     let object = object.ok_or_else(|| missing(&format!("system object {id}")))?;
     if !field(&object, OBJECT_TYPE)?.ends_with(b"::system::System") {
-        return Err(format!("{id} is not the system object of a Walrus network"));
+        return Err(format!("{id} is not the system object of a Walrus network").into());
     }
-    System::decode(id, field(&object, CONTENTS)?).map_err(|error| error.to_string())
+    System::decode(id, field(&object, CONTENTS)?).map_err(|error| error.to_string().into())
 }
 
 /// Reads the snapshot state; `None` if the contract does not define it.
 async fn read_snapshots(
     node: &FullNode<'_>,
     system: &System,
-) -> Result<Option<SnapshotState>, String> {
+) -> Result<Option<SnapshotState>, Failure> {
     let package = object(node, system.package_id, &["package.type_origins"]).await?;
     let package = package.ok_or_else(|| missing("package of the contract"))?;
     let origins = fields(field(&package, PACKAGE)?, 5)?;
@@ -288,14 +319,14 @@ async fn read_snapshots(
             let origin = str::from_utf8(field(origin, &[3])?)
                 .ok()
                 .and_then(|id| id.parse().ok());
-            let id =
-                system.snapshot_state_id(&origin.ok_or("the answer has an invalid package ID")?);
+            let invalid = || "the answer has an invalid package ID".to_owned();
+            let id = system.snapshot_state_id(&origin.ok_or_else(invalid)?);
             let object = object(node, id, &["contents"])
                 .await?
                 .ok_or_else(|| missing("snapshot state"))?;
             return SnapshotState::decode(id, field(&object, CONTENTS)?)
                 .map(Some)
-                .map_err(|error| error.to_string());
+                .map_err(|error| error.to_string().into());
         }
     }
     Ok(None)

@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -11,14 +10,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::interface::{Event, FetchOptions, SourceFailure};
 use crate::location::Location;
+use crate::net;
 use crate::remote::{Remote, SourceError};
 use crate::secrets::Secrets;
-
-/// The pause after the first failure; each further one doubles it.
-const PAUSE: Duration = Duration::from_millis(250);
-
-/// No pause is longer, unless a source asks for it.
-const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// The longest pause that a source can ask for.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -256,13 +250,8 @@ impl Backoff {
         if self.failures >= retries {
             return None;
         }
-        let pause = PAUSE
-            .saturating_mul(1 << self.failures.min(10))
-            .min(MAX_PAUSE);
+        let pause = net::pause(self.failures);
         self.failures += 1;
-        // Many nodes may have been cut off at once, and must not all come back at once.
-        let random = RandomState::new().hash_one(0) % 512;
-        let pause = pause.mul_f64((512 + random) as f64 / 1024.0);
         let asked = match error {
             SourceError::Status { retry_after, .. } => retry_after.unwrap_or_default(),
             _ => Duration::ZERO,

@@ -103,7 +103,7 @@ impl Http {
             }
             let response = request.send().await.map_err(|error| {
                 let host = &url[Position::BeforeHost..Position::AfterPort];
-                match Obstacle::find(&error, host, &self.plain) {
+                match Obstacle::find(&error, Some(url.scheme()), host, &self.plain) {
                     Some(Obstacle(message)) => SourceError::Unreachable(message),
                     None => SourceError::network(asked, error.without_url().into()),
                 }

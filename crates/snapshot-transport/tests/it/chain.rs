@@ -4,12 +4,12 @@ use std::io::Write as _;
 use std::net::TcpListener;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use snapshot_file::Progress;
 use snapshot_format::ObjectId;
-use snapshot_transport::Chain;
+use snapshot_transport::{Chain, ChainFault};
 use snapshot_trust::Network;
 
 /// Starts an HTTP/2 server that answers each call with `status`, `headers` and `length` bytes, and passes on the requests.
@@ -31,9 +31,8 @@ fn server(
             .enable_all()
             .build()
             .expect("a runtime");
-        let (socket, _) = listener.accept().expect("a client");
-        socket.set_nonblocking(true).expect("set");
-        runtime.block_on(async {
+        let serve = async |socket: std::net::TcpStream| {
+            socket.set_nonblocking(true).expect("set");
             let socket = tokio::net::TcpStream::from_std(socket).expect("a socket");
             let mut connection = h2::server::handshake(socket).await.expect("HTTP/2");
             let mut bodies = Vec::new();
@@ -46,7 +45,10 @@ fn server(
                 body.send_data(Bytes::from(vec![0; length]), true)
                     .expect("sent");
             }
-        });
+        };
+        for socket in listener.incoming().flatten() {
+            runtime.block_on(serve(socket));
+        }
     });
     (url, requests)
 }
@@ -90,7 +92,7 @@ fn chain_sends_tokens_only_to_their_endpoint_and_never_prints_them() {
         &[("grpc-status", "16"), ("grpc-message", "bad%20SECRET")],
         0,
     );
-    let (second, to_second) = server(429, &[], 0);
+    let (second, to_second) = server(429, &[("retry-after", "60")], 0);
     let with_password = first.replace("//", "//user:SECRET@");
     let mut chain = testnet(&[format!("{with_password}/SECRET?key=SECRET"), second.clone()]);
     chain.add_header("X-Api-Key: SECRET").expect("a header");
@@ -112,6 +114,65 @@ fn chain_sends_tokens_only_to_their_endpoint_and_never_prints_them() {
     );
     assert_eq!(request.headers()["x-api-key"], "SECRET");
     assert!(!format!("{:?}", to_second.recv().expect("asked")).contains("SECRET"));
+}
+
+#[test]
+fn chain_retries_only_temporary_http_statuses() {
+    use ChainFault::{Denied, NoService, Unavailable};
+    let cases = [
+        (401, Denied, "API key", 1),
+        (403, Denied, "API key", 1),
+        (404, NoService, "does not serve", 1),
+        (429, Unavailable, "rate limit", 6),
+        (503, Unavailable, "is unavailable", 6),
+    ];
+    crate::each_of(&cases, |(status, fault, cause, calls)| {
+        let (url, requests) = server(status, &[], 0);
+        let (mut chain, mut faults) = (testnet(&[url]), Vec::new());
+        chain.timeout = Duration::MAX;
+        let read = chain.read_reporting(&Progress::new(), &mut |it| faults.push(it));
+        let error = read.expect_err("no state").to_string();
+        assert!(error.contains(cause), "{error}");
+        assert_eq!((faults, requests.try_iter().count()), (vec![fault], calls));
+    });
+}
+
+#[test]
+fn chain_does_not_pause_beyond_its_deadline() {
+    let (url, requests) = server(503, &[("retry-after", "7200")], 0);
+    let mut chain = testnet(&[url]);
+    chain.timeout = Duration::MAX;
+    chain.deadline = Some(Instant::now() + Duration::from_secs(3600));
+    assert!(error_of(&chain).contains("HTTP status 503"));
+    assert_eq!(requests.try_iter().count(), 1);
+}
+
+#[test]
+fn chain_tries_an_endpoint_with_and_without_its_path() {
+    for (status, grpc) in [(200, "12"), (200, "5"), (404, ""), (403, "")] {
+        let (url, requests) = server(status, &[("grpc-status", grpc)], 0);
+        error_of(&testnet(&[format!("{url}/v1")]));
+        let paths = Vec::from_iter(requests.try_iter().map(|it| it.uri().path().to_owned()));
+        let method = "/sui.rpc.v2.LedgerService/GetServiceInfo";
+        assert_eq!(paths, [format!("/v1{method}"), method.to_owned()]);
+    }
+}
+
+#[test]
+fn chain_header_may_be_quoted() {
+    for line in [
+        "'x-key: a'",
+        "\"x-key: a\"\r",
+        "x-key: \"a\"",
+        "'x-key': 'a'",
+    ] {
+        let (url, requests) = server(401, &[], 0);
+        let mut chain = testnet(&[url]);
+        chain.add_header(line).expect(line);
+        error_of(&chain);
+        assert_eq!(requests.recv().expect("asked").headers()["x-key"], "a");
+    }
+    assert!(testnet(&[]).add_header("'x-key: a").is_err());
 }
 
 #[test]

@@ -92,11 +92,9 @@ struct BootstrapReport {
 
 pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     let start = Instant::now();
-    let db = &match &args.db {
-        Some(db) => db.clone(),
-        None => (args.fetching.chain.config()?)
-            .map(|it| it.storage_path)
-            .unwrap_or_default(),
+    let db = match (&args.db, args.fetching.chain.config()?) {
+        (Some(db), _) => db,
+        (None, config) => config.map_or(Ok(Path::new("")), |it| it.storage_path())?,
     };
     if args.if_absent && db.join("CURRENT").is_file() {
         return keep_existing(db, args.dry_run, out);

@@ -68,7 +68,7 @@ impl StatusArgs {
         let official = ChainArgs::default().or_default_config();
         let config = (self.chain.config().transpose()).or_else(|| official.config().transpose());
         let config = config.expect("the official installation has a configuration path")?;
-        Ok(config.storage_path.join(SNAPSHOTS))
+        Ok(config.storage_path()?.join(SNAPSHOTS))
     }
 
     pub(super) fn state_dir(&self) -> Result<PathBuf> {

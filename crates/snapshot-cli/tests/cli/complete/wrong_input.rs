@@ -188,7 +188,10 @@ fn status_files_from_editors_give_same_verdict_or_name_the_cause() {
         "db/blob_info_snapshots/snapshot_epoch_11.bin",
         &fixture_bytes("counted.bin"),
     );
-    let config = "name: node-a\r\nstorage_path: db\r\n";
+    let config = format!(
+        "name: node-a\r\nstorage_path: {}/db\r\n",
+        dir.path().display()
+    );
     let ids = format!("epoch;digest\r\n11;{}\r\n", content_digest());
     let utf8: fn(&str) -> Vec<u8> = |text| format!("\u{feff}{text}").into();
     let utf16: fn(&str) -> Vec<u8> = |text| {
@@ -198,7 +201,7 @@ fn status_files_from_editors_give_same_verdict_or_name_the_cause() {
             .collect()
     };
     for encode in [utf8, utf16] {
-        write("node.yaml", &encode(config));
+        write("node.yaml", &encode(&config));
         write("ids", &encode(&ids));
         assert!(status().exits(0).text().contains("agrees"));
     }
@@ -303,7 +306,7 @@ fn endless_input_is_rejected_with_its_limit() {
     if cfg!(feature = "transport") {
         cases.extend([
             ("status --config /dev/zero", "1 MiB"),
-            ("status --config deep.yaml", "1000 opening brackets"),
+            ("status --config deep.yaml", "line 1 is not valid YAML"),
             (
                 "status --state state --snapshot-dir store --reference /dev/zero",
                 "16 MiB",
