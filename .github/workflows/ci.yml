@@ -5,6 +5,9 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+  # Tests the newest stable Rust, whose new lints or rustdoc format must not fail an unrelated change.
+  schedule:
+    - cron: "43 4 * * 1"
 
 permissions:
   contents: read
@@ -16,10 +19,14 @@ jobs:
       image: rust:bookworm
       # Tests mount file systems, and the package is tested in a chroot.
       options: --privileged
+    env:
+      # Overrides rust-toolchain.toml. release.yml pins the same version.
+      RUSTUP_TOOLCHAIN: ${{ github.event_name == 'schedule' && 'stable' || '1.95.0' }}
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt --no-self-update
       - run: apt-get update
       # `.ci/run` installs the tools that Debian does not have with micromamba.
       - uses: mamba-org/setup-micromamba@v2
@@ -30,7 +37,7 @@ jobs:
       - uses: actions/cache@v5
         with:
           path: ~/.cache/blob-info-snapshot
-          key: ${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
-          restore-keys: ${{ hashFiles('Cargo.lock') }}-
+          key: ${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
+          restore-keys: ${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock') }}-
       - run: .ci/run
       - run: CARGO_TARGET_DIR="$HOME/.cache/blob-info-snapshot" cargo xtask dist --test --yes

@@ -50,9 +50,19 @@ jobs:
       - uses: actions/download-artifact@v7
         with:
           name: release
-      - uses: actions/attest-build-provenance@v3
+      # GitHub does not offer attestations to most private repositories.
+      - id: attest
+        uses: actions/attest-build-provenance@v3
+        continue-on-error: true
         with:
           subject-checksums: dist/SHA256SUMS
+      - name: Report the missing attestation
+        if: steps.attest.outcome != 'success'
+        run: |
+          notice="This release has no build attestation, so 'gh attestation verify' fails. Check downloads against SHA256SUMS."
+          echo "::warning::$notice"
+          printf '\n**%s**\n' "$notice" | tee --append notes.md "$GITHUB_STEP_SUMMARY"
+      # `gh` uploads the files to a draft, and publishes the release only when all uploads have succeeded.
       - run: gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --title "$GITHUB_REF_NAME" --notes-file notes.md
         env:
           GH_TOKEN: ${{ github.token }}
