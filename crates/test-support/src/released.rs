@@ -97,7 +97,11 @@ fn meaning(line: &str) -> String {
             is_own = false;
             word
         }
-        None => word,
+        None => {
+            // Two types may have the same name, so the type of an `impl` keeps its path.
+            is_own |= word == "for ";
+            word
+        }
     });
     words.collect()
 }

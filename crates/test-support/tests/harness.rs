@@ -13,7 +13,9 @@ const LISTED: &str = "pub mod a\n\
         pub a::Plain::field: b::inner::Type\n\
         pub struct a::Opaque\n\
         pub fn a::Opaque::get(&self, b::inner::Type) -> b::Other\n\
-        create --force\n\
+        impl core::marker::Send for a::Opaque\n\
+    impl core::marker::Send for a::inner::Opaque\n\
+    create --force\n\
         create --json: counts.<table> number\n";
 
 /// The error for writing `offered` over the listing `x`, with this file of corrections. It is empty if there is none.

@@ -23,6 +23,15 @@ const CRATES: [&str; 9] = [
     "snapshot-transport",
 ];
 
+/// Implementations that are not guaranteed: negative ones, and those of markers that depend on private details.
+const IGNORED: [&str; 5] = [
+    " !core::",
+    "Freeze for",
+    "StructuralPartialEq for",
+    "Unpin for",
+    "UnwindSafe for",
+];
+
 /// Writes the listings, or with `check` compares them.
 pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     let sh = repo::shell()?;
@@ -57,18 +66,23 @@ pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     Ok(())
 }
 
-/// Lists the items of a crate, one on each line. Implementations by the compiler and by derives are left out.
+/// Lists the items of a crate, one on each line, and then the traits that the compiler and derives implement for its types.
 fn listing(json: &Path) -> Result<String> {
-    let api = Builder::from_rustdoc_json(json)
-        .omit_blanket_impls(true)
-        .omit_auto_trait_impls(true)
-        .omit_auto_derived_impls(true)
-        .build()
-        .with_context(|| {
+    let lines = |omit: bool| -> Result<Vec<String>> {
+        let builder = Builder::from_rustdoc_json(json).omit_blanket_impls(true);
+        let builder = builder.omit_auto_trait_impls(omit);
+        let api = builder.omit_auto_derived_impls(omit).build().with_context(|| {
             format!(
                 "cannot read {}: a new toolchain needs another version of `public-api` in xtask/Cargo.toml",
                 json.display()
             )
         })?;
-    Ok(api.items().map(|item| format!("{item}\n")).collect())
+        Ok(api.items().map(|item| format!("{item}\n")).collect())
+    };
+    let (written, mut implied) = (lines(true)?, lines(false)?);
+    implied.retain(|line| {
+        let is_ignored = IGNORED.iter().any(|it| line.contains(it));
+        line.starts_with("impl") && !is_ignored && !written.contains(line)
+    });
+    Ok(written.concat() + &implied.concat())
 }
