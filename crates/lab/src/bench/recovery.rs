@@ -122,7 +122,7 @@ impl Bench {
             )
             .details(format!("{ours} vs {encode} + {restore}"))
             .targets(1.5, 1.2),
-            Row::as_long("bootstrap, 1 s per request vs none", &delayed, &ours),
+            Row::as_long("bootstrap, 1 s per request vs none", &delayed, &ours).target(1.6),
             Row::new("memory of bootstrap", peak, Unit::Mib).target(96.0),
             Row::as_fast(
                 "bootstrap vs upstream's loader (reimplemented)",

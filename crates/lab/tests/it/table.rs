@@ -74,7 +74,7 @@ fn bench_default_prints_the_headline_rows() {
             ("create, per file of 50", None),
             ("invalid-blobs, per file of 50", None),
             ("bootstrap vs blob-id + restore", Some(1.5)),
-            ("bootstrap, 1 s per request vs none", None),
+            ("bootstrap, 1 s per request vs none", Some(1.6)),
             ("memory of bootstrap", Some(96.0)),
             ("bootstrap vs upstream's loader (reimplemented)", Some(5.0)),
             ("memory of bootstrap vs that loader", Some(0.1)),

@@ -448,6 +448,38 @@ fn fetch_certified_takes_the_newest_snapshot_that_is_stored_intact() {
 }
 
 #[test]
+fn fetch_certified_asks_for_an_upgrade_only_if_the_newer_format_is_certified() {
+    let network = Network::new();
+    let mut newer = fixture_bytes("counted-v2.bin");
+    newer[7] = 127;
+    fs::write(network.path().join("newer.bin"), newer).expect("written");
+    let id = command(network.path(), "-q blob-id newer.bin --n-shards 10").text()[..43].to_owned();
+    let blobs =
+        json!({ &network.older: "older.bin", &network.good: "newer.bin", &id: "newer.bin" });
+    let certified = json!([
+        { "epoch": 10, "blob_id": network.older, "end_epoch": 63 },
+        { "epoch": 11, "blob_id": id, "end_epoch": 64 },
+    ]);
+    network.describe(&json!({ "blobs": blobs, "certified": certified }));
+    let mut lines = vec!["fetch -o 1.bin"];
+    if cfg!(feature = "database") {
+        lines.extend(["bootstrap --dry-run", "bootstrap"]);
+    }
+    for line in lines {
+        let stderr = network.fetching(line).refused(1, &["upgrade"]).stderr;
+        assert!(!stderr.contains("mirror"), "{stderr}");
+    }
+    assert!(!network.path().join("1.bin").exists());
+
+    network.describe(&json!({ "blobs": blobs }));
+    let stderr = network.fetching("fetch -o 2.bin").exits(0).stderr;
+    assert!(
+        stderr.contains("a different blob") && !stderr.contains("upgrade"),
+        "{stderr}"
+    );
+}
+
+#[test]
 fn fetch_certified_reads_a_store() {
     let network = Network::new();
     fs::create_dir(network.path().join("store")).expect("created");

@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 use snapshot_file::publish::{PublishError, PublishWarning};
 use snapshot_file::{ReadError, SnapshotSummary, with_causes};
-use snapshot_format::{BlobId, Epoch, FormatVersion, Header, InvalidBlobs};
+use snapshot_format::{BlobId, DecodeError, Epoch, FormatVersion, Header, InvalidBlobs};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use super::prefix::Prefix;
@@ -108,6 +108,8 @@ pub enum Event<'a> {
     Refused { epoch: Epoch, reason: &'a Refusal },
     /// A source does not answer, and is asked again.
     Delayed(&'a SourceFailure),
+    /// An aggregator has not started its answer for some seconds. Behind a cold cache, it can take minutes.
+    Waiting { source_name: &'a str },
     /// A source is not asked any more for this snapshot.
     Lost(&'a SourceFailure),
     /// This snapshot is the right one. It is fetched now, or already there if all of it had to be for that.
@@ -191,7 +193,10 @@ pub enum FetchError {
         blob_id: BlobId,
         sources: Vec<SourceFailure>,
     },
-    #[error("blob {blob_id} was downloaded correctly, but is not a valid snapshot")]
+    #[error("blob {blob_id} {}", match is_newer_format(.source) {
+        true => "has a newer snapshot format, so upgrade this program",
+        false => "was downloaded correctly, but is not a valid snapshot",
+    })]
     Unsound {
         blob_id: BlobId,
         source: Box<ReadError>,
@@ -274,6 +279,14 @@ impl Refusal {
             _ => true,
         }
     }
+}
+
+/// Whether `error` says that a later release wrote the snapshot.
+pub(super) const fn is_newer_format(error: &ReadError) -> bool {
+    matches!(
+        error,
+        ReadError::Decode(DecodeError::UnknownVersion { got: 1.., .. })
+    )
 }
 
 /// Whether a source sent wrong data, and no other source may still deliver the right ones.

@@ -2,6 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::future::pending;
+use std::ops::Range;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -11,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::interface::{Event, FetchOptions, SourceFailure};
 use crate::location::Location;
 use crate::net;
-use crate::remote::{Remote, SourceError};
+use crate::remote::{Body, Remote, SourceError, is_blob};
 use crate::secrets::Secrets;
 
 /// The longest pause that a source can ask for.
@@ -23,8 +26,8 @@ const ABSENT_RETRIES: u32 = 2;
 /// How often an unreachable or silent source is asked again: its server may be starting.
 const UNREACHABLE_RETRIES: u32 = 1;
 
-/// How long a source may take for any answer but rows. A silent connection fails earlier, and is tried again.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a working source takes at most to start an answer, unless it is an aggregator that rebuilds a blob.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// How long others may take once one source has answered.
 const GRACE: Duration = Duration::from_secs(1);
@@ -42,6 +45,8 @@ pub(super) struct Mirror {
     is_lost: Cell<bool>,
     /// Whether it has said that it has no catalog.
     pub(super) lacks_catalog: Cell<bool>,
+    /// Whether it is an aggregator that took longer than [`PATIENCE`], so that its cache may still be filling.
+    pub(super) is_cold: Cell<bool>,
     /// Why it was given up, until [`Mirrors::failures`] takes this.
     failure: RefCell<Option<SourceFailure>>,
 }
@@ -66,6 +71,7 @@ impl<'a> Mirrors<'a> {
                 remote,
                 is_lost: Cell::new(false),
                 lacks_catalog: Cell::new(false),
+                is_cold: Cell::new(false),
                 failure: RefCell::new(failure),
             }
         });
@@ -115,6 +121,25 @@ impl<'a> Mirrors<'a> {
         mirrors.filter_map(|it| it.failure.take()).collect()
     }
 
+    /// Asks a source for a snapshot or a part of it, and reports an aggregator that takes long.
+    pub(super) async fn request(
+        &self,
+        index: usize,
+        remote: &Remote,
+        name: &str,
+        range: Option<Range<u64>>,
+    ) -> Result<Body, SourceError> {
+        let mut answer = pin!(remote.get(name, range));
+        if let Ok(answer) = timeout(PATIENCE, &mut answer).await {
+            return answer;
+        }
+        if is_blob(name) && !self.mirrors[index].is_cold.replace(true) {
+            let source_name = self.name(index);
+            (self.on_event)(Event::Waiting { source_name });
+        }
+        answer.await
+    }
+
     /// Does `work` with a source, and repeats it as often as [`Backoff`] allows.
     pub(super) async fn with_retries<T>(
         &self,
@@ -155,17 +180,29 @@ impl<'a> Mirrors<'a> {
         ask: impl AsyncFn(usize, &Remote) -> Result<T, SourceError>,
         enough: impl Fn(&T) -> bool,
     ) -> BTreeMap<usize, Result<T, SourceError>> {
-        let ask = &ask;
+        self.ask_until(ask, enough, pending()).await
+    }
+
+    /// As [`Self::ask`], and gives up the sources that have not answered when `stop` ends.
+    pub(super) async fn ask_until<T>(
+        &self,
+        ask: impl AsyncFn(usize, &Remote) -> Result<T, SourceError>,
+        enough: impl Fn(&T) -> bool,
+        stop: impl Future<Output = ()>,
+    ) -> BTreeMap<usize, Result<T, SourceError>> {
+        let (ask, is_stopped) = (&ask, Cell::new(false));
         let remotes = (0..self.len()).filter_map(|index| Some((index, self.get(index)?)));
-        let mut waiting: FuturesUnordered<_> = remotes
+        let waiting: FuturesUnordered<_> = remotes
             .map(|(index, remote)| async move {
-                let work = async || {
-                    let answer = timeout(ANSWER_TIMEOUT, ask(index, remote)).await;
-                    answer.unwrap_or(Err(SourceError::Slow))
-                };
+                let work = async || ask(index, remote).await;
                 (index, self.with_retries(index, work).await)
             })
             .collect();
+        let stop = async {
+            stop.await;
+            is_stopped.set(true);
+        };
+        let mut waiting = pin!(waiting.take_until(stop));
         let mut answers = BTreeMap::new();
         let mut deadline = None;
         loop {
@@ -175,6 +212,9 @@ impl<'a> Mirrors<'a> {
                 None => next.await,
             };
             let Some((index, answer)) = next else {
+                let silent =
+                    (0..self.len()).filter(|it| is_stopped.get() && !answers.contains_key(it));
+                silent.for_each(|index| self.lose(index, SourceError::Slow));
                 return answers;
             };
             if deadline.is_none() && answer.as_ref().is_ok_and(&enough) {
@@ -233,9 +273,7 @@ impl Backoff {
     fn next(&mut self, error: &SourceError) -> Option<Duration> {
         let retries = match error {
             // An aggregator can answer 404 for some seconds after a blob was certified. Byte 0 alone is the probe for an aggregator.
-            SourceError::Absent(asked)
-                if asked.name.starts_with("v1/blobs/") && asked.bytes != Some(0..1) =>
-            {
+            SourceError::Absent(asked) if is_blob(&asked.name) && asked.bytes != Some(0..1) => {
                 self.retries
             }
             SourceError::Absent(_) => self.retries.min(ABSENT_RETRIES),

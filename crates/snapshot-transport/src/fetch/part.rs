@@ -9,8 +9,6 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use snapshot_file::publish::{AtomicFile, PublishError, PublishWarning, Replace};
 use snapshot_file::space;
 
-use super::interface::FetchOptions;
-
 /// The end of an unfinished file's name.
 const SUFFIX: &str = ".part";
 
@@ -58,8 +56,8 @@ impl Part {
     }
 
     /// Prepares the file for a snapshot of `size` bytes. Fails if the file system has no room for what is missing, and
-    /// for the caller's own files.
-    pub(super) fn prepare(&self, size: u64, options: &FetchOptions) -> Result<(), PublishError> {
+    /// for `extra` bytes.
+    pub(super) fn prepare(&self, size: u64, extra: u64) -> Result<(), PublishError> {
         if self.is_for_beginning() {
             return Ok(());
         }
@@ -72,10 +70,7 @@ impl Part {
         };
         let allocated = cut().map_err(failed("resize", &self.path))?;
         let missing = size.saturating_sub(allocated);
-        space::require(
-            &self.path,
-            missing.saturating_add((options.extra_space)(size)),
-        )?;
+        space::require(&self.path, missing.saturating_add(extra))?;
         Ok(())
     }
 

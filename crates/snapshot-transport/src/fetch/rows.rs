@@ -93,7 +93,7 @@ impl Session<'_> {
         part: &Part,
     ) -> Result<Arrived, FetchError> {
         let size = metadata.length();
-        part.prepare(size, self.options)?;
+        part.prepare(size, (self.options.extra_space)(size))?;
         self.enter("fetching", size);
         let verifiers = &Verifiers {
             metadata,

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::future::pending;
 
 use snapshot_file::with_causes;
 use snapshot_format::{BlobId, Epoch, FormatVersion, Framing, Header};
 use snapshot_trust::{Certificate, Committee, ShardCount, Threshold, judge};
+use tokio::time::sleep;
 
 use super::interface::{FetchError, FetchOptions, Found, Refusal, are_permanent};
-use super::mirrors::Mirrors;
+use super::mirrors::{Mirrors, PATIENCE};
 use crate::catalog::{CATALOG, Catalog, Files, MAX_CATALOG, MAX_CERTIFICATE};
-use crate::remote::{Asked, Remote, SourceError};
+use crate::remote::{Asked, Remote, SourceError, blob_name};
 
 /// How many epochs without a committee are reported to the operator.
 const MAX_UNKNOWN: u32 = 10;
@@ -24,6 +26,8 @@ pub(super) struct Candidate {
     pub(super) certified: Option<(Epoch, Option<Framing>)>,
     /// The weight of those who signed the certificate.
     signed: Option<u16>,
+    /// The size that the certificate states, or else a catalog.
+    pub(super) size: Option<u64>,
     /// The names of its files at each source, none for a source that does not have it.
     places: Vec<Option<Files>>,
 }
@@ -41,6 +45,14 @@ impl Mirrors<'_> {
         &self,
         enough: impl Fn(&Catalog) -> bool,
     ) -> BTreeMap<usize, Result<Catalog, SourceError>> {
+        self.catalogs_until(enough, pending()).await
+    }
+
+    async fn catalogs_until(
+        &self,
+        enough: impl Fn(&Catalog) -> bool,
+        stop: impl Future<Output = ()>,
+    ) -> BTreeMap<usize, Result<Catalog, SourceError>> {
         let ask = async |_, remote: &Remote| {
             if remote.has_only_blobs() {
                 return Ok(Catalog::default());
@@ -48,7 +60,7 @@ impl Mirrors<'_> {
             let document = remote.read(CATALOG, MAX_CATALOG).await?;
             Ok(Catalog::from_json(&document)?)
         };
-        let catalogs = self.ask(ask, enough).await;
+        let catalogs = self.ask_until(ask, enough, stop).await;
         for (index, catalog) in &catalogs {
             if matches!(catalog, Err(SourceError::Absent(_))) {
                 self.mirrors[*index].lacks_catalog.set(true);
@@ -63,12 +75,22 @@ impl Mirrors<'_> {
         blob_id: BlobId,
         shards: ShardCount,
     ) -> Result<Candidate, FetchError> {
-        let epoch_in = |catalog: &Catalog| {
-            let mut entries = catalog.entries().rev();
-            Some(entries.find(|entry| entry.blob_id == blob_id)?.epoch)
+        let entry_in = |catalog: &Catalog| {
+            let entry = catalog.entries().rev().find(|it| it.blob_id == blob_id)?;
+            Some((entry.epoch, entry.size))
         };
-        let catalogs = self.catalogs(|catalog| epoch_in(catalog).is_some()).await;
-        let epoch_of = |index| epoch_in(catalogs.get(&index)?.as_ref().ok()?);
+        // A silent store must not hold up an aggregator that has the blob.
+        let stop = async {
+            sleep(PATIENCE).await;
+            let places = self.aggregators(blob_id, Remote::has_only_blobs).await;
+            if places.iter().all(Option::is_none) {
+                pending::<()>().await;
+            }
+        };
+        let catalogs = self.catalogs_until(|it| entry_in(it).is_some(), stop).await;
+        let entry_of = |index| entry_in(catalogs.get(&index)?.as_ref().ok()?);
+        let size = (0..self.len()).filter_map(|it| Some(entry_of(it)?.1)).min();
+        let epoch_of = |index| Some(entry_of(index)?.0);
         let epochs: Vec<Option<Epoch>> = (0..self.len()).map(epoch_of).collect();
         // A source whose catalog lacks the blob may still have it under the name that it has elsewhere.
         let newest = epochs.iter().copied().flatten().max();
@@ -80,7 +102,7 @@ impl Mirrors<'_> {
         });
         let mut places: Vec<_> = places.collect();
         if places.iter().all(Option::is_none) {
-            places = self.aggregators(blob_id).await;
+            places = self.aggregators(blob_id, |_| true).await;
         }
         if places.iter().all(Option::is_none) {
             let mut sources = self.failures();
@@ -95,6 +117,7 @@ impl Mirrors<'_> {
             shards,
             certified: None,
             signed: None,
+            size,
             places,
         })
     }
@@ -118,15 +141,25 @@ impl Mirrors<'_> {
         }
     }
 
-    /// Asks web servers for a blob as if they were aggregators of Walrus: their addresses need not show that they are.
-    async fn aggregators(&self, blob_id: BlobId) -> Vec<Option<Files>> {
+    /// Asks the sources that `is_asked` selects for a blob as if they were aggregators: an address need not show that.
+    async fn aggregators(
+        &self,
+        blob_id: BlobId,
+        is_asked: fn(&Remote) -> bool,
+    ) -> Vec<Option<Files>> {
         let files = Files {
-            snapshot: format!("v1/blobs/{blob_id}"),
+            snapshot: blob_name(blob_id),
             ..Files::of(Epoch(0))
         };
-        let ask = async |_, remote: &Remote| remote.get(&files.snapshot, Some(0..1)).await;
-        let answers = self.ask(ask, |_| true).await;
-        let has_blob = |index| matches!(answers.get(&index), Some(Ok(_)));
+        let ask = async |index, remote: &Remote| match is_asked(remote) {
+            true => (self
+                .request(index, remote, &files.snapshot, Some(0..1))
+                .await)
+                .map(|_| true),
+            false => Ok(false),
+        };
+        let answers = self.ask(ask, |has_blob| *has_blob).await;
+        let has_blob = |index| matches!(answers.get(&index), Some(Ok(true)));
         let places = (0..self.len()).map(|index| has_blob(index).then(|| files.clone()));
         places.collect()
     }
@@ -202,6 +235,7 @@ impl Mirrors<'_> {
             shards: shards.map_err(|error| contradiction(&error))?,
             certified: Some((epoch, Some(statement.framing))),
             signed,
+            size: Some(statement.size),
             places: vec![Some(files); self.len()],
         })
     }
@@ -216,6 +250,11 @@ impl Candidate {
     pub(super) fn files(&self, source: usize) -> Result<&Files, SourceError> {
         let files = self.places.get(source).and_then(Option::as_ref);
         files.ok_or_else(|| self.absent())
+    }
+
+    /// The size of the blob, if a certificate proves it.
+    pub(super) fn signed_size(&self) -> Option<u64> {
+        self.signed.and(self.size)
     }
 
     /// The error of a source that does not have the blob.

@@ -56,6 +56,8 @@ pub(super) struct Arrived {
 
 /// Where a source has a blob.
 pub(super) struct Place<'a> {
+    mirrors: &'a Mirrors<'a>,
+    pub(super) source: usize,
     remote: &'a Remote,
     pub(super) name: String,
 }
@@ -63,7 +65,10 @@ pub(super) struct Place<'a> {
 impl Place<'_> {
     /// Asks for the blob, or a part of it.
     pub(super) async fn get(&self, range: Option<Range<u64>>) -> Result<Body, SourceError> {
-        self.remote.get(&self.name, range).await
+        (self
+            .mirrors
+            .request(self.source, self.remote, &self.name, range))
+        .await
     }
 
     /// Fetches the bytes from `position` to `end` of a blob of `size` bytes into the unfinished file. `position` moves on as
@@ -304,7 +309,12 @@ impl<'a> Session<'a> {
         let remote = self.mirrors.get(source);
         let remote = remote.ok_or_else(|| candidate.absent())?;
         let name = remote.name_of(&candidate.files(source)?.snapshot, candidate.blob_id);
-        Ok(Place { remote, name })
+        Ok(Place {
+            mirrors: &self.mirrors,
+            source,
+            remote,
+            name,
+        })
     }
 
     /// Describes a snapshot of `size` bytes by the verified header in `prefix`. Fails if the snapshot is unusable.

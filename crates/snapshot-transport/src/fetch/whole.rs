@@ -1,8 +1,10 @@
 //! Fetches a blob from one source at a time if its rows cannot be verified individually. The blob ID is verified at the
 //! end.
 
+mod offer;
+
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -10,34 +12,26 @@ use std::os::unix::fs::FileExt as _;
 use std::pin::pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
-use snapshot_file::with_causes;
-use snapshot_format::{FormatVersion, Header};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
+use self::offer::{HEAD_START, Offer};
 use super::interface::FetchError;
-use super::mirrors::ANSWER_TIMEOUT;
 use super::part::Part;
 use super::prefix::Prefix;
 use super::select::Candidate;
-use super::session::{Arrived, HEADER_LENGTH, Place, Session, header_in, refuse_if_damaged};
-use crate::remote::{SourceError, refuse_text};
+use super::session::{Arrived, Session, refuse_if_damaged};
+use crate::remote::{Body, SourceError};
 
 /// The size of a range request in bytes. An aggregator rebuilds each range before it answers, so few requests are best.
 const PIECE: u64 = 16 << 20;
 
 /// Over how long the speed of a source is measured.
 const WINDOW: Duration = Duration::from_secs(30);
-
-/// Length and header that a source gives for a blob. Nothing proves them yet.
-struct Offer<'a> {
-    source: usize,
-    place: Place<'a>,
-    size: u64,
-    header: (Header, FormatVersion),
-}
 
 impl Session<'_> {
     /// Fetches a blob. Its length is `known` if there is metadata.
@@ -51,29 +45,35 @@ impl Session<'_> {
         // A slow source gets another turn after the others, with a lower limit on its speed.
         let mut turns: VecDeque<usize> = (0..self.mirrors.len()).collect();
         let mut min_speed = self.options.min_speed;
-        while let Some(source) = turns.pop_front() {
-            let offer = match self.wait(self.ask_for_offer(candidate, source, known))? {
-                Ok(offer) => offer,
-                Err(error) => {
-                    self.mirrors.lose(source, error);
-                    continue;
-                }
+        let known = known.or(candidate.signed_size());
+        loop {
+            let needs_all = !part.is_for_beginning() && part.file.metadata()?.len() == 0;
+            let offer = self.next_offer(candidate, &mut turns, known, needs_all);
+            let Some(offer) = self.wait(offer)? else {
+                break;
             };
+            let (source, size) = (offer.place.source, offer.size);
             // Another source may have another header, or another length.
-            if let Err(error) = candidate.check(&offer.header, self.options) {
+            if let Ok(header) = &offer.header
+                && let Err(error) = candidate.check(header, self.options)
+            {
                 refusal = Some(error);
                 continue;
             }
-            let size = offer.size;
             if part.is_for_beginning() {
+                let unsound = |error| refusal = Some(FetchError::unsound(candidate.blob_id, error));
+                let Ok(header) = offer.header.map_err(unsound) else {
+                    continue;
+                };
                 return Ok(Arrived {
-                    found: candidate.found(size, offer.header, false),
+                    found: candidate.found(size, header, false),
                     prefix: Prefix::new(part.file.try_clone()?, size),
                     resumed: 0,
                     sources: Vec::new(),
                 });
             }
-            if let Err(error) = part.prepare(size, self.options) {
+            // The blob ID takes half the size for scratch files, and unverified bytes must never fill the disk.
+            if let Err(error) = part.prepare(size, size.max((self.options.extra_space)(size))) {
                 no_room = Some(error.into());
                 continue;
             }
@@ -100,40 +100,6 @@ impl Session<'_> {
             let blob_id = candidate.blob_id;
             refuse_if_damaged(candidate, FetchError::Sources { blob_id, sources })
         }))
-    }
-
-    /// Asks a source for the length of a blob and its beginning.
-    async fn ask_for_offer<'a>(
-        &'a self,
-        candidate: &Candidate,
-        source: usize,
-        known: Option<u64>,
-    ) -> Result<Offer<'a>, SourceError> {
-        let place = self.place(candidate, source)?;
-        let most = candidate.shards.max_length();
-        let ask = async || {
-            let head = timeout(ANSWER_TIMEOUT, head(&place, most)).await;
-            let (size, beginning) = head.unwrap_or(Err(SourceError::Slow))?;
-            let size = match size.or(known) {
-                Some(size) => size,
-                None => measure(&place, most).await?,
-            };
-            refuse_text(&place.name, &beginning)?;
-            let header = header_in(&beginning).map_err(|error| {
-                SourceError::Wrong(format!(
-                    "it did not send a snapshot: {}",
-                    with_causes(&error)
-                ))
-            })?;
-            Ok((size, header))
-        };
-        let (size, header) = self.mirrors.with_retries(source, ask).await?;
-        Ok(Offer {
-            source,
-            place,
-            size,
-            header,
-        })
     }
 
     /// Fetches the rest of a blob from one source, and compares the ID of the whole file. Returns its bytes, and how many
@@ -180,16 +146,35 @@ impl Session<'_> {
     ) -> Result<Result<u64, SourceError>, FetchError> {
         let size = offer.size;
         let missing = missing_ranges(part, size)?;
-        let resumed = size - missing.iter().map(|it| it.end - it.start).sum::<u64>();
+        let resumed = size - missing.iter().map(|(start, end)| end - start).sum::<u64>();
         self.progress.advance(resumed);
-        let ranges = Ranges {
+        let stream = offer.stream.take();
+        let ranges = &Ranges {
             unfinished: Cell::new(missing.len()),
             waiting: RefCell::new(missing),
+            is_streamed: stream.is_some(),
+            gate: Semaphore::new(0),
+        };
+        let head_start = match self.mirrors.mirrors[offer.place.source].is_cold.get() {
+            true => Duration::MAX,
+            false if ranges.is_streamed => HEAD_START,
+            false => Duration::ZERO,
+        };
+        let stream = Cell::new(stream);
+        let connection = async |number| {
+            if number > 0 {
+                let _ = timeout(head_start, ranges.gate.acquire()).await;
+            } else if let Some(stream) = stream.take() {
+                self.receive_stream(stream, part, ranges).await?;
+                ranges.gate.close();
+            }
+            let ended = self.receive_ranges(offer, part, ranges).await;
+            ranges.gate.close();
+            ended
         };
         let (total, mut ended) = (ranges.unfinished.get(), Ok(()));
-        let mut connections: FuturesUnordered<_> = (0..self.options.parallel.get())
-            .map(|_| self.receive_ranges(offer, part, &ranges))
-            .collect();
+        let mut connections: FuturesUnordered<_> =
+            (0..self.options.parallel.get()).map(connection).collect();
         // Once the blob is complete, connections that pause before a retry are dropped.
         while ranges.unfinished.get() > 0
             && let Some(connection) = connections.next().await
@@ -199,7 +184,7 @@ impl Session<'_> {
         drop(connections);
         // A source may serve fewer connections than were opened, and reject the others after the last good one has ended.
         if (1..total).contains(&ranges.unfinished.get()) {
-            ended = self.receive_ranges(offer, part, &ranges).await?;
+            ended = self.receive_ranges(offer, part, ranges).await?;
         }
         match ended {
             _ if ranges.unfinished.get() == 0 => return Ok(Ok(resumed)),
@@ -218,10 +203,42 @@ impl Session<'_> {
             else {
                 return Ok(Ok(0));
             };
-            if let Err(error) = self.mirrors.pause(offer.source, &mut backoff, error).await {
+            if let Err(error) = self
+                .mirrors
+                .pause(offer.place.source, &mut backoff, error)
+                .await
+            {
                 return Ok(Err(error));
             }
         }
+    }
+
+    /// Takes `ranges` from an answer with the entire blob, until it fails or meets the ranges of other connections.
+    async fn receive_stream(
+        &self,
+        (mut bytes, mut body): (Bytes, Body),
+        part: &Part,
+        ranges: &Ranges,
+    ) -> Result<(), FetchError> {
+        let mut position = 0;
+        let take = |start| ranges.waiting.borrow_mut().remove(&start);
+        while let Some(end) = take(position) {
+            while position < end {
+                if bytes.is_empty() {
+                    let Ok(Some(next)) = body.next().await else {
+                        ranges.waiting.borrow_mut().insert(position, end);
+                        return Ok(());
+                    };
+                    bytes = next;
+                }
+                let piece = bytes.split_to(bytes.len().min((end - position) as usize));
+                part.write(&piece, position)?;
+                position += piece.len() as u64;
+                self.progress.advance(piece.len() as u64);
+            }
+            ranges.unfinished.update(|unfinished| unfinished - 1);
+        }
+        Ok(())
     }
 
     /// Fetches `ranges` on one of several connections, until none is left or the retries are used up.
@@ -232,8 +249,11 @@ impl Session<'_> {
         ranges: &Ranges,
     ) -> Result<Result<(), SourceError>, FetchError> {
         let mut backoff = self.mirrors.backoff();
-        let next = || ranges.waiting.borrow_mut().pop_front();
-        while let Some(Range { start, end }) = next() {
+        let next = || match ranges.is_streamed {
+            true => ranges.waiting.borrow_mut().pop_last(),
+            false => ranges.waiting.borrow_mut().pop_first(),
+        };
+        while let Some((start, end)) = next() {
             let (position, count) = (Cell::new(start), |bytes| self.progress.advance(bytes));
             let received = offer
                 .place
@@ -243,12 +263,17 @@ impl Session<'_> {
                 backoff.reset();
             }
             if let Err(error) = received {
-                ranges.waiting.borrow_mut().push_front(position.get()..end);
-                if let Err(error) = self.mirrors.pause(offer.source, &mut backoff, error).await {
+                ranges.waiting.borrow_mut().insert(position.get(), end);
+                if let Err(error) = self
+                    .mirrors
+                    .pause(offer.place.source, &mut backoff, error)
+                    .await
+                {
                     return Ok(Err(error));
                 }
             } else {
-                ranges.unfinished.set(ranges.unfinished.get() - 1);
+                ranges.unfinished.update(|unfinished| unfinished - 1);
+                ranges.gate.close();
             }
         }
         Ok(Ok(()))
@@ -269,30 +294,35 @@ impl Session<'_> {
 
 /// The missing ranges of a blob, which the connections to one source share.
 struct Ranges {
-    waiting: RefCell<VecDeque<Range<u64>>>,
+    /// The end of each range that no connection is receiving, by its start.
+    waiting: RefCell<BTreeMap<u64, u64>>,
     /// The number of ranges that are waiting or being received.
     unfinished: Cell<usize>,
+    /// Whether the first connection receives the entire blob. The others then work backwards from its end.
+    is_streamed: bool,
+    /// Ends the head start of the first connection when it is closed, after that connection's first answer.
+    gate: Semaphore,
 }
 
 /// The ranges of a blob of `size` bytes that an earlier run or another source has not written to `part`.
 ///
 /// Each piece is written from its start, so an incomplete piece ends in a hole or at the end of the file. A wrong guess
 /// only costs time, because the blob ID is verified afterwards.
-fn missing_ranges(part: &Part, size: u64) -> io::Result<VecDeque<Range<u64>>> {
+fn missing_ranges(part: &Part, size: u64) -> io::Result<BTreeMap<u64, u64>> {
     const HOLE: [u8; 64] = [0; 64];
 
     let length = part.file.metadata()?.len();
-    let mut missing = VecDeque::new();
+    let mut missing = BTreeMap::new();
     for start in (0..size).step_by(PIECE as usize) {
         let end = size.min(start + PIECE);
         if length < end {
-            missing.push_back(start.max(length)..end);
+            missing.insert(start.max(length), end);
         } else if end < length {
             let mut last = HOLE;
             part.file
                 .read_exact_at(&mut last, end.saturating_sub(HOLE.len() as u64))?;
             if last == HOLE {
-                missing.push_back(end_of_data(&part.file, start..end)?..end);
+                missing.insert(end_of_data(&part.file, start..end)?, end);
             }
         }
     }
@@ -312,40 +342,4 @@ fn end_of_data(file: &File, mut range: Range<u64>) -> io::Result<u64> {
         }
     }
     Ok(range.start)
-}
-
-/// Fetches the length of a blob, if the source says it, and its first bytes.
-async fn head(place: &Place<'_>, most: u64) -> Result<(Option<u64>, Vec<u8>), SourceError> {
-    let mut body = place.get(Some(0..HEADER_LENGTH)).await?;
-    if let Some(size) = body.part.length.filter(|size| *size > most) {
-        return Err(body.unexpected(format!(
-            "a file of {size} bytes, but the largest possible blob has {most}"
-        )));
-    }
-    let mut beginning = Vec::new();
-    loop {
-        match body.next().await {
-            Ok(Some(bytes)) => beginning.extend_from_slice(&bytes),
-            Ok(None) => break,
-            // If the length is not known, a file that is shorter than [`HEADER_LENGTH`] ends like this.
-            Err(SourceError::Cut { .. }) if body.part.length.is_none() => break,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok((body.part.length, beginning))
-}
-
-/// Counts the bytes of a blob whose length the source does not say. It is sent twice then, which is better than never.
-async fn measure(place: &Place<'_>, most: u64) -> Result<u64, SourceError> {
-    let mut body = place.get(None).await?;
-    let mut length = 0;
-    while let Some(bytes) = body.next().await? {
-        length += bytes.len() as u64;
-        if length > most {
-            return Err(body.unexpected(format!(
-                "more than {most} bytes, the size of the largest possible blob"
-            )));
-        }
-    }
-    Ok(length)
 }

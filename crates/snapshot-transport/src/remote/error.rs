@@ -7,6 +7,7 @@ use std::{fmt, io};
 
 use snapshot_format::BlobId;
 use snapshot_trust::{JudgeError, ShardCount};
+use tokio::time::error::Elapsed;
 
 use crate::catalog::CatalogError;
 
@@ -133,10 +134,8 @@ impl SourceError {
     /// The error of a connection that failed with `source`.
     pub(crate) fn network(asked: &Asked, source: Box<dyn Error + Send + Sync>) -> Self {
         let asked = asked.clone();
-        if source
-            .downcast_ref()
-            .is_some_and(reqwest::Error::is_timeout)
-        {
+        let request = source.downcast_ref();
+        if source.is::<Elapsed>() || request.is_some_and(reqwest::Error::is_timeout) {
             return Self::Silent(asked);
         }
         Self::Network { asked, source }

@@ -1,21 +1,32 @@
 //! Reads from a web server or an aggregator of Walrus, and copes with what proxies and caches do to answers.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, stream};
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_RANGE, LOCATION, RANGE};
 use reqwest::{Client, Response, StatusCode};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
 use url::{Position, Url};
 
 use super::answer::{Encoding, Part, Stream};
 use super::error::{Asked, SourceError};
+use super::is_blob;
 use crate::location::Location;
 use crate::net::{self, Obstacle, retry_after};
 use crate::secrets::Secrets;
 
-/// How long an aggregator may send nothing: it reads from storage nodes first.
-const AGGREGATOR_SILENCE: Duration = Duration::from_secs(28);
+/// How long an aggregator may take to start its answer. Behind a cold cache, it first rebuilds the whole blob: about 30
+/// seconds for 130 MB.
+const AGGREGATOR_START: Duration = Duration::from_secs(300);
+
+/// How long an aggregator may pause within an answer. A cache may be fetching its next slice.
+const AGGREGATOR_SILENCE: Duration = Duration::from_secs(90);
+
+/// No shorter range is requested after `BLOB_TOO_LARGE`. The limit counts whole slivers, and none is this short.
+const MIN_RANGE: u64 = 1 << 10;
 
 const MAX_REDIRECTS: usize = 10;
 
@@ -25,36 +36,40 @@ pub(crate) struct Http {
     base: Url,
     /// The address with `http://`, for the advice to servers without encryption.
     plain: String,
+    /// The longest range that is requested, in bytes. It shrinks to fit an aggregator's `--max-blob-size`.
+    max_range: Cell<u64>,
+    /// The blob that an aggregator last sent. Requests for another blob take turns, because each would fill a cold cache.
+    warm: Mutex<String>,
 }
 
 impl Http {
     /// Makes a client for the files under `base`, the address in `location`.
     pub(super) fn new(location: &Location, base: &Url) -> Result<Self, SourceError> {
-        let client = net::options().read_timeout(match location {
-            Location::Walrus(_) => AGGREGATOR_SILENCE,
-            _ => net::SILENCE,
-        });
         Ok(Self {
-            client: net::client(client).map_err(|error| SourceError::Open(error.into()))?,
+            client: net::client(net::options()).map_err(|error| SourceError::Open(error.into()))?,
             base: base.clone(),
             plain: location.to_string().replacen("https://", "http://", 1),
+            max_range: Cell::new(u64::MAX),
+            warm: Mutex::default(),
         })
     }
 
-    /// Asks for a file, or a part of it.
+    /// Asks for a file, or a part of it. The answer may have only the start of the part.
     pub(super) async fn get(&self, asked: &Asked) -> Result<(Part, Stream), SourceError> {
         let wanted = asked.bytes.as_ref();
         let is_beginning = wanted.is_some_and(|range| range.start == 0);
-        let mut response = self.send(asked, wanted).await?;
+        let mut response = match is_blob(&asked.name) {
+            true => self.send_to_aggregator(asked).await?,
+            false => self.send(asked, wanted).await?,
+        };
         // Some servers refuse a range that ends behind the end of the file. Such a file is short, so all of it is asked for.
         if is_beginning && response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
             response = self.send(asked, None).await?;
         }
         if response.status() == StatusCode::BAD_REQUEST
             && self.base.scheme() == "http"
-            && let Ok(Some(page)) = response.chunk().await
             // nginx, Apache and servers in Go name the protocol that they expect.
-            && page.windows(5).any(|word| word == b"HTTPS")
+            && mentions(&mut response, b"HTTPS").await
         {
             let address = self.plain.replacen("http://", "https://", 1);
             let message = format!("the server only accepts TLS: use {address}");
@@ -73,14 +88,42 @@ impl Http {
             encoding = Encoding::of(asked, &response)?;
         }
         let part = accept(asked, &response, encoding.is_some())?;
-        let stream = response.bytes_stream();
-        let mut stream = stream
-            .map(|piece| piece.map_err(|error| error.without_url().into()))
-            .boxed();
+        let mut stream = match is_blob(&asked.name) {
+            true => body(response, AGGREGATOR_SILENCE),
+            false => body(response, net::SILENCE),
+        };
         if let Some(encoding) = encoding {
             stream = encoding.decode(stream).await;
         }
         Ok((part, stream))
+    }
+
+    /// Asks for a blob, and for ever shorter ranges while the aggregator answers that they are too large.
+    async fn send_to_aggregator(&self, asked: &Asked) -> Result<Response, SourceError> {
+        let mut turn = Some(self.warm.lock().await).filter(|warm| **warm != asked.name);
+        loop {
+            let shorten = |it: Range<u64>| {
+                it.start..it.end.min(it.start.saturating_add(self.max_range.get()))
+            };
+            let wanted = asked.bytes.clone().map(shorten);
+            let mut response = self.send(asked, wanted.as_ref()).await?;
+            if let Some(warm) = turn.as_mut().filter(|_| response.status().is_success()) {
+                warm.clone_from(&asked.name);
+            }
+            if !response.status().is_client_error()
+                || !mentions(&mut response, b"BLOB_TOO_LARGE").await
+            {
+                return Ok(response);
+            }
+            let half = wanted.map_or(0, |range| (range.end - range.start) / 2);
+            if half < MIN_RANGE {
+                let got =
+                    "BLOB_TOO_LARGE: its --max-blob-size is too small for this blob".to_owned();
+                let asked = asked.clone();
+                return Err(SourceError::Answer { asked, got });
+            }
+            self.max_range.update(|most| most.min(half));
+        }
     }
 
     async fn send(
@@ -92,6 +135,10 @@ impl Http {
         let mut url = url.map_err(|error| SourceError::Open(error.into()))?;
         // The query can be a secret that gives access to all files under the address.
         url.set_query(self.base.query());
+        let patience = match is_blob(&asked.name) {
+            true => AGGREGATOR_START,
+            false => net::SILENCE,
+        };
         for _ in 0..MAX_REDIRECTS {
             let mut request = self
                 .client
@@ -101,7 +148,9 @@ impl Http {
                 // Aggregators refuse a range without an end.
                 request = request.header(RANGE, format!("bytes={start}-{}", end.saturating_sub(1)));
             }
-            let response = request.send().await.map_err(|error| {
+            let response = timeout(patience, request.send()).await;
+            let response = response.map_err(|_| SourceError::Silent(asked.clone()))?;
+            let response = response.map_err(|error| {
                 let host = &url[Position::BeforeHost..Position::AfterPort];
                 match Obstacle::find(&error, Some(url.scheme()), host, &self.plain) {
                     Some(Obstacle(message)) => SourceError::Unreachable(message),
@@ -165,6 +214,23 @@ impl Http {
         }
         ["http", "https"].contains(&next.scheme()).then_some(next)
     }
+}
+
+/// The body of `response`, which fails after `silence` without a byte.
+fn body(response: Response, silence: Duration) -> Stream {
+    let pieces = stream::try_unfold(response, move |mut response| async move {
+        let piece = timeout(silence, response.chunk()).await?;
+        Ok(piece
+            .map_err(reqwest::Error::without_url)?
+            .map(|it| (it, response)))
+    });
+    pieces.boxed()
+}
+
+/// Whether the start of an error page has `word`.
+async fn mentions(response: &mut Response, word: &[u8]) -> bool {
+    let page = timeout(net::SILENCE, response.chunk()).await;
+    matches!(page, Ok(Ok(Some(page))) if page.windows(word.len()).any(|it| it == word))
 }
 
 /// Finds out from status and headers which bytes of the file an answer has. The length of a compressed file is not known.

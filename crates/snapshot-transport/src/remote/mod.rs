@@ -7,10 +7,12 @@ mod http;
 use std::fs::{self, File};
 use std::ops::Range;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use object_store::GetOptions;
 use snapshot_format::BlobId;
+use tokio::time::timeout;
 
 use self::answer::Part;
 pub(crate) use self::answer::{Body, refuse_text, words};
@@ -22,6 +24,22 @@ use crate::net;
 
 /// Bytes of a local file that are read at once.
 const PIECE: usize = 256 << 10;
+
+/// How long a source may take for a small file or a header. A silent connection fails earlier, and is tried again.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The path of an aggregator's blobs.
+const BLOBS: &str = "v1/blobs/";
+
+/// The name of a blob at an aggregator.
+pub(crate) fn blob_name(blob_id: BlobId) -> String {
+    format!("{BLOBS}{blob_id}")
+}
+
+/// Whether `name` is a blob at an aggregator, whose URL need not start with `walrus+`.
+pub(crate) fn is_blob(name: &str) -> bool {
+    name.starts_with(BLOBS)
+}
 
 pub(crate) enum Remote {
     Directory(PathBuf),
@@ -57,7 +75,7 @@ impl Remote {
     /// The name under which this source has the blob that others have as the file `name`.
     pub(crate) fn name_of(&self, name: &str, blob_id: BlobId) -> String {
         match self {
-            Self::Walrus(_) => format!("v1/blobs/{blob_id}"),
+            Self::Walrus(_) => blob_name(blob_id),
             _ => name.to_owned(),
         }
     }
@@ -69,16 +87,19 @@ impl Remote {
 
     /// Reads a whole file of at most `limit` bytes.
     pub(crate) async fn read(&self, name: &str, limit: usize) -> Result<Vec<u8>, SourceError> {
-        let mut body = self.get(name, None).await?;
-        let mut bytes = Vec::new();
-        while let Some(piece) = body.next().await? {
-            if bytes.len() + piece.len() > limit {
-                return Err(body.unexpected(format!("more than {limit} bytes")));
+        let read = async {
+            let mut body = self.get(name, None).await?;
+            let mut bytes = Vec::new();
+            while let Some(piece) = body.next().await? {
+                if bytes.len() + piece.len() > limit {
+                    return Err(body.unexpected(format!("more than {limit} bytes")));
+                }
+                bytes.extend_from_slice(&piece);
             }
-            bytes.extend_from_slice(&piece);
-        }
-        refuse_text(name, &bytes)?;
-        Ok(bytes)
+            refuse_text(name, &bytes)?;
+            Ok(bytes)
+        };
+        (timeout(ANSWER_TIMEOUT, read).await).unwrap_or(Err(SourceError::Slow))
     }
 
     /// Reads a file, or `range` of it. The answer ends where the file does, even if the range is longer.

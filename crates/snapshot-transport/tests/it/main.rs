@@ -1,6 +1,7 @@
 //! Tests fetching from real servers on loopback, which fail and lie in every way: the file with the final name must be the
 //! right one, or not exist.
 
+mod aggregators;
 mod answers;
 mod catalog;
 mod chain;

@@ -1,29 +1,18 @@
 //! Downloads from an aggregator, which has no metadata: several ranges at a time, and resuming after holes.
 
 use std::fs;
-use std::sync::{Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use crate::server::{Fault, Files, Request, Server};
-use crate::snapshots::{Made, make};
+use snapshot_file::Progress;
+use snapshot_file::publish::Replace;
+use snapshot_transport::fetch;
+
+use crate::aggregators::{TOO_LARGE, aggregator, large};
+use crate::server::{Fault, Request};
 use crate::{fetch_to, options};
 
 const PIECE: usize = 16 << 20;
-
-/// A snapshot of three pieces.
-fn large() -> Made {
-    let made = make(9, 900_000);
-    assert_eq!(made.bytes.len().div_ceil(PIECE), 3);
-    made
-}
-
-fn aggregator(
-    made: &Made,
-    behaviour: impl Fn(&Request) -> Fault + Send + Sync + 'static,
-) -> Server {
-    let name = format!("v1/blobs/{}", made.blob_id);
-    Server::start(Files::from([(name, made.bytes.clone())]), behaviour)
-}
 
 /// The range of a request, unless it only asks for the header.
 fn piece(request: &Request) -> Option<(usize, usize)> {
@@ -36,8 +25,10 @@ fn fetch_requests_ranges_concurrently() {
     let (waiting, changed) = (Mutex::new(0), Condvar::new());
     // No piece is sent before all are requested. The time limit only ends a test that fails.
     let server = aggregator(&made, move |request| {
-        if piece(request).is_none() {
-            return Fault::Nothing;
+        match request.range {
+            None => return TOO_LARGE,
+            Some(_) if piece(request).is_none() => return Fault::Nothing,
+            Some(_) => {}
         }
         let mut waiting = waiting.lock().unwrap();
         *waiting += 1;
@@ -79,24 +70,77 @@ fn fetch_resumes_only_incomplete_ranges() {
 }
 
 #[test]
+fn fetch_takes_the_end_of_a_slow_stream_in_ranges() {
+    let (made, dir) = (large(), tempfile::tempdir().unwrap());
+    // The stream takes at least 10 seconds to reach the last piece.
+    let server = aggregator(&made, |request| match request.range {
+        None => Fault::Drip(16 << 10),
+        Some(_) => Fault::Nothing,
+    });
+    let path = dir.path().join("s.bin");
+    let options = options(&[format!("walrus+{}", server.url())], made.pinned());
+    fetch_to(&options, &path).0.unwrap();
+    assert!(fs::read(path).unwrap() == made.bytes);
+    let requested: Vec<_> = server.requests().iter().filter_map(piece).collect();
+    assert!(requested.contains(&(2 * PIECE, made.bytes.len())));
+    assert!(requested.iter().all(|(start, _)| *start > 0));
+}
+
+#[test]
+fn fetch_continues_a_cut_stream_in_ranges() {
+    let (made, dir) = (large(), tempfile::tempdir().unwrap());
+    let server = aggregator(&made, |request| match request.range {
+        None => Fault::Cut,
+        Some(_) => Fault::Nothing,
+    });
+    let path = dir.path().join("s.bin");
+    let options = options(&[format!("walrus+{}", server.url())], made.pinned());
+    fetch_to(&options, &path).0.unwrap();
+    assert!(fs::read(path).unwrap() == made.bytes);
+    let requested = server.requests();
+    assert!(
+        requested
+            .iter()
+            .filter_map(piece)
+            .all(|(start, _)| start >= PIECE)
+    );
+}
+
+#[test]
 fn fetch_finishes_on_one_connection_after_late_rejections() {
     let (made, dir) = (large(), tempfile::tempdir().unwrap());
-    let asked = Mutex::new(Vec::new());
+    let (asked, changed, progress) = (
+        Mutex::new(Vec::new()),
+        Condvar::new(),
+        Arc::new(Progress::new()),
+    );
+    let watched = Arc::clone(&progress);
+    // The first piece is sent once the other two are requested, and they are rejected once it has been received. Its
+    // connection has found no further work by then.
     let server = aggregator(&made, move |request| {
-        let Some((start, _)) = piece(request).filter(|(start, _)| *start > 0) else {
-            return Fault::Nothing;
+        let Some((start, _)) = piece(request) else {
+            return request.range.map_or(TOO_LARGE, |_| Fault::Nothing);
         };
         let mut asked = asked.lock().unwrap();
         if asked.contains(&start) {
             return Fault::Nothing;
         }
         asked.push(start);
-        // The first piece is usually complete by then. If it is not, its connection fetches the others.
-        drop(Condvar::new().wait_timeout(asked, Duration::from_secs(2)));
-        Fault::Says("403 Forbidden", "")
+        while asked.len() < 3 || start > 0 && watched.done() < PIECE as u64 {
+            // Progress cannot notify, so it is polled.
+            asked = changed
+                .wait_timeout(asked, Duration::from_millis(10))
+                .unwrap()
+                .0;
+        }
+        match start {
+            0 => Fault::Nothing,
+            _ => Fault::Says("403 Forbidden", ""),
+        }
     });
     let path = dir.path().join("s.bin");
     let options = options(&[format!("walrus+{}", server.url())], made.pinned());
-    fetch_to(&options, &path).0.unwrap();
+    fetch(&options, &path, Replace::Refuse, &progress, &|_| {}).unwrap();
     assert!(fs::read(path).unwrap() == made.bytes);
+    assert_eq!(server.requests().iter().filter_map(piece).count(), 5);
 }

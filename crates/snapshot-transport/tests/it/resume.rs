@@ -279,3 +279,38 @@ fn the_snapshot_can_be_read_while_it_arrives() {
     assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
     drop(File::open(dir.path().join("b.bin.part")).expect("it is left"));
 }
+
+#[test]
+fn prefix_reader_fails_if_the_download_changes_after_verification() {
+    let made = made();
+    for missing in ["nothing", ".meta"] {
+        let mut files = made.files.clone();
+        files.retain(|name, _| !name.ends_with(missing));
+        let server = Server::start(files, |_| Fault::Nothing);
+        let (dir, reader) = (tempfile::tempdir().unwrap(), Cell::new(None));
+        let on_event = |event: Event<'_>| {
+            if let Event::Found { prefix, .. } = event {
+                reader.set(Some(prefix.reader()));
+            }
+        };
+        let (options, path) = (
+            options(&[server.url()], made.pinned()),
+            dir.path().join("a.bin"),
+        );
+        fetch(
+            &options,
+            &path,
+            Replace::Refuse,
+            &Progress::new(),
+            &on_event,
+        )
+        .unwrap();
+        let (mut changed, middle) = (made.bytes.clone(), made.bytes.len() / 2);
+        changed[middle] ^= 1;
+        fs::write(&path, changed).unwrap();
+        let mut read = Vec::new();
+        let error = reader.take().unwrap().read_to_end(&mut read).unwrap_err();
+        assert!(error.to_string().contains("changed on disk"), "{error}");
+        assert!(read.len() <= middle && made.bytes.starts_with(&read));
+    }
+}

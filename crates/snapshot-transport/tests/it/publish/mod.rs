@@ -8,5 +8,5 @@ mod identity;
 mod program;
 mod proxy;
 mod prune;
-mod servers;
+pub(crate) mod servers;
 mod walrus;

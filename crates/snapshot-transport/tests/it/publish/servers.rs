@@ -64,20 +64,10 @@ pub(crate) fn moto() -> Option<Server> {
 /// - `signed`: only to those who give the query `sig=s3cret`,
 /// - `site`: with a page in place of what is not there.
 pub(crate) fn nginx(dir: &Path) -> Option<Server> {
-    let scratch = tempfile::tempdir().expect("a directory");
-    // nginx cannot choose a free port by itself.
-    let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-    let port = port.expect("a free port").port();
-    let (root, own) = (dir.display(), scratch.path().display());
-    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-    let paths = paths.map(|name| format!("{name}_temp_path {own}/{name};"));
-    let paths = paths.join(" ");
-    // As root, nginx needs the option `user`: by default it would run as a user who cannot read the directory of a test.
-    let configuration = format!(
-        r#"user root root; daemon off; pid {own}/pid; error_log stderr notice; events {{}}
-        http {{
-            access_log off; {paths}
-            server {{
+    let root = dir.display();
+    nginx_with(|port, own| {
+        format!(
+            r#"server {{
                 listen 127.0.0.1:{port}; root {root};
                 location /compressing/ {{
                     proxy_pass http://unix:{own}/compressing:/;
@@ -91,8 +81,39 @@ pub(crate) fn nginx(dir: &Path) -> Option<Server> {
                     return 200 "<!DOCTYPE html><title>Our site</title><p>Welcome";
                 }}
             }}
-            server {{ listen unix:{own}/compressing; root {root}; gzip on; gzip_types *; }}
-        }}"#
+            server {{ listen unix:{own}/compressing; root {root}; gzip on; gzip_types *; }}"#
+        )
+    })
+}
+
+/// Runs nginx as a cache for the URL `origin`, with further `directives`.
+pub(crate) fn nginx_cache(origin: &str, directives: &str) -> Option<Server> {
+    nginx_with(|port, own| {
+        format!(
+            "proxy_cache_path {own}/cache keys_zone=blobs:1m;
+            server {{
+                listen 127.0.0.1:{port};
+                location / {{ proxy_pass {origin}; proxy_cache blobs; proxy_cache_valid 200 206 1h; {directives} }}
+            }}"
+        )
+    })
+}
+
+/// Runs nginx with the `servers` for a port and a scratch directory.
+fn nginx_with(servers: impl Fn(u16, &str) -> String) -> Option<Server> {
+    let scratch = tempfile::tempdir().expect("a directory");
+    // nginx cannot choose a free port by itself.
+    let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
+    let port = port.expect("a free port").port();
+    let own = scratch.path().display().to_string();
+    let servers = servers(port, &own);
+    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+    let paths = paths.map(|name| format!("{name}_temp_path {own}/{name};"));
+    let paths = paths.join(" ");
+    // As root, nginx needs the option `user`: by default it would run as a user who cannot read the directory of a test.
+    let configuration = format!(
+        "user root root; daemon off; pid {own}/pid; error_log stderr notice; events {{}}
+        http {{ access_log off; {paths} {servers} }}"
     );
     let file = scratch.path().join("nginx.conf");
     fs::write(&file, configuration).expect("written");

@@ -1,0 +1,201 @@
+//! Asks sources for the length and the header of a blob whose rows cannot be verified individually, and rejects what cannot
+//! be that blob before anything is written.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use snapshot_file::{ReadError, with_causes};
+use snapshot_format::{FormatVersion, Header, VersionedDecoder};
+use tokio::time::timeout;
+
+use crate::fetch::interface::is_newer_format;
+use crate::fetch::select::Candidate;
+use crate::fetch::session::{HEADER_LENGTH, Place, Session, header_in};
+use crate::remote::{ANSWER_TIMEOUT, Body, SourceError, is_blob, refuse_text};
+
+/// How long a request runs alone before others are sent to speed things up.
+pub(super) const HEAD_START: Duration = Duration::from_secs(3);
+
+/// A longer blob is suspect, in bytes: this is twice the snapshot of Mainnet.
+const PLAUSIBLE: u64 = 512 << 20;
+
+/// Bytes at the start of a suspect blob that must decode before it is downloaded.
+const SAMPLE: u64 = 16 << 20;
+
+/// Length and header that a source gives for a blob. Nothing proves them yet.
+pub(super) struct Offer<'a> {
+    pub(super) place: Place<'a>,
+    pub(super) size: u64,
+    /// The error is a newer format version. Only the blob ID can show whether the source is to blame for it.
+    pub(super) header: Result<(Header, FormatVersion), ReadError>,
+    /// An answer with the entire blob: the bytes that were read, and the rest.
+    pub(super) stream: Cell<Option<(Bytes, Body)>>,
+}
+
+impl Session<'_> {
+    /// Takes the first source that makes an offer from `turns`. A silent source may be dead or filling its cache, so it is
+    /// not dropped, but the next one is asked too. `needs_all` says that the entire blob is to be downloaded.
+    pub(super) async fn next_offer<'a>(
+        &'a self,
+        candidate: &Candidate,
+        turns: &mut VecDeque<usize>,
+        known: Option<u64>,
+        needs_all: bool,
+    ) -> Option<Offer<'a>> {
+        let ask = async |source| {
+            (
+                source,
+                self.ask_for_offer(candidate, source, known, needs_all)
+                    .await,
+            )
+        };
+        let (mut answers, mut silent) = (FuturesUnordered::new(), Vec::new());
+        loop {
+            if let Some(source) = turns.pop_front() {
+                answers.push(ask(source));
+                silent.push(source);
+            }
+            let Ok(answer) = timeout(HEAD_START, answers.next()).await else {
+                continue;
+            };
+            let (source, offer) = answer?;
+            silent.retain(|other| *other != source);
+            match offer {
+                Ok(offer) => {
+                    turns.extend(silent);
+                    return Some(offer);
+                }
+                Err(error) => self.mirrors.lose(source, error),
+            }
+        }
+    }
+
+    async fn ask_for_offer<'a>(
+        &'a self,
+        candidate: &Candidate,
+        source: usize,
+        known: Option<u64>,
+        needs_all: bool,
+    ) -> Result<Offer<'a>, SourceError> {
+        let place = self.place(candidate, source)?;
+        let as_stream = Cell::new(needs_all && is_blob(&place.name));
+        let ask = async || {
+            let (beginning, body) = open(&place, &as_stream).await?;
+            refuse_text(&place.name, &beginning)?;
+            let header = match header_in(&beginning) {
+                Err(error) if !is_newer_format(&error) => return Err(no_snapshot(&error)),
+                header => header,
+            };
+            let size = check_size(candidate, &place, &body, known).await?;
+            Ok((size, header, as_stream.get().then_some((beginning, body))))
+        };
+        let (size, header, stream) = self.mirrors.with_retries(source, ask).await?;
+        Ok(Offer {
+            place,
+            size,
+            header,
+            stream: Cell::new(stream),
+        })
+    }
+}
+
+/// Reads the beginning of a blob. With `as_stream`, the request is for the entire blob: an aggregator then rebuilds it once,
+/// whereas each further request would miss a cache that is still filling. Clears `as_stream` if that does not work.
+async fn open(place: &Place<'_>, as_stream: &Cell<bool>) -> Result<(Bytes, Body), SourceError> {
+    use SourceError::{Absent, Silent, Status, Unreachable};
+    if as_stream.get() {
+        match head(place, None).await {
+            Ok(head) if head.1.part.length.is_some() => return Ok(head),
+            // A range would fail in the same way.
+            Err(error @ (Absent(_) | Silent(_) | Unreachable(_))) => return Err(error),
+            Err(
+                error @ Status {
+                    status: 429 | 503, ..
+                },
+            ) => return Err(error),
+            _ => as_stream.set(false),
+        }
+    }
+    head(place, Some(0..HEADER_LENGTH)).await
+}
+
+/// Requests a blob or a `range` at its start, and reads the bytes that contain the header.
+async fn head(place: &Place<'_>, range: Option<Range<u64>>) -> Result<(Bytes, Body), SourceError> {
+    let mut body = place.get(range).await?;
+    let read = async {
+        let mut beginning = Vec::new();
+        while (beginning.len() as u64) < HEADER_LENGTH {
+            match body.next().await {
+                Ok(Some(bytes)) => beginning.extend_from_slice(&bytes),
+                Ok(None) => break,
+                // If the length is not known, a file that is shorter than [`HEADER_LENGTH`] ends like this.
+                Err(SourceError::Cut { .. }) if body.part.length.is_none() => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((beginning.into(), body))
+    };
+    (timeout(ANSWER_TIMEOUT, read).await).unwrap_or(Err(SourceError::Slow))
+}
+
+/// The size of the blob of which `body` is a part. Fails if it is longer than the `known` size, or than its snapshot.
+async fn check_size(
+    candidate: &Candidate,
+    place: &Place<'_>,
+    body: &Body,
+    known: Option<u64>,
+) -> Result<u64, SourceError> {
+    let most = candidate.shards.max_length();
+    // A catalog is only a hint, so a longer file is not rejected unread.
+    let expected = candidate.size.unwrap_or(PLAUSIBLE).min(PLAUSIBLE);
+    match (body.part.length, known) {
+        (Some(size), _) if size > most => Err(body.unexpected(format!(
+            "a file of {size} bytes, but the largest possible blob has {most}"
+        ))),
+        (Some(size), Some(known)) if size > known => Err(SourceError::Wrong(format!(
+            "it sent a file of {size} bytes, but the blob has {known}"
+        ))),
+        (Some(size), None) if size > expected => {
+            decode(place, Some(0..size.min(SAMPLE)), most).await?;
+            Ok(size)
+        }
+        (Some(size), _) | (None, Some(size)) => Ok(size),
+        // The blob is sent twice then, which is better than never.
+        (None, None) => decode(place, None, most).await,
+    }
+}
+
+/// Counts the bytes of a blob or of a `range` at its start, and fails at the first byte that is not part of a snapshot.
+async fn decode(
+    place: &Place<'_>,
+    range: Option<Range<u64>>,
+    most: u64,
+) -> Result<u64, SourceError> {
+    let (mut body, mut decoder, mut length) = (place.get(range).await?, VersionedDecoder::new(), 0);
+    while let Some(bytes) = body.next().await? {
+        length += bytes.len() as u64;
+        if let Err(error) = decoder.push(&bytes, |_| {}).map_err(ReadError::from)
+            && (!is_newer_format(&error) || length > PLAUSIBLE)
+        {
+            return Err(no_snapshot(&error));
+        }
+        if length > most {
+            return Err(body.unexpected(format!(
+                "more than {most} bytes, the size of the largest possible blob"
+            )));
+        }
+    }
+    Ok(length)
+}
+
+fn no_snapshot(error: &ReadError) -> SourceError {
+    SourceError::Wrong(format!(
+        "it did not send a snapshot: {}",
+        with_causes(error)
+    ))
+}
