@@ -14,7 +14,7 @@ use snapshot_format::{DecodeError, InvalidBlobs};
 use snapshot_trust::plain_text;
 use zeroize::Zeroizing;
 
-use crate::hint::{decompress, quoted_path};
+use crate::hint::{Advice, decompress, quoted_path};
 
 /// The number of bytes that are examined. A node's configuration has about 10 KiB.
 const PREFIX_LEN: usize = 64 << 10;
@@ -238,39 +238,44 @@ impl WrongKind {
     }
 
     /// What to do with the input, and how to get the right one.
-    pub(crate) fn advice(&self) -> String {
+    pub(crate) fn advice(&self) -> Advice {
+        let pass_with = |option| Advice::with(option, format!("pass it with --{option}"));
         let path = quoted_path(&self.path);
         let usage = match self.found {
-            FileKind::Compressed(foreign) => return decompress(foreign.decompressor(), &self.path),
+            FileKind::Compressed(foreign) => {
+                return decompress(foreign.decompressor(), &self.path).into();
+            }
             FileKind::Archive => {
-                return format!("unpack it with `tar -xf {path}`, and pass the unpacked path");
+                return format!("unpack it with `tar -xf {path}`, and pass the unpacked path")
+                    .into();
             }
             FileKind::Database if self.needed == FileKind::Snapshot => {
                 return format!(
                     "`blob-snapshot create {path}` writes its snapshot, and `blob-snapshot digest {path}` prints its digest"
-                );
+                ).into();
             }
             FileKind::WebPage => {
                 "if it was downloaded, the server sent a page instead of the file: check the URL"
+                    .into()
             }
-            FileKind::Spreadsheet if self.needed == FileKind::Reference => "save it as CSV",
+            FileKind::Spreadsheet if self.needed == FileKind::Reference => "save it as CSV".into(),
             FileKind::Empty | FileKind::Zeros => {
-                "the download or command that wrote it may have failed"
+                "the download or command that wrote it may have failed".into()
             }
             FileKind::Reencoded => {
                 "`>` in Windows PowerShell corrupts binary data: copy or download the file again"
+                    .into()
             }
-            FileKind::Fingerprint => "only `blob-snapshot compare` reads fingerprints",
-            FileKind::InvalidBlobs => {
-                "pass it with --invalid-blobs; `digest`, `verify`, `inspect` and `attest` read lists"
-            }
-            FileKind::Certificate => "pass it with --certificate",
-            FileKind::ListCertificate => "pass it with --invalid-blobs-certificate",
-            FileKind::Committee => "pass it with --committee",
-            FileKind::NodeConfig => "pass it with --config",
-            _ => "",
+            FileKind::Fingerprint => "only `blob-snapshot compare` reads fingerprints".into(),
+            FileKind::InvalidBlobs => pass_with("invalid-blobs")
+                .and("`digest`, `verify`, `inspect` and `attest` read lists"),
+            FileKind::Certificate => pass_with("certificate"),
+            FileKind::ListCertificate => pass_with("invalid-blobs-certificate"),
+            FileKind::Committee => pass_with("committee"),
+            FileKind::NodeConfig => pass_with("config"),
+            _ => Advice::default(),
         };
-        format!("{usage}; {}", self.needed.origin())
+        usage.and(self.needed.origin())
     }
 }
 

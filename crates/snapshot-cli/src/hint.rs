@@ -13,6 +13,37 @@ use snapshot_file::compression::ZstdError;
 use snapshot_file::publish::PublishError;
 use snapshot_file::{ReadError, VerifyError};
 
+/// The steps that the operator can take, in order. A text converts to one step that applies to every command.
+#[derive(Debug, Default)]
+pub(crate) struct Advice(Vec<AdviceStep>);
+
+#[derive(Debug)]
+struct AdviceStep {
+    text: String,
+    /// The long option that the running command must have, without its hyphens.
+    option: Option<&'static str>,
+}
+
+impl Advice {
+    /// A step that is printed only by commands that have `--option`.
+    pub(crate) fn with(option: &'static str, text: impl Into<String>) -> Self {
+        let (text, option) = (text.into(), Some(option));
+        Self(vec![AdviceStep { text, option }])
+    }
+
+    pub(crate) fn and(mut self, next: impl Into<Self>) -> Self {
+        self.0.extend(next.into().0);
+        self
+    }
+}
+
+impl<T: Into<String>> From<T> for Advice {
+    fn from(text: T) -> Self {
+        let text = text.into();
+        Self(vec![AdviceStep { text, option: None }])
+    }
+}
+
 /// The long options of a command, without their hyphens.
 #[derive(Debug, Default)]
 pub(crate) struct CommandOptions(Vec<String>);
@@ -27,35 +58,24 @@ impl CommandOptions {
         Self(long.collect())
     }
 
-    /// The parts of `advice` that the command can follow.
-    pub(crate) fn hint(&self, advice: &str) -> Option<String> {
-        let all = advice.split("; ").filter(|part| !part.is_empty());
-        let mut parts: Vec<&str> = all.filter(|part| self.have_all(part)).collect();
-        parts.dedup();
-        (!parts.is_empty()).then(|| parts.join("; "))
-    }
-
-    /// Whether the command has all options that `text` mentions. Text in backticks is about other commands.
-    fn have_all(&self, text: &str) -> bool {
-        let own = text.split('`').step_by(2);
-        let words = own.flat_map(|text| text.split([' ', '(']));
-        words
-            .filter_map(|word| word.strip_prefix("--"))
-            .all(|rest| {
-                let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '-');
-                let name = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
-                self.0.iter().any(|option| option == name)
-            })
+    /// The steps of `advice` that the command can follow, as one line.
+    pub(crate) fn hint(&self, advice: &Advice) -> Option<String> {
+        let has = |option| self.0.iter().any(|it| it == option);
+        let steps = advice.0.iter().filter(|step| step.option.is_none_or(has));
+        let mut texts: Vec<&str> = steps.map(|step| &*step.text).collect();
+        texts.retain(|text| !text.is_empty());
+        texts.dedup();
+        (!texts.is_empty()).then(|| texts.join("; "))
     }
 }
 
-pub(crate) fn advice_on_publishing(error: &PublishError) -> String {
+pub(crate) fn advice_on_publishing(error: &PublishError) -> Advice {
     match error {
-        PublishError::Exists { .. } => "--force overwrites it".to_owned(),
+        PublishError::Exists { .. } => Advice::with("force", "--force overwrites it"),
         PublishError::Permission { path, source } | PublishError::Io { path, source, .. } => {
-            advice_on_access(path, source.kind())
+            advice_on_access(path, source.kind()).into()
         }
-        _ => String::new(),
+        _ => Advice::default(),
     }
 }
 
@@ -195,29 +215,4 @@ pub(crate) fn quoted(path: &str) -> String {
 
 pub(crate) fn quoted_path(path: &Path) -> String {
     quoted(&path.to_string_lossy())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn advice_is_given_where_the_command_has_the_options() {
-        let options = ["force", "allow-live"].map(|name| clap::Arg::new(name).long(name));
-        let create = clap::Command::new("create").args(options);
-        let cli = clap::Command::new("cli").subcommand(create);
-        let hint = |advice| CommandOptions::of(cli.clone(), Some("create")).hint(advice);
-        for advice in [
-            "a - b",
-            "--force",
-            "say --allow-live, or --force.",
-            "run `restore --db DB`",
-        ] {
-            assert_eq!(hint(advice).as_deref(), Some(advice));
-        }
-        for advice in ["", "--forced", "--allow", "--force and --other"] {
-            assert_eq!(hint(advice), None);
-        }
-        assert_eq!(hint("a; --db is; b; b").as_deref(), Some("a; b"));
-    }
 }

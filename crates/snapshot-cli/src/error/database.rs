@@ -1,10 +1,12 @@
 //! Errors of databases: their kind, exit code, and what the operator can do.
 
+use std::error::Error;
 use std::fmt::Display;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::{fs, io};
+use std::{fs, io, iter};
 
+use rustix::io::Errno;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::filesystem::parent;
 use snapshot_file::lock::LockError;
@@ -16,9 +18,9 @@ use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError};
 use super::{CliError, Exit};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{
-    advice_on_access, advice_on_publishing, advice_on_verifying, nearest_existing, quoted_path,
+    Advice, advice_on_access, advice_on_publishing, advice_on_verifying, nearest_existing,
+    quoted_path,
 };
-use crate::output::joined;
 
 impl From<OpenError> for CliError {
     fn from(error: OpenError) -> Self {
@@ -101,7 +103,7 @@ impl CliError {
     /// The error of a restore, which needs `needed` of the disk.
     pub(crate) fn restoring(error: RestoreError, needed: impl Display) -> Self {
         match &error {
-            RestoreError::Io { source, .. } if is_full(source) => Self::new("restore", error)
+            RestoreError::Io { source, .. } if matches!(errno(&**source), Some(Errno::NOSPC | Errno::DQUOT)) => Self::new("restore", error)
                 .context(format_args!(
                     "the disk became full: a restore needs about {needed} free; its partial output was removed, and \
                      nothing else was changed"
@@ -112,21 +114,46 @@ impl CliError {
     }
 }
 
-/// Whether an error of RocksDB, which is text only, is that of a full disk.
-fn is_full(error: &impl Display) -> bool {
-    let error = error.to_string();
-    error.contains("No space left") || error.contains("quota exceeded")
+/// The system errors that have advice, with their messages. RocksDB reports only the message, after `IO error: `.
+const SYSTEM_ERRORS: [(Errno, &str); 6] = [
+    (Errno::NOSPC, "No space left on device"),
+    (Errno::DQUOT, "Disk quota exceeded"),
+    (Errno::MFILE, "Too many open files"),
+    (Errno::FBIG, "File too large"),
+    (Errno::ACCESS, "Permission denied"),
+    (Errno::ROFS, "Read-only file system"),
+];
+
+/// The system error that caused `error`.
+fn errno(error: &(dyn Error + 'static)) -> Option<Errno> {
+    let root = iter::successors(Some(error), |&it| it.source()).last()?;
+    let io = root.downcast_ref::<io::Error>();
+    let numbered = io.and_then(Errno::from_io_error);
+    numbered.or(root.downcast_ref().copied()).or_else(|| {
+        let text = root.to_string();
+        let (_, of_rocksdb) = text.split_once("IO error: ").unwrap_or_default();
+        // An `io::Error` with added context keeps only its kind, and EMFILE has no kind.
+        let has_kind = |it: Errno| it != Errno::MFILE && io.map(io::Error::kind) == Some(it.kind());
+        let mut known = SYSTEM_ERRORS.into_iter();
+        Some(
+            known
+                .find(|it| has_kind(it.0) || of_rocksdb.contains(it.1))?
+                .0,
+        )
+    })
 }
 
-fn advice_on_restoring(error: &RestoreError) -> String {
+fn advice_on_restoring(error: &RestoreError) -> Advice {
     match error {
-        RestoreError::Refused { findings } => joined(findings.iter().map(advice_on_finding), "; "),
+        RestoreError::Refused { findings } => {
+            (findings.iter().map(advice_on_finding)).fold(Advice::default(), Advice::and)
+        }
         RestoreError::Open(error) => advice_on_replacing(error),
-        RestoreError::Snapshot(error) => advice_on_verifying(error),
+        RestoreError::Snapshot(error) => advice_on_verifying(error).into(),
         RestoreError::Publish(error) => advice_on_publishing(error),
         RestoreError::NotDurable { source, .. } => advice_on_restoring(source),
-        RestoreError::Io { path, source, .. } => advice_on_limits(path, source),
-        _ => String::new(),
+        RestoreError::Io { path, source, .. } => advice_on_limits(path, &**source).into(),
+        _ => Advice::default(),
     }
 }
 
@@ -156,50 +183,44 @@ fn as_node(path: &Path) -> String {
     }
 }
 
-/// The advice about limits of the system, which RocksDB reports as text only.
-fn advice_on_limits(path: &Path, error: &impl Display) -> String {
-    let error = error.to_string();
-    if error.contains("Too many open files") {
-        "raise the limit on open files (`ulimit -n`)".to_owned()
-    } else if error.contains("File too large") {
-        "raise the limit on the size of a file (`ulimit -f`)".to_owned()
-    } else if error.contains("Permission denied") {
-        as_node(path)
-    } else if error.contains("Read-only file system") {
-        advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem)
-    } else {
-        String::new()
+fn advice_on_limits(path: &Path, error: &(dyn Error + 'static)) -> String {
+    match errno(error) {
+        Some(Errno::MFILE) => "raise the limit on open files (`ulimit -n`)".to_owned(),
+        Some(Errno::FBIG) => "raise the limit on the size of a file (`ulimit -f`)".to_owned(),
+        Some(Errno::ACCESS) => as_node(path),
+        Some(Errno::ROFS) => advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem),
+        _ => String::new(),
     }
 }
 
-fn advice_on_finding(finding: &Finding) -> String {
-    let advice = match finding {
+fn advice_on_finding(finding: &Finding) -> Advice {
+    let on_cursor = |text| Advice::with("event-tx-digest", text);
+    match finding {
         Finding::Path { path, what } => match what {
             Obstacle::Exists => {
-                "to replace its blob info tables, stop the node and use --replace-tables"
+                "to replace its blob info tables, stop the node and use --replace-tables".into()
             }
-            Obstacle::NoPermission => &as_node(path),
-            Obstacle::ReadOnly => &advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem),
-            Obstacle::NoCurrent => &rewrite_current(parent(path)),
-            Obstacle::NothingToReplace => "omit --replace-tables to create a new database",
-            _ => "",
+            Obstacle::NoPermission => as_node(path).into(),
+            Obstacle::ReadOnly => advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem).into(),
+            Obstacle::NoCurrent => rewrite_current(parent(path)).into(),
+            Obstacle::NothingToReplace => "omit --replace-tables to create a new database".into(),
+            _ => Advice::default(),
         },
         Finding::Cursor(CursorError::Contradicts) => {
-            "omit --event-tx-digest, --event-seq and --next-event-index"
+            on_cursor("omit --event-tx-digest, --event-seq and --next-event-index")
         }
-        Finding::Cursor(CursorError::Unknown) => {
+        Finding::Cursor(CursorError::Unknown) => on_cursor(
             "add --event-tx-digest, --event-seq and --next-event-index, or use a snapshot that a node wrote; \
-             --without-cursor replaces the tables anyway"
-        }
-        Finding::Cursor(CursorError::NoIndex) => "add --next-event-index",
-        Finding::Cursor(CursorError::NoEvent) => "add --event-tx-digest and --event-seq",
-        Finding::Database(error) => return advice_on_replacing(error),
-        _ => "",
-    };
-    advice.to_owned()
+             --without-cursor replaces the tables anyway",
+        ),
+        Finding::Cursor(CursorError::NoIndex) => on_cursor("add --next-event-index"),
+        Finding::Cursor(CursorError::NoEvent) => on_cursor("add --event-tx-digest and --event-seq"),
+        Finding::Database(error) => advice_on_replacing(error),
+        _ => Advice::default(),
+    }
 }
 
-fn advice_on_replacing(error: &OpenError) -> String {
+fn advice_on_replacing(error: &OpenError) -> Advice {
     const LOST: &str =
         "if there is no other copy, no node can open this database: restore to a new directory";
     let further = match error {
@@ -228,13 +249,15 @@ fn advice_on_replacing(error: &OpenError) -> String {
         }
         _ => "",
     };
-    format!("{}; {further}", advice_on_opening(error))
+    advice_on_opening(error).and(further)
 }
 
-fn advice_on_opening(error: &OpenError) -> String {
+fn advice_on_opening(error: &OpenError) -> Advice {
+    let on_wal = |text| Advice::with("wal-recovery", text);
     let advice = match error {
         OpenError::InUse { .. } => {
-            "--allow-live opens it anyway, but results from a running node's database may be inconsistent"
+            let text = "--allow-live opens it anyway, but results from a running node's database may be inconsistent";
+            return Advice::with("allow-live", text);
         }
         OpenError::Unfinished { path, .. } => &format!(
             "finish it with `blob-snapshot restore SNAPSHOT --db {} --replace-tables`",
@@ -261,19 +284,23 @@ fn advice_on_opening(error: &OpenError) -> String {
             &rewrite_current(path)
         }
         OpenError::Log(WalError::TornTail { .. }) => {
-            "--wal-recovery tolerate-torn-tail drops that record, with a warning"
+            return on_wal("--wal-recovery tolerate-torn-tail drops that record, with a warning");
         }
         OpenError::Log(error) if is_about_logs(error) => {
-            "--wal-recovery point-in-time drops all writes from that point on, with a warning, if RocksDB can recover \
-             the rest"
+            return on_wal(
+                "--wal-recovery point-in-time drops all writes from that point on, with a warning, if RocksDB can recover \
+             the rest",
+            );
         }
         OpenError::RocksDb { path, source } => &advice_on_limits(path, source),
         OpenError::AheadOfLogs { torn: true, .. } => {
-            "--wal-recovery tolerate-torn-tail drops only the incomplete last record"
+            return on_wal(
+                "--wal-recovery tolerate-torn-tail drops only the incomplete last record",
+            );
         }
         _ => "",
     };
-    advice.to_owned()
+    advice.into()
 }
 
 /// Whether a file is missing that `CURRENT` or the directory names.
@@ -316,18 +343,35 @@ const fn is_about_logs(error: &WalError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Cause;
 
     #[test]
     fn a_full_disk_is_told_with_what_is_needed() {
+        let of_system = |errno| Cause::from(io::Error::from(errno));
         for (source, says_so) in [
-            ("IO error: No space left on device: While appending", true),
-            ("Disk quota exceeded (os error 122)", true),
-            ("IO error: Input/output error: While appending", false),
+            (
+                "IO error: No space left on device: While appending".into(),
+                true,
+            ),
+            (
+                "IO error: Input/output error: While appending".into(),
+                false,
+            ),
+            (of_system(Errno::DQUOT), true),
+            (of_system(Errno::IO), false),
+            (
+                io::Error::new(io::ErrorKind::StorageFull, "a.sst").into(),
+                true,
+            ),
+            (
+                "/mnt/No space left on device is not a database".into(),
+                false,
+            ),
         ] {
             let error = RestoreError::Io {
                 action: "write",
                 path: "db/000012.sst".into(),
-                source: source.into(),
+                source,
             };
             let said = CliError::restoring(error, "16.0 MiB".to_owned()).to_string();
             assert_eq!(said.contains("about 16.0 MiB free"), says_so, "{said}");

@@ -18,7 +18,7 @@ use snapshot_file::publish::PublishError;
 use snapshot_file::{OutputError, ReadBackError, VerifyError};
 
 use crate::file_kind::{FileKind, WrongKind};
-use crate::hint::{advice_on_access, advice_on_publishing, advice_on_verifying};
+use crate::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
 
 /// How a command ended, which scripts rely on. When a command has several inputs, the highest code wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,8 +72,7 @@ pub(crate) struct CliError {
     pub(crate) exit: Exit,
     /// Whether an input was read and is not a sound snapshot. For `verify`, that is an answer and no failure.
     pub(crate) is_unsound: bool,
-    /// Advice in parts that semicolons separate. A part is printed if the running command has all options in it.
-    pub(crate) advice: String,
+    pub(crate) advice: Advice,
     /// The output that is complete although the command failed. It is printed in place of the advice.
     pub(crate) completed: Option<String>,
 }
@@ -86,7 +85,7 @@ impl CliError {
             kind,
             exit: Exit::Unusable,
             is_unsound: false,
-            advice: String::new(),
+            advice: Advice::default(),
             completed: None,
         }
     }
@@ -140,11 +139,12 @@ impl CliError {
             ReadBackError::Publish(error) => return error.into(),
             ref cause if cause.is_verdict() => (
                 "does not read back as it was written",
-                "check this machine's disk and memory for errors",
+                "check this machine's disk and memory for errors".into(),
             ),
             _ => (
                 "was written, but could not be read back",
-                "run again; --no-verify skips reading back",
+                Advice::from("run again")
+                    .and(Advice::with("no-verify", "--no-verify skips reading back")),
             ),
         };
         let path = path.display();
@@ -171,7 +171,7 @@ impl CliError {
         self
     }
 
-    pub(crate) fn advise(mut self, advice: impl Into<String>) -> Self {
+    pub(crate) fn advise(mut self, advice: impl Into<Advice>) -> Self {
         self.advice = advice.into();
         self
     }

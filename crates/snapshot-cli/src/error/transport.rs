@@ -10,7 +10,7 @@ use snapshot_transport::{
 use snapshot_trust::JudgeError;
 
 use super::{CliError, Exit};
-use crate::hint::{advice_on_access, advice_on_publishing};
+use crate::hint::{Advice, advice_on_access, advice_on_publishing};
 use crate::input::{advice_on_committee, advice_on_shards};
 
 impl CliError {
@@ -19,10 +19,10 @@ impl CliError {
         let advice = match (&error, location) {
             (StoreError::Write(error), _) => advice_on_publishing(error),
             (StoreError::Io { name, source, .. }, Location::Directory(_)) => {
-                advice_on_access(name.as_ref(), source.kind())
+                advice_on_access(name.as_ref(), source.kind()).into()
             }
-            _ if error.is_verdict() => "--force replaces it".to_owned(),
-            _ => String::new(),
+            _ if error.is_verdict() => Advice::with("force", "--force replaces it"),
+            _ => Advice::default(),
         };
         let exit = Exit::of_error(error.is_verdict());
         Self::new("transport", error)
@@ -34,7 +34,10 @@ impl CliError {
     /// The error of a fetch from the mirrors `from`. With the options `proof`, `verify` checks a file that was to be fetched.
     pub(crate) fn fetch(error: FetchError, from: &[Location], proof: &str) -> Self {
         let exit = Exit::of_error(error.is_verdict());
-        let advice = advice_on_fetching(&error, from, proof);
+        let advice = match &error {
+            FetchError::Publish(error) => advice_on_publishing(error),
+            error => advice_on_fetching(error, from, proof).into(),
+        };
         Self::new("transport", error).exiting(exit).advise(advice)
     }
 }
@@ -88,7 +91,6 @@ fn advice_on_address(failure: &SourceFailure, from: &[Location], proof: &str) ->
 /// What to do when nothing was fetched. Of several mirrors, the one with the clearest mistake decides.
 fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> String {
     let failures: Vec<&SourceFailure> = match error {
-        FetchError::Publish(error) => return advice_on_publishing(error),
         FetchError::Nothing { sources } | FetchError::Sources { sources, .. } => {
             sources.iter().collect()
         }

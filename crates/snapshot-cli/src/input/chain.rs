@@ -13,6 +13,7 @@ use snapshot_trust::chain::SnapshotState;
 
 use super::node_config::NodeConfig;
 use crate::error::{CliError, Result};
+use crate::hint::Advice;
 use crate::output::{Output, quoted};
 
 /// The node's configuration in the official installation.
@@ -217,23 +218,28 @@ pub(crate) fn read_chain(chain: &Chain, out: &mut Output) -> Result<ChainState> 
     let read = (out.meter()).stages(|it| chain.read_reporting(it, &mut |it| _ = faults.insert(it)));
     read.map_err(|error| {
         let advice = faults.into_iter().map(advice_on_fault);
-        CliError::new("chain", error).advise(advice.collect::<Vec<_>>().join("; "))
+        CliError::new("chain", error).advise(advice.fold(Advice::default(), Advice::and))
     })
 }
 
-fn advice_on_fault(fault: ChainFault) -> String {
+fn advice_on_fault(fault: ChainFault) -> Advice {
     let key = format!(
         "put the provider's API key in the URL, or for the first full node in {HEADER_VARIABLE}, as in `x-api-key: KEY`"
     );
+    let or_other = |step| {
+        Advice::with(
+            "sui-rpc",
+            format!("{step}, or name another full node with --sui-rpc"),
+        )
+    };
     match fault {
-        ChainFault::Denied => key,
+        ChainFault::Denied => key.into(),
         ChainFault::NoService => {
-            format!("pass the gRPC endpoint of a Sui full node with --sui-rpc, or {key}")
+            let grpc = "pass the gRPC endpoint of a Sui full node with --sui-rpc";
+            Advice::with("sui-rpc", format!("{grpc}, or {key}"))
         }
-        ChainFault::Clock => "check the clock of this machine with `timedatectl`".to_owned(),
-        ChainFault::Unavailable => {
-            "retry later, or name another full node with --sui-rpc".to_owned()
-        }
-        _ => "correct the cause, or name another full node with --sui-rpc".to_owned(),
+        ChainFault::Clock => "check the clock of this machine with `timedatectl`".into(),
+        ChainFault::Unavailable => or_other("retry later"),
+        _ => or_other("correct the cause"),
     }
 }

@@ -14,7 +14,7 @@ use snapshot_trust::{Network, plain_text};
 use self::yaml::{Document, YamlError};
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, read_limited};
-use crate::hint::passwd_field;
+use crate::hint::{Advice, passwd_field};
 
 /// The longest file that is read, in bytes. A real one has about 10 KiB.
 const MAX_LEN: usize = 1 << 20;
@@ -95,10 +95,11 @@ impl NodeConfig {
         } else {
             return Ok(path);
         };
-        Err(unusable(&self.path, cause.to_owned()).advise(
-            "write the full path in storage_path; or pass the node's database with --db; or pass its \
-             blob_info_snapshots directory with --snapshot-dir",
-        ))
+        let snapshots = "or pass its blob_info_snapshots directory with --snapshot-dir";
+        let advice = Advice::from("write the full path in storage_path")
+            .and(Advice::with("db", "or pass the node's database with --db"))
+            .and(Advice::with("snapshot-dir", snapshots));
+        Err(unusable(&self.path, cause.to_owned()).advise(advice))
     }
 }
 

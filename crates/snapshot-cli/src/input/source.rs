@@ -16,7 +16,7 @@ use snapshot_format::{Framing, Header, Versioned};
 
 use crate::error::{CliError, Result};
 use crate::file_kind::WrongKind;
-use crate::hint::advice_on_reading;
+use crate::hint::{Advice, advice_on_reading};
 use crate::output::{Escaped, Output, one_line};
 
 /// The properties of a snapshot that was read or written to its end.
@@ -121,7 +121,7 @@ impl Source {
                 let wrong = WrongKind::of_read(name, &source);
                 CliError {
                     is_unsound: source.is_verdict(),
-                    advice: advice_on_reading(name, &source),
+                    advice: advice_on_reading(name, &source).into(),
                     ..CliError::new("snapshot", source).context(name.display())
                 }
                 .or_wrong_kind(wrong)
@@ -212,7 +212,7 @@ pub(crate) fn require_whole(header: &Header, name: &str) -> Result<()> {
     header.require_whole().map_err(|source| {
         CliError::unsound(source)
             .context(name)
-            .advise("--chunk accepts a single chunk")
+            .advise(Advice::with("chunk", "--chunk accepts a single chunk"))
     })
 }
 

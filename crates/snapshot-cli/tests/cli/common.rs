@@ -116,7 +116,35 @@ pub(crate) fn run(command: &mut Command) -> Outcome {
         outcome.code,
         outcome.stderr
     );
+    assert_hints_apply(command, &outcome.stderr);
     outcome
+}
+
+/// Requires that the command has every option that its hints mention. Text in backticks is about other commands.
+#[track_caller]
+fn assert_hints_apply(command: &Command, stderr: &str) {
+    let listing = include_str!("../../../../api/blob-snapshot.txt");
+    let offers = |words: String| {
+        listing
+            .lines()
+            .any(|line| format!("{line} ").starts_with(&words))
+    };
+    let mut args = command.get_args().filter_map(|arg| arg.to_str());
+    let Some(name) = args.find(|arg| offers(format!("{arg} "))) else {
+        return;
+    };
+    let hints = stderr
+        .lines()
+        .filter_map(|line| line.strip_prefix("  hint: "));
+    let own = hints.flat_map(|hint| hint.split('`').step_by(2));
+    let words = own.flat_map(|text| text.split(|c: char| !c.is_alphanumeric() && c != '-'));
+    for option in words.filter(|word| word.starts_with("--")) {
+        let is_offered = |name| offers(format!("{name} {option} "));
+        assert!(
+            is_offered(name) || is_offered("blob-snapshot"),
+            "{name} has no {option}; use `Advice::with` for: {stderr}"
+        );
+    }
 }
 
 /// Runs the binary in `dir`.

@@ -166,9 +166,9 @@ impl Node {
                 let mut error = CliError::scratch("write to the state directory", dir, error);
                 if is_ours && is_denied {
                     let dir = dir.canonicalize().unwrap_or_else(|_| dir.clone());
-                    error.advice = format!("change its owner with {}", chown(&dir));
+                    error = error.advise(format!("change its owner with {}", chown(&dir)));
                 }
-                error.advice += "; --state selects another directory";
+                error.advice = error.advice.and("--state selects another directory");
                 error
             })?;
         Ok(dir.join(name))
