@@ -14,7 +14,7 @@ use super::syscalls::Class::{self, Change, Make, Name, Open, Read, Sync, Write};
 use crate::node::make_db::{DemoDb, DemoPlan, make_db};
 use crate::simulation::EventStream;
 
-/// About how many rows each database has: so few that it is copied in a millisecond.
+/// The approximate number of rows in each database. It is small, because every case copies a database.
 const ENTRIES: u64 = 300;
 
 const CHUNKS: u64 = 3;
@@ -29,10 +29,10 @@ pub(crate) const STREAM: EventStream = EventStream {
     activation_epoch: None,
 };
 
-/// Where the hook of a node keeps what it makes.
+/// The directory of the hook's checkpoints and snapshots.
 pub(crate) const ARTIFACTS: &str = "node/blob_info_snapshots";
 
-/// Where the old database has its node's snapshots. A restore must rename the one of its epoch.
+/// The snapshot directory of the old database. A restore must rename the stale snapshot in it.
 pub(crate) const STALE: &str = "db/blob_info_snapshots";
 
 /// A command with its arguments and input files.
@@ -40,13 +40,13 @@ pub(crate) const STALE: &str = "db/blob_info_snapshots";
 pub(crate) struct Command {
     pub(crate) name: String,
     pub(crate) promise: Promise,
-    /// Its arguments; none of them has a blank.
+    /// Its arguments, separated by spaces.
     pub(crate) line: String,
-    /// The fixtures that are put into the directory, under another name if there is a `=`.
+    /// The fixtures to copy into the working directory, each as `FIXTURE` or `FIXTURE=NAME`.
     pub(crate) inputs: String,
 }
 
-/// What a command promises, whatever happens to it.
+/// The guarantee that a command gives despite any fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Promise {
     /// Each output file is complete or unchanged.
@@ -57,7 +57,7 @@ pub(crate) enum Promise {
     NewDatabase,
     /// The three tables are all old or all new, and the other column families unchanged.
     Replaced,
-    /// The result fits the rows before or after a node's writes, or the command refuses.
+    /// The result matches the rows before or after a node's writes, or the command exits with code 3.
     Answer,
     /// The hook never fails the node, and never loses a valid artifact without a newer one.
     Hook(&'static str),
@@ -159,8 +159,8 @@ pub(crate) fn follow(mode: &str, epochs: u32, dir: &str) -> String {
 }
 
 impl Command {
-    /// The text that selects file operations for a fault, by their path. A node can be killed at any operation, but only
-    /// those of the hook fail.
+    /// The path below which operations can get this fault. A node can be killed at any operation, but errors are injected only
+    /// into the hook's directory.
     pub(crate) fn place(&self, fault: Option<&Fault<'_>>) -> &'static str {
         match (self.promise, fault) {
             (Promise::Answer, _) => "db",
@@ -179,7 +179,7 @@ pub(crate) struct Fixtures {
     pub(crate) dir: PathBuf,
     /// Epoch of the other node's snapshot.
     pub(crate) other_epoch: String,
-    /// The words in capitals that the arguments of commands can have, each with the text that takes its place.
+    /// The uppercase placeholders in the arguments of commands, each with its value.
     words: Vec<(&'static str, String)>,
 }
 
@@ -226,7 +226,7 @@ impl Fixtures {
             ("DIGEST", "1".repeat(32)),
         ];
         for (name, word) in [("a", "SIZE-A"), ("b", "SIZE-B")] {
-            // Each chunk has a header of its own, for which 600 bytes are enough.
+            // Add 600 bytes for the header of each chunk.
             let size = fs::metadata(dir.join(name).with_extension("bin"))?.len() / CHUNKS + 600;
             let set = dir.join(format!("{name}-set"));
             fs::create_dir(&set)?;
@@ -257,7 +257,7 @@ impl Fixtures {
     }
 }
 
-/// Finds a program beside this one, unless the environment names another.
+/// Finds a binary in this binary's directory, unless the environment `variable` has its path.
 fn find(variable: &str, name: &str) -> Result<PathBuf> {
     let path = match env::var_os(variable) {
         Some(path) => PathBuf::from(path),
@@ -298,12 +298,12 @@ impl Kind {
             Self::Read => (&[Read], Fault::Error(Errno::EIO)),
             Self::Torn => (&[Write], Fault::Torn),
             Self::Kill => (CHANGES, Fault::Kill),
-            // A clock decides about the moment, not an operation.
+            // A timer triggers this fault, so no operation is intercepted.
             Self::Random => (&[], Fault::Kill),
         }
     }
 
-    /// Whether the program is ended.
+    /// Whether this fault kills the program.
     pub(crate) const fn kills(self) -> bool {
         matches!(self, Self::Torn | Self::Kill | Self::Random)
     }
