@@ -120,7 +120,8 @@ pub fn read_catalog(store: &Location, progress: &Progress) -> Result<Catalog, Fe
     match session.wait(session.mirrors.catalogs(|_| true))?.remove(&0) {
         Some(Ok(catalog)) => return Ok(catalog),
         Some(Err(error)) => sources.push(session.mirrors.named(0, error)),
-        None => {}
+        // An unreachable store is given up instead of answering.
+        None => sources.extend(session.mirrors.failures()),
     }
     Err(FetchError::Nothing { sources })
 }
