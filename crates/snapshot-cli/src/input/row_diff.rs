@@ -111,6 +111,7 @@ impl ComparedRows {
                     )
                 }
                 Cause::Damaged { .. }
+                | Cause::RowsMissing { .. }
                 | Cause::MarksOnOneSide { .. }
                 | Cause::FirstMarkMissed { side: None, .. } => {
                     format!("{}{advice}", cause.named(names))

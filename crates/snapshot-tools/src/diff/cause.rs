@@ -177,6 +177,8 @@ pub enum Cause {
         side: Option<Side>,
         rows: u64,
     },
+    /// A side is missing scattered rows, and nothing else shows why.
+    RowsMissing { side: Side, rows: u64 },
 }
 
 impl Cause {
@@ -220,6 +222,7 @@ impl Cause {
             | Self::IncompleteHistory { side, .. }
             | Self::MarksMissing { side, .. }
             | Self::MarksOnOneSide { side, .. }
+            | Self::RowsMissing { side, .. }
             | Self::WrongMarks { side, .. } => Some(side),
             Self::FirstMarkMissed { side, .. } => side,
             _ => None,
@@ -250,6 +253,7 @@ impl Cause {
             | Self::MarksMissing { rows, .. }
             | Self::MarksOnOneSide { rows, .. }
             | Self::WrongMarks { rows, .. }
+            | Self::RowsMissing { rows, .. }
             | Self::FirstMarkMissed { rows, .. } => *rows,
             Self::RangeMissing { run, .. } | Self::TableEndsEarly { run, .. } => run.rows,
         }
@@ -329,6 +333,8 @@ impl VersionedSummary {
             let cause = self.after_boundary(side, &mut missing);
             causes.extend(cause.or_else(|| self.behind(side.other(), &mut missing)));
         }
+        let scattered = missing.iter().filter(|(_, rows)| **rows > 0);
+        causes.extend(scattered.map(|(side, &rows)| Cause::RowsMissing { side, rows }));
         if let Some((table, key)) = self.base.patterns.first_odd {
             causes.push(Cause::Damaged {
                 rows: self.base.patterns.odd,
@@ -683,6 +689,10 @@ impl fmt::Display for Named<'_> {
                 "{this} is missing events that certified, extended or deleted {} in {other}: its node lost the end of \
                  its write-ahead log, or the snapshot was taken before all events were applied",
                 Count(*evidence, "row")
+            ),
+            Cause::RowsMissing { .. } => format!(
+                "{this} is missing {rows} that {other} has: either its node missed a registration event or lost data in a \
+                 crash or on a faulty disk, or the node of {other} missed a deletion event"
             ),
             Cause::Damaged {
                 one_bit,

@@ -380,15 +380,16 @@ fn only_the_cursor_differs() {
 }
 
 #[test]
-fn what_fits_nothing_is_said_to_be_unexplained() {
+fn rows_missing_explains_scattered_rows() {
     let a = Tables::at_boundary(51, 2000);
     let mut b = a.clone();
     for key in a.keys().iter().step_by(100) {
         b.objects.remove(key);
     }
     let reading = reading(&a, &b);
-    assert_eq!(reading.causes, []);
-    assert_eq!(reading.unexplained, 15);
+    let (side, rows) = (Side::B, 15);
+    assert_eq!(reading.causes, [Cause::RowsMissing { side, rows }]);
+    assert_eq!(reading.unexplained, 0);
 }
 
 #[test]

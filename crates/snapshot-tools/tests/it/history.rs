@@ -192,7 +192,13 @@ fn diff_does_not_report_an_early_end_if_a_row_follows() {
     b.objects.insert(key, row.expect("a row"));
     let causes = reading(&a, &b).causes;
     assert!(
-        matches!(causes[..], [Cause::RangeMissing { .. }]),
+        matches!(
+            causes[..],
+            [
+                Cause::RangeMissing { .. },
+                Cause::RowsMissing { rows: 1, .. }
+            ]
+        ),
         "{causes:?}"
     );
 }

@@ -12,7 +12,7 @@ use crate::diff::{diff_in, lines, snapshots};
 use crate::report::{altered, variant};
 
 #[test]
-fn diff_tells_unexplained_rows_from_explained_ones() {
+fn diff_names_likely_causes_of_a_missing_row() {
     let dir = temp_dir();
     snapshots(dir.path());
     let corrupt_and_short = altered(11, |index, row| {
@@ -22,16 +22,16 @@ fn diff_tells_unexplained_rows_from_explained_ones() {
         }
         (index != 100).then_some(row)
     });
-    for (file, ending) in [
-        (corrupt_and_short, "\nunexplained: 1 other difference\n"),
-        (
-            variant(11, Some(100)),
-            "\n\nunexplained: 1 difference; compare with a third node to find out which side is correct\n",
-        ),
-    ] {
+    for file in [corrupt_and_short, variant(11, Some(100))] {
         fs::write(dir.path().join("b.bin"), file).expect("written");
         let text = diff_in(dir.path(), &["s.bin", "b.bin"]).exits(1).text();
-        assert!(text.ends_with(ending), "{text}");
+        for part in [
+            "B is missing 1 row that A has",
+            "missed a deletion event; compare with a third node",
+        ] {
+            assert!(text.contains(part), "{text}");
+        }
+        assert!(!text.contains("unexplained"), "{text}");
     }
 }
 

@@ -58,6 +58,7 @@ const RUNS: &[&str] = &[
     "status --snapshot-dir . --state state --peer .",
     "status --snapshot-dir 11 --state state --peer .",
     "status --snapshot-dir 11 --state state",
+    "status --snapshot-dir 11 --state state --peer peer-b --peer peer-c",
     "inspect s.bin",
     "inspect c.bin --blob-id",
     "inspect checkpoint_epoch_11",
@@ -216,6 +217,10 @@ fn prepared() -> TempDir {
         Some(row)
     });
     fs::write(dir.path().join("epoch-12.bin"), backdated).expect("written");
+    for peer in ["peer-b", "peer-c"] {
+        fs::create_dir(dir.path().join(peer)).expect("created");
+        crate::common::command(dir.path(), &format!("publish c.bin --to {peer}")).exits(0);
+    }
     for name in ["s", "node-b"] {
         let mut command = blob_snapshot();
         command
