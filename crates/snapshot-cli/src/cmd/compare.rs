@@ -3,9 +3,11 @@
 //! `snapshot_tools::compare` finds the differences. This file prints them, with the commands that locate them closer.
 
 use std::fmt::{self, Display, Formatter};
+use std::path::Path;
 
 use clap::{Args, ValueHint};
 use serde::Serialize;
+use snapshot_file::filesystem::is_same_file;
 use snapshot_format::{ContentDigest, FormatVersion};
 use snapshot_tools::compare::{
     Located, Unsaid, VersionedDifference, VersionedEpoch, Vote, compare_versioned,
@@ -26,7 +28,7 @@ use crate::output::{Escaped, Output, UnreadableInput, counted, joined, quoted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, and ",
-    "so are the header fields that both sides have. A file that is named twice, or through a link, counts as one node. ",
+    "so are the header fields that both sides have. A file that is named twice, through a link, or with its own fingerprint counts as one node. ",
     "If fingerprints cover only a range of keys, other inputs are ",
     "compared in that range. Run the suggested commands and repeat until one key remains; if you have both ",
     "snapshots, `diff` shows all differing rows at once.\n",
@@ -75,6 +77,18 @@ struct InputReport {
     /// Whether the input was given as a fingerprint, so that its snapshot may be on another machine.
     #[serde(skip)]
     is_document: bool,
+}
+
+impl InputReport {
+    fn is_fingerprint_of(&self, other: &Self) -> bool {
+        // A relative path may start in this directory, or in the fingerprint's.
+        let paths = [
+            self.of.clone().into(),
+            Path::new(&self.path).with_file_name(&self.of),
+        ];
+        let is_named = paths.iter().any(|it| is_same_file(it, other.path.as_ref()));
+        self.is_document && !other.is_document && self.content == other.content && is_named
+    }
 }
 
 fn is_version_1(version: &FormatVersion) -> bool {
@@ -144,6 +158,18 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
                 path: source.name(),
                 error: out.failed(&error),
             }),
+        }
+    }
+    for index in (0..inputs.len()).rev() {
+        if let Some(own) = inputs.iter().find(|it| inputs[index].is_fingerprint_of(it)) {
+            out.warn(format_args!(
+                "{} has the path and rows of {}, so both count as one node; if it is from another node, pass a copy of \
+                 your snapshot with another name",
+                Escaped(&inputs[index].path),
+                Escaped(&own.path)
+            ));
+            inputs.remove(index);
+            fingerprints.remove(index);
         }
     }
     let epochs = compare_versioned(&fingerprints);

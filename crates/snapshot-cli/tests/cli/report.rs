@@ -131,11 +131,11 @@ pub(crate) fn well_formed(page: &str) {
 }
 
 #[test]
-fn a_healthy_snapshot_is_called_so() {
+fn report_of_one_snapshot_does_not_call_it_healthy() {
     let dir = with_fixture();
     let text = report(dir.path(), &["sealed.bin"]).exits(0).text();
     assert!(
-        text.ends_with("verdict: healthy\npage: page.html\n"),
+        text.ends_with("verdict: valid, but not compared with another node\npage: page.html\n"),
         "{text}"
     );
     let page = page(dir.path());
@@ -144,7 +144,7 @@ fn a_healthy_snapshot_is_called_so() {
         "<h1>Snapshot of epoch 11</h1>",
         "Created 2027-01-15 08:00 UTC",
         "<code>55063a8975d4a688",
-        "healthy",
+        "not compared with another node",
         "<td>per_object_blob_info</td><td class=\"n\">234</td>",
         "57% of the blobs are certified",
         "ends in epoch 13: 22 objects, 20 pooled blobs",
@@ -349,7 +349,7 @@ fn a_page_is_not_replaced_unless_asked_and_can_go_to_a_pipe() {
     let outcome = run(&mut piped).exits(0);
     assert_eq!(outcome.text(), page(dir.path()));
     assert!(
-        outcome.stderr.contains("verdict: healthy"),
+        outcome.stderr.contains("verdict: valid"),
         "{}",
         outcome.stderr
     );

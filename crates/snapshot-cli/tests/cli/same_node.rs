@@ -92,3 +92,33 @@ fn report_asks_for_third_node_only_if_it_has_two() {
         );
     }
 }
+
+#[test]
+fn compare_counts_snapshot_and_its_fingerprint_once() {
+    let dir = nodes();
+    let dir = dir.path();
+    let fingerprint = |of: &str| {
+        let document = command(dir, &format!("fingerprint {of}")).exits(0).text();
+        fs::write(dir.join("own.json"), document).expect("written");
+    };
+    fingerprint("./bad.bin");
+    for inputs in ["bad.bin own.json a.bin", "own.json a.bin bad.bin"] {
+        let outcome = command(dir, &format!("compare {inputs}")).exits(1);
+        assert!(
+            outcome.text().contains("2 inputs differ, with no majority"),
+            "{}",
+            outcome.text()
+        );
+        assert!(
+            outcome.stderr.contains("count as one node"),
+            "{}",
+            outcome.stderr
+        );
+    }
+    // Another node uses the same path for other rows.
+    fs::copy(dir.join("b.bin"), dir.join("bad.bin")).expect("copied");
+    let text = command(dir, "compare bad.bin own.json a.bin")
+        .exits(1)
+        .text();
+    assert!(text.contains("2 of 3 inputs"), "{text}");
+}

@@ -82,6 +82,11 @@ pub fn checks(overview: &Overview) -> Vec<Check> {
 #[must_use]
 pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
     let mut all = checks(&overview.base);
+    // Marks count as rows, as in every other output.
+    let (tables, marks) = (overview.base.rows(), overview.marks.as_ref());
+    if let Some(check) = all.iter_mut().find(|it| **it == good(Count(tables, "row"))) {
+        *check = good(Count(tables + marks.map_or(0, |it| it.rows), "row"));
+    }
     all.extend(overview.marks.as_ref().map(|marks| {
         match marks.start_epoch.zip(overview.base.epoch()) {
             Some((epochs, epoch)) if epochs.max >= epoch => bad(format_args!(

@@ -93,7 +93,7 @@ impl Display for PageReport {
                 writeln!(f, "{path}: {rows} without a likely cause")?;
             }
         }
-        write!(f, "verdict: {}", page::verdict(findings.verdict))?;
+        write!(f, "verdict: {}", page::verdict(findings))?;
         match &self.output {
             Some(output) => write!(f, "\npage: {}", Escaped(output)),
             None => Ok(()),

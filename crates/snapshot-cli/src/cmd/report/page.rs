@@ -13,9 +13,19 @@ use crate::output::Plain;
 
 const STYLE: &str = include_str!("style.css");
 
-pub(super) const fn verdict(level: Level) -> &'static str {
+/// A wrong snapshot can be valid, so only a comparison shows health.
+pub(super) fn verdict(findings: &Findings) -> &'static str {
+    let is_compared = |input| (findings.comparisons.iter()).any(|it| it.members.contains(&input));
+    match findings.verdict {
+        Level::Good if (0..findings.inputs.len()).all(is_compared) => "healthy",
+        Level::Good => "valid, but not compared with another node",
+        level => word(level),
+    }
+}
+
+const fn word(level: Level) -> &'static str {
     match level {
-        Level::Good => "healthy",
+        Level::Good => "valid",
         Level::Doubt => "warnings found",
         Level::Bad => "problems found",
     }
@@ -98,15 +108,15 @@ fn title(findings: &Findings) -> String {
 fn summary(findings: &Findings) -> Markup {
     let inputs = findings.inputs.as_slice();
     let levels = inputs.iter().map(|input| worst(&input.checks));
-    let healthy = levels.filter(|level| *level == Level::Good).count();
-    let class_of_all = if healthy == inputs.len() {
+    let valid = levels.filter(|level| *level == Level::Good).count();
+    let class_of_all = if valid == inputs.len() {
         "good"
     } else {
         "doubt"
     };
     html! {
         section class={ "verdict " (class(findings.verdict)) } {
-            p.word { (mark(findings.verdict)) " " (verdict(findings.verdict)) }
+            p.word { (mark(findings.verdict)) " " (verdict(findings)) }
             ul.checks {
                 @for unusable in &findings.unusable {
                     li.bad { (Plain(&unusable.path)) " cannot be read" }
@@ -114,9 +124,9 @@ fn summary(findings: &Findings) -> Markup {
                 @for check in findings.checks_of_several() { (item(check)) }
                 @match (inputs, findings.unusable.as_slice()) {
                     ([input], []) => { @for check in &input.checks { (item(check)) } }
-                    ([input], _) => li class=(class_of_all) { (Plain(&input.path)) ": " (verdict(worst(&input.checks))) },
+                    ([input], _) => li class=(class_of_all) { (Plain(&input.path)) ": " (word(worst(&input.checks))) },
                     _ => li class=(class_of_all) {
-                        (healthy) " of " (inputs.len()) " snapshots are healthy on their own"
+                        (valid) " of " (inputs.len()) " snapshots are valid on their own"
                     },
                 }
             }
@@ -133,7 +143,7 @@ fn problems(input: &InputFindings) -> Markup {
     html! {
         @if level != Level::Good {
             section class={ "verdict " (class(level)) } {
-                p.word { (Plain(&input.path)) ": " (verdict(level)) }
+                p.word { (Plain(&input.path)) ": " (word(level)) }
                 (list(found))
             }
         }

@@ -16,7 +16,13 @@ fn any_mix_that_agrees_agrees() {
     checkpoint(dir.path());
     fingerprint(dir.path(), "c.bin", "c.json");
     fingerprint(dir.path(), "checkpoint_epoch_11", "db.json");
-    let args = ["s.bin", "c.json", "checkpoint_epoch_11", "c.bin", "db.json"];
+    // The fingerprints stand for other nodes only if their own inputs are not given too.
+    let moved = "moved/checkpoint_epoch_11";
+    std::fs::create_dir(dir.path().join("moved")).expect("created");
+    for (from, to) in [("c.bin", "d.bin"), ("checkpoint_epoch_11", moved)] {
+        std::fs::rename(dir.path().join(from), dir.path().join(to)).expect("moved");
+    }
+    let args = ["s.bin", "c.json", moved, "d.bin", "db.json"];
     let outcome = compare_in(dir.path(), &args).exits(0);
     let text = outcome.text();
     assert!(

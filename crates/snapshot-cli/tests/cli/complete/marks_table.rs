@@ -364,7 +364,13 @@ fn majority_identifies_wrong_marks() {
 #[test]
 fn report_flags_a_mark_from_after_the_boundary() {
     let (dir, _) = prepared();
-    prints(&dir, "report v2.bin -o x.html", 0, &["healthy"]);
+    prints(&dir, "report v2.bin -o x.html", 0, &["verdict: valid"]);
+    let page = fs::read_to_string(dir.path().join("x.html")).expect("a page");
+    // The banner and the tile both count the marks.
+    assert!(
+        page.contains(">324 rows<") && page.contains("<strong>324<"),
+        "{page}"
+    );
     with_marks(dir.path(), "late.bin", |marks| marks[0].epoch = Epoch(11));
     prints(
         &dir,
