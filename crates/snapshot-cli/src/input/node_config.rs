@@ -4,7 +4,6 @@
 
 mod yaml;
 
-use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -23,19 +22,13 @@ const MAX_LEN: usize = 1 << 20;
 const DEFAULT_STORAGE_PATH: &str = "/opt/walrus/db";
 
 /// The keys that are read. Each release of the node changes some of the others.
+#[derive(Debug)]
 pub(crate) struct NodeConfig {
     path: PathBuf,
     storage_path: PathBuf,
     /// `None` if the file has no `sui.system_object`.
     pub(super) network: Option<Network>,
     pub(super) endpoints: Vec<String>,
-}
-
-impl fmt::Debug for NodeConfig {
-    /// Omits the endpoints, which can have tokens.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.path.fmt(f)
-    }
 }
 
 impl NodeConfig {
@@ -55,7 +48,7 @@ impl NodeConfig {
         if str::from_utf8(&bytes).is_err() || text.contains(is_control) {
             return Err(invalid(YamlError::Line(1)));
         }
-        let yaml = Document::parse(&text).map_err(invalid)?;
+        let yaml = Document::parse(text.to_string()).map_err(invalid)?;
         let storage_path = yaml.text(&["storage_path"]).map_err(invalid)?;
         let network = yaml.text(&["sui", "system_object"]).map_err(invalid)?;
         let rpc = yaml.text(&["sui", "rpc"]).map_err(invalid)?;

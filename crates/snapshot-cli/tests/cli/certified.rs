@@ -308,6 +308,7 @@ fn node_config_is_usable_if_the_node_runs_with_it() {
     let laughs = (1..40).map(|it| format!("a{it}: &a{it} [*a{0}, *a{0}]\n", it - 1));
     for text in [
         sui.clone(),
+        format!("name: 'Z\u{fc}rich'#a\nports: [1]#b\n{sui}"),
         format!("storage_path: relative\n{sui}"),
         format!("{sui}  additional_rpc_endpoints: [\n'127.0.0.1:9', '', SECRET,\n]\n"),
         format!("{sui}  additional_rpc_endpoints:\n# {}\n", "[".repeat(2000)),

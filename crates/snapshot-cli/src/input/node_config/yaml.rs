@@ -1,16 +1,18 @@
 //! Reads values from a YAML document. An alias refers to the node of its anchor, so memory is proportional to the text.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use granit_parser::{Event, Parser, ScalarStyle};
+use granit_parser::{ErrorKind, Event, Parser, ScalarStyle};
+
+/// How many comments get their missing space. Each takes a pass over the text.
+const MAX_REPAIRS: usize = 32;
 
 /// The nodes of a document with their lines. A collection follows its items, so the root is last.
-pub(super) struct Document<'a>(Vec<(usize, Node<'a>)>);
+pub(super) struct Document(Vec<(usize, Node)>);
 
-enum Node<'a> {
+enum Node {
     Null,
-    Text(Cow<'a, str>),
+    Text(String),
     List(Vec<usize>),
     /// Keys and values alternate.
     Map(Vec<usize>),
@@ -25,13 +27,22 @@ pub(super) enum YamlError {
 
 type Result<T> = std::result::Result<T, YamlError>;
 
-impl<'a> Document<'a> {
+impl Document {
     /// Parses a file with at most one document. Tags are ignored.
-    pub(super) fn parse(text: &'a str) -> Result<Self> {
+    pub(super) fn parse(mut text: String) -> Result<Self> {
+        // Unlike the standard, the node's parser accepts a comment directly after a quote or bracket.
+        for _ in 0..MAX_REPAIRS {
+            let error = Parser::new_from_str(&text).find_map(|event| event.err());
+            let error = error.filter(|it| *it.kind() == ErrorKind::CommentNotSeparated);
+            match error.and_then(|it| text.char_indices().nth(it.marker().index())) {
+                Some((offset, '#')) => text.insert(offset, ' '),
+                _ => break,
+            }
+        }
         let (mut nodes, mut anchors) = (vec![(1, Node::Null)], BTreeMap::new());
         // The collections that have not ended, and the items of all of them.
         let (mut parents, mut items) = (Vec::new(), Vec::new());
-        for event in Parser::new_from_str(text) {
+        for event in Parser::new_from_str(&text) {
             let (event, span) = event.map_err(|error| YamlError::Line(error.marker().line()))?;
             let (mut line, mut anchor) = (span.start.line(), event.anchor_id());
             let node = match event {
@@ -56,7 +67,7 @@ impl<'a> Document<'a> {
                 }
                 Event::Scalar { value, style, .. } => match (&*value, style) {
                     ("" | "~" | "null" | "Null" | "NULL", ScalarStyle::Plain { .. }) => Node::Null,
-                    _ => Node::Text(value),
+                    _ => Node::Text(value.into_owned()),
                 },
                 _ => continue,
             };
