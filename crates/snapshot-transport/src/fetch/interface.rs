@@ -48,6 +48,8 @@ pub struct FetchOptions {
     /// Whether the complete download keeps the name `<path>.part`, for a caller that reads it through [`Event::Found`] and
     /// then removes it. No file at `path` is created or replaced.
     pub keep_partial: bool,
+    /// Whether an answer is believed because of its channel, so that no redirect may weaken the channel.
+    pub(super) is_believed: bool,
 }
 
 /// What shows that a snapshot is the right one.
@@ -95,6 +97,7 @@ impl FetchOptions {
             timeout: None,
             extra_space: |_| 0,
             keep_partial: false,
+            is_believed: false,
         }
     }
 }

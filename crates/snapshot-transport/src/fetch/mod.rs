@@ -13,6 +13,7 @@ mod session;
 mod whole;
 
 use std::fs::{self, File};
+use std::future::pending;
 use std::io;
 use std::path::Path;
 
@@ -102,7 +103,7 @@ pub fn find(
     })
 }
 
-/// Reads the catalog of a store. Nothing verifies its entries.
+/// Reads the catalog of a store. Nothing verifies its entries, so a redirect from HTTPS to remote HTTP is not followed.
 ///
 /// # Errors
 ///
@@ -115,9 +116,13 @@ pub fn read_catalog(store: &Location, progress: &Progress) -> Result<Catalog, Fe
     };
     let mut options = FetchOptions::new(vec![store.clone()], proof);
     options.retries = 1;
+    options.is_believed = store.is_authenticated();
     let session = Session::new(&options, progress, &|_| {})?;
     let mut sources = session.mirrors.failures();
-    match session.wait(session.mirrors.catalogs(|_| true))?.remove(&0) {
+    match session
+        .wait(session.mirrors.catalogs(|_| true, pending()))?
+        .remove(&0)
+    {
         Some(Ok(catalog)) => return Ok(catalog),
         Some(Err(error)) => sources.push(session.mirrors.named(0, error)),
         // An unreachable store is given up instead of answering.

@@ -40,15 +40,8 @@ pub(super) struct Choice<'a> {
 }
 
 impl Mirrors<'_> {
-    /// The catalogs of all sources that answer in time. After one that is `enough`, the others have little left.
+    /// The catalogs of all sources that answer before `stop` ends. After one that is `enough`, the others have little left.
     pub(super) async fn catalogs(
-        &self,
-        enough: impl Fn(&Catalog) -> bool,
-    ) -> BTreeMap<usize, Result<Catalog, SourceError>> {
-        self.catalogs_until(enough, pending()).await
-    }
-
-    async fn catalogs_until(
         &self,
         enough: impl Fn(&Catalog) -> bool,
         stop: impl Future<Output = ()>,
@@ -87,7 +80,7 @@ impl Mirrors<'_> {
                 pending::<()>().await;
             }
         };
-        let catalogs = self.catalogs_until(|it| entry_in(it).is_some(), stop).await;
+        let catalogs = self.catalogs(|it| entry_in(it).is_some(), stop).await;
         let entry_of = |index| entry_in(catalogs.get(&index)?.as_ref().ok()?);
         let size = (0..self.len()).filter_map(|it| Some(entry_of(it)?.1)).min();
         let epoch_of = |index| Some(entry_of(index)?.0);
@@ -170,7 +163,7 @@ impl Mirrors<'_> {
         let mut epochs: BTreeMap<Epoch, Option<&Committee>> = of_committees.collect();
         let oldest = epochs.keys().next().copied();
         // Newer epochs without a committee are included, to be refused with a message to the operator.
-        let catalogs = self.catalogs(|_| true).await;
+        let catalogs = self.catalogs(|_| true, pending()).await;
         for catalog in catalogs.into_values().flatten() {
             let listed = catalog.entries().map(|entry| entry.epoch);
             for epoch in listed.filter(|epoch| Some(*epoch) > oldest) {

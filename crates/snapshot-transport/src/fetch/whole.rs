@@ -144,7 +144,7 @@ impl Session<'_> {
         offer: &Offer<'_>,
         part: &Part,
     ) -> Result<Result<u64, SourceError>, FetchError> {
-        let size = offer.size;
+        let (place, source, size) = (&offer.place, offer.place.source, offer.size);
         let missing = missing_ranges(part, size)?;
         let resumed = size - missing.iter().map(|(start, end)| end - start).sum::<u64>();
         self.progress.advance(resumed);
@@ -155,7 +155,7 @@ impl Session<'_> {
             is_streamed: stream.is_some(),
             gate: Semaphore::new(0),
         };
-        let head_start = match self.mirrors.mirrors[offer.place.source].is_cold.get() {
+        let head_start = match self.mirrors.mirrors[source].is_cold.get() {
             true => Duration::MAX,
             false if ranges.is_streamed => HEAD_START,
             false => Duration::ZERO,
@@ -196,18 +196,10 @@ impl Session<'_> {
         loop {
             self.progress.begin(size);
             let (position, count) = (Cell::new(0), |bytes| self.progress.advance(bytes));
-            let Err(error) = offer
-                .place
-                .receive(part, &position, size, size, count)
-                .await?
-            else {
+            let Err(error) = place.receive(part, &position, size, size, count).await? else {
                 return Ok(Ok(0));
             };
-            if let Err(error) = self
-                .mirrors
-                .pause(offer.place.source, &mut backoff, error)
-                .await
-            {
+            if let Err(error) = self.mirrors.pause(source, &mut backoff, error).await {
                 return Ok(Err(error));
             }
         }
@@ -248,15 +240,15 @@ impl Session<'_> {
         part: &Part,
         ranges: &Ranges,
     ) -> Result<Result<(), SourceError>, FetchError> {
-        let mut backoff = self.mirrors.backoff();
+        let (place, mirrors) = (&offer.place, &self.mirrors);
+        let mut backoff = mirrors.backoff();
         let next = || match ranges.is_streamed {
             true => ranges.waiting.borrow_mut().pop_last(),
             false => ranges.waiting.borrow_mut().pop_first(),
         };
         while let Some((start, end)) = next() {
             let (position, count) = (Cell::new(start), |bytes| self.progress.advance(bytes));
-            let received = offer
-                .place
+            let received = place
                 .receive(part, &position, end, offer.size, count)
                 .await?;
             if position.get() > start {
@@ -264,11 +256,7 @@ impl Session<'_> {
             }
             if let Err(error) = received {
                 ranges.waiting.borrow_mut().insert(position.get(), end);
-                if let Err(error) = self
-                    .mirrors
-                    .pause(offer.place.source, &mut backoff, error)
-                    .await
-                {
+                if let Err(error) = mirrors.pause(place.source, &mut backoff, error).await {
                     return Ok(Err(error));
                 }
             } else {

@@ -106,10 +106,7 @@ impl Body {
 
     /// The error for an answer that is something else than was asked for.
     pub(crate) fn unexpected(&self, got: String) -> SourceError {
-        SourceError::Answer {
-            asked: self.asked.clone(),
-            got,
-        }
+        self.asked.answered(got)
     }
 
     /// The error for a file whose length is not `size`.
@@ -142,10 +139,7 @@ impl Encoding {
             "gzip" | "x-gzip" => Ok(Some(Self::Gzip)),
             "deflate" => Ok(Some(Self::Deflate)),
             _ if !answer.status().is_success() => Ok(None),
-            name => Err(SourceError::Answer {
-                asked: asked.clone(),
-                got: format!("the unsupported content encoding {name}"),
-            }),
+            name => Err(asked.answered(format!("the unsupported content encoding {name}"))),
         }
     }
 

@@ -28,6 +28,12 @@ impl Asked {
             bytes: None,
         }
     }
+
+    /// The error of a source that answered with something else.
+    pub(super) fn answered(&self, got: impl Into<String>) -> SourceError {
+        let (asked, got) = (self.clone(), got.into());
+        SourceError::Answer { asked, got }
+    }
 }
 
 impl fmt::Display for Asked {

@@ -14,7 +14,7 @@ use url::{Position, Url};
 use super::answer::{Encoding, Part, Stream};
 use super::error::{Asked, SourceError};
 use super::is_blob;
-use crate::location::Location;
+use crate::location::{Location, is_authenticated};
 use crate::net::{self, Obstacle, retry_after};
 use crate::secrets::Secrets;
 
@@ -36,6 +36,7 @@ pub(crate) struct Http {
     base: Url,
     /// The address with `http://`, for the advice to servers without encryption.
     plain: String,
+    is_believed: bool,
     /// The longest range that is requested, in bytes. It shrinks to fit an aggregator's `--max-blob-size`.
     max_range: Cell<u64>,
     /// The blob that an aggregator last sent. Requests for another blob take turns, because each would fill a cold cache.
@@ -44,11 +45,16 @@ pub(crate) struct Http {
 
 impl Http {
     /// Makes a client for the files under `base`, the address in `location`.
-    pub(super) fn new(location: &Location, base: &Url) -> Result<Self, SourceError> {
+    pub(super) fn new(
+        location: &Location,
+        base: &Url,
+        is_believed: bool,
+    ) -> Result<Self, SourceError> {
         Ok(Self {
             client: net::client(net::options()).map_err(|error| SourceError::Open(error.into()))?,
             base: base.clone(),
             plain: location.to_string().replacen("https://", "http://", 1),
+            is_believed,
             max_range: Cell::new(u64::MAX),
             warm: Mutex::default(),
         })
@@ -117,10 +123,8 @@ impl Http {
             }
             let half = wanted.map_or(0, |range| (range.end - range.start) / 2);
             if half < MIN_RANGE {
-                let got =
-                    "BLOB_TOO_LARGE: its --max-blob-size is too small for this blob".to_owned();
-                let asked = asked.clone();
-                return Err(SourceError::Answer { asked, got });
+                return Err(asked
+                    .answered("BLOB_TOO_LARGE: its --max-blob-size is too small for this blob"));
             }
             self.max_range.update(|most| most.min(half));
         }
@@ -157,22 +161,20 @@ impl Http {
                     None => SourceError::network(asked, error.without_url().into()),
                 }
             })?;
-            match self.redirect(&url, &response) {
-                Some(next) if self.reveals_secret(&next) => {
-                    let got =
-                        "a redirect that would send the URL's query to another host".to_owned();
-                    let asked = asked.clone();
-                    return Err(SourceError::Answer { asked, got });
-                }
-                Some(next) => url = next,
-                None => return Ok(response),
+            let Some(next) = self.redirect(&url, &response) else {
+                return Ok(response);
+            };
+            if self.reveals_secret(&next) {
+                return Err(
+                    asked.answered("a redirect that would send the URL's query to another host")
+                );
             }
+            if self.is_believed && !is_authenticated(&next) {
+                return Err(asked.answered("a redirect to http://, where the answer can be forged"));
+            }
+            url = next;
         }
-        let got = format!("more than {MAX_REDIRECTS} redirects");
-        Err(SourceError::Answer {
-            asked: asked.clone(),
-            got,
-        })
+        Err(asked.answered(format!("more than {MAX_REDIRECTS} redirects")))
     }
 
     /// Whether `url` is on the mirror's own server.
@@ -239,10 +241,7 @@ fn accept(asked: &Asked, response: &Response, is_compressed: bool) -> Result<Par
     let sent = response.content_length().filter(|_| !is_compressed);
     let stated_range = headers.get(CONTENT_RANGE).and_then(|it| it.to_str().ok());
     let stated_range = stated_range.unwrap_or_default();
-    let other_range = || SourceError::Answer {
-        asked: asked.clone(),
-        got: format!("the range {stated_range:?}"),
-    };
+    let other_range = || asked.answered(format!("the range {stated_range:?}"));
     match (status, asked.bytes.as_ref(), content_range(stated_range)) {
         // Some servers send a part of a file with the status of a whole one: the length tells which it is.
         (StatusCode::PARTIAL_CONTENT | StatusCode::OK, Some(wanted), Some((got, length)))

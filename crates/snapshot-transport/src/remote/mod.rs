@@ -49,8 +49,8 @@ pub(crate) enum Remote {
 }
 
 impl Remote {
-    /// Opens a source, without a request to it.
-    pub(crate) fn open(location: &Location) -> Result<Self, SourceError> {
+    /// Opens a source, without a request to it. If it `is_believed`, redirects must lead to authenticated URLs.
+    pub(crate) fn open(location: &Location, is_believed: bool) -> Result<Self, SourceError> {
         Ok(match location {
             Location::Directory(path) => {
                 // Reported at once: an address without `http://` is taken for a directory.
@@ -59,8 +59,8 @@ impl Remote {
                 })?;
                 Self::Directory(path.clone())
             }
-            Location::Http(url) => Self::Http(Http::new(location, url)?),
-            Location::Walrus(url) => Self::Walrus(Http::new(location, url)?),
+            Location::Http(url) => Self::Http(Http::new(location, url, is_believed)?),
+            Location::Walrus(url) => Self::Walrus(Http::new(location, url, is_believed)?),
             Location::Bucket(url) => {
                 let bucket = Bucket::open(url, 0);
                 Self::Bucket(

@@ -1,8 +1,10 @@
 //! Tests which catalogs are read, and that release 0.1 reads today's.
 
 use serde::Deserialize;
+use snapshot_file::Progress;
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
-use snapshot_transport::{Catalog, CatalogEntry, MAX_CATALOG};
+use snapshot_transport::{Catalog, CatalogEntry, MAX_CATALOG, read_catalog};
+use test_support::scripted::{Answer, Scripted, with_header};
 
 const FORMAT: &str = "blob-snapshot-catalog-1";
 
@@ -67,4 +69,22 @@ fn what_is_no_catalog_is_refused() {
         let error = Catalog::from_json(document.as_bytes()).unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
     }
+}
+
+#[test]
+fn read_catalog_follows_no_redirect_to_a_forgeable_url() {
+    let store = Scripted::start(|_| Answer(200, String::new(), Catalog::default().to_json()));
+    // This is not a loopback address, but a connection to it reaches the same server.
+    let remote = store.url().replace("127.0.0.1", "0.0.0.0");
+    let read = |target: String| {
+        let location = format!("Location: {target}/catalog.json");
+        let peer = Scripted::start(move |_| with_header(302, &location));
+        read_catalog(&peer.url().parse().expect("a URL"), &Progress::new())
+    };
+    let error = read(remote).expect_err("not followed").to_string();
+    assert!(
+        error.contains("can be forged") && store.heads().is_empty(),
+        "{error}"
+    );
+    read(store.url()).expect("followed");
 }
