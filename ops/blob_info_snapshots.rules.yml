@@ -279,3 +279,15 @@ groups:
           summary: "no node reports the metrics of `blob-snapshot status`"
           description: "Run `systemctl enable --now blob-snapshot-status.timer`, and let node_exporter read /var/lib/blob-snapshot/blob-snapshot.prom."
           runbook_url: docs/operations.md#blobsnapshotstatusabsent
+
+      - alert: BlobSnapshotPublishFails
+        # `for` tolerates a single failed run. The second condition catches a timer that has stopped.
+        expr: |
+          last_over_time(blob_snapshot_publish_success[15m]) == 0
+            or time() - max_over_time(blob_snapshot_publish_last_run_timestamp_seconds[7d]) > 3 * 3600
+        for: 3h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $labels.unit }} is failing or does not run"
+          description: "Its peers may be unable to compare with this node or to recover from it. Check `systemctl status {{ $labels.unit }}.timer {{ $labels.unit }}`."
+          runbook_url: docs/operations.md#blobsnapshotpublishfails

@@ -305,3 +305,25 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 3h
         exp_samples: [{ labels: '{alertname="BlobSnapshotStatusBehind"}', value: 1 }]
+
+  - name: a publisher that keeps failing or stops gives one alert, and a single failure none
+    interval: 10m
+    input_series:
+      - { series: 'blob_snapshot_publish_success{instance="once"}', values: '1x11 0x5 1x42' }
+      - { series: 'blob_snapshot_publish_last_run_timestamp_seconds{instance="once"}', values: '0+600x60' }
+      - { series: 'blob_snapshot_publish_success{instance="failing"}', values: '0x47 1x12' }
+      - { series: 'blob_snapshot_publish_last_run_timestamp_seconds{instance="failing"}', values: '0+600x60' }
+      - { series: 'blob_snapshot_publish_success{instance="stopped"}', values: '1x60' }
+      - { series: 'blob_snapshot_publish_last_run_timestamp_seconds{instance="stopped"}', values: '0x60' }
+      - { series: 'blob_snapshot_publish_success{instance="both"}', values: '0x60' }
+      - { series: 'blob_snapshot_publish_last_run_timestamp_seconds{instance="both"}', values: '0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (max_over_time(ALERTS{alertstate="firing"}[7h]))
+        eval_time: 7h
+        exp_samples:
+          - { labels: '{instance="failing"}', value: 1 }
+          - { labels: '{instance="stopped"}', value: 1 }
+          - { labels: '{instance="both"}', value: 1 }
+      - expr: ALERTS{instance="failing"}
+        eval_time: 8h10m
+        exp_samples: []
