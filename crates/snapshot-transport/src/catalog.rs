@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
+use snapshot_format::{BlobId, ContentDigest, Epoch, FormatVersion, InvalidBlobsDigest};
 use snapshot_trust::plain_text;
 
 /// Name of the [`Catalog`] under the prefix of a store.
@@ -65,6 +65,17 @@ pub struct Catalog {
     entries: BTreeMap<Epoch, CatalogEntry>,
     invalid_blobs: BTreeMap<Epoch, InvalidBlobsDigest>,
     pub(crate) out_of_order: BTreeSet<Epoch>,
+    nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
+}
+
+/// The file from which a node published a snapshot, so that the node can recognize the snapshot without reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names say what the fields are")]
+pub struct Origin {
+    /// The file's modification time, in microseconds since 1970.
+    pub modified: u64,
+    pub content: ContentDigest,
+    pub version: FormatVersion,
 }
 
 /// What a store says of one epoch's snapshot. Its files have the names of [`Files`].
@@ -89,6 +100,9 @@ struct Document {
     invalid_blobs: Vec<ListEntry>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     out_of_order: BTreeSet<Epoch>,
+    /// Release 0.2 ignores these when it reads a catalog, and leaves them out when it writes one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
 }
 
 /// An epoch's list of invalid blobs, whose file is [`Files::list`].
@@ -123,6 +137,7 @@ impl Catalog {
         let twice = |epoch| CatalogError(format!("epoch {epoch} is listed twice"));
         let mut catalog = Self {
             out_of_order: document.out_of_order,
+            nodes: document.nodes,
             ..Self::default()
         };
         for entry in document.snapshots {
@@ -148,6 +163,7 @@ impl Catalog {
                 .map(|(&epoch, &digest)| ListEntry { epoch, digest })
                 .collect(),
             out_of_order: self.out_of_order.clone(),
+            nodes: self.nodes.clone(),
         };
         let mut json = serde_json::to_vec_pretty(&document).unwrap_or_default();
         json.push(b'\n');
@@ -163,7 +179,26 @@ impl Catalog {
     pub fn remove(&mut self, epoch: Epoch) -> Option<CatalogEntry> {
         self.invalid_blobs.remove(&epoch);
         self.out_of_order.remove(&epoch);
+        for origins in self.nodes.values_mut() {
+            origins.remove(&epoch);
+        }
         self.entries.remove(&epoch)
+    }
+
+    /// The snapshots that the node with the ID `node` has published; `None` if that node does not publish to this store.
+    #[must_use]
+    pub fn origins(&self, node: &str) -> Option<&BTreeMap<Epoch, Origin>> {
+        self.nodes.get(node)
+    }
+
+    /// Records that `node` publishes to this store, and returns its snapshots.
+    pub fn add_node(&mut self, node: &str) -> &mut BTreeMap<Epoch, Origin> {
+        self.nodes.entry(node.to_owned()).or_default()
+    }
+
+    /// Whether the catalog names no epoch, as after it was lost.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.epochs().next().is_none() && self.out_of_order.is_empty()
     }
 
     /// Notes the digest of an epoch's list of invalid blobs, and returns the one that it replaces.

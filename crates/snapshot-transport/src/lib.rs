@@ -18,7 +18,7 @@ mod secrets;
 mod store;
 
 pub use bucket::ignored_settings;
-pub use catalog::{CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATALOG};
+pub use catalog::{CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATALOG, Origin};
 pub use chain::{Chain, ChainError, ChainFault, ChainState};
 pub use fetch::{
     Event, FetchError, FetchOptions, Fetched, FetchedInvalidBlobs, Found, Prefix, PrefixReader,

@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 
 use snapshot_file::Cancelled;
 use snapshot_format::{BlobId, Epoch};
-use snapshot_trust::{BlobMetadata, RowVerifier};
+use snapshot_trust::{BlobMetadata, Certificate, RowVerifier};
 
 use crate::catalog::{CATALOG, Catalog, Files, out_of_order_marker};
 use crate::store::{Listing, Store, StoreError, certificate, entry};
@@ -29,12 +29,11 @@ pub struct Pruned {
     pub damaged: Vec<Epoch>,
 }
 
-/// Removes all but the newest `keep` snapshots. One that has a [`PIN`] stays, and so does the newest certified one: if older
-/// certified ones are to go, it is verified, and they stay down to the first that is valid. The same holds for the newest snapshot,
-/// whether it is certified or not. The files in the store decide: a
-/// snapshot that the catalog does not list is added to it, and a listed one counts only if its files are complete. Epochs that
-/// were published after the highest one may belong to a network that was reset, so they all stay. After
-/// an interruption, the same call removes the rest. With `dry_run`, nothing is changed.
+/// Removes all but the newest `keep` snapshots. One that has a [`PIN`] stays. A certified one stays until all its signers have
+/// signed a newer snapshot that is valid. Before anything is removed, the newest snapshots are verified, and stay down to the
+/// first valid one. The files in the store decide: a snapshot that the catalog does not list is added to it, and a listed one
+/// counts only if its files are complete. Epochs that were published after the highest one may belong to a network that was
+/// reset, so they all stay. After an interruption, the same call removes the rest. With `dry_run`, nothing is changed.
 ///
 /// # Errors
 ///
@@ -56,19 +55,22 @@ pub fn prune_all_possible(
 ) -> Result<(Pruned, Vec<StoreError>), StoreError> {
     let listing = Listing::of(store)?;
     let mut catalog = store.catalog()?;
-    let unlisted = listing.unlisted(&catalog)?;
+    let (unlisted, unreadable) = listing.unlisted(&catalog);
     catalog.add_missing(&unlisted);
     let mut spared = Spared::default();
+    for (epoch, error) in unreadable {
+        spared.if_readable::<()>(epoch, Err(error))?;
+    }
     let mut certified = spared.read_certificates(&listing)?;
     certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
     let old = dispensable(&listing, &catalog, &certified, keep);
-    if old.iter().any(|epoch| certified.contains_key(epoch)) {
-        spared.add_certified(&listing, &certified)?;
-    }
-    if !old.is_empty() {
+    spared.add_certified(&listing, &certified, &old)?;
+    if !old.is_subset(&spared.epochs) {
         spared.add_newest_valid(&listing, &catalog)?;
     }
-    let (spared, damaged, mut errors) = (spared.epochs, spared.damaged, spared.errors);
+    let corrupt = spared.is_valid.iter().filter(|it| *it.1 == Some(false));
+    let damaged = corrupt.map(|it| *it.0).rev().collect();
+    let (spared, mut errors) = (spared.epochs, Vec::from_iter(spared.errors.into_values()));
     let mut pruned = Pruned {
         damaged,
         ..Pruned::default()
@@ -146,16 +148,16 @@ fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<Stri
     Ok(names)
 }
 
-/// The certified blob ID of each epoch, with the number of valid signatures.
-type Certified = BTreeMap<Epoch, (BlobId, usize)>;
+/// The certificate of each epoch, with its valid signatures only.
+type Certified = BTreeMap<Epoch, Certificate>;
 
 /// The epochs that stay whatever their age, and the problems that were found while choosing them.
 #[derive(Default)]
 struct Spared {
     epochs: BTreeSet<Epoch>,
-    valid: BTreeSet<Epoch>,
-    damaged: Vec<Epoch>,
-    errors: Vec<StoreError>,
+    /// The result of each snapshot that was verified; `None` if it cannot be read.
+    is_valid: BTreeMap<Epoch, Option<bool>>,
+    errors: BTreeMap<Epoch, StoreError>,
 }
 
 impl Spared {
@@ -168,7 +170,7 @@ impl Spared {
         match read {
             Err(error) if !Cancelled::is_cause_of(&error) => {
                 self.epochs.insert(epoch);
-                self.errors.push(error);
+                self.errors.insert(epoch, error);
                 Ok(None)
             }
             read => read.map(Some),
@@ -182,7 +184,7 @@ impl Spared {
                 && it.statement().epoch == epoch
                 && !it.signatures().is_empty()
             {
-                certified.insert(epoch, (it.statement().blob_id(), it.signatures().len()));
+                certified.insert(epoch, it);
             }
         }
         Ok(certified)
@@ -196,28 +198,29 @@ impl Spared {
         blob_id: BlobId,
     ) -> Result<bool, StoreError> {
         self.epochs.insert(epoch);
-        let is_valid = self.if_readable(epoch, is_sound(listing, epoch, blob_id))?;
-        self.damaged
-            .extend((is_valid == Some(false)).then_some(epoch));
-        self.valid.extend((is_valid == Some(true)).then_some(epoch));
-        Ok(is_valid == Some(true))
+        if !self.is_valid.contains_key(&epoch) {
+            let is_valid = self.if_readable(epoch, is_sound(listing, epoch, blob_id))?;
+            self.is_valid.insert(epoch, is_valid);
+        }
+        Ok(self.is_valid[&epoch] == Some(true))
     }
 
-    /// Spares the certified epochs from the newest down to the first with a valid snapshot. A store knows no committee, so a
-    /// certificate with fewer signatures than another may prove nothing, and does not replace that one.
+    /// Spares each certified epoch, unless it is `old` and a newer valid snapshot replaces it.
     fn add_certified(
         &mut self,
         listing: &Listing<'_>,
         certified: &Certified,
+        old: &BTreeSet<Epoch>,
     ) -> Result<(), StoreError> {
-        let most = certified.values().map(|it| it.1).max().unwrap_or(0);
-        for (&epoch, &(blob_id, signatures)) in certified.iter().rev() {
-            let is_weak = signatures < most;
-            if is_weak && !self.valid.is_empty() {
-                continue;
+        for (epoch, certificate) in certified {
+            let mut is_replaced = false;
+            for (&later, newer) in certified.iter().rev().take_while(|it| it.0 > epoch) {
+                if old.contains(epoch) && !is_replaced && replaces(newer, certificate) {
+                    is_replaced = self.add(listing, later, newer.statement().blob_id())?;
+                }
             }
-            if self.add(listing, epoch, blob_id)? && !is_weak {
-                break;
+            if !is_replaced {
+                self.epochs.insert(*epoch);
             }
         }
         Ok(())
@@ -230,15 +233,19 @@ impl Spared {
         catalog: &Catalog,
     ) -> Result<(), StoreError> {
         for entry in catalog.entries().rev() {
-            if !self.epochs.contains(&entry.epoch) && listing.is_complete(entry) {
-                self.add(listing, entry.epoch, entry.blob_id)?;
-            }
-            if self.valid.contains(&entry.epoch) {
+            if listing.is_complete(entry) && self.add(listing, entry.epoch, entry.blob_id)? {
                 break;
             }
         }
         Ok(())
     }
+}
+
+/// Whether `newer` has all signers of `older`. A store knows no committee, so any other signatures may have no weight.
+fn replaces(newer: &Certificate, older: &Certificate) -> bool {
+    let signers: BTreeSet<_> = newer.signatures().iter().map(|it| it.public_key).collect();
+    newer.statement().network == older.statement().network
+        && (older.signatures().iter()).all(|it| signers.contains(&it.public_key))
 }
 
 /// Whether the snapshot of an epoch has the bytes of `blob_id`, by its metadata.
@@ -293,8 +300,11 @@ fn dispensable(
     // certificate may be of a later version; and the newest that can be fetched, even without metadata.
     let kept = [
         newest(&|epoch| {
-            complete(epoch)
-                .is_some_and(|it| certified.get(&epoch).is_some_and(|of| of.0 == it.blob_id))
+            complete(epoch).is_some_and(|it| {
+                certified
+                    .get(&epoch)
+                    .is_some_and(|of| of.statement().blob_id() == it.blob_id)
+            })
         }),
         newest(&|epoch| complete(epoch).is_some()),
         newest(&|epoch| (catalog.get(epoch)).is_none_or(|it| listing.has_full_length(it))),

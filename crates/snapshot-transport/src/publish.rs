@@ -314,7 +314,7 @@ impl Job<'_> {
             )?;
         }
         // A lost catalog does not make a snapshot new. Repairing a snapshot unlists it, and must not lose its mark.
-        let is_known = listed.is_some() || is_published && catalog == Catalog::default();
+        let is_known = listed.is_some() || is_published && catalog.is_blank();
         let is_new = !is_known || conflict.is_some() || catalog.out_of_order.contains(&epoch);
         if !is_published || listed != Some(self.entry()?) {
             steps.step(CATALOG, None, || self.add_to_catalog(is_new, is_first))?;
@@ -380,8 +380,8 @@ impl Job<'_> {
         let (mut before, mut unlisted) = (store.catalog()?, Catalog::default());
         // If the catalog was lost, the files in the store are listed again. If they cannot be listed, the new catalog begins
         // with this snapshot.
-        if before == unlisted {
-            let found = Listing::of(store).and_then(|there| there.unlisted(&unlisted));
+        if before.is_blank() {
+            let found = Listing::of(store).map(|there| there.unlisted(&unlisted).0);
             unlisted = found.unwrap_or_default();
             before.add_missing(&unlisted);
         }

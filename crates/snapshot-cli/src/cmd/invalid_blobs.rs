@@ -82,14 +82,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
             Escaped(snapshot.display())
         ));
     }
-    let gap = match retry_while_running(path, || node_status(path))? {
-        Some(NodeStatus::RecoveryCatchUp) => Some("has not caught up after a restore or an outage"),
-        Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) => {
-            Some("has not caught up, and never saw the network's oldest events")
-        }
-        _ => None,
-    };
-    if let Some(gap) = gap {
+    if let Some(gap) = gap(path)? {
         out.warn(format_args!(
             "the node that uses {} {gap}, so the list may be incomplete even if it is labeled complete: use the database of \
              another node that is Active",
@@ -104,10 +97,64 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     out.json_result(&DocumentReport { content, output })
 }
 
-/// Rejects a database whose node has not handled all events before the epoch of `snapshot`. Returns the snapshot's header.
-fn require_reached(path: &Path, snapshot: &Path) -> Result<Header> {
-    let reader = SnapshotReader::open(snapshot)?;
-    let header = *reader.header();
+/// The gap of a node whose marks of invalid blobs are incomplete for every epoch.
+const NO_HISTORY: &str = "has not caught up, and never saw the network's oldest events";
+
+/// The reason why the node that uses `path` may not know all invalid blobs.
+fn gap(path: &Path) -> Result<Option<&'static str>> {
+    Ok(match retry_while_running(path, || node_status(path))? {
+        Some(NodeStatus::RecoveryCatchUp) => Some("has not caught up after a restore or an outage"),
+        Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) => Some(NO_HISTORY),
+        _ => None,
+    })
+}
+
+/// The complete list for the snapshot with `header`, which the node that uses `path` wrote from its present tables.
+#[cfg(feature = "transport")]
+pub(super) fn list_of_node(path: &Path, header: Header, out: &mut Output) -> Result<InvalidBlobs> {
+    require_reached(path, header)?;
+    let (_, list) = read_marks(path, header.epoch(), &OpenArgs::default(), out)?;
+    if gap(path)? == Some(NO_HISTORY) {
+        return Err(CliError::new(
+            "database",
+            format!("the node that uses {} {NO_HISTORY}", path.display()),
+        ));
+    }
+    Ok(list)
+}
+
+fn open_running(path: &Path, open: &OpenArgs) -> Result<Database> {
+    let (families, recovery) = ([ColumnFamily::AggregateBlobInfo], open.wal_recovery.into());
+    let spare = OUTPUT_DISK.get().map(PathBuf::as_path);
+    clean_up_on_signals();
+    Ok(Database::open_running(
+        path,
+        &families,
+        recovery,
+        spare,
+        |_| {},
+    )?)
+}
+
+/// Lists every invalid blob. The node's progress must be read first, so that a running node has written all marks.
+fn read_marks(
+    path: &Path,
+    epoch: Epoch,
+    open: &OpenArgs,
+    out: &mut Output,
+) -> Result<(Database, InvalidBlobs)> {
+    let database = open_running(path, open)?;
+    for warning in database.warnings() {
+        out.warn(format_args!("{}: {warning}", path.display()));
+    }
+    let list = out
+        .meter()
+        .stages(|progress| all_invalid_blobs(&database, epoch, progress))?;
+    Ok((database, list))
+}
+
+/// Rejects a database whose node has not handled all events before the snapshot with `header`, and returns that header.
+fn require_reached(path: &Path, header: Header) -> Result<Header> {
     let next = retry_while_running(path, || next_event_index(path))?;
     // The snapshot's cursor is behind the event that begins the epoch. A checkpoint is taken while that event is handled.
     if next.is_some_and(|next| next.saturating_add(1) < header.event_cursor().element_index) {
@@ -154,29 +201,17 @@ fn is_foreign(view: &dyn TableView, snapshot: &Path, out: &Output) -> Result<boo
 }
 
 impl InvalidBlobsArgs {
-    /// Lists every invalid blob. The node's progress is read before its marks, so a running node has written them all.
+    /// Lists every invalid blob, if the node has reached the epoch.
     fn complete_list(&self, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
         let path = self.db.path();
-        let open = || {
-            let (families, spare) = ([ColumnFamily::AggregateBlobInfo], OUTPUT_DISK.get());
-            clean_up_on_signals();
-            let recovery = self.open.wal_recovery.into();
-            Database::open_running(
-                path,
-                &families,
-                recovery,
-                spare.map(PathBuf::as_path),
-                |_| {},
-            )
-        };
         if !path.join("CURRENT").is_file() {
             // Opening explains best why this is not a database.
-            open()?;
+            open_running(path, &self.open)?;
         }
         let header = self
             .snapshot
             .as_ref()
-            .map(|file| require_reached(path, file))
+            .map(|file| require_reached(path, *SnapshotReader::open(file)?.header()))
             .transpose()?;
         let epoch = header.map_or_else(|| self.epoch(out), |header| Ok(header.epoch()))?;
         if header.is_none_or(|header| header.event_cursor().event_id.is_none()) {
@@ -196,14 +231,7 @@ impl InvalidBlobsArgs {
                 )),
             }
         }
-        let database = open()?;
-        for warning in database.warnings() {
-            out.warn(format_args!("{}: {warning}", path.display()));
-        }
-        let list = out
-            .meter()
-            .stages(|progress| all_invalid_blobs(&database, epoch, progress))?;
-        Ok((database, list))
+        read_marks(path, epoch, &self.open, out)
     }
 
     /// Lists the invalid blobs that have a certified object.
@@ -216,7 +244,7 @@ impl InvalidBlobsArgs {
         let database = open_families(path, &families, &self.open, out)?.opened;
         let list = match &self.snapshot {
             Some(snapshot) => {
-                require_reached(path, snapshot)?;
+                require_reached(path, *SnapshotReader::open(snapshot)?.header())?;
                 out.meter()
                     .stages(|progress| invalid_blobs_of_snapshot(&database, snapshot, progress))
             }

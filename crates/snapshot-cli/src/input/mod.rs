@@ -13,6 +13,8 @@ mod invalid_blobs;
 #[cfg(feature = "transport")]
 mod node_config;
 #[cfg(feature = "transport")]
+mod node_id;
+#[cfg(feature = "transport")]
 pub(crate) mod peers;
 mod row_diff;
 pub(crate) mod select;
@@ -54,6 +56,8 @@ pub(crate) use self::header::{
 pub(crate) use self::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
 };
+#[cfg(feature = "transport")]
+pub(crate) use self::node_id::{is_own_store, node_id};
 pub(crate) use self::row_diff::{
     CauseReport, Causes, ComparedRows, DiffEvent, Others, diff_rows, not_comparable, open_each,
 };

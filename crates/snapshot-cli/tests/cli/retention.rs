@@ -136,6 +136,38 @@ fn prune_does_not_trust_a_weak_certificate() {
 }
 
 #[test]
+fn prune_replaces_a_certified_snapshot_only_by_one_with_all_its_signers() {
+    for (network, signers, kept) in [
+        ("testnet", &[2, 3][..], json!([11, 12, 13])),
+        ("testnet", &[1, 2, 3], json!([11, 12, 13])),
+        ("mainnet", &[0, 1], json!([11, 12, 13])),
+        ("testnet", &[0, 1], json!([12, 13])),
+        ("testnet", &[0, 1, 3], json!([12, 13])),
+    ] {
+        let dir = with_store(&[10, 11, 12, 13]);
+        let dir = dir.path();
+        attested(dir);
+        combine(dir, &["a0.json", "a1.json"]);
+        command(dir, "publish 11.bin --to store --certificate cert.json").exits(0);
+        let names: Vec<String> = signers.iter().map(|key| format!("n{key}.json")).collect();
+        for (key, name) in signers.iter().zip(&names) {
+            let line =
+                format!("attest 12.bin --key k{key} --network {network} --n-shards 10 -o {name}");
+            command(dir, &line).exits(0);
+        }
+        combine(dir, &names.iter().map(String::as_str).collect::<Vec<_>>());
+        command(dir, "publish 12.bin --to store --certificate cert.json").exits(0);
+        let pruned = command(dir, "prune store --keep 1 --json").exits(0);
+        assert_eq!(pruned.json()["kept"], kept, "{network} {signers:?}");
+
+        // With nothing to remove, an hourly run does not verify a snapshot, and so does not notice this.
+        let newest = dir.join("store/13/snapshot_epoch_13.bin");
+        fs::write(&newest, vec![0; fixture_bytes("counted.bin").len()]).expect("written");
+        assert_eq!(command(dir, "prune store --keep 1").exits(0).stderr, "");
+    }
+}
+
+#[test]
 fn prune_keeps_new_epochs_of_a_reset_network() {
     let dir = with_store(&[500, 501, 502]);
     let dir = dir.path();
@@ -214,15 +246,27 @@ fn prune_keeps_the_last_valid_snapshot() {
 }
 
 #[test]
-fn prune_continues_after_an_unreadable_certificate() {
-    let dir = with_store(&[11, 12, 13]);
-    let dir = dir.path();
-    // Reading a directory fails for every user.
-    fs::create_dir(dir.join("store/11/snapshot_epoch_11.cert.json")).expect("created");
-    let stderr = command(dir, "prune store --keep 1").exits(3).stderr;
-    assert!(stderr.contains("snapshot_epoch_11.cert.json"), "{stderr}");
-    assert_eq!(names(&dir.join("store")), ["11", "13", "catalog.json"]);
-    assert!(dir.join("store/11/snapshot_epoch_11.bin").exists());
+fn prune_continues_after_an_unreadable_file() {
+    for (kind, has_catalog) in [
+        ("cert.json", true),
+        ("cert.json", false),
+        ("meta", false),
+        ("invalid-blobs", true),
+    ] {
+        let dir = with_store(&[11, 12, 13]);
+        let dir = dir.path();
+        // Reading a directory fails for every user.
+        let name = format!("store/11/snapshot_epoch_11.{kind}");
+        let _ = fs::remove_file(dir.join(&name));
+        fs::create_dir(dir.join(&name)).expect("created");
+        if !has_catalog {
+            fs::remove_file(dir.join("store/catalog.json")).expect("removed");
+        }
+        let stderr = command(dir, "prune store --keep 1").exits(3).stderr;
+        assert_eq!(stderr.matches(&name).count(), 1, "{stderr}");
+        assert_eq!(names(&dir.join("store")), ["11", "13", "catalog.json"]);
+        assert!(dir.join("store/11/snapshot_epoch_11.bin").exists());
+    }
 }
 
 /// A store with the certified snapshot of epoch 11, whose blob ID for the default number of shards is another one.

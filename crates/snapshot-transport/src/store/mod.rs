@@ -223,32 +223,47 @@ impl<'a> Listing<'a> {
         self.lengths.get(&Files::of(entry.epoch).snapshot) == Some(&entry.size)
     }
 
-    /// Finds the complete snapshots and lists of invalid blobs that `catalog` lacks, by reading their metadata.
-    pub(crate) fn unlisted(&self, catalog: &Catalog) -> Result<Catalog, StoreError> {
+    /// Finds the complete snapshots and lists of invalid blobs that `catalog` lacks, by reading their metadata. Also returns
+    /// the epochs that cannot be read, which must not hide the others.
+    pub(crate) fn unlisted(&self, catalog: &Catalog) -> (Catalog, BTreeMap<Epoch, StoreError>) {
         let mut unlisted = Catalog::default();
-        for epoch in self.epochs() {
-            if catalog.get(epoch).is_none() && self.has(&out_of_order_marker(epoch)) {
-                unlisted.out_of_order.insert(epoch);
-            }
-            if catalog.get(epoch).is_none()
-                && self.has(&Files::of(epoch).metadata)
-                && let Some(metadata) = self.metadata(epoch)?
-            {
-                let certificate = certificate(self.store, epoch)?;
-                let entry = entry(epoch, &metadata, certificate.as_ref());
-                if self.is_complete(&entry) {
-                    unlisted.insert(entry);
-                }
-            }
-            let list = Files::of(epoch).list;
-            if catalog.invalid_blobs(epoch).is_none() && self.has(&list) {
-                let list = self.store.read(&list, MAX_LIST + 1)?;
-                if let Some(list) = list.and_then(|list| InvalidBlobs::decode(&list).ok()) {
-                    unlisted.insert_invalid_blobs(epoch, list.digest());
-                }
+        let failure = |epoch| {
+            Some((
+                epoch,
+                self.add_unlisted(epoch, catalog, &mut unlisted).err()?,
+            ))
+        };
+        let unreadable = self.epochs().into_iter().filter_map(failure).collect();
+        (unlisted, unreadable)
+    }
+
+    fn add_unlisted(
+        &self,
+        epoch: Epoch,
+        catalog: &Catalog,
+        unlisted: &mut Catalog,
+    ) -> Result<(), StoreError> {
+        if catalog.get(epoch).is_none() && self.has(&out_of_order_marker(epoch)) {
+            unlisted.out_of_order.insert(epoch);
+        }
+        if catalog.get(epoch).is_none()
+            && self.has(&Files::of(epoch).metadata)
+            && let Some(metadata) = self.metadata(epoch)?
+        {
+            let certificate = certificate(self.store, epoch)?;
+            let entry = entry(epoch, &metadata, certificate.as_ref());
+            if self.is_complete(&entry) {
+                unlisted.insert(entry);
             }
         }
-        Ok(unlisted)
+        let list = Files::of(epoch).list;
+        if catalog.invalid_blobs(epoch).is_none() && self.has(&list) {
+            let list = self.store.read(&list, MAX_LIST + 1)?;
+            if let Some(list) = list.and_then(|list| InvalidBlobs::decode(&list).ok()) {
+                unlisted.insert_invalid_blobs(epoch, list.digest());
+            }
+        }
+        Ok(())
     }
 
     /// The metadata of an epoch's snapshot, unless it is missing or damaged.

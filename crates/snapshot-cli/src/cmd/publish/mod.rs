@@ -15,8 +15,8 @@ use snapshot_file::filesystem::{parent, require_writable_dir};
 use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{BlobId, Epoch, InvalidBlobs};
 use snapshot_transport::{
-    Location, Options, Origin, Parcel, Published, Sent, Snapshot, Store, StoreError, Url, foreign_blobs,
-    publish, publish_invalid_blobs, store_blob,
+    Location, Options, Origin, Parcel, Published, Sent, Snapshot, Store, StoreError, Url,
+    foreign_blobs, publish, publish_invalid_blobs, store_blob,
 };
 use snapshot_trust::{BlobMetadata, Certificate, InvalidBlobsCertificate, ShardCount};
 
@@ -198,7 +198,12 @@ struct CertifiedList {
 
 impl PublishArgs {
     /// Prints the result for one location. A failure there does not stop the others.
-    fn report(&self, location: &Location, published: Result<Published>, out: &mut Output) -> Result<LocationReport> {
+    fn report(
+        &self,
+        location: &Location,
+        published: Result<Published>,
+        out: &mut Output,
+    ) -> Result<LocationReport> {
         let mut report = LocationReport {
             location: location.to_string(),
             ..LocationReport::default()
@@ -292,7 +297,12 @@ struct Publication<'a> {
 
 impl<'a> Publication<'a> {
     /// Verifies and encodes a snapshot.
-    fn read(args: &'a PublishArgs, source: &Source, shards: ShardCount, out: &Output) -> Result<Self> {
+    fn read(
+        args: &'a PublishArgs,
+        source: &Source,
+        shards: ShardCount,
+        out: &Output,
+    ) -> Result<Self> {
         let mut blob = Blob::open(source, shards, out)?;
         let summary = blob.verify(out)?;
         require_whole(&summary.header, &source.name())?;
@@ -312,8 +322,15 @@ impl<'a> Publication<'a> {
     }
 
     fn introduce(&self, out: &mut Output) -> Result<()> {
-        let (name, epoch, blob_id) = (self.blob.source.name(), self.epoch(), self.metadata.blob_id());
-        out.line(format_args!("{}: epoch {epoch}, blob ID {blob_id}", Escaped(name)))
+        let (name, epoch, blob_id) = (
+            self.blob.source.name(),
+            self.epoch(),
+            self.metadata.blob_id(),
+        );
+        out.line(format_args!(
+            "{}: epoch {epoch}, blob ID {blob_id}",
+            Escaped(name)
+        ))
     }
 
     fn warn_of_foreign_list(&self, out: &mut Output) -> Result<()> {

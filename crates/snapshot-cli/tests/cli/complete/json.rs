@@ -53,6 +53,7 @@ const RUNS: &[&str] = &[
     "bootstrap --from . --db made --if-absent --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
     "publish s.bin --to . --force",
     "publish epoch-12.bin --to .",
+    "publish --config publisher.yaml --to . --dry-run",
     "prune . --keep 1",
     "publish node-b.bin --to . --force",
     "status --snapshot-dir . --state state --peer .",
@@ -200,7 +201,8 @@ fn run_all() -> Printed {
 fn prepared() -> TempDir {
     let dir = temp_dir();
     snapshots(dir.path());
-    checkpoint(dir.path());
+    let config = format!("storage_path: {}", checkpoint(dir.path()).display());
+    fs::write(dir.path().join("publisher.yaml"), config).expect("written");
     attested(dir.path());
     fs::write(dir.path().join("c.invalid-blobs"), list(11).encode()).expect("written");
     fs::write(dir.path().join("node-b.bin"), variant(11, Some(100))).expect("written");

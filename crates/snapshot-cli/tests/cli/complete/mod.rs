@@ -29,6 +29,8 @@ mod outlets;
 mod output;
 mod printing;
 mod proven;
+#[cfg(feature = "transport")]
+mod publish_node;
 mod replace;
 mod report;
 mod restore;

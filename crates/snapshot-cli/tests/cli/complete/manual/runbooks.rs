@@ -191,14 +191,15 @@ fn without_the_chain(page: &mut Page, host: &Host) {
 fn manual_publishing() {
     play("docs/publishing.md", |page, layout| {
         let host = &Host::new(layout);
-        page.run(host, "Publish to a directory", 0);
+        page.skip("Set up", 0, "apt install", DIST);
+        host.succeeds("mkdir /srv/snapshots");
         for snapshot in ["$V1", "$V2"] {
             host.succeeds(&format!(
                 "cp {snapshot} db/blob_info_snapshots/snapshot_epoch_11.bin; rm -rf /srv/snapshots/*"
             ));
-            // The commands run after every boundary, so their own files must not stop them.
-            page.run(host, "Publish to a directory", 1);
-            page.run(host, "Publish to a directory", 1);
+            page.run(host, "What the timer runs", 0);
+            let again = page.run(host, "What the timer runs", 0);
+            assert!(again.contains("already up to date"), "{again}");
             host.succeeds(&format!(
                 "cmp {snapshot} /srv/snapshots/11/snapshot_epoch_11.bin"
             ));
