@@ -81,7 +81,7 @@ impl Bench {
         Task::program(&[&"publish", &file, &"--to", &mirror]).run_in_child()?;
         let from = format!(
             "--from=http://{}",
-            loopback::serve(mirror.clone(), Duration::ZERO)?
+            loopback::serve(mirror.clone(), Duration::ZERO)
         );
         let proof = format!(
             "--expect-blob-id={}",

@@ -89,7 +89,7 @@ impl Bench {
         // The download is stored next to the database, and removed after a successful run.
         let db = self.output();
         let bootstrap = |delay| -> Result<Task> {
-            let address = loopback::serve(aggregator.clone(), delay)?;
+            let address = loopback::serve(aggregator.clone(), delay);
             Ok(Task::program(&[
                 &"bootstrap",
                 &"--certified",
