@@ -42,7 +42,7 @@ impl BoundaryRecord {
     /// The name of the file in the checkpoint.
     pub const FILE: &str = "BOUNDARY";
 
-    /// Reads the record in the directory `checkpoint`; `None` if there is none.
+    /// Reads the record in the directory `checkpoint`; `None` if there is none. For any version, use [`Self::read_versioned`].
     ///
     /// # Errors
     ///
@@ -61,7 +61,7 @@ impl BoundaryRecord {
         Ok(stored.map(|it| (it.record, it.format_version.unwrap_or_default())))
     }
 
-    /// The content of the file, for a snapshot of version 1.
+    /// The content of the file, for a snapshot of version 1. For any version, use [`Self::encode_versioned`].
     ///
     /// # Errors
     ///

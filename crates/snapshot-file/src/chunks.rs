@@ -124,8 +124,8 @@ pub fn chunks_beside(whole: &Path, count: u32) -> Vec<PathBuf> {
 }
 
 impl ChunkWriter {
-    /// Begins a version 1 snapshot of `count` chunks, a number that a [`ChunkPlan`] computes. The names of the chunks
-    /// derive from `whole`, the path of a snapshot in one file.
+    /// Begins a version 1 snapshot of `count` chunks, a number that a [`ChunkPlan`] computes. The names of the chunks derive from
+    /// `whole`, the path of a snapshot in one file. For any version, use [`Self::new_versioned`].
     ///
     /// # Errors
     ///
@@ -200,7 +200,7 @@ impl ChunkWriter {
         Ok(())
     }
 
-    /// Ends the last chunk, and publishes all of them.
+    /// Ends the last chunk, and publishes all of them. For any version, use [`Self::finish_versioned`].
     ///
     /// # Errors
     ///
@@ -303,14 +303,15 @@ fn begin_set(whole: &Path, count: u32, replace: Replace) -> Result<FileSet, Publ
     Ok(set)
 }
 
-/// Joins the version 1 chunks in `files`, given in any order, and writes the snapshot to `out`. After an error, `out`
-/// has no valid snapshot.
+/// Joins the version 1 chunks in `files`, given in any order, and writes the snapshot to `out`. After an error, `out` has no
+/// valid snapshot. For any version, use [`join_versioned`].
 ///
 /// Each file is verified while it is read. `progress` advances in bytes, and starts over with each file.
 ///
 /// # Errors
 ///
 /// If a file cannot be read or is invalid, the files are not all chunks of one snapshot, or `out` fails.
+#[expect(clippy::disallowed_methods, reason = "this is an adapter too")]
 pub fn join(
     files: &[PathBuf],
     out: impl Write,
@@ -321,7 +322,7 @@ pub fn join(
     })
 }
 
-/// As [`join`], with each file read by `decode`.
+/// As [`join`], with each file read by `decode`. For any version, use [`join_versioned`].
 ///
 /// # Errors
 ///

@@ -216,7 +216,8 @@ impl From<io::Error> for OutputError {
 mod tests {
     use super::*;
     use snapshot_format::{
-        Encoder, Epoch, ObjectId, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1, Table,
+        Encoder, Epoch, FormatVersion, ObjectId, Record, SealedHeader, StoragePoolInfo,
+        StoragePoolInfoV1, Table,
     };
 
     #[test]
@@ -250,11 +251,18 @@ mod tests {
                 content: Some(hasher),
             };
             let header = SealedHeader::offline(Epoch(7));
-            let mut encoder = Encoder::sealed(WriteSink(out), &header).expect("a header");
+            let mut encoder = Encoder::sealed_versioned(WriteSink(out), &header, FormatVersion::V1)
+                .expect("a header");
             for (key, record) in rows.clone() {
                 encoder.record(&key, &record).expect("a row");
             }
-            let (file, content) = encoder.finish().expect("complete").sink.0.finish();
+            let (file, content) = encoder
+                .finish_versioned()
+                .expect("complete")
+                .base
+                .sink
+                .0
+                .finish();
             assert!(file.len() > 3 * BATCH_BYTES);
             assert_eq!(content, Some(expected));
         }

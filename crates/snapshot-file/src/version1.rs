@@ -34,6 +34,7 @@ impl SnapshotReader {
 }
 
 /// As [`verify_file_versioned`](crate::verify_file_versioned), for version 1 only.
+#[expect(clippy::disallowed_methods, reason = "this is an adapter too")]
 pub fn verify_file(path: &Path, progress: &Progress) -> Result<SnapshotSummary, VerifyError> {
     decode_file(path, Hashing::File, progress, |_| {})
 }

@@ -65,10 +65,10 @@ pub enum ChunkError {
 /// Chooses where to split a snapshot so that no chunk exceeds a size limit.
 ///
 /// ```
-/// use snapshot_format::{ChunkPlan, Epoch, SealedHeader};
+/// use snapshot_format::{ChunkPlan, Epoch, FormatVersion, SealedHeader};
 ///
 /// // Two entries of 9 bytes, framed with 41 more each, fit after the 103 bytes of an empty file.
-/// let mut plan = ChunkPlan::new(&SealedHeader::offline(Epoch(7)), 103 + 2 * 50)?;
+/// let mut plan = ChunkPlan::new_versioned(&SealedHeader::offline(Epoch(7)), FormatVersion::V1, 103 + 2 * 50)?;
 /// let begins = [9, 9, 9].map(|value_len| plan.admit(value_len));
 /// assert_eq!(begins, [Ok(false), Ok(false), Ok(true)]);
 /// assert_eq!(plan.chunks(), 2);
@@ -87,7 +87,8 @@ pub struct ChunkPlan {
 }
 
 impl ChunkPlan {
-    /// Creates a plan for a version 1 snapshot with chunks of at most `limit` bytes.
+    /// Creates a plan for a version 1 snapshot with chunks of at most `limit` bytes. For any version, use
+    /// [`Self::new_versioned`].
     ///
     /// # Errors
     ///

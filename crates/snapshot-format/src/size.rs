@@ -10,21 +10,23 @@ use crate::id::{Epoch, EventId, TransactionDigest};
 use crate::limits::KEY_LEN;
 use crate::record::{InvalidBlob, PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo};
 use crate::table::{PerTable, Table};
+use crate::version::{FormatVersion, Versioned};
 
 /// Length in bytes of a version 1 snapshot with `header` and no entries.
 pub(crate) fn empty_size(header: &Header) -> u64 {
     let sink = CountingSink::default();
-    let encoded = match header {
+    let encoder = match header {
         Header::Sealed(header) => {
             // An encoder refuses a chunk index out of range. The size does not depend on the index.
             let chunk = ChunkPosition::WHOLE;
-            Encoder::sealed(sink, &SealedHeader { chunk, ..*header }).and_then(Encoder::finish)
+            Encoder::sealed_versioned(sink, &SealedHeader { chunk, ..*header }, FormatVersion::V1)
         }
         Header::Counted(header) => {
-            Encoder::counted(sink, header, PerTable::default()).and_then(Encoder::finish)
+            Encoder::counted_versioned(sink, header, Versioned::v1(PerTable::default()))
         }
     };
-    encoded
+    encoder
+        .and_then(Encoder::finish_versioned)
         .expect("the sink takes all bytes and no entries were announced")
         .size
 }

@@ -54,8 +54,8 @@ pub struct CheckReport {
     pub violations: u64,
 }
 
-/// Checks the tables of `database`, which was opened with all of [`ColumnFamily::ALL`], and hands each
-/// violation to `on_violation` when it is found. `progress` advances in rows.
+/// Checks the tables of `database`, which was opened with all of [`ColumnFamily::ALL`], and hands each violation to
+/// `on_violation` when it is found. `progress` advances in rows. For any version, use [`check_versioned`].
 ///
 /// # Errors
 ///

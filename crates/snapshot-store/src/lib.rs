@@ -5,19 +5,19 @@
 //!
 //! use snapshot_file::{BoundaryRecord, Progress};
 //! use snapshot_format::Framing;
-//! use snapshot_store::{CreateOptions, Database, OpenOptions, create_file};
+//! use snapshot_store::{CreateOptions, Database, OpenOptions, create_file_versioned};
 //!
 //! let checkpoint = Path::new("checkpoint_epoch_7");
-//! let boundary = BoundaryRecord::read(checkpoint)?.ok_or("no checkpoint of a node's hook")?;
+//! let (boundary, version) = BoundaryRecord::read_versioned(checkpoint)?.ok_or("no checkpoint of a node's hook")?;
 //! let database = Database::open(checkpoint, &OpenOptions::default())?;
 //! let (header, options) = (boundary.header(Framing::Sealed), CreateOptions::default());
 //! let path = Path::new("snapshot_epoch_7.bin");
-//! let summary = create_file(&database, &header, path, &options, &Progress::new())?;
+//! let summary = create_file_versioned(&database, &header, version, path, &options, &Progress::new())?;
 //! println!("{}", summary.digest);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! [`Database`] opens the tables and refuses damaged ones, and [`create()`] writes a snapshot of them. [`mod@restore`]
+//! [`Database`] opens the tables and refuses damaged ones, and [`create_versioned`] writes a snapshot of them. [`mod@restore`]
 //! does the reverse, and [`mod@check`] checks whether the tables of a database agree. [`node_tables`] knows what the
 //! rows mean, [`snapshot_format`] the bytes of a snapshot, and [`snapshot_file`] its files.
 

@@ -66,7 +66,7 @@ pub fn row(
     })
 }
 
-/// Writes a version 1 snapshot of the rows in `view` to `out`.
+/// Writes a version 1 snapshot of the rows in `view` to `out`. For any version, use [`create_versioned`].
 ///
 /// `progress` counts rows, and estimates their total number. In the counted framing, the number of rows comes before
 /// the rows, so this function reads them twice. [`create_in`] reads them once.
@@ -93,9 +93,9 @@ pub fn create(
     .base)
 }
 
-/// As [`create`], for a stream that ends in a file. After `out` is flushed, `file` must have exactly the bytes written
-/// to `out`. In the counted framing, this function fills in the number of rows afterwards, and reads the file again to
-/// compute its digest.
+/// As [`create`], for a stream that ends in a file. After `out` is flushed, `file` must have exactly the bytes written to `out`.
+/// In the counted framing, this function fills in the number of rows afterwards, and reads the file again to compute its digest.
+/// For any version, use [`create_versioned`].
 ///
 /// # Errors
 ///
@@ -219,8 +219,8 @@ fn advance(progress: &Progress, block: &EntryBlock) -> Result<(), CreateError> {
     progress.check().map_err(write_error)
 }
 
-/// Writes a version 1 snapshot of the rows in `view` to the file `path`. The file appears complete and durable, or not at
-/// all.
+/// Writes a version 1 snapshot of the rows in `view` to the file `path`. The file appears complete and durable, or not at all.
+/// For any version, use [`create_file_versioned`].
 ///
 /// A special file such as `/dev/null` or a pipe is written directly. If the name ends in `.zst`, the file is
 /// compressed; digest and size are those of the uncompressed snapshot.

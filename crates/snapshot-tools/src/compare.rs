@@ -255,7 +255,7 @@ pub fn compare_versioned(prints: &[VersionedFingerprint]) -> Vec<VersionedEpoch>
         .collect()
 }
 
-/// Compares fingerprints of version 1.
+/// Compares fingerprints of version 1. For any version, use [`compare_versioned`].
 #[must_use]
 pub fn compare(prints: &[Fingerprint]) -> Comparison {
     let table = |it: VersionedDifference| match it.table {

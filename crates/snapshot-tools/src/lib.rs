@@ -15,15 +15,16 @@
 //! [`snapshot_format::Decoder`].
 //!
 //! ```
-//! use snapshot_format::{Decoder, Encoder, Epoch, SealedHeader};
-//! use snapshot_tools::fingerprint::{Fingerprinter, Focus};
+//! use snapshot_format::{Encoder, Epoch, FormatVersion, SealedHeader, VersionedDecoder};
+//! use snapshot_tools::fingerprint::VersionedFingerprinter;
 //!
-//! let file = Encoder::sealed(Vec::new(), &SealedHeader::offline(Epoch(7)))?.finish()?.sink;
-//! let mut fingerprinter = Fingerprinter::new(Focus::All);
-//! let mut decoder = Decoder::new();
-//! decoder.push(&file, |event| fingerprinter.event(&event))?;
+//! let header = SealedHeader::offline(Epoch(7));
+//! let file = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?.finish_versioned()?.base.sink;
+//! let mut fingerprinter = VersionedFingerprinter::new(None);
+//! let mut decoder = VersionedDecoder::new();
+//! decoder.push(&file, |item| fingerprinter.item(&item))?;
 //! decoder.end()?;
-//! println!("{}", fingerprinter.finish().content);
+//! println!("{:?}", fingerprinter.finish());
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 

@@ -87,7 +87,7 @@ impl Statistics {
         }
     }
 
-    /// Returns the statistics of each table. Call this after the last event.
+    /// Returns the statistics of each table. Call this after the last event. For any version, use [`Self::finish_versioned`].
     #[must_use]
     pub fn finish(self) -> PerTable<TableStatistics> {
         self.finish_versioned().objects

@@ -2,7 +2,7 @@
 
 use snapshot_format::{
     BlobId, CountedHeader, Encoder, Epoch, EventId, ObjectId, PerObjectBlobInfoV1, PerTable,
-    Record, StoragePoolInfo, StoragePoolInfoV1, TransactionDigest,
+    Record, StoragePoolInfo, StoragePoolInfoV1, TransactionDigest, Versioned,
 };
 
 pub const fn blob(n: u8) -> BlobId {
@@ -55,7 +55,8 @@ pub fn snapshot(epoch: Epoch, rows: u32) -> Vec<u8> {
         storage_pool_info: rows.into(),
         ..PerTable::default()
     };
-    let mut encoder = Encoder::counted(Vec::new(), &header(epoch), counts).expect("a header");
+    let mut encoder = Encoder::counted_versioned(Vec::new(), &header(epoch), Versioned::v1(counts))
+        .expect("a header");
     for row in 0..rows {
         let mut key = [0; 32];
         key[..4].copy_from_slice(&row.to_be_bytes());
@@ -65,5 +66,5 @@ pub fn snapshot(epoch: Epoch, rows: u32) -> Vec<u8> {
         let added = encoder.record(&ObjectId::new(key), &record);
         added.expect("the keys ascend");
     }
-    encoder.finish().expect("all rows").sink
+    encoder.finish_versioned().expect("all rows").base.sink
 }

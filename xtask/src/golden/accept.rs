@@ -108,7 +108,7 @@ fn encode_again(format: Format, bytes: &[u8]) -> Result<Vec<u8>> {
         encoder.record(&key, &record?)?;
     }
     marks.iter().try_for_each(|mark| encoder.mark(mark))?;
-    Ok(encoder.finish()?.sink)
+    Ok(encoder.finish_versioned()?.base.sink)
 }
 
 /// Reads hex digits with white space between them and comments from `#` to the end of a line.

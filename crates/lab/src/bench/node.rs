@@ -16,7 +16,7 @@ use rand::{RngCore as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rocksdb::{IteratorMode, WriteBatch, WriteOptions};
 use snapshot_file::filesystem::sync_dir;
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, FormatVersion};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::bench::measure::{Usage, in_rounds, median, percentile, time};
@@ -118,7 +118,8 @@ impl BenchNode {
         let boundary = self.next_boundary();
         self.epoch.fetch_add(1, Ordering::Relaxed);
         time(|| {
-            let outcome = self.runtime.block_on(hook.on_epoch_boundary(boundary));
+            let outcome = hook.on_epoch_boundary_versioned(boundary, FormatVersion::V1);
+            let outcome = self.runtime.block_on(outcome);
             ensure!(outcome == Outcome::Taken, "the hook answered {outcome:?}");
             Ok(())
         })

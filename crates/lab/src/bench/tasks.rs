@@ -16,7 +16,7 @@ use node_tables::ColumnFamily;
 use rocksdb::ReadOptions;
 use serde::{Deserialize, Serialize};
 use snapshot_file::publish::Replace;
-use snapshot_file::{Hashing, Progress, decode_file, encode_blob};
+use snapshot_file::{Progress, encode_blob, verify_file_versioned};
 use snapshot_format::{
     BlobId, CountedHeader, EventId, FormatVersion, Framing, Header, SealedHeader, Table,
     TransactionDigest,
@@ -139,7 +139,7 @@ impl Task {
             }
             Self::ScanAggregate(db) => scan(db, ColumnFamily::AggregateBlobInfo),
             Self::Write(from, to) => write_and_sync(from, to),
-            Self::Verify(file) => time(|| Ok(decode_file(file, Hashing::File, &progress, |_| {})?)),
+            Self::Verify(file) => time(|| Ok(verify_file_versioned(file, &progress)?)),
             Self::Load(file, db) => time(|| Ok(bulk_load(file, db, &progress)?)),
             Self::BaselineLoad(file, db) => time(|| baseline::load(file, db)),
             Self::Restore(file, db) => {

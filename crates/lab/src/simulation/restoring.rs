@@ -12,8 +12,8 @@ use node_tables::{
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use snapshot_file::Progress;
-use snapshot_format::{BlobId, Epoch, EventId, InvalidBlobs};
-use snapshot_store::check::{CheckOptions, check};
+use snapshot_format::{BlobId, Epoch, EventId, FormatVersion, InvalidBlobs};
+use snapshot_store::check::{CheckOptions, check_versioned};
 use snapshot_store::restore::{Plan, RestoreOptions, Source};
 use snapshot_store::{Database, OpenOptions};
 
@@ -176,7 +176,8 @@ impl RestorePlan {
         fs::create_dir_all(&scratch)?;
         let epoch = Some(epoch);
         let mut violations = Vec::new();
-        check(&opened, &CheckOptions { epoch, scratch }, &progress, |it| {
+        let options = CheckOptions { epoch, scratch };
+        check_versioned(&opened, &options, FormatVersion::V2, &progress, |it| {
             violations.push(it.to_string());
         })?;
         let count = violations.len();

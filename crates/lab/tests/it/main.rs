@@ -2,6 +2,8 @@
 //!
 //! All tests are in one program, since each program has to link RocksDB.
 
+#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+
 mod baseline;
 mod bench_db;
 mod blob_snapshot;

@@ -106,13 +106,14 @@ impl HeaderArgs {
         }
         let record_path = path.join(BoundaryRecord::FILE);
         let file = Escaped(record_path.display());
-        let record = BoundaryRecord::read(path).unwrap_or_else(|error| {
+        let record = BoundaryRecord::read_versioned(path).unwrap_or_else(|error| {
             out.warn(format_args!(
                 "{file}: {}; its event cursor and format version are not used",
                 one_line(&error)
             ));
             None
         });
+        let record = record.map(|(record, _)| record);
         let epoch = self.epoch_of(path, record.as_ref(), out);
         let mut fields = *self;
         match record.filter(|_| !self.cursor.is_given()) {
@@ -240,8 +241,8 @@ pub(crate) const ASSUMED_VERSION: &str = "databases are read as format version 1
 
 /// The epoch of a checkpoint, by its name or by what the node recorded in it.
 pub(crate) fn epoch_of_checkpoint(path: &Path) -> Option<Epoch> {
-    let recorded = || BoundaryRecord::read(path).ok().flatten();
-    epoch_from_name(path).or_else(|| Some(recorded()?.epoch))
+    let recorded = || BoundaryRecord::read_versioned(path).ok().flatten();
+    epoch_from_name(path).or_else(|| Some(recorded()?.0.epoch))
 }
 
 /// The epoch in the name of a checkpoint. As `.`, `..` and links have none, it can also come from the canonical path.

@@ -52,14 +52,15 @@ pub(crate) fn entries(
 /// still reads all input, so the caller can report an invalid snapshot in preference to the callback's error.
 ///
 /// ```
-/// use snapshot_format::{Decoder, Encoder, Epoch, Event, FallibleCallback, SealedHeader};
+/// use snapshot_format::{Encoder, Epoch, Event, FallibleCallback, FormatVersion, Item, SealedHeader, VersionedDecoder};
 ///
-/// let file = Encoder::sealed(Vec::new(), &SealedHeader::offline(Epoch(7)))?.finish()?.sink;
-/// let mut callback = FallibleCallback::new(|event| match event {
-///     Event::SectionStart(table) => Err(table),
+/// let header = SealedHeader::offline(Epoch(7));
+/// let file = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?.finish_versioned()?.base.sink;
+/// let mut callback = FallibleCallback::new(|item| match item {
+///     Item::Event(Event::SectionStart(table)) => Err(table),
 ///     _ => Ok(()),
 /// });
-/// Decoder::new().push(&file, |event| callback.call(event))?;
+/// VersionedDecoder::new().push(&file, |item| callback.call(item))?;
 /// assert!(callback.finish().is_err());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -144,7 +145,7 @@ pub struct Decoded {
 /// use snapshot_format::{Encoder, Epoch, FormatVersion, Item, SealedHeader, VersionedDecoder};
 ///
 /// let header = SealedHeader::offline(Epoch(7));
-/// let file = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?.finish()?.sink;
+/// let file = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?.finish_versioned()?.base.sink;
 ///
 /// let mut decoder = VersionedDecoder::new();
 /// let mut marks = 0;

@@ -14,7 +14,7 @@ pub struct Decoder {
 
 impl Default for Decoder {
     fn default() -> Self {
-        Self::new()
+        Self::over(VersionedDecoder::new())
     }
 }
 

@@ -46,13 +46,13 @@ pub struct Encoded<S> {
 ///
 /// ```
 /// use snapshot_format::{Encoder, Epoch, ObjectId, Record, SealedHeader, StoragePoolInfo};
-/// use snapshot_format::StoragePoolInfoV1;
+/// use snapshot_format::{FormatVersion, StoragePoolInfoV1};
 ///
 /// let header = SealedHeader::offline(Epoch(7));
-/// let mut encoder = Encoder::sealed(Vec::new(), &header)?;
+/// let mut encoder = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1)?;
 /// let pool = StoragePoolInfo::V1(StoragePoolInfoV1 { start_epoch: Epoch(1), end_epoch: Epoch(9) });
 /// encoder.record(&ObjectId::new([0xab; 32]), &Record::StoragePoolInfo(pool))?;
-/// let snapshot = encoder.finish()?;
+/// let snapshot = encoder.finish_versioned()?.base;
 /// assert_eq!(snapshot.sink.len(), 12 + 53 + 10 + 10 + (10 + 41 + 9) + 8);
 /// # Ok::<(), snapshot_format::EncodeError<std::convert::Infallible>>(())
 /// ```
@@ -89,7 +89,7 @@ enum CountPosition<S: Sink> {
 const MARKS: usize = Table::ALL.len();
 
 impl<S: Sink> Encoder<S> {
-    /// Starts a sealed snapshot of version 1.
+    /// Starts a sealed snapshot of version 1. For any version, use [`Self::sealed_versioned`].
     ///
     /// # Errors
     ///
@@ -112,7 +112,8 @@ impl<S: Sink> Encoder<S> {
         Self::begin(sink, Header::Sealed(*header), version, CountPosition::After)
     }
 
-    /// Starts a counted snapshot of version 1, whose tables will have exactly `counts` entries.
+    /// Starts a counted snapshot of version 1, whose tables will have exactly `counts` entries. For any version, use
+    /// [`Self::counted_versioned`].
     ///
     /// # Errors
     ///
@@ -146,8 +147,8 @@ impl<S: Sink> Encoder<S> {
         )
     }
 
-    /// Starts a counted snapshot of version 1, whose counts are filled in by [`finish`](Self::finish). The digest
-    /// covers the counts, so `finish` reads the entire output back.
+    /// Starts a counted snapshot of version 1, whose counts are filled in by [`finish`](Self::finish). The digest covers the
+    /// counts, so `finish` reads the entire output back. For any version, use [`Self::counted_later_versioned`].
     ///
     /// # Errors
     ///
@@ -302,7 +303,7 @@ impl<S: Sink> Encoder<S> {
         })
     }
 
-    /// Closes the remaining sections and completes the snapshot.
+    /// Closes the remaining sections and completes the snapshot. For any version, use [`Self::finish_versioned`].
     ///
     /// # Errors
     ///

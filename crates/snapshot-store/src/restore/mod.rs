@@ -397,7 +397,7 @@ pub struct Verified {
 }
 
 impl Verified {
-    /// The snapshot.
+    /// The snapshot, without its version and marks. For those, use [`Self::snapshot_versioned`].
     #[must_use]
     pub const fn snapshot(&self) -> &SnapshotSummary {
         &self.snapshot.base

@@ -2,6 +2,8 @@
 //!
 //! One program for all of it, since each would link RocksDB again.
 
+#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+
 mod common;
 mod compression;
 mod create;

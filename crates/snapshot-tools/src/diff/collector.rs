@@ -303,7 +303,7 @@ impl Collector {
         Sides::new(a.unsaid(&[b]), b.unsaid(&[a]))
     }
 
-    /// Returns the counts. Call this after [`diff`](super::diff).
+    /// Returns the counts. Call this after [`diff`](super::diff). For any version, use [`Self::finish_versioned`].
     #[must_use]
     pub fn finish(self) -> DiffSummary {
         self.finish_versioned().base

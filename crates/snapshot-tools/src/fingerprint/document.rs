@@ -31,7 +31,7 @@ pub struct VersionedFingerprint {
     pub tables: Tables<TablePrint>,
 }
 
-/// The fingerprint of a version 1 snapshot.
+/// The fingerprint of a version 1 snapshot. For any version, use [`VersionedFingerprint`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Fingerprint {

@@ -63,7 +63,7 @@ pub fn worst<'a>(checks: impl IntoIterator<Item = &'a Check>) -> Level {
     levels.max().unwrap_or(Level::Good)
 }
 
-/// Checks a snapshot that was decoded without an error.
+/// Checks a snapshot that was decoded without an error. For any version, use [`checks_versioned`].
 #[must_use]
 pub fn checks(overview: &Overview) -> Vec<Check> {
     vec![
@@ -81,6 +81,7 @@ pub fn checks(overview: &Overview) -> Vec<Check> {
 /// As [`checks`], and checks the marks of a version 2 snapshot.
 #[must_use]
 pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
+    #[expect(clippy::disallowed_methods, reason = "the marks are checked below")]
     let mut all = checks(&overview.base);
     // Marks count as rows, as in every other output.
     let (tables, marks) = (overview.base.rows(), overview.marks.as_ref());

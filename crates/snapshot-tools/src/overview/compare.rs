@@ -92,7 +92,7 @@ fn listed(names: &[&str]) -> String {
     }
 }
 
-/// Compares snapshots of one epoch.
+/// Compares snapshots of one epoch. For any version, use [`divergence_versioned`].
 #[must_use]
 pub fn divergence(overviews: &[&Overview]) -> Divergence {
     divergence_with(overviews, &[])

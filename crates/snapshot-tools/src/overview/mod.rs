@@ -223,7 +223,8 @@ impl Collector {
         }
     }
 
-    /// Returns the overview; `None` if there was no header, or if the snapshot has marks. Call this after the last event.
+    /// Returns the overview; `None` if there was no header, or if the snapshot has marks. Call this after the last event. For any
+    /// version, use [`Self::finish_versioned`].
     #[must_use]
     pub fn finish(self) -> Option<Overview> {
         let overview = self.finish_versioned()?;

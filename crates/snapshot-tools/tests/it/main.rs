@@ -1,5 +1,7 @@
 //! Tests of fingerprints, overviews and comparisons through the public interface.
 
+#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+
 mod causes;
 mod compare;
 mod diff;

@@ -38,6 +38,11 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         "a test that does not run proves nothing, and one that panics may do so for another reason",
     ),
     (
+        r"\bsleep\(",
+        "crates/*/tests/*.rs",
+        "wait for the event, not for a time",
+    ),
+    (
         r"^\s*matches!\(.*\);$",
         "*.rs",
         "asserts nothing; write `assert!(matches!(..))`",
