@@ -110,6 +110,24 @@ fn restore_to_volume_with_group_access_asks_for_no_chown() {
     assert!(as_user(51000, "").contains("chown"));
 }
 
+#[cfg(feature = "transport")]
+#[test]
+fn fetch_of_unverified_bytes_never_fills_the_disk() {
+    use test_support::scripted::{Answer, Scripted};
+
+    let Some(dir) = home() else { return };
+    let mut body = fs::read(fixture("counted.bin")).expect("a fixture");
+    body.resize(900 << 10, 0);
+    let aggregator = Scripted::start(move |_| Answer(200, String::new(), body.clone()));
+    let script = format!(
+        "mkdir disk; mount -t tmpfs -o size=1m tmpfs disk
+        $0 fetch --from walrus+{} --expect-blob-id {} -o disk/s.bin",
+        aggregator.url(),
+        "A".repeat(43)
+    );
+    as_root(dir.path(), &script).refused(3, &["needs 1843200 bytes"]);
+}
+
 #[test]
 fn outputs_of_root_get_owner_of_their_directory() {
     let Some(dir) = home() else { return };
