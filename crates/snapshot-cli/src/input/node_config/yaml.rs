@@ -32,7 +32,7 @@ impl Document {
     pub(super) fn parse(mut text: String) -> Result<Self> {
         // Unlike the standard, the node's parser accepts a comment directly after a quote or bracket.
         for _ in 0..MAX_REPAIRS {
-            let error = Parser::new_from_str(&text).find_map(|event| event.err());
+            let error = Parser::new_from_str(&text).find_map(std::result::Result::err);
             let error = error.filter(|it| *it.kind() == ErrorKind::CommentNotSeparated);
             match error.and_then(|it| text.char_indices().nth(it.marker().index())) {
                 Some((offset, '#')) => text.insert(offset, ' '),
