@@ -231,8 +231,17 @@ fn body(response: Response, silence: Duration) -> Stream {
 
 /// Whether the start of an error page has `word`.
 async fn mentions(response: &mut Response, word: &[u8]) -> bool {
-    let page = timeout(net::SILENCE, response.chunk()).await;
-    matches!(page, Ok(Ok(Some(page))) if page.windows(word.len()).any(|it| it == word))
+    let mut page = Vec::new();
+    let read = async {
+        while page.len() < 4096
+            && let Ok(Some(piece)) = response.chunk().await
+        {
+            page.extend(piece);
+        }
+    };
+    // The part that has arrived counts.
+    let _ = timeout(net::SILENCE, read).await;
+    page.windows(word.len()).any(|it| it == word)
 }
 
 /// Finds out from status and headers which bytes of the file an answer has. The length of a compressed file is not known.
