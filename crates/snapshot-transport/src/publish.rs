@@ -42,7 +42,7 @@ pub struct Options {
 }
 
 /// What was published.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Published {
     /// What was not there yet, in the order in which it was written.
     pub sent: Vec<Sent>,

@@ -54,6 +54,9 @@ pub(crate) const HELP: &str = with_exit_codes!(
 );
 
 #[derive(Debug, Args)]
+#[command(
+    override_usage = "blob-snapshot publish [OPTIONS] --to <LOCATION> <FILE|--config <FILE>>"
+)]
 pub(crate) struct PublishArgs {
     /// Snapshot file; use - for standard input
     #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath, required = true)]
@@ -152,7 +155,7 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
         snapshot: (&summary).into(),
         blob_id: publication.metadata.blob_id(),
         n_shards: shards.get(),
-        invalid_blobs: publication.list.as_ref().map(|it| (&it.list).into()),
+        invalid_blobs: publication.list.as_ref().map(|it| (&it.0).into()),
         locations,
     })
 }
@@ -191,10 +194,7 @@ fn closed(store: &Path) -> Option<(PathBuf, String)> {
     Some((first?, commands.join(" && ")))
 }
 
-struct CertifiedList {
-    list: InvalidBlobs,
-    certificate: Option<InvalidBlobsCertificate>,
-}
+type CertifiedList = (InvalidBlobs, Option<InvalidBlobsCertificate>);
 
 impl PublishArgs {
     /// Prints the result for one location. A failure there does not stop the others.
@@ -280,7 +280,7 @@ impl PublishArgs {
         let (list, name) = (read_list(&path)?, path.display().to_string());
         out.require_expected(mismatch(&name, "epoch", Some(epoch), list.epoch()))?;
         let certificate = self.certificates.read_for_list(&name, Some(&list), out)?;
-        Ok(Some(CertifiedList { list, certificate }))
+        Ok(Some((list, certificate)))
     }
 }
 
@@ -322,19 +322,13 @@ impl<'a> Publication<'a> {
     }
 
     fn introduce(&self, out: &mut Output) -> Result<()> {
-        let (name, epoch, blob_id) = (
-            self.blob.source.name(),
-            self.epoch(),
-            self.metadata.blob_id(),
-        );
-        out.line(format_args!(
-            "{}: epoch {epoch}, blob ID {blob_id}",
-            Escaped(name)
-        ))
+        let (name, blob_id) = (self.blob.source.name(), self.metadata.blob_id());
+        let (name, epoch) = (Escaped(name), self.epoch());
+        out.line(format_args!("{name}: epoch {epoch}, blob ID {blob_id}"))
     }
 
     fn warn_of_foreign_list(&self, out: &mut Output) -> Result<()> {
-        let Some(CertifiedList { list, .. }) = &self.list else {
+        let Some((list, _)) = &self.list else {
             return Ok(());
         };
         let foreign =
@@ -372,7 +366,7 @@ impl<'a> Publication<'a> {
         let lacks_list = self.list.is_none() && !self.summary.version.has_marks();
         if let Some(replaced) = published.replaced
             && (lacks_list || self.certificate.is_none())
-            && self.origin.is_none()
+            && self.args.config.is_none()
         {
             out.warn(format_args!(
                 "any certificate and list of invalid blobs of the replaced snapshot {replaced} are removed too: publish new \
@@ -400,7 +394,7 @@ impl<'a> Publication<'a> {
                 Ok(())
             })?;
         }
-        if let Some(CertifiedList { list, certificate }) = &self.list {
+        if let Some((list, certificate)) = &self.list {
             let sent = publish_invalid_blobs(store, list, certificate.as_ref(), options)?;
             // Both steps write the catalog, which the result names once.
             let is_new = |file: &Sent| sent.iter().all(|other| other.name != file.name);

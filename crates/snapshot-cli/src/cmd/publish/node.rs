@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
-use std::{fs, io};
+use std::{fs, io, mem};
 
 use serde::Serialize;
 use snapshot_file::RestoreRecord;
@@ -11,7 +11,7 @@ use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_transport::{Catalog, Files, Location, Origin, Published, Store, StoreError};
 use snapshot_trust::ShardCount;
 
-use super::{CertifiedList, LocationReport, Publication, PublishArgs};
+use super::{LocationReport, Publication, PublishArgs};
 use crate::args::SNAPSHOTS;
 #[cfg(feature = "database")]
 use crate::cmd::invalid_blobs::list_of_node;
@@ -36,14 +36,23 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     let chain = ChainArgs::of_config(config);
     let db = chain.config()?.expect("it is given").storage_path()?;
     clean_up_on_signals();
-    loop {
-        let node = Node::read(db)?;
-        let report = node.publish(args, &chain, out);
-        // At a boundary, the node writes a newer snapshot and deletes this one.
-        if Node::read(db)?.newest == node.newest {
-            return out.json_result(&report?);
-        }
+    let (mut node, mut locations) = (Node::read(db, args, &chain)?, Vec::new());
+    for location in &args.to {
+        let published = loop {
+            let published = node.publish(location, out);
+            // At a boundary, the node writes a newer snapshot and deletes this one.
+            let before = mem::replace(&mut node, Node::read(db, args, &chain)?);
+            if node.newest == before.newest {
+                break published;
+            }
+        };
+        locations.push(args.report(location, published, out)?);
     }
+    out.json_result(&NodeReport {
+        dry_run: args.dry_run,
+        epoch: node.newest.map(|file| file.epoch),
+        locations,
+    })
 }
 
 #[derive(PartialEq)]
@@ -56,16 +65,21 @@ struct SnapshotFile {
 }
 
 fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
-    let mut epochs = Vec::new();
+    let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name().to_str().and_then(ArtifactName::parse);
-        let name = name.filter(|it| it.kind == ArtifactKind::Snapshot && !it.unfinished);
-        epochs.extend(name.map(|it| it.epoch));
+        names.extend(name.filter(|it| it.kind != ArtifactKind::Attestation && !it.unfinished));
     }
-    let Some(epoch) = epochs.into_iter().max() else {
+    // Snapshots sort after checkpoints.
+    let Some(name) = names.into_iter().max() else {
         return Ok(None);
     };
-    let path = dir.join(ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string());
+    if name.kind == ArtifactKind::Checkpoint {
+        return Err(io::Error::other(
+            "it has only checkpoints: set the hook's mode to snapshot or live",
+        ));
+    }
+    let (epoch, path) = (name.epoch, dir.join(name.to_string()));
     let metadata = fs::metadata(&path)?;
     let modified = metadata.modified()?.duration_since(UNIX_EPOCH);
     Ok(Some(SnapshotFile {
@@ -78,6 +92,8 @@ fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
 
 struct Node<'a> {
     db: &'a Path,
+    args: &'a PublishArgs,
+    chain: &'a ChainArgs,
     id: String,
     restored: Option<RestoreRecord>,
     /// The newest snapshot from the node's present tables.
@@ -85,7 +101,7 @@ struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    fn read(db: &'a Path) -> Result<Self> {
+    fn read(db: &'a Path, args: &'a PublishArgs, chain: &'a ChainArgs) -> Result<Self> {
         let dir = db.join(SNAPSHOTS);
         // The node may delete the file while its directory is read.
         let newest = match newest_in(&dir).or_else(|_| newest_in(&dir)) {
@@ -99,6 +115,8 @@ impl<'a> Node<'a> {
         };
         let mut node = Self {
             db,
+            args,
+            chain,
             id: node_id(db),
             restored: RestoreRecord::read(db)
                 .map_err(|it| CliError::scratch("read", &db.join(RestoreRecord::FILE), it))?,
@@ -113,75 +131,49 @@ impl<'a> Node<'a> {
         (self.restored.as_ref()).is_some_and(|it| it.voids(epoch, written))
     }
 
-    fn publish(
-        &self,
-        args: &PublishArgs,
-        chain: &ChainArgs,
-        out: &mut Output,
-    ) -> Result<NodeReport> {
-        let prepare = |location| self.prepare(location, args, out);
-        let outdated: Vec<Result<bool>> = args.to.iter().map(prepare).collect();
-        let needed =
-            (self.newest.as_ref()).filter(|_| outdated.iter().any(|it| matches!(it, Ok(true))));
-        let publication = needed.map(|file| self.publication(file, args, chain, out));
-        let publication = publication.transpose()?;
-        if self.newest.is_none() {
-            out.line(match self.restored {
-                Some(_) => "nothing to publish: the node has written no snapshot since its tables were restored",
-                None => "nothing to publish: the node has written no snapshot yet",
-            })?;
-        }
-        let mut locations = Vec::new();
-        for (location, is_outdated) in args.to.iter().zip(outdated) {
-            let published = is_outdated.and_then(|is_outdated| match &publication {
-                Some(publication) if is_outdated => publication.send(location, out),
-                _ => Ok(Published {
-                    sent: Vec::new(),
-                    replaced: None,
-                }),
-            });
-            locations.push(args.report(location, published, out)?);
-        }
-        Ok(NodeReport {
-            dry_run: args.dry_run,
-            epoch: self.newest.as_ref().map(|file| file.epoch),
-            locations,
-        })
-    }
-
-    /// Marks a store as this node's, and withdraws its doubtful snapshots. Returns whether the newest one has to be sent.
-    fn prepare(&self, location: &Location, args: &PublishArgs, out: &mut Output) -> Result<bool> {
-        let (withdrawn, is_outdated) = with_store(location, out, |store| {
-            let catalog = store.catalog()?;
-            let withdrawn = self.to_withdraw(&catalog);
-            if !args.dry_run && (catalog.origins(&self.id).is_none() || !withdrawn.is_empty()) {
-                // With its metadata, `prune` would list a snapshot again. The snapshot itself stays for a diagnosis.
-                for files in withdrawn.iter().copied().map(Files::of) {
-                    store.remove(&files.metadata)?;
-                    store.remove(&files.list)?;
-                }
-                store.update(&mut |catalog| {
-                    catalog.add_node(&self.id);
-                    withdrawn
-                        .iter()
-                        .for_each(|epoch| _ = catalog.remove(*epoch));
-                    Ok(())
-                })?;
-            }
-            Ok((withdrawn, self.is_outdated(store, &catalog, args.n_shards)?))
+    fn publish(&self, location: &Location, out: &mut Output) -> Result<Published> {
+        let (withdrawn, is_current) = with_store(location, out, |store| {
+            Ok((self.adopt(store)?, self.is_current(store)?))
         })?;
         if !withdrawn.is_empty() {
-            let verb = if args.dry_run {
-                "would withdraw"
-            } else {
-                "withdrew"
-            };
             let (location, epochs) = (Escaped(location), joined(withdrawn, ", "));
             out.warn(format_args!(
-                "{location}: {verb} the snapshots from before the restore, which may be wrong: {epochs}"
+                "{location}: withdrawing the epochs from before the restore, which may be wrong: {epochs}"
             ));
         }
-        Ok(is_outdated)
+        match (&self.newest, self.restored) {
+            (Some(file), _) if !is_current => {
+                return self.read_file(file, out)?.send(location, out);
+            }
+            (Some(_), _) => {}
+            (None, Some(_)) => {
+                out.line("the node has written no snapshot since it was restored")?
+            }
+            (None, None) => out.line("the node has written no snapshot yet")?,
+        }
+        Ok(Published::default())
+    }
+
+    /// Marks a store as this node's, withdraws the snapshots that may be wrong, and returns their epochs.
+    fn adopt(&self, store: &dyn Store) -> Result<Vec<Epoch>, StoreError> {
+        let catalog = store.catalog()?;
+        let withdrawn = self.to_withdraw(&catalog);
+        if self.args.dry_run || catalog.origins(&self.id).is_some() && withdrawn.is_empty() {
+            return Ok(withdrawn);
+        }
+        // With its metadata, `prune` would list a snapshot again. The snapshot itself stays for a diagnosis.
+        for files in withdrawn.iter().copied().map(Files::of) {
+            store.remove(&files.metadata)?;
+            store.remove(&files.list)?;
+        }
+        store.update(&mut |catalog| {
+            catalog.add_node(&self.id);
+            for epoch in &withdrawn {
+                catalog.remove(*epoch);
+            }
+            Ok(())
+        })?;
+        Ok(withdrawn)
     }
 
     /// The epochs that the node published before a restore. If it had published the restored snapshot itself, its tables were
@@ -203,52 +195,33 @@ impl<'a> Node<'a> {
         origins.keys().copied().filter(|it| !stays(*it)).collect()
     }
 
-    /// Whether the store lacks a file of the newest snapshot. The snapshot is not read.
-    fn is_outdated(
-        &self,
-        store: &dyn Store,
-        catalog: &Catalog,
-        shards: Option<ShardCount>,
-    ) -> Result<bool, StoreError> {
-        let Some(file) = &self.newest else {
+    /// Whether the store has all files of the newest snapshot. The snapshot is not read.
+    fn is_current(&self, store: &dyn Store) -> Result<bool, StoreError> {
+        let catalog = store.catalog()?;
+        let origin = |file: &SnapshotFile| catalog.origins(&self.id)?.get(&file.epoch);
+        let Some((file, Some(origin))) = self.newest.as_ref().map(|it| (it, origin(it))) else {
             return Ok(false);
-        };
-        let origin = catalog.origins(&self.id).and_then(|it| it.get(&file.epoch));
-        let (Some(origin), Some(entry)) = (origin, catalog.get(file.epoch)) else {
-            return Ok(true);
         };
         let (names, there) = (Files::of(file.epoch), store.list()?);
         let size_of = |name: &str| there.iter().find(|it| it.0 == name).map(|it| it.1);
         let list = store.read(&names.list, size_of(&names.list).unwrap_or(0) as usize)?;
         let list = list.and_then(|it| InvalidBlobs::decode(&it).ok());
-        let has_list = list.is_some_and(|it| {
-            it.is_complete() && catalog.invalid_blobs(file.epoch) == Some(it.digest())
-        });
-        Ok(origin.modified != file.modified
-            || shards.is_some_and(|it| it.get() != entry.n_shards)
-            || size_of(&names.snapshot) != Some(file.size)
-            || size_of(&names.metadata).is_none()
-            || !(has_list || origin.version.has_marks()))
+        let digest = list.filter(InvalidBlobs::is_complete).map(|it| it.digest());
+        let has_list = digest.is_some() && digest == catalog.invalid_blobs(file.epoch);
+        Ok(origin.modified == file.modified
+            && catalog.get(file.epoch).is_some()
+            && size_of(&names.snapshot) == Some(file.size)
+            && size_of(&names.metadata).is_some()
+            && (has_list || origin.version.has_marks()))
     }
 
     /// Reads the snapshot and the list. A snapshot is useful without its list, so that failure is only reported.
-    fn publication<'b>(
-        &self,
-        file: &SnapshotFile,
-        args: &'b PublishArgs,
-        chain: &ChainArgs,
-        out: &mut Output,
-    ) -> Result<Publication<'b>> {
-        let shards = args.n_shards.map_or_else(|| shards_of(chain, out), Ok)?;
+    fn read_file(&self, file: &SnapshotFile, out: &mut Output) -> Result<Publication<'a>> {
+        let shards = (self.args.n_shards).map_or_else(|| shards_of(self.chain, out), Ok)?;
         let source = Source::File(file.path.clone());
-        let mut publication = Publication::read(args, &source, shards, out)?;
-        let summary = publication.summary;
-        out.require_expected(mismatch(
-            &source.name(),
-            "epoch",
-            Some(file.epoch),
-            summary.header.epoch(),
-        ))?;
+        let mut publication = Publication::read(self.args, &source, shards, out)?;
+        let (summary, epoch) = (publication.summary, publication.epoch());
+        out.require_expected(mismatch(&source.name(), "epoch", Some(file.epoch), epoch))?;
         publication.introduce(out)?;
         let origin = Origin {
             modified: file.modified,
@@ -258,19 +231,9 @@ impl<'a> Node<'a> {
         publication.origin = Some((self.id.clone(), origin));
         if !summary.version.has_marks() {
             match list_of_node(self.db, summary.header, out) {
-                Ok(list) => {
-                    publication.list = Some(CertifiedList {
-                        list,
-                        certificate: None,
-                    })
-                }
+                Ok(list) => publication.list = Some((list, None)),
                 Err(error) if signal_behind(&error).is_some() => return Err(error),
-                Err(error) => {
-                    _ =
-                        out.failed(&error.context(
-                            "cannot list the invalid blobs, which the next run tries again",
-                        ))
-                }
+                Err(error) => _ = out.failed(&error.context("cannot list the invalid blobs")),
             }
         }
         Ok(publication)

@@ -251,9 +251,9 @@ fn publish_config_withdraws_the_snapshots_of_repaired_tables() {
     node.publishes(&wrong(11));
     node.restores(&right(11), " --replace-tables");
     let dry_run = node.run(&format!("{PUBLISH} --dry-run")).exits(0);
-    assert!(dry_run.stderr.contains("would withdraw"));
+    assert!(dry_run.stderr.contains("withdrawing"));
     assert_eq!(node.listed("snapshots"), [10, 11]);
-    assert!(node.run(PUBLISH).exits(0).stderr.contains("withdrew"));
+    assert!(node.run(PUBLISH).exits(0).stderr.contains("withdrawing"));
     node.run("prune store --keep 5").exits(0);
     assert_eq!(
         (node.listed("snapshots"), node.listed("invalid_blobs")),
@@ -355,6 +355,8 @@ fn publish_config_rejects_what_it_cannot_publish() {
     fs::write(&own, &right(11)[..9000]).expect("written");
     node.run(PUBLISH)
         .refused(3, &["snapshot_epoch_11.bin", "truncated"]);
+    fs::rename(&own, own.with_file_name("checkpoint_epoch_11")).expect("renamed");
+    node.run(PUBLISH).refused(3, &["only checkpoints"]);
     assert!(node.listed("snapshots").is_empty());
 
     // One store that fails does not stop the others.
@@ -409,7 +411,7 @@ fn publish_config_works_with_a_bucket() {
     rclone.kill().and_then(|()| rclone.wait()).expect("ended");
     assert!(first.exits(0).text().contains("invalid-blobs"));
     assert_eq!(second.exits(0).text(), "s3://store: already up to date\n");
-    assert!(repaired.exits(0).stderr.contains("withdrew"));
+    assert!(repaired.exits(0).stderr.contains("withdrawing"));
     node.assert_has("store", &right(11));
     assert_eq!(node.listed("invalid_blobs"), [11]);
 }
