@@ -45,6 +45,8 @@ enum Step {
     Bootstrap,
     /// The first and later runs of `status`
     Status,
+    /// `publish --config` with nothing new
+    Publish,
     /// The pause at an epoch boundary in mode `live`, against a checkpoint
     Live,
     /// Fetching from a local mirror, against writing the same bytes
@@ -110,6 +112,7 @@ impl Bench {
                 Step::Shards => self.shards()?,
                 Step::Bootstrap => self.bootstrap()?,
                 Step::Status => self.status()?,
+                Step::Publish => self.publish()?,
                 Step::Live => self.live()?,
                 Step::Fetch => self.fetch()?,
                 Step::Pause => self.pause()?,

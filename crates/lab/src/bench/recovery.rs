@@ -1,5 +1,5 @@
-//! The steps that measure what an operator waits for, by running `blob-snapshot`: commands on a large node, `bootstrap` and
-//! `status`.
+//! The steps that measure what an operator waits for, by running `blob-snapshot`: commands on a large node, `bootstrap`,
+//! `status` and `publish`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -166,26 +166,47 @@ impl Bench {
         // The output is removed before each run, so a run with its state there is always a first run.
         let first = status(self.output());
         let later = status(self.dir.join("state"));
-        let size = fs::metadata(&snapshot)?.len() as f64 / MIB;
-        let first_read = later.run_in_child()?.read_mib;
+        let unread = self.later_reads("status, later runs", &later, &snapshot)?;
+        let tasks = [first, Task::program(&[&"blob-id", &snapshot])];
+        let [first, encode] = self.compare(&snapshot, tasks)?;
+        let first = Row::as_long("status, first run vs blob-id", &first, &encode);
+        Ok(vec![first.target(1.15), unread])
+    }
+
+    /// `publish --config` for format version 1, which also has a list of invalid blobs.
+    pub(super) fn publish(&self) -> Result<Vec<Row>> {
+        let (snapshot, db) = (self.sealed_snapshot()?, self.node_database(1, 0)?);
+        let (config, store) = (self.dir.join("node.yaml"), self.dir.join("store"));
+        let own = db.join(format!(
+            "{}/snapshot_epoch_{EPOCH}.bin",
+            node_hook::DIRECTORY
+        ));
+        fs::create_dir(db.join(node_hook::DIRECTORY))?;
+        fs::create_dir(&store)?;
+        fs::hard_link(&snapshot, own)?;
+        let keys = json!({ "storage_path": db.canonicalize()? });
+        fs::write(&config, keys.to_string())?;
+        let task = Task::program(&[&"publish", &"--config", &config, &"--to", &store]);
+        Ok(vec![self.later_reads(
+            "publish, nothing new",
+            &task,
+            &snapshot,
+        )?])
+    }
+
+    /// The share of `snapshot` that `task` reads after its first run, which must read all of it.
+    fn later_reads(&self, what: &str, task: &Task, snapshot: &Path) -> Result<Row> {
+        let size = fs::metadata(snapshot)?.len() as f64 / MIB;
         ensure!(
-            first_read >= size,
+            task.run_in_child()?.read_mib >= size,
             "the kernel does not count reads in /proc/self/io"
         );
-        let tasks = [first, later, Task::program(&[&"blob-id", &snapshot])];
-        let [first, later, encode] = self.compare(&snapshot, tasks)?;
-        let later_read = percentile(later.0.iter().map(|run| run.read_mib), 1.0);
-        Ok(vec![
-            Row::as_long("status, first run vs blob-id", &first, &encode).target(1.15),
-            // The limit leaves room for CA certificates and the state file, but not for a pass over the snapshot.
-            Row::new(
-                "status, later runs: bytes read vs snapshot",
-                later_read / size,
-                Unit::Times,
-            )
-            .details(format!("{later_read:.1} of {size:.0} MiB, in {later}"))
-            .target(0.01),
-        ])
+        let [later] = self.compare(snapshot, [task.clone()])?;
+        let read = percentile(later.0.iter().map(|run| run.read_mib), 1.0);
+        let what = format!("{what}: bytes read vs snapshot");
+        // The limit leaves room for CA certificates and small files, but not for a pass over the snapshot.
+        let row = Row::new(what, read / size, Unit::Times).target(0.01);
+        Ok(row.details(format!("{read:.2} of {size:.0} MiB, in {later}")))
     }
 
     /// Starts a full node whose chain has certified `snapshot`.

@@ -80,6 +80,7 @@ fn bench_default_prints_the_headline_rows() {
             ("memory of bootstrap vs that loader", Some(0.1)),
             ("status, first run vs blob-id", Some(1.15)),
             ("status, later runs: bytes read vs snapshot", Some(0.01)),
+            ("publish, nothing new: bytes read vs snapshot", Some(0.01)),
             ("pause in mode live, median", Some(1.0)),
             ("pause in mode live, 99th percentile", Some(25.0)),
             ("pause in mode live vs a checkpoint", Some(0.001)),
