@@ -13,6 +13,8 @@ use snapshot_file::compression::ZstdError;
 use snapshot_file::publish::PublishError;
 use snapshot_file::{ReadError, VerifyError};
 
+use crate::mount;
+
 /// The steps that the operator can take, in order. A text converts to one step that applies to every command.
 #[derive(Debug, Default)]
 pub(crate) struct Advice(Vec<AdviceStep>);
@@ -114,7 +116,10 @@ pub(crate) fn decompress(decompressor: &str, path: &Path) -> String {
 pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
     match (error, nearest_existing(path)) {
         (io::ErrorKind::ReadOnlyFilesystem, Some(path)) => advice_on_read_only(&path),
-        (io::ErrorKind::PermissionDenied, Some(path)) => advice_on_owner(&path).unwrap_or_default(),
+        (io::ErrorKind::PermissionDenied, Some(found)) => match mount::missing(path) {
+            Some(point) => mount::advice(&point),
+            None => advice_on_owner(&found).unwrap_or_default(),
+        },
         _ => String::new(),
     }
 }

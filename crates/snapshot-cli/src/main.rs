@@ -26,9 +26,11 @@ mod file_kind;
 mod hint;
 mod input;
 mod interrupt;
+mod mount;
 #[cfg(all(test, feature = "database", feature = "parquet", feature = "transport"))]
 mod offered;
 mod output;
+mod recovery;
 
 use std::env;
 use std::process::ExitCode;

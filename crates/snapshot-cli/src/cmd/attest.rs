@@ -69,8 +69,8 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     if let Some(list) = read_if_list(&args.file)? {
         return attest_list(args, &name, &list, &key, out);
     }
-    let mut blob = Blob::open(&args.file, args.n_shards, out)?;
-    let summary = blob.verify(out)?;
+    let mut blob = Blob::open(&args.file, args.n_shards, out.meter())?;
+    let summary = blob.verify(out.meter())?;
     require_whole(&summary.header, &name)?;
     out.require_expected(args.expect.differences(&name, &summary))?;
     let framing = summary.header.framing();
@@ -85,7 +85,7 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     if summary.header.event_cursor().event_id.is_none() {
         out.warn("no node can resume from this snapshot, as it has no event cursor: attest the file that your node wrote");
     }
-    let metadata = blob.encode(args.n_shards, out)?;
+    let metadata = blob.encode(args.n_shards, out.meter())?;
     let statement = statement_versioned(args.network, &summary, &metadata);
     let Ok(attestation) = Attestation::sign(statement, &key);
     drop(key);

@@ -91,7 +91,7 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
 }
 
 fn encode(args: &BlobIdArgs, source: &Source, out: &mut Output) -> Result<BlobMetadata> {
-    let blob = Blob::open_as(source, args.as_is, args.n_shards, out)?;
+    let blob = Blob::open_as(source, args.as_is, args.n_shards, out.meter())?;
     if blob.is_decompressed {
         out.note(format_args!(
             "{} is compressed: this is the ID of its content, which is what nodes store; for the ID of the \
@@ -99,7 +99,7 @@ fn encode(args: &BlobIdArgs, source: &Source, out: &mut Output) -> Result<BlobMe
             Escaped(source.name())
         ));
     }
-    let metadata = blob.encode(args.n_shards, out)?;
+    let metadata = blob.encode(args.n_shards, out.meter())?;
     if let Some(output) = &args.metadata {
         output.write_whole(&metadata.to_bytes(), args.force, out)?;
     }

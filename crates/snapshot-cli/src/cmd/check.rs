@@ -1,6 +1,5 @@
 //! `check`: whether the tables of a database agree with each other, and with `--files` whether a node can start on it.
 
-use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -10,16 +9,15 @@ use serde_json::json;
 use snapshot_file::Unit;
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::check::{CheckOptions, CheckReport, Problem, check_versioned};
-use snapshot_store::restore::{Condition, RestoreError, condition, unfinished_wipe};
-use snapshot_store::{OpenError, is_collecting};
+use snapshot_store::is_collecting;
+use snapshot_store::restore::unfinished_wipe;
 
 use crate::args::{DatabaseArg, OpenArgs, format_version};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
-use crate::file_kind::{FileKind, WrongKind};
 use crate::input::{
-    ASSUMED_VERSION, epoch_of_checkpoint, open_families, recorded_version, temporary_file,
+    self, ASSUMED_VERSION, epoch_of_checkpoint, open_families, recorded_version, temporary_file,
 };
-use crate::output::{Escaped, Output, counted, one_line, require_outside};
+use crate::output::{Escaped, Output, counted, require_outside};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Validates each row of the three snapshot tables, and compares the objects of each blob ID with its row ",
@@ -171,62 +169,17 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
 
 /// Tells whether a node can start on the database `db`, without opening it.
 fn check_files(db: &Path, out: &mut Output) -> Result<()> {
-    let mut problem = None;
-    let (condition, text) = match condition(db) {
-        Ok(Condition::Whole { warnings }) => {
-            require_readable(db)?;
-            for warning in warnings {
-                out.warn(warning);
-            }
-            ("complete", "complete")
-        }
-        Ok(Condition::Absent) => {
-            let kind = FileKind::of(db).filter(|_| db.is_file());
-            problem = WrongKind::new(db, kind, FileKind::Database).map(|it| it.to_string());
-            ("missing", "there is no database")
-        }
-        Ok(Condition::Restoring) => (
-            "restoring",
-            "a restore is running: wait until it has finished",
-        ),
-        Ok(Condition::Wiping) => {
-            problem = unfinished_wipe(db).map(|finding| finding.to_string());
-            ("wiping", "")
-        }
-        Ok(_) => (
-            "interrupted",
-            "a restore was interrupted: run the same command again",
-        ),
-        Err(RestoreError::Open(error)) if error.is_verdict() => {
-            problem = Some(one_line(&error));
-            ("damaged", "")
-        }
-        Err(error) => return Err(error.into()),
-    };
-    let ok = condition == "complete";
+    let files = input::check_files(db)?;
+    files.warnings.iter().for_each(|it| out.warn(it));
+    let ok = files.condition == "complete";
     let db = db.display().to_string();
-    let text = problem.as_deref().unwrap_or(text);
-    out.line(format_args!("{}: {}", Escaped(&db), Escaped(text)))?;
+    out.line(format_args!("{}: {}", Escaped(&db), Escaped(&files.text)))?;
     out.json_result(&json!({
         "ok": ok,
         "db": db,
-        "condition": condition,
-        "problem": problem,
+        "condition": files.condition,
+        "problem": files.problem,
     }))?;
     out.check(ok);
-    Ok(())
-}
-
-/// Refuses a database with tables that this user may not read. Their names and sizes alone do not show that a node can.
-fn require_readable(db: &Path) -> Result<()> {
-    for file in fs::read_dir(db).into_iter().flatten().flatten() {
-        let path = file.path();
-        if path
-            .extension()
-            .is_some_and(|it| it == "sst" || it == "blob")
-        {
-            File::open(&path).map_err(|source| OpenError::Unreadable { path, source })?;
-        }
-    }
     Ok(())
 }

@@ -9,15 +9,17 @@ use snapshot_file::compression::is_named_compressed;
 use snapshot_file::naming::invalid_blobs_path;
 use snapshot_file::publish::{AtomicFile, Destination as Kind};
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
-use snapshot_transport::{FetchOptions, fetch};
+use snapshot_transport::{Found, fetch};
 
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{FetchingArgs, ListReport, Proof, Summary, read_list, require_resumable};
+use crate::input::{FetchingArgs, ListReport, Proof, Summary, read_list, writing_command_of};
+use crate::interrupt;
 use crate::output::{Content, Destination, Escaped, ForceArg, Output, SnapshotReport, warn_of};
+use crate::recovery::{Mirrors, require_resumable};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "No mirror is trusted: every byte is checked against a blob ID from the chain, from the command line or from the ",
-    "certificate next to the snapshot. A mirror that sends wrong bytes is dropped and named, and the others continue.\n",
+    "No mirror is trusted: every byte is checked against a blob ID from the chain, from a majority of peers, from the ",
+    "command line or from the certificate next to the snapshot. A mirror that sends wrong bytes is dropped and named, and the others continue.\n",
     "\n",
     "The download goes to OUTPUT.part until it is complete. After an interruption, the same command verifies that file and resumes. Exit code 1 means that the downloaded data is wrong. Exit code 3 means that the download failed: retry ",
     "later, or use another mirror.\n",
@@ -29,6 +31,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "aggregators, as walrus+https://aggregator.example.com. Buckets take credentials from the environment.\n",
     "\n",
     "Examples:\n",
+    "  blob-snapshot fetch --peer https://b.example.com \\\n",
+    "      --peer https://c.example.com -o snapshot.bin\n",
     "  blob-snapshot fetch --certified --network testnet -o snapshot.bin\n",
     "  blob-snapshot fetch --from https://a.example.com --from s3://b/snapshots \\\n",
     "      --committee committee.json -o snapshot.bin\n",
@@ -65,6 +69,10 @@ struct FetchReport {
     proof: Proof,
     /// Shards whose nodes signed the certificate.
     signed: Option<u16>,
+    /// The peers whose word is the proof.
+    peers: Vec<String>,
+    #[serde(skip)]
+    origin: String,
     output: String,
     resumed_bytes: u64,
     sources: Vec<Share>,
@@ -89,12 +97,7 @@ struct Share {
 impl Display for FetchReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.snapshot)?;
-        writeln!(
-            f,
-            "blob ID {} ({})",
-            self.blob_id,
-            origin(self.proof, self.signed)
-        )?;
+        writeln!(f, "blob ID {} ({})", self.blob_id, self.origin)?;
         for Share { source, bytes } in &self.sources {
             writeln!(f, "  {bytes:>12} bytes from {}", Escaped(source))?;
         }
@@ -111,18 +114,19 @@ impl Display for FetchReport {
             return Ok(());
         };
         write!(f, "\n{}", fetched.list)?;
-        if fetched.signed.is_some() {
-            write!(f, ", {}", origin(Proof::Certificate, fetched.signed))?;
+        if let Some(weight) = fetched.signed {
+            write!(f, ", certified by the nodes of {weight} shards")?;
         }
         write!(f, "\nwrote {}", Escaped(&fetched.output))
     }
 }
 
-fn origin(proof: Proof, signed: Option<u16>) -> String {
-    match signed {
-        Some(weight) => format!("certified by the nodes of {weight} shards"),
-        None if proof == Proof::Chain => "certified on chain".to_owned(),
-        None => "as expected".to_owned(),
+fn origin(mirrors: &Mirrors, found: &Found) -> String {
+    match (found.signed, mirrors.proof_of(found)) {
+        (Some(weight), _) => format!("certified by the nodes of {weight} shards"),
+        (_, Proof::Chain) => "certified on chain".to_owned(),
+        (_, Proof::Peers) => format!("listed by {}", mirrors.describe_peers(found)),
+        _ => "as expected".to_owned(),
     }
 }
 
@@ -142,13 +146,17 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
         // The file has no name, and vanishes again.
         AtomicFile::create(output, args.force.replace)?;
     }
-    let options = fetching.options(args.first_available_event, out)?;
+    let mirrors = &fetching.mirrors(args.first_available_event, None, out)?;
     if args.dry_run {
-        let found = fetching.find(&options, out)?;
+        let found = out.reporting(|it| {
+            mirrors
+                .find(it)
+                .inspect(|found| mirrors.warn_of_peers(found, it))
+        })?;
         let (epoch, size, blob_id) = (found.header.epoch(), found.size, found.blob_id);
         out.line(format_args!(
             "would fetch the snapshot of epoch {epoch}, {size} bytes, blob ID {blob_id} ({})",
-            origin(fetching.proof_of(&found), found.signed)
+            origin(mirrors, &found)
         ))?;
         return out.json_result(&json!({
             "dry_run": true,
@@ -162,9 +170,13 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
     out.if_interrupted(format_args!(
         "interrupted: the partial download is in {name}.part; run the same command to resume"
     ));
-    let replace = args.force.replace;
-    let fetched = fetching.run(out, |progress, on_event| {
-        fetch(&options, output, replace, progress, on_event)
+    let (replace, progress) = (args.force.replace, &interrupt::cancellable_progress());
+    let fetched = out.reporting(|reporter| {
+        let fetched = mirrors.run(reporter, progress, |on_event| {
+            fetch(&mirrors.options(), output, replace, progress, on_event)
+        })?;
+        mirrors.warn_of_peers(&fetched.found, reporter);
+        Ok(fetched)
     })?;
     out.completed(format_args!(
         "{name} is complete; only its summary could not be printed"
@@ -174,14 +186,16 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
     let invalid_blobs = if found.version.has_marks() && args.expect_invalid_blobs.is_none() {
         None
     } else {
-        args.list(&options, found.header.epoch(), out)?
+        args.list(mirrors, found.header.epoch(), out)?
     };
     let sources = fetched.sources.into_iter();
     out.result(&FetchReport {
         dry_run: false,
         snapshot: (&Summary::new(fetched.summary, found.version, fetched.marks)).into(),
         blob_id: found.blob_id,
-        proof: fetching.proof_of(&found),
+        proof: mirrors.proof_of(&found),
+        peers: mirrors.trusted_peers(&found),
+        origin: origin(mirrors, &found),
         signed: found.signed,
         output: name,
         resumed_bytes: fetched.resumed,
@@ -196,15 +210,22 @@ impl FetchArgs {
     /// Writes the list of invalid blobs beside the snapshot. That there is none is a warning, unless one was expected.
     fn list(
         &self,
-        options: &FetchOptions,
+        mirrors: &Mirrors,
         epoch: Epoch,
         out: &mut Output,
     ) -> Result<Option<FetchedList>> {
         let expected = self.expect_invalid_blobs;
-        let Some(fetched) = self.fetching.list(options, epoch, expected, out)? else {
-            return Ok(None);
+        let fetched = match out.reporting(|it| mirrors.list(epoch, expected, it))? {
+            Ok(fetched) => fetched,
+            Err(cause) => {
+                out.warn(format_args!(
+                    "{cause}, and a restored node may never become active without it: create it on a healthy node with `{}`",
+                    writing_command_of(epoch)
+                ));
+                return Ok(None);
+            }
         };
-        if fetched.signed.is_none() && expected.is_none() {
+        if !fetched.is_verified {
             out.warn(
                 "the list of invalid blobs is unverified: before a restore, compare its digest with operators you trust",
             );

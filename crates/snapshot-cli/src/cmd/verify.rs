@@ -154,9 +154,9 @@ impl VerifyArgs {
         let (summary, mut differences) = match claim {
             // The metadata of the blob is computed only for a claim, which can be about the blob ID.
             Some(claim) => {
-                let mut blob = Blob::open(source, claim.shards, out)?;
-                let summary = blob.verify(out)?;
-                let metadata = blob.encode(claim.shards, out)?;
+                let mut blob = Blob::open(source, claim.shards, out.meter())?;
+                let summary = blob.verify(out.meter())?;
+                let metadata = blob.encode(claim.shards, out.meter())?;
                 report.blob_id = Some(metadata.blob_id());
                 (
                     summary,

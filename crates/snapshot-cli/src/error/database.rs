@@ -21,6 +21,7 @@ use crate::hint::{
     Advice, advice_on_access, advice_on_publishing, advice_on_verifying, nearest_existing,
     quoted_path,
 };
+use crate::mount;
 
 impl From<OpenError> for CliError {
     fn from(error: OpenError) -> Self {
@@ -161,6 +162,9 @@ fn advice_on_restoring(error: &RestoreError) -> Advice {
 fn as_node(path: &Path) -> String {
     const RUN: &str =
         "run this command as the node's user (`sudo -u walrus` in the official installation)";
+    if let Some(point) = mount::missing(path) {
+        return mount::advice(&point);
+    }
     // The path is canonical, because `chown -R` does not follow a symlink. It must never be a directory above the database.
     let found = nearest_existing(path).unwrap_or_default();
     let is_named_db = (path.ends_with("db") && path.exists())

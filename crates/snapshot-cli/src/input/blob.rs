@@ -5,20 +5,23 @@ use std::fs::File;
 use std::io::{self, Read, Seek as _};
 use std::num::NonZeroUsize;
 use std::os::fd::AsRawFd as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::SystemTime;
 
 use clap::builder::TypedValueParser;
 use snapshot_file::compression::Transport;
-use snapshot_file::{Hashing, ReadError, Unit, VerifyError, chunks, decode_versioned, encode_blob};
-use snapshot_format::BlobId;
+use snapshot_file::{
+    Hashing, ReadError, Unit, VerifyError, chunks, decode_file_versioned, decode_versioned,
+    encode_blob,
+};
 use snapshot_format::limits::MAGIC;
+use snapshot_format::{BlobId, Item};
 use snapshot_trust::{BlobMetadata, BlobTooLarge, EncodeError, ShardCount};
 
 use crate::error::{CliError, Result};
 use crate::input::{Input, Source, Summary, Tee, temporary_file};
-use crate::output::{CountingWriter, Output};
+use crate::output::{CountingWriter, Meter, Output};
 
 /// The maximum number of threads: the node may need the other processors.
 const MAX_THREADS: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not 0");
@@ -44,13 +47,13 @@ pub(crate) fn blob_id(
             Blob::of(source, file)
         }
         (None, Source::File(_)) => {
-            let mut blob = Blob::open(source, shards, out)?;
-            input.require_same(summary, &blob.verify(out)?)?;
+            let mut blob = Blob::open(source, shards, out.meter())?;
+            input.require_same(summary, &blob.verify(out.meter())?)?;
             blob
         }
         (None, _) => return Ok(None),
     };
-    Ok(Some(blob.encode(shards, out)?.blob_id()))
+    Ok(Some(blob.encode(shards, out.meter())?.blob_id()))
 }
 
 /// The bytes of a file, or of its temporary copy.
@@ -65,8 +68,8 @@ pub(crate) struct Blob {
 
 impl Blob {
     /// Opens the snapshot `source`, to be encoded for `shards`. A compressed file is decompressed.
-    pub(crate) fn open(source: &Source, shards: ShardCount, out: &Output) -> Result<Self> {
-        Self::open_with(source, false, true, shards, out)
+    pub(crate) fn open(source: &Source, shards: ShardCount, meter: Meter) -> Result<Self> {
+        Self::open_with(source, false, true, shards, meter)
     }
 
     /// As [`Self::open`], but a compressed file can stay `as_is`.
@@ -74,9 +77,9 @@ impl Blob {
         source: &Source,
         as_is: bool,
         shards: ShardCount,
-        out: &Output,
+        meter: Meter,
     ) -> Result<Self> {
-        Self::open_with(source, as_is, false, shards, out)
+        Self::open_with(source, as_is, false, shards, meter)
     }
 
     fn open_with(
@@ -84,10 +87,10 @@ impl Blob {
         as_is: bool,
         is_snapshot: bool,
         shards: ShardCount,
-        out: &Output,
+        meter: Meter,
     ) -> Result<Self> {
         if matches!(source, Source::Stdin) {
-            return Self::copy(source, io::stdin(), as_is, is_snapshot, shards, out);
+            return Self::copy(source, io::stdin(), as_is, is_snapshot, shards, meter);
         }
         let path = source.path().to_path_buf();
         let failed = |source| {
@@ -106,7 +109,7 @@ impl Blob {
                 return Ok(Self::of(source, file));
             }
         }
-        Self::copy(source, file, as_is, is_snapshot, shards, out)
+        Self::copy(source, file, as_is, is_snapshot, shards, meter)
     }
 
     fn of(source: &Source, file: File) -> Self {
@@ -125,12 +128,12 @@ impl Blob {
         as_is: bool,
         is_snapshot: bool,
         shards: ShardCount,
-        out: &Output,
+        meter: Meter,
     ) -> Result<Self> {
         let (mut file, _) = temporary_file()?;
         let max = shards.max_length();
         let mut is_decompressed = false;
-        let copied = out.meter().during("copying", Unit::Bytes, |progress| {
+        let copied = meter.during("copying", Unit::Bytes, |progress| {
             let mut reader: Box<dyn Read> = if as_is {
                 Box::new(reader)
             } else {
@@ -170,10 +173,13 @@ impl Blob {
         })
     }
 
-    pub(crate) fn join(chunks: &[PathBuf], out: &Output) -> Result<Self> {
+    pub(crate) fn join(chunks: &[PathBuf], meter: Meter) -> Result<Self> {
         let (mut file, _) = temporary_file()?;
-        out.meter().during("joining", Unit::Bytes, |progress| {
-            chunks::join(chunks, &mut file, progress).map_err(CliError::from)
+        meter.during("joining", Unit::Bytes, |progress| {
+            let decode = |path: &Path, on_item: &mut dyn FnMut(Item<'_>)| {
+                decode_file_versioned(path, Hashing::File, progress, on_item)
+            };
+            chunks::join_versioned(chunks, &mut file, decode).map_err(CliError::from)
         })?;
         let first = chunks.first().cloned().unwrap_or_default();
         Ok(Self::of(&Source::File(first), file))
@@ -191,22 +197,22 @@ impl Blob {
         Err(self.source.changed("it was written to"))
     }
 
-    pub(crate) fn verify(&mut self, out: &Output) -> Result<Summary> {
+    pub(crate) fn verify(&mut self, meter: Meter) -> Result<Summary> {
         let failed = |error| self.source.unreadable(error);
         (self.file.rewind()).map_err(|error| failed(ReadError::new(0, error)))?;
         let length = self.file.metadata().map_or(0, |metadata| metadata.len());
-        let summary = out.meter().during("reading", Unit::Bytes, |progress| {
+        let summary = meter.during("reading", Unit::Bytes, |progress| {
             progress.begin(length);
             decode_versioned(&self.file, Hashing::FileAndContent, progress, |_| {})
         });
         summary.map_err(failed)
     }
 
-    pub(crate) fn encode(&self, shards: ShardCount, out: &Output) -> Result<BlobMetadata> {
+    pub(crate) fn encode(&self, shards: ShardCount, meter: Meter) -> Result<BlobMetadata> {
         let threads = thread::available_parallelism()
             .map_or(NonZeroUsize::MIN, |threads| threads.min(MAX_THREADS));
         let (_, scratch) = temporary_file()?;
-        let encoded = out.meter().during("encoding", Unit::Bytes, |progress| {
+        let encoded = meter.during("encoding", Unit::Bytes, |progress| {
             encode_blob(&self.file, shards, &scratch, threads, progress)
         });
         match encoded {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use clap::{Args, ValueHint};
 use snapshot_format::ObjectId;
@@ -176,20 +177,26 @@ impl ChainArgs {
     }
 
     /// Reads the chain as a proof. A chain that has certified no snapshot is an error.
-    pub(crate) fn certified(&self, out: &mut Output) -> Result<(Chain, ChainState, SnapshotState)> {
+    pub(crate) fn certified(
+        &self,
+        deadline: Option<Instant>,
+        out: &mut Output,
+    ) -> Result<(ChainState, SnapshotState)> {
         let chain = self.or_default_config().trusted_chain(out)?;
-        let chain = chain.ok_or_else(no_network)?;
+        let mut chain = chain.ok_or_else(no_network)?;
+        chain.deadline = deadline;
         let mut state = read_chain(&chain, out)?;
         let cause = match state.snapshots.take() {
             Some(snapshots) if !snapshots.certified.is_empty() => {
-                return Ok((chain, state, snapshots));
+                return Ok((state, snapshots));
             }
             Some(_) => "its nodes have not certified any snapshot yet",
             None => "its contract does not certify snapshots",
         };
         Err(CliError::new("chain", format!("there is no certified snapshot on {}: {cause}", chain.network)).advise(
-            "get the blob ID from operators you trust, and pass it with --expect-blob-id, without --certified: see \
-             \"Without the chain\" in docs/recovery.md; for a certificate, pass --committee",
+            Advice::with("peer", "name other operators' stores with --peer, without --certified (docs/recovery.md)").and(
+                "pass a blob ID from operators you trust with --expect-blob-id; for a certificate, pass --committee",
+            ),
         ))
     }
 }

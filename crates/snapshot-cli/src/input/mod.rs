@@ -8,6 +8,8 @@ mod chain;
 #[cfg(feature = "database")]
 mod database;
 mod expect;
+#[cfg(feature = "database")]
+mod files;
 mod header;
 mod invalid_blobs;
 #[cfg(feature = "transport")]
@@ -50,6 +52,8 @@ pub(crate) use self::database::{Database, open_database, open_families};
 pub(crate) use self::expect::{
     ExpectArgs, LIST_DIGEST, list_for_snapshot, mismatch, snapshot_for_list,
 };
+#[cfg(feature = "database")]
+pub(crate) use self::files::check_files;
 pub(crate) use self::header::{
     ASSUMED_VERSION, CursorArgs, HeaderArgs, epoch_of_checkpoint, recorded_version,
 };
@@ -66,9 +70,7 @@ pub(crate) use self::source::{
     warn_of_chunk,
 };
 #[cfg(feature = "transport")]
-pub(crate) use self::transport::{
-    FetchingArgs, location, note_delay, refusal, require_resumable, with_store,
-};
+pub(crate) use self::transport::{FetchingArgs, location, note_delay, with_store};
 pub(crate) use self::trust::{
     CertificateArgs, Claim, Signers, TrustArgs, advice_on_committee, advice_on_shards,
     is_about_list, judge_list, judge_snapshot, parse_blob_id, parse_expected_blob_id,

@@ -170,6 +170,8 @@ pub(crate) enum Proof {
     Certificate,
     /// The chain has certified the file's blob ID for its epoch.
     Chain,
+    /// More than half of the named peers list the file's blob ID for its epoch.
+    Peers,
     /// The file was just written, and has the digest of what was written.
     WrittenDigest,
     /// Nothing: the file has no checksum, and no digest was expected.

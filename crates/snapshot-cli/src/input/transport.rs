@@ -1,35 +1,27 @@
 //! Places that snapshots are published to and fetched from, and the options for fetching.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
-use std::io;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgGroup, Args, ValueHint};
-use rustix::fs::{Access, access};
-use rustix::io::Errno;
-use snapshot_file::{Progress, with_causes};
-use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
+use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{
-    BucketStore, DirectoryStore, Event, FetchError, FetchOptions, FetchedInvalidBlobs, Found,
-    Location, Proof, Refusal, SourceFailure, Store, StoreError, fetch_invalid_blobs, find,
+    BucketStore, ChainState, DirectoryStore, FetchOptions, Location, Proof, Store, StoreError,
     ignored_settings,
 };
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use crate::args::{ByteSize, threads};
+use crate::decimal;
 use crate::error::{CliError, Result};
-use crate::hint::advice_on_access;
 use crate::input::{
-    ChainArgs, Signers, parse_expected_blob_id, read_committee, shards, warn_of_low_threshold,
-    writing_command_of,
+    ChainArgs, Signers, is_own_store, parse_expected_blob_id, peers, read_chain, read_committee,
+    shards, warn_of_low_threshold,
 };
-use crate::output::{Escaped, Meter, Output};
-use crate::{decimal, input, interrupt};
+use crate::output::{Escaped, Meter, Output, one_line};
+use crate::recovery::{Authority, Mirrors, Peers, Reporter};
 
 /// Parses a location. What is not UTF-8 can only be a directory.
 pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
@@ -72,20 +64,6 @@ fn read_only(location: &Location) -> CliError {
     CliError::new("transport", message).advise(advice)
 }
 
-/// Fails if the partial download of `output` exists and this user may not continue it, as after a run with sudo.
-pub(crate) fn require_resumable(output: &Path) -> Result<()> {
-    let mut part = output.as_os_str().to_owned();
-    part.push(".part");
-    let Err(errno @ (Errno::ACCESS | Errno::ROFS)) =
-        access(&part, Access::READ_OK | Access::WRITE_OK)
-    else {
-        return Ok(());
-    };
-    let error = CliError::new("transport", io::Error::from(errno));
-    let error = error.context(format_args!("cannot resume {}", part.display()));
-    Err(error.advise(advice_on_access(part.as_ref(), errno.kind())))
-}
-
 pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {
     move |reason| {
         out.meter().make_room();
@@ -112,6 +90,10 @@ pub(crate) struct FetchingArgs {
     /// Fail if the newest epoch's snapshot cannot be used; do not try an older one
     #[arg(long, help_heading = SOURCE)]
     no_fallback: bool,
+    /// Store of another operator; repeat for more. The snapshot and its list of invalid blobs must be listed by more than half
+    /// of the peers, unless the chain has certified that epoch
+    #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = PROOF)]
+    peer: Vec<Location>,
     /// Use the newest snapshot that the chain has certified; implied by --config without another proof
     #[arg(long, conflicts_with = "n_shards", help_heading = PROOF)]
     certified: bool,
@@ -144,12 +126,6 @@ pub(crate) struct FetchingArgs {
     /// Progress on standard error: a bar on a terminal, a line of JSON each second, or nothing
     #[arg(long, value_name = "HOW", default_value = "auto", help_heading = TRANSFER)]
     progress: Meter,
-    /// The kinds of warnings that were printed, each with its mirror. `bootstrap` fetches several times.
-    #[arg(skip)]
-    printed_warnings: Mutex<BTreeSet<String>>,
-    /// The mirrors, once the default for `from` is known.
-    #[arg(skip)]
-    sources: OnceLock<Vec<Location>>,
 }
 
 const SOURCE: &str = "Source options";
@@ -157,100 +133,115 @@ const PROOF: &str = "Proof of origin (one is required)";
 const TRANSFER: &str = "Transfer options";
 
 impl FetchingArgs {
-    /// The options of the library, for a node that can get events from `first_available_event` on.
-    pub(crate) fn options(
+    /// Asks the chain and the peers which snapshots may be taken, for the database `db` of a node that can get events from
+    /// `first_available_event` on.
+    pub(crate) fn mirrors(
         &self,
         first_available_event: Option<u64>,
+        db: Option<&Path>,
         out: &mut Output,
-    ) -> Result<FetchOptions> {
-        let mut certified = Vec::new();
-        let proof = match self.expect_blob_id.or(self.expect_blob_id_decimal) {
-            Some(blob_id) => Proof::BlobId {
-                blob_id,
-                shards: self.n_shards,
-            },
-            None if self.is_certified() => {
-                let (_, state, snapshots) = self.chain.certified(out)?;
-                let stored = snapshots
-                    .certified
-                    .iter()
-                    .filter(|snapshot| snapshot.end_epoch > state.epoch);
-                certified.extend(stored.map(|snapshot| (snapshot.epoch, snapshot.blob_id)));
-                let &(_, blob_id) = certified
-                    .last()
-                    .ok_or_else(|| CliError::new("chain", FetchError::NotCertified))?;
-                Proof::BlobId {
-                    blob_id,
-                    shards: state.shards,
-                }
-            }
-            None if self.committee.is_empty() => {
-                return Err(CliError::usage(
-                    "a proof is required: pass --certified, --config, --expect-blob-id or --committee",
-                ));
-            }
-            None => {
-                let documents = self.committee.iter().map(|path| read_committee(path));
-                let committees: Vec<Committee> = documents.collect::<Result<_, _>>()?;
-                if let (Some(threshold), Some(committee)) = (self.threshold, committees.first()) {
-                    warn_of_low_threshold(threshold, committee.n_shards(), out);
-                }
-                Proof::Certificate {
-                    committees,
-                    threshold: self.threshold.map_or(Threshold::Quorum, Threshold::AtLeast),
-                }
-            }
+    ) -> Result<Mirrors> {
+        let (start, timeout) = (Instant::now(), self.timeout.map(Duration::from_secs));
+        // A full node and a peer that hang must leave time for the download.
+        let limit = timeout.map_or(peers::TIME_LIMIT, |it| peers::TIME_LIMIT.min(it / 3));
+        self.require_authenticated_peers()?;
+        let authority = self.authority(out)?;
+        let is_certified = matches!(authority, Authority::Chain);
+        let args = if is_certified {
+            &self.chain.or_default_config()
+        } else {
+            &self.chain
         };
-        let mut options = FetchOptions::new(self.sources()?, proof);
-        let ignored: BTreeSet<_> = options.sources.iter().flat_map(ignored_settings).collect();
-        ignored.into_iter().for_each(|it| out.warn(it));
-        options.certified = certified;
+        let aggregator = args.chain()?.and_then(|chain| chain.aggregator());
+        let state = if is_certified {
+            let (mut state, snapshots) =
+                args.certified(timeout.and_then(|it| start.checked_add(it)), out)?;
+            state.snapshots = Some(snapshots);
+            Some(state)
+        } else if db.is_some() || matches!(authority, Authority::Peers) {
+            self.read_chain_if_possible(start + limit, out)
+        } else {
+            None
+        };
+        // `Mirrors` sets the proof.
+        let (blob_id, shards) = (BlobId::ZERO, self.n_shards);
+        let mut options = FetchOptions::new(self.from.clone(), Proof::BlobId { blob_id, shards });
         options.epoch = self.epoch;
         options.min_epoch = self.min_epoch;
         options.fallback = !self.no_fallback;
         options.first_available_event = first_available_event;
         options.parallel = self.parallel;
         options.min_speed = self.min_speed.0;
-        options.timeout = self.timeout.map(Duration::from_secs);
-        Ok(options)
+        options.timeout = timeout;
+        let meter = out.meter_as(self.progress);
+        out.reporting(|reporter| {
+            let is_own = |catalog: &_| db.is_some_and(|db| is_own_store(db, catalog));
+            let peers = Peers::ask(&self.peer, state.as_ref(), limit, is_own, reporter);
+            let reporter = Reporter { meter, ..reporter };
+            Mirrors::new(
+                (options, start),
+                authority,
+                (state, aggregator),
+                peers,
+                reporter,
+            )
+        })
     }
 
-    /// Whether the chain is the proof.
-    fn is_certified(&self) -> bool {
-        let has_other = self
-            .expect_blob_id
-            .or(self.expect_blob_id_decimal)
-            .is_some()
-            || !self.committee.is_empty();
-        self.certified || (self.chain.config_path().is_some() && !has_other)
+    fn require_authenticated_peers(&self) -> Result<()> {
+        let problem = |peer: &Location| match peer {
+            Location::Walrus(_) => Some(format!(
+                "{peer} is an aggregator, not an operator's store: pass it with --from"
+            )),
+            _ if peer.is_authenticated() => None,
+            _ => Some(format!(
+                "the peer {peer} cannot be a proof, because its answers can be forged on the way: use https://, a bucket, a \
+                 directory, or a tunnel on localhost"
+            )),
+        };
+        (self.peer.iter().find_map(problem)).map_or(Ok(()), |it| Err(CliError::usage(it)))
     }
 
-    /// The mirrors that were given, or else the network's public aggregator.
-    fn sources(&self) -> Result<Vec<Location>> {
-        let mut sources = self.from.clone();
-        if sources.is_empty() && (self.certified || self.chain.is_given()) {
-            sources.extend(
-                self.chain
-                    .or_default_config()
-                    .chain()?
-                    .and_then(|chain| chain.aggregator()),
-            );
+    fn authority(&self, out: &mut Output) -> Result<Authority> {
+        if let Some(blob_id) = self.expect_blob_id.or(self.expect_blob_id_decimal) {
+            let shards = self.n_shards;
+            return Ok(Authority::Given(Proof::BlobId { blob_id, shards }));
         }
-        if sources.is_empty() {
-            return Err(CliError::usage(
-                "no mirror was given: pass --from; only Mainnet and Testnet have a public aggregator",
+        let documents = self.committee.iter().map(|path| read_committee(path));
+        let committees: Vec<Committee> = documents.collect::<Result<_, _>>()?;
+        match committees.first() {
+            Some(first) => {
+                if let Some(threshold) = self.threshold {
+                    warn_of_low_threshold(threshold, first.n_shards(), out);
+                }
+                let threshold = self.threshold.map_or(Threshold::Quorum, Threshold::AtLeast);
+                Ok(Authority::Given(Proof::Certificate {
+                    committees,
+                    threshold,
+                }))
+            }
+            None if !self.certified && !self.peer.is_empty() => Ok(Authority::Peers),
+            None if self.certified || self.chain.config_path().is_some() => Ok(Authority::Chain),
+            None => Err(CliError::usage(
+                "a proof is required: pass --peer, --certified, --config, --expect-blob-id or --committee",
+            )),
+        }
+    }
+
+    /// Reads the chain, if the options name one, for a run that has another proof and so can do without it.
+    fn read_chain_if_possible(&self, deadline: Instant, out: &mut Output) -> Option<ChainState> {
+        let chain = self.chain.trusted_chain(out).transpose()?;
+        let state = chain.and_then(|mut chain| {
+            chain.deadline = Some(deadline);
+            read_chain(&chain, out)
+        });
+        let warn = |error: &CliError| {
+            let cause = one_line(error);
+            out.warn(format_args!(
+                "the snapshot is not compared with the chain, which cannot be read: {cause}"
             ));
-        }
-        Ok(self.sources.get_or_init(|| sources).clone())
-    }
-
-    /// The kind of proof of the snapshot `found`, for results.
-    pub(crate) fn proof_of(&self, found: &Found) -> input::Proof {
-        match found.signed {
-            Some(_) => input::Proof::Certificate,
-            None if self.is_certified() => input::Proof::Chain,
-            None => input::Proof::ExpectedBlobId,
-        }
+        };
+        state.inspect_err(warn).ok()
     }
 
     pub(crate) fn signers(&self) -> Signers<'_> {
@@ -259,137 +250,4 @@ impl FetchingArgs {
             threshold: self.threshold,
         }
     }
-
-    pub(crate) fn find(&self, options: &FetchOptions, out: &mut Output) -> Result<Found> {
-        self.run(out, |progress, on_event| find(options, progress, on_event))
-    }
-
-    /// Fetches the list of invalid blobs of `epoch`. If there is none, that is an error if a digest is `expected`.
-    pub(crate) fn list(
-        &self,
-        options: &FetchOptions,
-        epoch: Epoch,
-        expected: Option<InvalidBlobsDigest>,
-        out: &mut Output,
-    ) -> Result<Option<FetchedInvalidBlobs>> {
-        let fetched = self.run(out, |progress, on_event| {
-            fetch_invalid_blobs(options, epoch, expected, progress, on_event)
-        })?;
-        if fetched.is_none() {
-            if expected.is_some() {
-                let message =
-                    format!("no mirror has the expected list of invalid blobs for epoch {epoch}");
-                return Err(CliError::new("transport", message));
-            }
-            out.warn(format_args!(
-                "no mirror has the list of invalid blobs for epoch {epoch}, and a restored node may never become active without it: \
-                 create it on a healthy node with `{}`",
-                writing_command_of(epoch)
-            ));
-        }
-        Ok(fetched)
-    }
-
-    /// Runs a job that fetches, and shows its progress and warnings. A signal cancels it.
-    pub(crate) fn run<T>(
-        &self,
-        out: &mut Output,
-        job: impl FnOnce(&Progress, &dyn Fn(Event<'_>)) -> Result<T, FetchError>,
-    ) -> Result<T> {
-        interrupt::clean_up_on_signals();
-        let meter = out.meter_as(self.progress);
-        let warnings = FetchWarnings {
-            args: self,
-            meter,
-            out: RefCell::new(&mut *out),
-            refused: RefCell::default(),
-            lost: RefCell::default(),
-        };
-        let has_found = Cell::new(false);
-        let on_event = |event: Event<'_>| match &event {
-            Event::Refused { epoch, reason } => {
-                let reason = refusal(*epoch, reason);
-                warnings.refused.borrow_mut().push(reason);
-            }
-            Event::Lost(failure) => {
-                if warnings.is_new("lost", failure) {
-                    warnings.lost.borrow_mut().push(with_causes(*failure));
-                }
-                if has_found.get() && self.from.len() > 1 {
-                    warnings.print_waiting();
-                }
-            }
-            Event::Delayed(failure) => {
-                if warnings.is_new("delayed", failure) {
-                    warnings.print(format!("trying again: {}", with_causes(*failure)));
-                }
-            }
-            _ => {
-                has_found.set(true);
-                warnings.print_waiting();
-            }
-        };
-        let done = meter.stages(|progress| job(progress, &on_event));
-        if let Err(error) = &done {
-            warnings.drop_listed(error);
-        }
-        warnings.print_waiting();
-        done.map_err(|error| {
-            let proof = match self.expect_blob_id.or(self.expect_blob_id_decimal) {
-                Some(blob_id) => format!("--expect-blob-id={blob_id} --n-shards {}", self.n_shards),
-                None if self.is_certified() => "--certified".to_owned(),
-                None => "--certificate CERTIFICATE --committee COMMITTEE".to_owned(),
-            };
-            CliError::fetch(error, self.sources.get().unwrap_or(&self.from), &proof)
-        })
-    }
-}
-
-/// The warnings of a job that fetches. Those that its error would list again wait until the job goes on.
-struct FetchWarnings<'a> {
-    args: &'a FetchingArgs,
-    meter: Meter,
-    out: RefCell<&'a mut Output>,
-    refused: RefCell<Vec<String>>,
-    lost: RefCell<Vec<String>>,
-}
-
-impl FetchWarnings<'_> {
-    fn print(&self, warning: String) {
-        self.meter.make_room();
-        self.out.borrow_mut().warn(Escaped(warning));
-    }
-
-    fn print_waiting(&self) {
-        for warning in self.refused.take() {
-            self.print(warning);
-        }
-        for reason in self.lost.take() {
-            self.print(format!("gave up on {reason}"));
-        }
-    }
-
-    /// Whether no such warning was printed about the mirror. Each time that a mirror sends wrong bytes is worth a warning.
-    fn is_new(&self, kind: &str, failure: &SourceFailure) -> bool {
-        let warning = format!("{kind} {}", failure.source_name);
-        let lock = self.args.printed_warnings.lock();
-        let mut printed = lock.unwrap_or_else(PoisonError::into_inner);
-        printed.insert(warning) || failure.reason.is_wrong()
-    }
-
-    fn drop_listed(&self, error: &FetchError) {
-        if matches!(error, FetchError::Refused(_)) {
-            self.refused.take();
-        }
-        let listed = with_causes(error);
-        let mut lost = self.lost.borrow_mut();
-        lost.retain(|reason| !listed.contains(reason));
-    }
-}
-
-pub(crate) fn refusal(epoch: Epoch, reason: &Refusal) -> String {
-    format!(
-        "the snapshot of epoch {epoch} is unusable: {}",
-        with_causes(reason)
-    )
 }

@@ -134,8 +134,8 @@ impl TrustArgs {
         };
         #[cfg(feature = "transport")]
         if self.certified {
-            let (_, state, snapshots) = self.chain.certified(out)?;
-            claim.chain = Some((snapshots, self.chain.as_options()));
+            let (state, snapshots) = self.chain.certified(None, out)?;
+            claim.chain = Some((snapshots, state.epoch, self.chain.as_options()));
             claim.shards = state.shards;
             return Ok(Some(claim));
         } else if self.chain.is_given() {
@@ -288,13 +288,18 @@ pub(crate) struct Claim {
     blob_id: Option<BlobId>,
     certified: Option<Statement>,
     certified_list: Option<InvalidBlobsStatement>,
-    /// With the options that name the chain.
-    chain: Option<(SnapshotState, String)>,
+    /// With the current epoch, and the options that name the chain.
+    chain: Option<(SnapshotState, Epoch, String)>,
     /// The number of shards that blob IDs are for.
     pub(crate) shards: ShardCount,
 }
 
 impl Claim {
+    /// The chain's current epoch and certified snapshots, if the chain makes the claim.
+    pub(crate) fn chain(&self) -> Option<(Epoch, &SnapshotState)> {
+        (self.chain.as_ref()).map(|(snapshots, epoch, _)| (*epoch, snapshots))
+    }
+
     pub(crate) fn differences(
         &self,
         name: &str,
@@ -336,7 +341,7 @@ impl Claim {
 /// The error if `blob_id` is not the certified blob ID of the snapshot's epoch.
 fn not_on_chain(
     name: &str,
-    (chain, options): &(SnapshotState, String),
+    (chain, _, options): &(SnapshotState, Epoch, String),
     summary: &Summary,
     blob_id: BlobId,
 ) -> Option<CliError> {
@@ -475,14 +480,14 @@ pub(crate) struct Signers<'a> {
 }
 
 impl Signers<'_> {
-    /// How `list` is not the one that the file `certificate` proves. A certificate that proves nothing is an error.
-    pub(crate) fn uncertified(
+    /// Fails unless the file `certificate` proves `list`.
+    pub(crate) fn require_certified(
         &self,
         certificate: &Path,
         name: &str,
         list: &InvalidBlobs,
-        out: &mut Output,
-    ) -> Result<Option<CliError>> {
+        warn: impl FnMut(String),
+    ) -> Result<()> {
         let is_of_epoch = |path: &&PathBuf| {
             read_committee(path).is_ok_and(|committee| committee.epoch() == list.epoch())
         };
@@ -491,8 +496,8 @@ impl Signers<'_> {
         let committee = (of_epoch.or(self.committees.first()))
             .expect("clap requires a committee with a certificate");
         let tally = judge_list(&[certificate.to_path_buf()], committee, self.threshold)?;
-        warn_of_unknown_keys(&tally.unknown, out);
-        Ok(uncertified(name, &tally.statement, list))
+        unknown_keys(&tally.unknown).into_iter().for_each(warn);
+        uncertified(name, &tally.statement, list).map_or(Ok(()), Err)
     }
 }
 
@@ -511,13 +516,18 @@ pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
 }
 
 pub(crate) fn warn_of_unknown_keys(unknown: &[PublicKey], out: &mut Output) {
-    if let Some(first) = unknown.first() {
-        out.warn(format_args!(
-            "ignoring {} not in the committee: {first}{}",
-            counted(unknown.len() as u64, "signing key"),
-            if unknown.len() > 1 { ", ..." } else { "" }
-        ));
-    }
+    unknown_keys(unknown)
+        .into_iter()
+        .for_each(|it| out.warn(it));
+}
+
+fn unknown_keys(unknown: &[PublicKey]) -> Option<String> {
+    Some(format!(
+        "ignoring {} not in the committee: {}{}",
+        counted(unknown.len() as u64, "signing key"),
+        unknown.first()?,
+        if unknown.len() > 1 { ", ..." } else { "" }
+    ))
 }
 
 /// Warns of a threshold that two groups of the committee can reach, each for a snapshot of its own.

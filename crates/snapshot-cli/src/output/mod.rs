@@ -13,6 +13,7 @@ mod progress;
 mod report;
 mod secrets;
 
+use std::cell::RefCell;
 use std::error::Error;
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -47,6 +48,7 @@ use crate::error::{CliError, Exit, Result};
 use crate::hint::CommandOptions;
 pub(crate) use crate::hint::quoted;
 use crate::interrupt::signal_behind;
+use crate::recovery::{Notice, Reporter};
 
 const ERROR: Style = AnsiColor::Red.on_default().bold();
 const WARNING: Style = AnsiColor::Yellow.on_default().bold();
@@ -113,6 +115,22 @@ impl Output {
             Meter::Bar => self.meter(),
             other => other,
         }
+    }
+
+    /// Runs a `job` that does not print, and prints its notices.
+    pub(crate) fn reporting<T>(
+        &mut self,
+        job: impl FnOnce(Reporter<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let (meter, state) = (self.meter(), RefCell::new((self, Ok(()))));
+        let on_notice = &|notice| match (&mut *state.borrow_mut(), notice) {
+            ((out, _), Notice::Note(text)) => out.note(text),
+            ((out, _), Notice::Warning(text)) => out.warn(text),
+            ((out, printed @ Ok(())), Notice::Line(text)) => *printed = out.line(text),
+            _ => {}
+        };
+        let done = job(Reporter { meter, on_notice })?;
+        state.into_inner().1.map(|()| done)
     }
 
     /// Sets the message for when a signal ends the command, which by default says that unfinished output was removed.

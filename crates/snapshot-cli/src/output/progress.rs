@@ -62,18 +62,22 @@ impl Meter {
     /// Runs a job that names its stages itself, and shows its progress.
     pub(crate) fn stages<T>(self, job: impl FnOnce(&Progress) -> T) -> T {
         let progress = interrupt::cancellable_progress();
+        self.show(&progress, || job(&progress))
+    }
+
+    /// Shows `progress` while `job` runs.
+    pub(crate) fn show<T>(self, progress: &Progress, job: impl FnOnce() -> T) -> T {
         let display = match self {
-            Self::Hidden => return job(&progress),
+            Self::Hidden => return job(),
             Self::Bar => draw_bar,
             Self::Json => print_json_lines,
         };
         thread::scope(|scope| {
             // The displaying thread ends when `running` is dropped: after the job, or when the job panics.
             let (running, ended) = mpsc::channel::<()>();
-            let progress = &progress;
             // If no thread can be started, no progress is shown.
             let _ = thread::Builder::new().spawn_scoped(scope, move || display(progress, &ended));
-            let result = job(progress);
+            let result = job();
             drop(running);
             result
         })

@@ -303,13 +303,13 @@ impl<'a> Publication<'a> {
         shards: ShardCount,
         out: &Output,
     ) -> Result<Self> {
-        let mut blob = Blob::open(source, shards, out)?;
-        let summary = blob.verify(out)?;
+        let mut blob = Blob::open(source, shards, out.meter())?;
+        let summary = blob.verify(out.meter())?;
         require_whole(&summary.header, &source.name())?;
         Ok(Self {
             args,
             summary,
-            metadata: blob.encode(shards, out)?,
+            metadata: blob.encode(shards, out.meter())?,
             blob,
             certificate: None,
             list: None,

@@ -74,8 +74,8 @@ impl Record {
             let Some(first) = shards.first() else {
                 return Ok(Vec::new());
             };
-            let blob = Blob::open(source, *first, out)?;
-            let id = |shards: &ShardCount| Ok(blob.encode(*shards, out)?.blob_id());
+            let blob = Blob::open(source, *first, out.meter())?;
+            let id = |shards: &ShardCount| Ok(blob.encode(*shards, out.meter())?.blob_id());
             shards.iter().map(id).collect()
         };
         let mut rows = RowHasher::new();

@@ -72,14 +72,15 @@ fn an_empty_machine_gets_the_database_of_the_snapshot() {
     assert_eq!(names(dir.path()), ["mirror"]);
     let done = run(&mut bootstrap(dir.path(), NEXT)).exits(0);
     assert!(
-        done.text().contains("\nnext: start the node"),
+        done.text()
+            .contains("--replace-tables --peer URL`; then start the node"),
         "{}",
         done.text()
     );
     assert_eq!(names(dir.path()), ["db", "mirror"]);
     assert!(snapshot_of(&dir.path().join("db")) == fixture_bytes("counted.bin"));
     // A run may have been killed when only the end was missing.
-    fs::copy(fixture("counted.bin"), dir.path().join("db.snapshot")).expect("copied");
+    fs::copy(fixture("counted.bin"), dir.path().join("db.snapshot.part")).expect("copied");
     let json = run(bootstrap(dir.path(), NEXT).arg("--json"))
         .exits(0)
         .json();
@@ -101,20 +102,30 @@ fn an_empty_machine_gets_the_database_of_the_snapshot() {
 fn bootstrap_keeps_another_file_with_the_name_of_its_download() {
     let mut other_epoch = fixture_bytes("counted.bin");
     other_epoch[9] += 1;
-    for content in [Some(b"a backup".to_vec()), Some(other_epoch), None] {
+    let snapshot = fixture_bytes("counted.bin");
+    let mut same_header = snapshot.clone();
+    *same_header.last_mut().expect("bytes") ^= 1;
+    let backup = Some(b"a backup".to_vec());
+    for (name, content) in [
+        ("db.snapshot", backup.clone()),
+        ("db.snapshot", Some(other_epoch)),
+        ("db.snapshot", Some(same_header)),
+        ("db.snapshot", Some(snapshot.clone())),
+        ("db.snapshot", None),
+        ("db.snapshot.part", backup),
+        ("db.snapshot.part", None),
+    ] {
         let dir = mirror();
-        let other = dir.path().join("db.snapshot");
+        let other = dir.path().join(name);
         match &content {
             Some(bytes) => fs::write(&other, bytes).expect("written"),
             None => fs::create_dir(&other).expect("created"),
         }
-        let dry_run = run(bootstrap(dir.path(), NEXT).arg("--dry-run")).exits(0);
-        assert!(dry_run.stderr.contains("would be renamed") && other.exists());
-        let stderr = run(&mut bootstrap(dir.path(), NEXT)).exits(0).stderr;
-        assert!(stderr.contains("db.snapshot is not this"), "{stderr}");
-        let kept = "db.snapshot.before-bootstrap-1";
-        assert_eq!(names(dir.path()), ["db", kept, "mirror"]);
-        assert!(fs::read(dir.path().join(kept)).ok() == content);
+        run(&mut bootstrap(dir.path(), NEXT)).exits(0);
+        run(bootstrap(dir.path(), NEXT).arg("--if-absent")).exits(0);
+        assert_eq!(names(dir.path()), ["db", name, "mirror"]);
+        assert!(fs::read(other).ok() == content);
+        assert!(snapshot_of(&dir.path().join("db")) == snapshot);
     }
 }
 

@@ -27,10 +27,14 @@ mod opening;
 mod operations;
 mod outlets;
 mod output;
+#[cfg(feature = "transport")]
+mod peers;
 mod printing;
 mod proven;
 #[cfg(feature = "transport")]
 mod publish_node;
+#[cfg(feature = "transport")]
+mod recovery_checks;
 mod replace;
 mod report;
 mod restore;

@@ -42,7 +42,7 @@ fn a_restored_database_gives_the_snapshot_again() {
         let db = dir.path().join(name);
         let outcome = run(&mut restore(&fixture(name), &db)).exits(0);
         assert!(outcome.text().contains("318 rows"), "{}", outcome.text());
-        let starts = outcome.text().contains("next: start the node");
+        let starts = outcome.text().contains("; then start the node");
         let unknown = outcome
             .stderr
             .contains("a node cannot resume from these tables");
@@ -543,7 +543,9 @@ fn tables_of_a_stopped_node_are_replaced() {
     let file = dir.path().join("s.bin");
     fs::write(&file, snapshot_of(&large)).expect("write");
     let mut command = restore(&file, &db);
-    command.arg("--replace-tables").args(cursor());
+    command
+        .args(["--replace-tables", "--allow-other-blobs"])
+        .args(cursor());
     let outcome = run(&mut command).exits(0);
     assert!(outcome.text().contains("5000 rows"), "{}", outcome.text());
     assert_eq!(snapshot_of(&db), fs::read(&file).expect("read"));
@@ -576,7 +578,7 @@ fn killed_minus_nine_and_run_again_it_ends_the_same() {
             let mut command = restore(&file, &db);
             command.args(cursor());
             if replace {
-                command.arg("--replace-tables");
+                command.args(["--replace-tables", "--allow-other-blobs"]);
             }
             command
         };

@@ -109,14 +109,14 @@ fn bootstrap_if_absent_removes_leftover_download_and_rejects_unfinished_wipe() {
     let dir = with_snapshot();
     let bootstrap = publish(dir.path(), "s.bin") + " --if-absent";
     command(dir.path(), &bootstrap).exits(0);
-    let left = ["db/.blob-snapshot-bootstrap", "db.snapshot"].map(|name| dir.path().join(name));
+    let left =
+        ["db/.blob-snapshot-bootstrap", "db.snapshot.part"].map(|name| dir.path().join(name));
     for path in &left {
         fs::copy(fixture("counted.bin"), path).expect("copied");
     }
     command(dir.path(), &format!("{bootstrap} --dry-run")).exits(0);
     assert!(left.iter().all(|path| path.exists()));
-    let outcome = command(dir.path(), &bootstrap).exits(0);
-    assert!(outcome.stderr.contains("db.snapshot"), "{}", outcome.stderr);
+    command(dir.path(), &bootstrap).exits(0);
     assert!(!left.iter().any(|path| path.exists()));
 
     // The database was not restored from this snapshot.

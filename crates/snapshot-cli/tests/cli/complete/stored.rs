@@ -177,9 +177,13 @@ fn a_fetch_that_was_interrupted_goes_on() {
 
 /// The copy of the directory of `b37466a`, the first release with fingerprints, lists and stores on record.
 fn stored_documents() -> TempDir {
+    stored_by("b37466a")
+}
+
+fn stored_by(release: &str) -> TempDir {
     let (_, dir) = stored()
         .into_iter()
-        .find(|(commit, _)| commit == "b37466a")
+        .find(|(commit, _)| commit == release)
         .expect("recorded");
     dir
 }
@@ -235,4 +239,49 @@ fn stored_store_serves_its_snapshot_and_list() {
     command(dir.path(), "verify new.invalid-blobs --expect-epoch 11").exits(0);
     let again = command(dir.path(), "publish new.bin --to store").exits(0);
     assert!(again.text().contains("already up to date"), "{again:?}");
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn stored_bootstrap_is_finished_from_a_stored_store() {
+    let dir = stored_by("18a0aa6a");
+    // A complete download has the name that an operator's own copy may have, so it stays.
+    for (name, left) in [
+        ("bootstrap-downloading", &["db"][..]),
+        ("bootstrap-installing", &["db", "db.snapshot"]),
+    ] {
+        command(
+            dir.path(),
+            &format!("bootstrap --peer store --db {name}/db"),
+        )
+        .exits(0);
+        command(dir.path(), &format!("digest {name}/db counted-v2.bin")).exits(0);
+        assert_eq!(names(&dir.path().join(name)), left);
+    }
+    command(dir.path(), "compare fingerprint.json counted.bin").exits(0);
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn stored_status_state_remembers_a_snapshot_that_differs() {
+    let dir = stored_by("18a0aa6a");
+    let path = &dir.path().canonicalize().expect("a directory");
+    // The state is kept by the directory of the node's snapshots. The node has moved on to epoch 12.
+    let state = path.join("status/state/status.json");
+    let text = fs::read_to_string(&state).expect("recorded");
+    fs::write(state, text.replace("/tmp/gold/st", &path.to_string_lossy())).expect("written");
+    let mut later = fs::read(path.join("counted-v2.bin")).expect("recorded");
+    later[9] = 12;
+    fs::create_dir(path.join("snapshots")).expect("created");
+    fs::write(path.join("snapshots/snapshot_epoch_12.bin"), later).expect("written");
+    fs::create_dir(path.join("peer")).expect("created");
+    command(path, "publish counted-v2.bin --to peer").exits(0);
+    let status = |state| {
+        command(
+            path,
+            &format!("status --snapshot-dir snapshots --peer peer --json --state {state}"),
+        )
+    };
+    assert_eq!(status("status/state").exits(1).json()["status"], "differs");
+    assert_eq!(status("new").exits(0).json()["status"], "pending");
 }

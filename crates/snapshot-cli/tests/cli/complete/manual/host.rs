@@ -31,8 +31,8 @@ const DIRECTORIES: [&str; 6] = [
     "/usr/local/bin",
 ];
 
-/// The manual's mirror, which is the directory `node-b` here.
-const MIRROR: &str = "https://node-b.example.com";
+/// The manual's peers, `https://NAME.example.com`, which are directories here.
+const PEERS: [&str; 2] = ["node-b", "node-c"];
 
 /// What `/opt/walrus/db` is.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -88,7 +88,7 @@ impl Host {
             _directory: directory,
         };
         host.succeeds(&format!(
-            r#"mkdir config bin db/{{blob_info_snapshots,events,event_blob_writer}} "$ROOT/node-b"
+            r#"mkdir config bin db/{{blob_info_snapshots,events,event_blob_writer}} "$ROOT"/node-{{b,c}}
             mkdir -p "$HOME"
             echo MANIFEST-000005 | tee db/events/CURRENT db/event_blob_writer/CURRENT
             cp "$V2" db/blob_info_snapshots/snapshot_epoch_11.bin
@@ -106,6 +106,16 @@ impl Host {
     /// Makes the network one that does not certify snapshots.
     pub(super) fn stop_certifying(&self) {
         self.chain.describe(chain(&Value::Null));
+    }
+
+    /// Makes the network as Mainnet is: it certifies nothing, and the node and both peers have format version 1.
+    pub(super) fn become_like_mainnet(&self) {
+        self.stop_certifying();
+        self.succeeds(
+            r#"cp "$V1" db/blob_info_snapshots/snapshot_epoch_11.bin
+            blob-snapshot invalid-blobs db --all --snapshot "$V1" -o "$ROOT/list"
+            blob-snapshot publish "$V1" --invalid-blobs "$ROOT/list" --to "$ROOT/node-b" --to "$ROOT/node-c""#,
+        );
     }
 
     /// Makes the node miss the certification of one blob, and write its snapshot from those tables.
@@ -132,8 +142,9 @@ impl Host {
     /// Runs a script with the manual's paths, and returns its exit code and its output with the manual's paths.
     pub(super) fn run(&self, script: &str) -> (i32, String) {
         let root = self.root.to_str().expect("UTF-8");
-        let mirror = format!("{root}/node-b");
-        let mut script = script.replace(MIRROR, &mirror);
+        let peers = PEERS.map(|it| (format!("https://{it}.example.com"), format!("{root}/{it}")));
+        let mut script =
+            (peers.iter()).fold(script.to_owned(), |it, (url, dir)| it.replace(url, dir));
         assert!(!script.contains("https://"), "a public address: {script}");
         for name in DIRECTORIES {
             script = script.replace(name, &format!("{root}{name}"));
@@ -164,9 +175,9 @@ impl Host {
         let outcome = run_unjudged(&mut command);
         // The prelude adds the aggregator, which is a default on a real host.
         let output = (outcome.text() + &outcome.stderr)
-            .replace(&format!(" --from {}", self.chain.aggregator), "")
-            .replace(&mirror, MIRROR)
-            .replace(root, "");
+            .replace(&format!(" --from {}", self.chain.aggregator), "");
+        let output = (peers.iter()).fold(output, |it, (url, dir)| it.replace(dir, url));
+        let output = output.replace(root, "");
         (outcome.code.expect("no signal"), output)
     }
 

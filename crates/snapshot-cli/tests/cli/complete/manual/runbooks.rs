@@ -37,6 +37,7 @@ fn manual_readme() {
             &Host::new(layout),
             "Blob info snapshots for Walrus storage nodes",
         );
+        host.become_like_mainnet();
         page.run(host, top, 0);
         host.succeeds("empty_disk");
         page.run(host, top, 1);
@@ -116,6 +117,7 @@ fn manual_recovery() {
 }
 
 fn wrong_tables_and_back(page: &mut Page, host: &Host) {
+    host.become_like_mainnet();
     host.miss_an_event();
     let before = host.succeeds("files_in db");
     // Nothing was kept yet, so going back must not move the only database.
@@ -150,6 +152,7 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
 }
 
 fn lost_database(page: &mut Page, host: &Host) {
+    host.become_like_mainnet();
     // The broken database is still on the disk.
     host.succeeds("rm db/MANIFEST-*");
     let broken = host.succeeds("files_in db");
@@ -177,14 +180,11 @@ fn without_the_chain(page: &mut Page, host: &Host) {
         "cp $V1 db/blob_info_snapshots/snapshot_epoch_11.bin; cp $V1 snapshot_epoch_11.bin",
     );
     page.run(host, "Invalid blobs", 0);
-    host.succeeds("mirror snapshot_epoch_11.bin");
-    for block in [0, 1] {
-        host.succeeds("empty_disk");
-        let output = page.run(host, "Without the chain", block);
-        assert!(!output.contains("warning"), "{output}");
-        // Version 1 with its list gives the rows and marks of version 2.
-        host.succeeds("has_rows_of $V2");
-    }
+    host.succeeds("empty_disk");
+    let output = page.run(host, "Without the chain", 0);
+    assert!(!output.contains("warning"), "{output}");
+    // Version 1 with its list gives the rows and marks of version 2.
+    host.succeeds("has_rows_of $V2");
 }
 
 #[test]

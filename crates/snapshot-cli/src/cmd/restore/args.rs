@@ -1,0 +1,154 @@
+//! The options that `restore` and `bootstrap` share.
+
+use std::env;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueHint};
+use snapshot_format::{BlobId, InvalidBlobsDigest};
+use snapshot_store::restore::{RestoreOptions, ToldCursor};
+
+use crate::args::{WalMode, threads};
+use crate::input::{CursorArgs, Signers};
+use crate::output::{joined, quoted};
+use crate::recovery::{ListRequest, Origin, Request};
+
+/// Options that are flattened after these need a heading of their own, or clap puts them under the last one here.
+#[derive(Debug, Args)]
+pub(crate) struct RecoveryArgs {
+    /// Replace the blob info tables and the recovery state of a stopped node's database; slivers and metadata stay
+    #[arg(long)]
+    pub(crate) replace_tables: bool,
+    /// Keep the previous database as <DIR>.old
+    #[arg(long, requires = "replace_tables")]
+    pub(crate) keep_old: bool,
+    /// Run the preflight checks, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Replace the tables even if the snapshot has almost none of the node's blobs; the node then deletes their slivers
+    #[arg(long)]
+    allow_other_blobs: bool,
+    /// How to handle a write-ahead log of the database that is incomplete or corrupt
+    #[arg(long, value_name = "MODE", default_value = "absolute")]
+    wal_recovery: WalMode,
+    /// Index of the first event that the node can still fetch; older snapshots are not used
+    #[arg(long, value_name = "INDEX")]
+    pub(crate) first_available_event: Option<u64>,
+    /// Number of worker threads; does not affect the output [default: CPUs + 1, at most 4]
+    #[arg(long, value_name = "N", value_parser = threads())]
+    threads: Option<NonZeroUsize>,
+    #[command(flatten)]
+    resume: ResumeArgs,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+/// Where a node resumes, for a snapshot without an event cursor.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Event cursor (if the snapshot has none)")]
+struct ResumeArgs {
+    #[command(flatten)]
+    cursor: CursorArgs,
+    /// Replace the tables without an event cursor: the node loses its cursor and cannot resume
+    #[arg(long, conflicts_with_all = ["event_tx_digest", "event_seq", "next_event_index"])]
+    without_cursor: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Invalid blobs (ignored for format version 2)")]
+struct ListArgs {
+    /// List of the blobs that were found invalid before the snapshot, as `invalid-blobs --all` writes it
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    invalid_blobs: Option<PathBuf>,
+    /// Certificate of the list, created by `certify` and signed by the committee
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires_all = ["invalid_blobs", "committee"])]
+    invalid_blobs_certificate: Option<PathBuf>,
+    /// Accept an unverified list of invalid blobs, even though the snapshot is verified
+    #[arg(long)]
+    unproven_invalid_blobs: bool,
+}
+
+impl RecoveryArgs {
+    pub(crate) fn list_certificate(&self) -> Option<&Path> {
+        self.list.invalid_blobs_certificate.as_deref()
+    }
+
+    /// The request to restore `db`. The list of invalid blobs is verified by its `expected` digest or by `signers`.
+    pub(crate) fn request<'a>(
+        &'a self,
+        db: &'a Path,
+        origin: Origin<'a>,
+        expected: Option<InvalidBlobsDigest>,
+        signers: Signers<'a>,
+    ) -> Request<'a> {
+        let cursor = self.resume.cursor;
+        Request {
+            db,
+            origin,
+            list: ListRequest {
+                file: self.list.invalid_blobs.as_deref(),
+                certificate: self.list_certificate().map(|path| (path, signers)),
+                expected,
+                accepts_unverified: self.list.unproven_invalid_blobs,
+            },
+            options: RestoreOptions {
+                replace_tables: self.replace_tables,
+                keep_old: self.keep_old,
+                wal_recovery: self.wal_recovery.into(),
+                cursor: ToldCursor {
+                    event_id: cursor.event_id(),
+                    next_event_index: cursor.next_event_index,
+                },
+                without_cursor: self.resume.without_cursor,
+                first_available_event: self.first_available_event,
+                threads: self.threads,
+                ..RestoreOptions::default()
+            },
+            allow_other_blobs: self.allow_other_blobs,
+            dry_run: self.dry_run,
+            again: command_line(&[
+                "--invalid-blobs",
+                "--invalid-blobs-certificate",
+                "--expect-invalid-blobs",
+            ]),
+        }
+    }
+}
+
+/// This command line for advice, without the `options` and their values, and without the flags that say what happens to an
+/// existing database. A URL that may contain a secret is left to fill in.
+pub(crate) fn command_line(options: &[&str]) -> String {
+    const FLAGS: [&str; 4] = ["--replace-tables", "--keep-old", "--if-absent", "--dry-run"];
+    let mut words = (env::args_os().skip(1)).map(|word| word.to_string_lossy().into_owned());
+    let (mut line, mut option) = ("blob-snapshot".to_owned(), String::new());
+    while let Some(word) = words.next() {
+        let (name, value) = match word.split_once('=') {
+            Some((name, value)) if name.starts_with("--") => (name, Some(value)),
+            _ if word.starts_with('-') => (&*word, None),
+            _ => ("", Some(&*word)),
+        };
+        if options.contains(&name) && value.is_none() {
+            words.next();
+        }
+        if options.contains(&name) || FLAGS.contains(&name) {
+            continue;
+        }
+        if !name.is_empty() {
+            name.clone_into(&mut option);
+        }
+        // Providers of full nodes put tokens into the path.
+        let secret: &[char] = if option == "--sui-rpc" {
+            &['@', '?', '#', '/']
+        } else {
+            &['@', '?', '#']
+        };
+        let value = value.map(|value| match value.split_once("://") {
+            Some((_, rest)) if rest.trim_end_matches('/').contains(secret) => "URL".to_owned(),
+            _ if value.parse::<BlobId>().is_ok() => value.to_owned(),
+            _ => quoted(value),
+        });
+        let parts = [Some(name).filter(|it| !it.is_empty()), value.as_deref()];
+        line = format!("{line} {}", joined(parts.into_iter().flatten(), "="));
+    }
+    line
+}

@@ -1,0 +1,279 @@
+//! The steps of a recovery, in order.
+
+use std::mem;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use snapshot_file::{Progress, filesystem};
+use snapshot_format::{FormatVersion, Versioned};
+use snapshot_store::restore::{
+    self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, Source, Tables,
+};
+
+use super::checks::{self, Warning};
+use super::list::{self, Marks};
+use super::{Notice, Origin, Outcome, Reporter, Request, Times, target};
+use crate::error::{CliError, Result};
+use crate::input::{Blob, Claim, Source as Input, Summary};
+use crate::interrupt;
+use crate::output::{Escaped, OUTPUT_DISK, bytes, one_line};
+
+/// Restores a snapshot as `request` says. The database changes only in the last step, and only if every check has passed.
+pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outcome> {
+    let mut recovery = Recovery::new(request, reporter);
+    target::require_mounted(request.db)?;
+    if !request.dry_run {
+        restore::recover(request.origin.files(), request.db, &request.options)?;
+    }
+    let destination = Destination::examine(request.db, &request.options)?;
+    match &request.origin {
+        Origin::Files(files, claim) => {
+            let claim = claim.as_ref().map(|(_, claim)| &**claim);
+            recovery.restore_files(destination, files, claim)?;
+        }
+        #[cfg(feature = "transport")]
+        Origin::Mirrors(mirrors) => recovery.restore_download(destination, mirrors)?,
+    }
+    Ok(recovery.outcome)
+}
+
+struct Recovery<'a> {
+    request: &'a Request<'a>,
+    reporter: Reporter<'a>,
+    /// When the current stage began.
+    start: Instant,
+    marks: Marks,
+    outcome: Outcome,
+}
+
+impl<'a> Recovery<'a> {
+    fn new(request: &'a Request<'a>, reporter: Reporter<'a>) -> Self {
+        let outcome = Outcome {
+            action: restore::Action::Nothing,
+            report: None,
+            blobs: BlobCounts::default(),
+            check: None,
+            #[cfg(feature = "transport")]
+            found: None,
+            proof: match &request.origin {
+                Origin::Files(_, Some((proof, _))) => Some(*proof),
+                _ => None,
+            },
+            needed: 0,
+            free: None,
+            seconds: Times::default(),
+            obstacles: None,
+            actions: Vec::new(),
+        };
+        Self {
+            request,
+            reporter,
+            start: Instant::now(),
+            marks: Marks::Complete,
+            outcome,
+        }
+    }
+
+    fn restore_files(
+        &mut self,
+        destination: Destination,
+        files: &[PathBuf],
+        claim: Option<&Claim>,
+    ) -> Result<()> {
+        let proven = claim.map(|claim| self.prove(files, claim)).transpose()?;
+        let source = match (&proven, files) {
+            (Some((blob, _)), _) => Source::open(&[blob.descriptor()]),
+            (None, [stream]) if stream.as_os_str() == "-" => Source::stdin(),
+            (None, files) => Source::open(files),
+        };
+        let source = source?;
+        let version = source.version();
+        let plan = self.plan(destination, source, version)?;
+        if self.request.dry_run {
+            return self.verify(plan);
+        }
+        interrupt::clean_up_on_signals();
+        let tables = self.stage(|progress| plan.build(progress))?;
+        self.outcome.seconds.build = self.lap();
+        // The builder has hashed the bytes that it read. The file may have changed since its blob ID was computed.
+        if let Some((blob, summary)) = &proven
+            && summary != tables.snapshot_versioned()
+        {
+            return Err(blob.source.changed("it was written to"));
+        }
+        self.install(tables)
+    }
+
+    /// Checks `files` against `claim`. Returns the bytes that were checked, and their digests. A temporary copy of the bytes
+    /// may be next to the database.
+    fn prove(&self, files: &[PathBuf], claim: &Claim) -> Result<(Blob, Summary)> {
+        let (db, meter) = (self.request.db, self.reporter.meter);
+        let disk = if db.is_dir() {
+            db
+        } else {
+            filesystem::parent(db)
+        };
+        OUTPUT_DISK.get_or_init(|| disk.to_path_buf());
+        let mut blob = match files {
+            [file] => Blob::open(&Input::of(file.clone()), claim.shards, meter)?,
+            chunks => Blob::join(chunks, meter)?,
+        };
+        let summary = blob.verify(meter)?;
+        let metadata = blob.encode(claim.shards, meter)?;
+        let differences = claim.differences(&blob.source.name(), &summary, &metadata);
+        (differences.into_iter().next_back()).map_or(Ok((blob, summary)), Err)
+    }
+
+    #[cfg(feature = "transport")]
+    fn restore_download(
+        &mut self,
+        mut destination: Destination,
+        mirrors: &super::Mirrors,
+    ) -> Result<()> {
+        let (request, reporter) = (self.request, self.reporter);
+        let download = super::download::Download::of(request.db);
+        destination.require_clear()?;
+        super::require_resumable(&download.path)?;
+        if request.dry_run {
+            let found = mirrors.find(reporter)?;
+            let source = Source::announced(found.header, found.size);
+            let plan = self.plan_download(destination, source, found, mirrors)?;
+            target::require_space(request.db, self.outcome.needed)?;
+            let warnings = checks::before_download(request, plan.preflight(), &self.marks);
+            self.warn(warnings);
+            self.warn(target::unwritable_snapshots(plan.preflight()));
+            return Ok(());
+        }
+        let mut destination = Some(destination);
+        let tables = download.build(mirrors, reporter, |source, found| {
+            // If the download falls back to an older snapshot, the abandoned build has released the lock.
+            let examine = || Destination::examine(request.db, &request.options);
+            let destination = destination.take().map_or_else(examine, Ok)?;
+            self.plan_download(destination, source, found, mirrors)
+        });
+        self.outcome.seconds.build = self.lap();
+        let needed = self.outcome.needed;
+        let tables = tables.and_then(|it| it.map_err(|it| CliError::restoring(it, bytes(needed))));
+        let installed = tables.and_then(|tables| self.install(tables));
+        download.clean_up(installed.as_ref().err(), reporter);
+        installed
+    }
+
+    #[cfg(feature = "transport")]
+    fn plan_download(
+        &mut self,
+        destination: Destination,
+        source: Source,
+        found: snapshot_transport::Found,
+        mirrors: &super::Mirrors,
+    ) -> Result<Plan> {
+        let (epoch, blob_id, size) = (found.header.epoch(), found.blob_id, found.size);
+        self.reporter.note(format_args!(
+            "found the snapshot of epoch {epoch}: {size} bytes, blob ID {blob_id}"
+        ));
+        mirrors.warn_of_peers(&found, self.reporter);
+        (self.outcome.found, self.outcome.proof) = (Some(found), Some(mirrors.proof_of(&found)));
+        let mut plan = self.plan(destination, source, found.version)?;
+        plan.require_clear()?;
+        self.outcome.needed += size;
+        Ok(plan)
+    }
+
+    /// Runs the checks that need only the header, and adds the list of invalid blobs. A restore that continues verifies
+    /// this header with the rest of the snapshot.
+    fn plan(
+        &mut self,
+        destination: Destination,
+        source: Source,
+        version: FormatVersion,
+    ) -> Result<Plan> {
+        let (request, epoch) = (self.request, source.header().epoch());
+        let age = checks::age(request, epoch)?;
+        let plan = destination.plan(source, request.origin.chain().map(|(epoch, _)| epoch));
+        let (plan, marks) = list::add(plan, request, (epoch, version), self.reporter)?;
+        let preflight = plan.preflight();
+        self.marks = marks;
+        self.outcome.actions.clear();
+        self.warn(age);
+        self.warn(target::owned_by_root(request.db, preflight));
+        self.outcome.action = preflight.action;
+        (self.outcome.needed, self.outcome.free) = (preflight.needed, preflight.available);
+        self.outcome.seconds.preflight += self.lap();
+        Ok(plan)
+    }
+
+    /// Reads the snapshot and runs the remaining checks, for a dry run.
+    fn verify(&mut self, plan: Plan) -> Result<()> {
+        let mut verified = self.stage(|progress| plan.verify(progress))?;
+        self.outcome.seconds.verify = self.lap();
+        let report = verified.snapshot_versioned().map(|_| verified.report());
+        self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
+        let rejections = checks::rejections(self.request, self.outcome.proof, &report);
+        let preflight = verified.preflight();
+        let findings = preflight.findings.iter().map(|it| one_line(it));
+        let findings: Vec<_> = findings
+            .chain(rejections.iter().map(|it| one_line(it)))
+            .collect();
+        self.outcome.action = preflight.action;
+        self.conclude(report, findings.is_empty());
+        let error = verified.require_clear().err().map(CliError::from);
+        self.outcome.obstacles = (error.or(rejections.into_iter().next())).map(|it| (findings, it));
+        Ok(())
+    }
+
+    /// Runs the checks on the verified rows, builds the remaining tables, and switches the database to them.
+    fn install(&mut self, tables: Tables) -> Result<()> {
+        let snapshot = *tables.snapshot_versioned();
+        let report = snapshot.map(|_| tables.report());
+        self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
+        let rejections = checks::rejections(self.request, self.outcome.proof, &report);
+        rejections.into_iter().next().map_or(Ok(()), Err)?;
+        let built = self.stage(|progress| tables.build_aggregate(progress))?;
+        (self.outcome.seconds.aggregate, self.outcome.blobs) = (self.lap(), built.blobs());
+        let on_notice = self.reporter.on_notice;
+        let report = if matches!(self.request.origin, Origin::Files(..)) {
+            // `restore` is the way to install a snapshot in spite of its violations.
+            self.stage(|progress| built.install(progress))?
+        } else {
+            let list = |it: &_| on_notice(Notice::Line(Escaped(it).to_string()));
+            let (report, check) = self.stage(|progress| built.install_checked(progress, list))?;
+            self.outcome.check = Some(check);
+            report
+        };
+        (self.outcome.seconds.install, self.outcome.action) = (self.lap(), report.action);
+        let report = snapshot.map(|_| report);
+        if self.outcome.check.is_some_and(|it| it.violations > 0) {
+            self.outcome.report = Some(report);
+        } else {
+            self.conclude(report, true);
+        }
+        Ok(())
+    }
+
+    /// Warns about the database and the snapshot. `is_possible` is false if the restore has obstacles.
+    fn conclude(&mut self, report: Versioned<RestoreReport>, is_possible: bool) {
+        let is_proven = self.outcome.proof.is_some();
+        let warnings = checks::warnings(self.request, &report, &self.marks, is_proven, is_possible);
+        self.warn(warnings);
+        self.outcome.report = Some(report);
+    }
+
+    fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {
+        for Warning { text, action } in warnings {
+            self.reporter.warn(text);
+            self.outcome.actions.extend(action);
+        }
+    }
+
+    fn stage<T>(&self, job: impl FnOnce(&Progress) -> Result<T, RestoreError>) -> Result<T> {
+        let done = self.reporter.meter.stages(job);
+        done.map_err(|error| CliError::restoring(error, bytes(self.outcome.needed)))
+    }
+
+    /// Ends the current stage, and returns its seconds.
+    fn lap(&mut self) -> f64 {
+        mem::replace(&mut self.start, Instant::now())
+            .elapsed()
+            .as_secs_f64()
+    }
+}

@@ -1,0 +1,97 @@
+//! The input and the result of a recovery.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use snapshot_format::{Epoch, InvalidBlobsDigest, Versioned};
+use snapshot_store::check::CheckReport;
+use snapshot_store::restore::{Action, BlobCounts, RestoreOptions, RestoreReport};
+use snapshot_trust::chain::SnapshotState;
+
+use crate::error::CliError;
+use crate::input::{Claim, Proof, Signers};
+
+/// The options of `restore` or `bootstrap`, resolved.
+pub(crate) struct Request<'a> {
+    pub(crate) db: &'a Path,
+    pub(crate) origin: Origin<'a>,
+    pub(crate) list: ListRequest<'a>,
+    pub(crate) options: RestoreOptions,
+    pub(crate) allow_other_blobs: bool,
+    pub(crate) dry_run: bool,
+    /// The command line without the options for a list and for an existing database, which advice adds.
+    pub(crate) again: String,
+}
+
+/// Where the snapshot comes from, and what proves it.
+pub(crate) enum Origin<'a> {
+    /// One file, `-` for standard input, or all chunks of one snapshot.
+    Files(&'a [PathBuf], Option<(Proof, Box<Claim>)>),
+    #[cfg(feature = "transport")]
+    Mirrors(&'a super::Mirrors),
+}
+
+/// What the command line says about the list of invalid blobs.
+pub(crate) struct ListRequest<'a> {
+    pub(crate) file: Option<&'a Path>,
+    pub(crate) certificate: Option<(&'a Path, Signers<'a>)>,
+    pub(crate) expected: Option<InvalidBlobsDigest>,
+    pub(crate) accepts_unverified: bool,
+}
+
+/// What a recovery did, or would do in a dry run.
+pub(crate) struct Outcome {
+    pub(crate) action: Action,
+    /// `None` in a dry run that did not download the snapshot.
+    pub(crate) report: Option<Versioned<RestoreReport>>,
+    pub(crate) blobs: BlobCounts,
+    /// The result of checking the tables of a download.
+    pub(crate) check: Option<CheckReport>,
+    #[cfg(feature = "transport")]
+    pub(crate) found: Option<snapshot_transport::Found>,
+    pub(crate) proof: Option<Proof>,
+    /// The estimated disk space in bytes.
+    pub(crate) needed: u64,
+    pub(crate) free: Option<u64>,
+    pub(crate) seconds: Times,
+    /// In a dry run: everything that prevents the restore, and the error that the real run would end with.
+    pub(crate) obstacles: Option<(Vec<String>, CliError)>,
+    /// What the operator must do before starting the node.
+    pub(crate) actions: Vec<String>,
+}
+
+/// Seconds of each stage; 0 if it was not reached.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct Times {
+    /// Reading and verifying the snapshot alone, in a dry run.
+    pub(crate) verify: f64,
+    pub(crate) preflight: f64,
+    /// Reading and verifying the snapshot, and building its tables.
+    pub(crate) build: f64,
+    pub(crate) aggregate: f64,
+    /// Installing the tables, and verifying their digest.
+    pub(crate) install: f64,
+}
+
+impl Origin<'_> {
+    /// The chain's current epoch and the snapshots that it has certified, if the chain was read.
+    pub(super) fn chain(&self) -> Option<(Epoch, Option<&SnapshotState>)> {
+        match self {
+            Self::Files(_, claim) => claim
+                .as_ref()?
+                .1
+                .chain()
+                .map(|(epoch, it)| (epoch, Some(it))),
+            #[cfg(feature = "transport")]
+            Self::Mirrors(mirrors) => (mirrors.chain()).map(|it| (it.epoch, it.snapshots.as_ref())),
+        }
+    }
+
+    pub(super) const fn files(&self) -> &[PathBuf] {
+        match self {
+            Self::Files(files, _) => files,
+            #[cfg(feature = "transport")]
+            Self::Mirrors(_) => &[],
+        }
+    }
+}
