@@ -46,7 +46,13 @@ fn main() -> ExitCode {
     interrupt::init(|signal| Output::unparsed().timed_out(signal));
     let exit = match parse() {
         Ok((cli, options)) => run(cli, options),
-        Err(error) => explain(&cmd::with_tip(error, env::args_os())),
+        Err(error) => {
+            #[cfg(feature = "transport")]
+            if error.use_stderr() {
+                cmd::status::withdraw_verdict(&mut Output::unparsed());
+            }
+            explain(&cmd::with_tip(error, env::args_os()))
+        }
     };
     ExitCode::from(exit as u8)
 }

@@ -35,7 +35,7 @@ mod restore;
 mod shell;
 mod split;
 #[cfg(feature = "transport")]
-mod status;
+pub(crate) mod status;
 mod verify;
 
 use std::ffi::OsString;

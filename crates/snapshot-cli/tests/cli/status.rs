@@ -1,5 +1,9 @@
 //! `status`, and the watch script around it.
 
+mod evidence;
+mod textfile;
+mod verdict;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -249,12 +253,7 @@ fn status_tally_distinguishes_no_quorum_from_difference() {
             .stderr
             .contains("this node probably differs")
     );
-    assert!(
-        vote(11, 4, 4)
-            .exits(0)
-            .stderr
-            .contains("will not be certified")
-    );
+    vote(11, 4, 4).refused(3, &["will not be certified", "with the weights [4, 4]"]);
     assert!(!vote(10, 2, 3).exits(3).text().contains("quorum"));
 }
 
@@ -273,13 +272,14 @@ fn status_is_unchecked_if_something_cannot_be_seen() {
         "--peer peer --reference large",
         "--peer peer --snapshot-dir db",
         "--peer peer --snapshot-dir missing",
-        &format!("--peer peer {chain}"),
+        "--reference empty",
+        &chain,
     ] {
         node.write("node.prom", "old");
         node.is("unchecked", &format!("--textfile node.prom {options}"));
         assert!(node.read("node.prom").contains("{status=\"unchecked\"} 1"));
     }
-    node.is("pending", "--reference empty");
+    node.is("agrees", &format!("--peer peer {chain}"));
     let report = node.is("agrees", "--peer peer --peer missing");
     assert!(
         report["problems"][0].to_string().contains("missing"),
@@ -323,11 +323,10 @@ fn status_names_each_peer_that_differs_and_ignores_framing() {
     node.is("agrees", "--peer same --peer sealed");
     let text = node
         .status("--peer same --peer sealed --peer other")
-        .exits(1)
+        .exits(0)
         .text();
-    assert!(text.contains("differs from 1 of 3 results"), "{text}");
+    assert!(text.contains("agrees with 2 of 3 results"), "{text}");
     assert!(text.contains("\nother has the blob ID "), "{text}");
-    assert!(text.contains("--expect-blob-id="), "{text}");
     node.has(11, "same-rows.bin");
     node.is("agrees", "--peer same --peer sealed --no-diff");
 }
@@ -341,18 +340,21 @@ fn status_suggests_no_repair_for_another_format_version() {
     node.write("v2.bin", bytes);
     node.publish("v2.bin", "peer");
     node.write("reference", format!("11 {}", node.content("11.bin")));
-    for (own, options) in [
-        ("11.bin", "--peer peer"),
-        ("v2.bin", "--reference reference"),
-    ] {
-        node.has(11, own);
-        let report = node.is("differs", options);
-        assert!(
-            report["advice"].to_string().contains("format versions"),
-            "{report}"
-        );
-        assert_eq!(report["repair"], json!([]));
-    }
+    node.is("unchecked", "--peer peer --no-diff");
+    let report = node.is("agrees", "--peer peer");
+    assert!(
+        report["warnings"]
+            .to_string()
+            .contains("another format version"),
+        "{report}"
+    );
+    node.has(11, "v2.bin");
+    let report = node.is("differs", "--reference reference");
+    assert!(
+        report["advice"].to_string().contains("no repair is needed"),
+        "{report}"
+    );
+    assert_eq!(report["repair"], json!([]));
     assert_eq!(node.is("agrees", "--peer peer")["node"]["version"], 2);
 }
 
@@ -375,7 +377,7 @@ fn status_compares_checkpoint_with_certified_snapshot() {
 fn status_compares_late_answer_until_epochs_start_again() {
     let node = Node::new();
     node.write("reference", "");
-    node.is("pending", "--reference reference");
+    node.is("unchecked", "--reference reference");
     node.has(12, "12.bin");
     node.write("reference", format!("11 {}", node.blob_id("11.bin", 1000)));
     assert_eq!(
@@ -562,9 +564,11 @@ fn status_keeps_the_version_that_a_checkpoint_records() {
     .expect("written");
     node.write("v2.bin", fixture_bytes("counted-v2.bin"));
     let (_servers, chain) = node.serve(node.chain(11, &[(11, "v2.bin")]));
-    let report = node.is("differs", &chain);
+    let report = node.is("agrees", &chain);
     assert!(
-        report["advice"].to_string().contains("no repair is needed"),
+        report["warnings"]
+            .to_string()
+            .contains("another format version"),
         "{report}"
     );
 }

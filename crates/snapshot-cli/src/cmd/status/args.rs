@@ -3,19 +3,21 @@
 use std::env;
 use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
+use snapshot_file::filesystem::{create_dirs, require_writable_dir};
 use snapshot_transport::Location;
 
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::input::{ChainArgs, location};
+use crate::output::quoted;
 
 pub(crate) const HELP: &str = "\
 The node can keep running: its directories are only read. The snapshot is compared with the certified snapshot on chain, or, \
-if the epoch is not certified, with the peers and the reference file. If the snapshot differs, the other snapshot is downloaded and verified, and the first \
-differing rows, the likely cause and the repair command are printed.
+if the epoch is not certified, with the majority of the peers and with the reference file. If the snapshot differs, the other snapshot is downloaded and \
+verified, and the first differing rows and the likely cause are printed. So is a repair, toward the chain or a majority of at least two peers.
 
 Examples:
   blob-snapshot status
@@ -23,12 +25,10 @@ Examples:
   blob-snapshot status --snapshot-dir db/blob_info_snapshots --reference ids.csv
 
 Exit codes:
-  0  agrees, or pending: no source has the newest epoch yet
+  0  agrees, or pending: an answer is due, or the node was just repaired
   1  differs, or behind: the node has no snapshot of the latest epoch
   2  invalid command line
   3  unchecked: nothing to compare with, or something cannot be read";
-
-/// The directory of snapshots in a node's storage path.
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
@@ -53,6 +53,9 @@ pub(crate) struct StatusArgs {
     /// Write metrics to this file, for node_exporter's textfile collector
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(super) textfile: Option<PathBuf>,
+    /// Add the label `node` with this value to the metrics, if the host has several nodes
+    #[arg(long, value_name = "NAME", requires = "textfile")]
+    pub(super) node_name: Option<String>,
     /// Use the output lines and exit codes of `blob-snapshot-watch`.
     #[arg(long, hide = true, conflicts_with = "textfile")]
     pub(super) as_watch: bool,
@@ -71,31 +74,81 @@ impl StatusArgs {
         Ok(config.storage_path()?.join(SNAPSHOTS))
     }
 
+    /// The database above the snapshots, or else the storage path. It may not exist.
+    pub(super) fn db(&self) -> Result<PathBuf> {
+        let dir = self.snapshot_dir()?;
+        // The path may be a symlink to another disk, or `.`.
+        let above = [dir.with_file_name("."), dir.join("..")].into_iter();
+        let configured = self.chain.config()?.and_then(|it| it.storage_path().ok());
+        let mut all = above.chain(configured.map(Path::to_owned));
+        let found = all.find(|db| db.join("CURRENT").exists());
+        Ok(found
+            .unwrap_or_else(|| dir.join(".."))
+            .components()
+            .collect())
+    }
+
+    /// The option that names the database in another command, unless the configuration does.
+    pub(super) fn db_option(&self) -> String {
+        let db = self.db().ok().filter(|db| db.join("CURRENT").exists());
+        match (self.chain.config_path(), &self.snapshot_dir, db) {
+            (Some(_), None, _) => String::new(),
+            (.., db) => format!(
+                " --db {}",
+                quoted(&db.unwrap_or("DIR".into()).to_string_lossy())
+            ),
+        }
+    }
+
+    /// The options, other than the chain's, that repeat this run's verdict.
+    pub(super) fn as_options(&self) -> String {
+        let text = |path: &Option<PathBuf>| Some(path.as_ref()?.to_string_lossy().into_owned());
+        let values = [
+            ("--snapshot-dir", text(&self.snapshot_dir)),
+            ("--reference", text(&self.reference)),
+            ("--state", text(&self.state)),
+            ("--textfile", text(&self.textfile)),
+            ("--node-name", self.node_name.clone()),
+        ];
+        let given = values.map(|(name, value)| Some(format!(" {name} {}", quoted(&value?))));
+        options("--peer", &self.peer) + &String::from_iter(given.into_iter().flatten())
+    }
+
     pub(super) fn state_dir(&self) -> Result<PathBuf> {
         let variable = |name| env::split_paths(&env::var_os(name)?).find(|it| it.is_absolute());
         if let Some(dir) = self.state.clone().or_else(|| variable("STATE_DIRECTORY")) {
             return Ok(dir);
         }
-        let base = variable("XDG_STATE_HOME").or_else(|| {
-            Some(
-                env::home_dir()
-                    .filter(|it| it.is_dir())?
-                    .join(".local/state"),
-            )
-        });
-        base.map_or_else(homeless_state_dir, |base| Ok(base.join("blob-snapshot")))
+        let home = env::home_dir().filter(|it| it.is_dir());
+        let base = variable("XDG_STATE_HOME").or(home.map(|it| it.join(".local/state")));
+        let is_writable = |dir: &PathBuf| create_dirs(dir).and(require_writable_dir(dir)).is_ok();
+        let dir = base.map(|it| it.join("blob-snapshot")).filter(is_writable);
+        dir.map_or_else(homeless_state_dir, Ok)
     }
 }
 
-/// The state directory of a user without a home directory, such as the node's user in the official installation.
+/// The option `name` for each of `locations`. A password is shown as ***, and a query is not shown at all.
+pub(super) fn options(name: &str, locations: &[Location]) -> String {
+    let option = |location: &Location| {
+        let query = match location {
+            Location::Http(url) | Location::Walrus(url) if url.query().is_some() => "?***",
+            _ => "",
+        };
+        format!(" {name} {}", quoted(&format!("{location}{query}")))
+    };
+    locations.iter().map(option).collect()
+}
+
+/// The state directory of a user without a writable home directory, such as the node's user in the official installation.
 fn homeless_state_dir() -> Result<PathBuf> {
     let user = rustix::process::geteuid().as_raw();
-    let dir = PathBuf::from(format!("/var/tmp/blob-snapshot-{user}"));
+    let lasting = Some(PathBuf::from("/var/tmp")).filter(|it| require_writable_dir(it).is_ok());
+    let dir = (lasting.unwrap_or_else(env::temp_dir)).join(format!("blob-snapshot-{user}"));
     let _ = DirBuilder::new().mode(0o700).create(&dir);
     // Any user can create a file with this name.
     match dir.symlink_metadata() {
         Ok(found) if !found.is_dir() || found.uid() != user => Err(CliError::usage(format!(
-            "this user has no home directory, and {} is not a directory that this user owns: pass --state DIR",
+            "this user has no writable home directory, and {} is not a directory that this user owns: pass --state DIR",
             dir.display()
         ))),
         _ => Ok(dir),

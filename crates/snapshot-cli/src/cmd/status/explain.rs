@@ -1,240 +1,114 @@
-//! Explains a difference: downloads the other snapshot, compares the rows, and suggests the repair.
+//! Explains a verdict: shows the rows that differ, and suggests the repair.
 
 use std::env;
+use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
 
-use snapshot_file::publish::Replace;
-use snapshot_format::{BlobId, Epoch};
-use snapshot_tools::side::Sides;
-use snapshot_transport::{Chain, FetchOptions, Location, Proof, fetch};
+use serde::Serialize;
 
-use super::args::StatusArgs;
-use super::claim::{Claim, Id};
-use super::node::Node;
-use super::record::{self, Diff, Record};
-use super::report::Report;
-use crate::args::SNAPSHOTS;
-use crate::cmd::diff::{RowReport, differences};
-use crate::error::{CliError, Result};
-use crate::input::{DiffEvent, HEADER_VARIABLE, Input, Others, diff_rows};
-use crate::interrupt::{clean_up_on_signals, signal_behind};
-use crate::output::{Output, one_line, quoted};
+use super::args::options;
+use super::facts::{Id, Rows, Source};
+use super::gather::Check;
+use super::other::Other;
+use super::record::Diff;
+use super::verdict::{Status, Verdict};
+use crate::input::{HEADER_VARIABLE, peers};
+use crate::output::{Escaped, Output};
 
-/// The file in the state directory that holds the latest download.
-pub(super) const DOWNLOAD: &str = "other_snapshot.bin";
-const MAX_ROWS: usize = 10;
-/// The next run resumes a download that takes longer.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// The textfile of `blob-snapshot-status.service`.
+const SERVICE_TEXTFILE: &str = "/var/lib/blob-snapshot/blob-snapshot.prom";
 
-const OTHER_VERSION: &str = "the three tables are equal, and only the format versions differ, so no repair is needed: \
-                             upgrade the node that writes version 1, or check its activation epoch";
+const NO_SNAPSHOT: &str =
+    "a running node writes one at the next epoch boundary, unless it is catching up";
+const SAME_ROWS: &str = "the three tables are equal, and only the framings or format versions differ, so no repair is needed";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
 const REPAIR_IF_ROWS: &str = "the rows were not compared. If both snapshots have the same format version, \
      run these commands to repair the node and keep its slivers:";
-const REPAIR_IF_WRONG: &str =
-    "no certified snapshot is known, so ask more operators; if this node is the wrong one, run:";
-const DIGEST_ONLY: &str = "a digest does not show whether the rows or the format versions differ: see \
-                           docs/divergence.md";
+const NO_MAJORITY: &str = "either side may be wrong: add more operators with --peer, over https://, or compare \
+                           fingerprints with them (docs/divergence.md, \"Find the wrong node\")";
 
-pub(super) struct Explanation<'a> {
-    pub(super) args: &'a StatusArgs,
-    /// The claims that decide about one epoch.
-    pub(super) claims: &'a [Claim],
+#[derive(Default, Serialize)]
+pub(super) struct Explanation {
+    diff: Option<Diff>,
+    advice: Option<&'static str>,
+    repair: Vec<String>,
 }
 
-impl Explanation<'_> {
-    /// The mirrors of the other snapshot: `--from` or else the public aggregator, and the peers.
-    fn mirrors(&self, chain: Option<&Chain>) -> Vec<Location> {
-        let StatusArgs { from, peer, .. } = self.args;
-        let aggregator = chain
-            .and_then(Chain::aggregator)
-            .filter(|_| from.is_empty());
-        let peers = peer.iter().filter(|peer| !from.contains(peer));
-        from.iter()
-            .chain(&aggregator)
-            .chain(peers)
-            .cloned()
-            .collect()
-    }
-
-    /// Adds diffs to the record of `epoch`, until one shows more than another framing. A failure is only a warning.
-    pub(super) fn add_diffs(
-        &self,
-        node: &mut Node,
-        epoch: Epoch,
-        chain: Option<&Chain>,
-        out: &mut Output,
-    ) -> Result<()> {
-        let (args, other, mirrors) = (self.args, node.state_file(DOWNLOAD), self.mirrors(chain));
-        let (Some(own), Some(kept), Ok(other)) =
-            (node.present.get(&epoch), node.kept.get_mut(&epoch), other)
-        else {
-            return Ok(());
+impl Explanation {
+    pub(super) fn new(check: &mut Check<'_>, verdict: &Verdict, out: &mut Output) -> Self {
+        let mut it = Self::default();
+        let Some((epoch, id)) = verdict.compared.zip(verdict.other) else {
+            let has_none = verdict.status == Status::Behind && check.facts.epoch.is_none();
+            it.advice = has_none.then_some(NO_SNAPSHOT);
+            return it;
         };
-        for claim in self
-            .claims
-            .iter()
-            .filter(|_| !args.no_diff && !mirrors.is_empty())
-        {
-            let (Id::Blob(blob_id, shards), record) = (claim.id, &mut kept.record) else {
-                continue;
-            };
-            if record.matches(claim.id) != Some(true) && record.diff(claim.id).is_none() {
-                let mut options =
-                    FetchOptions::new(mirrors.clone(), Proof::BlobId { blob_id, shards });
-                (options.timeout, options.retries) = (Some(TIMEOUT), 2);
-                options.epoch = Some(epoch);
-                clean_up_on_signals();
-                let fetched =
-                    (out.meter()).stages(|it| fetch(&options, &other, Replace::Allow, it, &|_| {}));
-                let fetched = fetched.map_err(|error| CliError::new("transport", error));
-                let certified = claim.source.is_none();
-                match fetched.and_then(|_| diff(own, &other, blob_id, certified, out)) {
-                    Ok(diff) => record.diffs.push(diff),
-                    Err(error) if signal_behind(&error).is_some() => return Err(error),
-                    Err(error) => out.warn(format!("cannot compare rows: {}", one_line(&error))),
-                }
-            }
-            if record.matches(claim.id) != Some(true) {
-                break;
-            }
+        let other = check.other(epoch, id);
+        if !check.args.no_diff {
+            other.diff(&mut check.node, TIMEOUT, out);
+            // A state that cannot be saved was reported with the verdict.
+            let _ = check.node.save(out);
         }
-        Ok(())
-    }
-
-    /// Adds the diff, the advice and the repair commands to `report`, if a claim differs from `record`.
-    pub(super) fn advise(
-        &self,
-        record: &Record,
-        chain: Option<&Chain>,
-        report: &mut Report,
-        out: &mut Output,
-    ) {
-        let differs = |claim: &&Claim| record.matches(claim.id) == Some(false);
-        // The first blob ID is the one with a diff, and `bootstrap` accepts it as a proof.
-        let is_digest = |claim: &&Claim| !matches!(claim.id, Id::Blob(..));
-        let Some(claim) = self.claims.iter().filter(differs).min_by_key(is_digest) else {
-            return;
-        };
-        report.diff = record.diff(claim.id).cloned();
-        let is_version = |diff: &Diff| diff.differences == 0 && diff.version != record.version;
-        let (advice, proof) = match claim.id {
-            _ if report.diff.as_ref().is_some_and(is_version) => (OTHER_VERSION, None),
-            Id::Content(content) if content == record.tables => (OTHER_VERSION, None),
-            Id::Blob(id, shards) if claim.source.is_some() => (
-                REPAIR_IF_WRONG,
-                Some(format!(" --expect-blob-id={id} --n-shards {shards}")),
-            ),
-            Id::Blob(..) if report.diff.is_none() => {
-                (REPAIR_IF_ROWS, Some(" --certified".to_owned()))
-            }
-            Id::Blob(..) => (REPAIR, Some(" --certified".to_owned())),
-            _ => (DIGEST_ONLY, None),
-        };
-        report.advice = Some(advice);
-        if let Some(proof) = proof {
-            let service = |verb| format!("sudo systemctl {verb} walrus-node");
-            report.repair = vec![
-                service("stop"),
-                self.repair(&proof, chain),
-                service("start"),
-            ];
-            if report.repair[1].contains("***") {
-                out.warn("the repair command hides the secret part of a URL: replace *** before you run it");
-            }
+        let own = &check.node.kept[&epoch].record;
+        let has_same_rows = own.rows_of(id) == Rows::Equal || id == Id::Content(own.tables);
+        it.diff = own.diff(id).cloned();
+        if verdict.can_repair && !has_same_rows {
+            it.repair = repair(check, &other);
         }
-    }
-
-    /// The command that repairs the node, with the same full nodes and mirrors as this run.
-    fn repair(&self, proof: &str, chain: Option<&Chain>) -> String {
-        let args = self.args;
-        let keep =
-            env::var_os(HEADER_VARIABLE).map(|_| format!(" --preserve-env={HEADER_VARIABLE}"));
-        let (keep, options) = (keep.unwrap_or_default(), args.chain.as_options());
-        let mut command = format!(
-            "sudo{keep} -u walrus blob-snapshot bootstrap{options} --replace-tables --keep-old{proof}"
-        );
-        if args.chain.config_path().is_none() {
-            // Snapshots that are not in their usual directory do not show where the database is.
-            let dir = args
-                .snapshot_dir()
-                .ok()
-                .filter(|dir| dir.ends_with(SNAPSHOTS));
-            let db = dir
-                .as_deref()
-                .and_then(Path::parent)
-                .map(|db| {
-                    if db == Path::new("") {
-                        Path::new(".")
-                    } else {
-                        db
-                    }
-                })
-                .filter(|db| db.join("CURRENT").exists());
-            command += &format!(
-                " --db {}",
-                quoted(&db.unwrap_or(Path::new("DIR")).to_string_lossy())
+        it.advice = Some(match &it.diff {
+            _ if has_same_rows => SAME_ROWS,
+            _ if it.repair.is_empty() => NO_MAJORITY,
+            Some(_) => REPAIR,
+            None => REPAIR_IF_ROWS,
+        });
+        if it.repair.iter().any(|command| command.contains("***")) {
+            out.warn(
+                "the repair command hides the secret part of a URL: replace *** before you run it",
             );
         }
-        if self.mirrors(chain).is_empty() {
-            command += " --from MIRROR";
-        } else if !args.from.is_empty() || !args.peer.is_empty() {
-            for mirror in self.mirrors(chain) {
-                // A password is shown as ***, and a query is not shown at all.
-                let query = match &mirror {
-                    Location::Http(url) | Location::Walrus(url) if url.query().is_some() => "?***",
-                    _ => "",
-                };
-                command += &format!(" --from {}", quoted(&format!("{mirror}{query}")));
-            }
-        }
-        command
+        it
     }
 }
 
-fn diff(
-    own: &Path,
-    other: &Path,
-    blob_id: BlobId,
-    certified: bool,
-    out: &mut Output,
-) -> Result<Diff> {
-    let b = &mut Input::file(other);
-    let a = &mut record::open(own, Some(b.version), out)?;
-    let (version, stage) = (b.version, a.stage());
-    let names = [("--- A:", &a), ("+++ B:", &b)];
-    let mut lines = Vec::from(names.map(|(side, it)| format!("{side} {}", it.source.name())));
-    let limit = lines.len() + MAX_ROWS;
-    let compared = out.meter().stage(stage, |progress| {
-        diff_rows(Sides { a, b }, progress, |event| {
-            if let (DiffEvent::Row(row), true) = (event, lines.len() < limit) {
-                lines.push(RowReport::new(row).to_string());
-            }
-            Ok(())
-        })
-    })?;
-    let summary = &compared.differences;
-    for it in &summary.base.header {
-        lines.push(format!("header: {} {} -> {}", it.field, it.a, it.b));
+/// The commands that install `other`; none if `bootstrap` would not believe two of the peers that have it.
+fn repair(check: &Check<'_>, other: &Other) -> Vec<String> {
+    let (args, claims) = (check.args, &check.facts.claims);
+    let has_it =
+        |source: Source| (claims.iter()).any(|it| it.id == other.id && it.source == source);
+    // The peers also supply the list of invalid blobs.
+    let mut peers = peers::distinct(&args.peer, drop);
+    peers.retain(|it| it.is_authenticated() && has_it(Source::Peer(it.to_string())));
+    let mut mirrors = options("--peer", &peers) + &options("--from", &args.from);
+    if !other.certified && peers.len() < 2 {
+        return Vec::new();
+    } else if mirrors.is_empty() && check.aggregator().is_none() {
+        mirrors += " --from MIRROR";
     }
-    for (table, it) in summary.tables().iter() {
-        let (a, b, differ) = (it.only.a, it.only.b, it.differ);
-        let line = format!("{table}: {a} only in A, {b} only in B, {differ} differ");
-        lines.extend((it.differences() > 0).then_some(line));
-    }
-    let found = compared.causes(&Sides { a: "A", b: "B" }, Others::Status { certified });
-    lines.extend((found.causes.iter()).map(|it| format!("likely cause: {}", it.text)));
-    let unexplained = format!(
-        "cause unknown for {}; docs/divergence.md lists common causes",
-        differences(found.unexplained)
+    let proof = if other.certified { " --certified" } else { "" };
+    let keep = env::var_os(HEADER_VARIABLE).map(|_| format!(" --preserve-env={HEADER_VARIABLE}"));
+    let (keep, chain) = (keep.unwrap_or_default(), args.chain.as_options());
+    let (db, same) = (args.db_option(), args.as_options());
+    let bootstrap = format!(
+        "sudo{keep} -u walrus blob-snapshot bootstrap{chain} --replace-tables --keep-old{proof}{db}{mirrors}"
     );
-    lines.extend((found.unexplained > 0).then_some(unexplained));
-    Ok(Diff {
-        blob_id,
-        same: summary.is_same(),
-        version,
-        differences: summary.differences(),
-        lines,
-    })
+    let service = |verb| format!("sudo systemctl {verb} walrus-node");
+    // Only the service can clear its own failure and its metrics.
+    let textfile = Path::new(SERVICE_TEXTFILE);
+    let refresh = if textfile.exists() && args.textfile.as_ref().is_none_or(|it| it == textfile) {
+        "sudo systemctl restart blob-snapshot-status".to_owned()
+    } else {
+        format!("sudo{keep} -u walrus blob-snapshot status{chain}{same}")
+    };
+    vec![service("stop"), bootstrap, service("start"), refresh]
+}
+
+impl Display for Explanation {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let lines = self.diff.iter().flat_map(|diff| &diff.lines);
+        for line in lines.map(String::as_str).chain(self.advice) {
+            writeln!(f, "{}", Escaped(line))?;
+        }
+        (self.repair.iter()).try_for_each(|command| writeln!(f, "  {command}"))
+    }
 }

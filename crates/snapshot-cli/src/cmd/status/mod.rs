@@ -1,25 +1,35 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
-//! `sources` collects what others claim, `node` derives and keeps our own values, and `verdict` compares the two.
+//! `gather` collects the `facts`, and `verdict` decides. `textfile` and `report` publish the verdict. Only then does
+//! `explain` download the other snapshot.
 
 mod args;
-mod claim;
 mod explain;
+mod facts;
+mod gather;
 mod node;
+mod other;
 mod record;
 mod reference;
 mod report;
 mod sources;
+mod textfile;
 mod verdict;
 mod watch;
 
+use std::{env, fs, mem};
+
 pub(crate) use self::args::{HELP, StatusArgs};
-use self::node::write_atomically;
-use self::report::{Report, Status};
-use self::verdict::Check;
+use self::explain::Explanation;
+use self::facts::Facts;
+use self::gather::Check;
+use self::other::DOWNLOAD;
+use self::report::Report;
+use self::textfile::{Textfile, require_outside_database};
+use self::verdict::{Status, Verdict, verdict};
 use crate::error::{Exit, Result};
 use crate::interrupt::signal_behind;
-use crate::output::{Output, one_line, require_outside};
+use crate::output::Output;
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.snapshot_dir.is_none() {
@@ -28,40 +38,65 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.as_watch {
         return watch::run(Check::open(&args, out)?, out);
     }
-    for (path, option) in [(&args.state, "--state"), (&args.textfile, "--textfile")] {
-        let mut dirs = path.iter().flat_map(|path| path.ancestors());
-        if let (Some(path), Some(dir)) = (path, dirs.find(|dir| dir.join(".").is_dir())) {
-            require_outside(path, &dir.join("."), option)?;
-        }
-    }
-    let (mut report, errors) = match Check::open(&args, out) {
-        Ok(check) => check.run(out),
-        Err(error) if error.exit == Exit::Usage => {
-            // The previous verdict must not stay in the metrics. The usage error is the one to report.
-            let _ = write_metrics(&args, &Report::default(), out);
-            return Err(error);
-        }
-        Err(error) => (Report::default(), vec![error]),
+    let open = |path| Textfile::open(path, args.node_name.as_deref(), out);
+    let textfile = args.textfile.as_deref().map(open).transpose()?;
+    (args.state.iter()).try_for_each(|dir| require_outside_database(dir, "--state"))?;
+    let write_metrics = |status, facts: &Facts, out: &mut Output| {
+        textfile.iter().try_for_each(|file| {
+            file.warn_of_duplicate(out);
+            file.write(status, facts, out)
+        })
     };
-    out.exit = report.status.exit();
-    for error in errors {
-        // An error of the chain has one line for each full node.
-        let problem = one_line(&error).replace("\\n  ", " ");
-        report.problems.push(problem.clone());
-        if signal_behind(&error).is_some() {
-            return Err(error);
-        } else if report.status == Status::Unchecked {
-            out.error(&error.exiting(Exit::Unusable));
-        } else {
-            out.warn_with_hint(&problem, &error);
+
+    let mut check = match Check::open(&args, out) {
+        Ok(check) => check,
+        Err(error) if error.exit == Exit::Usage => return Err(error),
+        Err(error) => {
+            let (facts, verdict) = (Facts::default(), Verdict::default());
+            let written = write_metrics(verdict.status, &facts, out);
+            let report = Report::new(&facts, &verdict, None, vec![error], out);
+            return out.result(&report).and(written);
         }
+    };
+    let compared = check.compare(out);
+    let mut errors = mem::take(&mut check.sources.errors);
+    let saved = check.node.save(out);
+    check.facts.is_state_lost = saved.is_err();
+    let verdict = match compared {
+        Ok(()) => verdict(&check.facts),
+        Err(error) if signal_behind(&error).is_some() => return Err(error),
+        Err(error) => {
+            errors.push(error);
+            Verdict::default()
+        }
+    };
+    errors.extend(saved.err());
+
+    let written = write_metrics(verdict.status, &check.facts, out);
+    let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
+    out.line(&report)?;
+    if verdict.status == Status::Agrees {
+        // The download explained a difference that no longer exists.
+        let _ = check.node.state_file(DOWNLOAD).map(fs::remove_file);
     }
-    let written = write_metrics(&args, &report, out);
-    out.result(&report).and(written)
+    report.explanation = Explanation::new(&mut check, &verdict, out);
+    out.line(&report.explanation)?;
+    out.json_result(&report).and(written)
 }
 
-fn write_metrics(args: &StatusArgs, report: &Report, out: &mut Output) -> Result<()> {
-    args.textfile.clone().map_or(Ok(()), |path| {
-        write_atomically(path, &report.metrics(), out)
-    })
+/// Withdraws the last verdict from the textfile of a `status` command line that cannot be parsed.
+pub(crate) fn withdraw_verdict(out: &mut Output) {
+    let words = Vec::from_iter(env::args_os().map(|it| it.to_string_lossy().into_owned()));
+    let value = |option: &str| {
+        let mut words = words
+            .iter()
+            .skip_while(|it| it.split('=').next() != Some(option));
+        let attached = words.next()?.split_once('=').map(|(_, value)| value);
+        attached.or(words.next().map(String::as_str))
+    };
+    // The mistake may be the path itself, so no other kind of file is replaced.
+    let textfile = value("--textfile").filter(|it| it.ends_with(".prom"));
+    if let Some(path) = textfile.filter(|_| words.iter().any(|it| it == "status")) {
+        let _ = Textfile::open(path.as_ref(), value("--node-name"), out);
+    }
 }

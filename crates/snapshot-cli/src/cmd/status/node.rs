@@ -5,18 +5,19 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
+use snapshot_file::RestoreRecord;
 use snapshot_file::filesystem::{create_dirs, require_writable_dir};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
-use super::args::StatusArgs;
+use super::args::{StatusArgs, options};
+use super::facts::{Claim, Facts};
 use super::record::Record;
-use super::sources::Sources;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::file_kind::FileKind;
@@ -30,12 +31,17 @@ const STATE_FILE: &str = "status.json";
 /// The maximum size of the state file in bytes. One node needs less than 1 MiB.
 const MAX_STATE: u64 = 64 << 20;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Kept {
     /// The inode, size and times of the file that the record was derived from.
     stamp: String,
     network: Option<String>,
+    /// When the file got its name. Release 0.2 did not record it.
+    written: Option<SystemTime>,
     pub(super) record: Record,
+    /// What the sources last claimed about this epoch.
+    #[serde(default)]
+    pub(super) claims: Vec<Claim>,
 }
 
 pub(super) struct Node {
@@ -49,38 +55,60 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn open(dir: &Path, args: &StatusArgs, sources: &Sources) -> Result<Self> {
+    /// Lists what the node wrote from its present tables, and adds the newest epoch, the restore and their age to `facts`.
+    pub(super) fn open(
+        dir: &Path,
+        restored: Option<RestoreRecord>,
+        args: &StatusArgs,
+        facts: &mut Facts,
+    ) -> Result<Self> {
         let state_dir = args.state_dir()?;
         let mut present = list(dir).map_err(|error| {
             let context = format!("cannot read the snapshots in {}", dir.display());
             let advice = if error.kind() == ErrorKind::NotFound && args.snapshot_dir.is_none() {
                 &format!(
                     "check storage_path and that the disk is mounted; on a new disk, run \
-                     `sudo -u walrus blob-snapshot bootstrap{} --certified`, or see docs/recovery.md if the network does not certify snapshots",
-                    args.chain.as_options()
+                     `sudo -u walrus blob-snapshot bootstrap{}{}`, or see docs/recovery.md",
+                    args.chain.as_options(),
+                    if args.peer.is_empty() { " --certified".to_owned() } else { options("--peer", &args.peer) }
                 )
             } else {
                 "pass the directory blob_info_snapshots in the node's storage path, and run as the node's user"
             };
             (CliError::new("snapshot", error).context(context)).advise(advice).expecting(dir, FileKind::Directory)
         })?;
-        let last = sources.last_possible_epoch();
-        if let Some(first) = present.keys().next().filter(|first| **first > last) {
+        if let Some(first) = present.keys().next().filter(|it| !facts.is_possible(**it)) {
             let message = format!("the chain has not reached epoch {first} of the node's snapshot");
             return Err(CliError::new("chain", message).advise(
                 "check that the node and the chain options are for the same Walrus network",
             ));
         }
-        present.retain(|epoch, _| *epoch <= last);
+        let is_void = |epoch, written: Option<_>| {
+            restored.is_some_and(|it| it.voids(epoch, written.unwrap_or(UNIX_EPOCH)))
+        };
+        present.retain(|epoch, path| facts.is_possible(*epoch) && !is_void(*epoch, changed(path)));
         let key = (dir.canonicalize().as_deref().unwrap_or(dir).display()).to_string();
-        let network = sources.chain.as_ref().map(|it| it.network.to_string());
+        let network = args.chain.chain()?.map(|it| it.network.to_string());
         let mut kept = read_state(&state_dir).remove(&key).unwrap_or_default();
-        let newest = present.keys().next_back();
+        kept.retain(|epoch, kept| !is_void(*epoch, kept.written));
+        let (newest, path) = present.last_key_value().unzip();
+        // A checkpoint that was unpacked from an archive has an old modification time.
+        let modified = |it: &PathBuf| match it.is_dir() {
+            true => changed(it),
+            false => it.metadata().and_then(|it| it.modified()).ok(),
+        };
+        let written = path.map_or(restored.map(|it| it.time), modified);
+        facts.age = written
+            .and_then(|it| it.elapsed().ok())
+            .map_or(0, |it| it.as_secs() / 86_400);
+        facts.epoch = newest.copied();
+        facts.restored = restored.map(|it| it.epoch.max(it.chain_epoch.unwrap_or(it.epoch)));
         // If the epoch went back, the node was reset or the network was redeployed.
         let went_back = kept.keys().next_back() > newest;
         kept.retain(|epoch, kept| {
             let is_recent = newest.is_some_and(|it| it.0.saturating_sub(epoch.0) < KEPT_EPOCHS);
             let is_foreign = network.is_some() && kept.network.is_some() && network != kept.network;
+            kept.claims.retain(|_| !is_foreign);
             present.contains_key(epoch) || is_recent && !went_back && !is_foreign
         });
         Ok(Self {
@@ -92,26 +120,8 @@ impl Node {
         })
     }
 
-    pub(super) fn newest(&self) -> Option<Epoch> {
-        self.present.keys().next_back().copied()
-    }
-
-    /// The reason to think that the node has stopped writing snapshots: its newest one is older than two epochs of Mainnet.
-    pub(super) fn stalled(&self) -> Option<String> {
-        let newest = fs::metadata(self.present.values().next_back()?).ok()?;
-        // A checkpoint that was unpacked from an archive has an old modification time.
-        let written = if newest.is_dir() {
-            newest.ctime()
-        } else {
-            newest.mtime()
-        };
-        let days = UNIX_EPOCH
-            .elapsed()
-            .ok()?
-            .as_secs()
-            .saturating_sub(u64::try_from(written).ok()?)
-            / 86_400;
-        (days > 30).then(|| format!("is behind: its newest snapshot is {days} days old"))
+    pub(super) fn record(&self, epoch: Epoch) -> Option<&Record> {
+        Some(&self.kept.get(&epoch)?.record)
     }
 
     /// Derives the record of `epoch`, unless its file is gone, or the kept record matches the file and covers `shards`.
@@ -126,28 +136,30 @@ impl Node {
         };
         let (stamp, network) = (stamp_of(path)?, self.network.clone());
         let covers = |ids: &BTreeMap<_, _>| shards.iter().all(|it| ids.contains_key(&it.get()));
-        let record = match self.kept.remove(&epoch) {
-            Some(old) if old.stamp == stamp && covers(&old.record.blob_ids) => old.record,
-            old => {
-                let mut record = Record::derive(path, epoch, shards, out)?;
-                if stamp_of(path)? != stamp {
-                    return Err(Source::File(path.clone()).changed("it was replaced"));
-                }
-                match old {
-                    Some(old) if old.stamp == stamp => record.blob_ids.extend(old.record.blob_ids),
-                    // The epoch number repeats, so the earlier records belong to another history.
-                    Some(old) if old.record.content != record.content => {
-                        (self.kept).retain(|epoch, _| self.present.contains_key(epoch));
-                    }
-                    _ => {}
-                }
-                record
-            }
+        let mut old = self.kept.remove(&epoch);
+        let claims = old.as_ref().map(|it| it.claims.clone()).unwrap_or_default();
+        let is_current = |it: &mut Kept| it.stamp == stamp && covers(&it.record.blob_ids);
+        let mut record = match old.take_if(is_current) {
+            Some(current) => current.record,
+            None => Record::derive(path, epoch, shards, out)?,
         };
+        if stamp_of(path)? != stamp {
+            return Err(Source::File(path.clone()).changed("it was replaced"));
+        }
+        match old {
+            Some(old) if old.stamp == stamp => record.blob_ids.extend(old.record.blob_ids),
+            // The epoch number repeats, so the earlier records belong to another history.
+            Some(old) if old.record.content != record.content => {
+                (self.kept).retain(|epoch, _| self.present.contains_key(epoch));
+            }
+            _ => {}
+        }
         let kept = Kept {
             stamp,
             network,
+            written: changed(path),
             record,
+            claims,
         };
         self.kept.insert(epoch, kept);
         Ok(())
@@ -174,10 +186,10 @@ impl Node {
         Ok(dir.join(name))
     }
 
-    pub(super) fn save(self, out: &mut Output) -> Result<()> {
+    pub(super) fn save(&self, out: &mut Output) -> Result<()> {
         let (path, mut state) = (self.state_file(STATE_FILE)?, read_state(&self.state_dir));
         state.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
-        state.insert(self.key, self.kept);
+        state.insert(self.key.clone(), self.kept.clone());
         let json = serde_json::to_string(&state).map_err(io::Error::from)?;
         write_atomically(path, &json, out)
     }
@@ -202,6 +214,18 @@ fn stamp_of(path: &Path) -> Result<String> {
     let it = fs::metadata(path).map_err(failed)?;
     let times = [it.mtime(), it.mtime_nsec(), it.ctime(), it.ctime_nsec()];
     Ok(format!("{} {} {times:?}", it.ino(), it.size()))
+}
+
+/// The time of a file's last change, which a rename sets too.
+fn changed(path: &Path) -> Option<SystemTime> {
+    let it = fs::metadata(path).ok()?;
+    Some(
+        UNIX_EPOCH
+            + Duration::new(
+                it.ctime().try_into().ok()?,
+                it.ctime_nsec().try_into().ok()?,
+            ),
+    )
 }
 
 fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {

@@ -15,7 +15,7 @@ use snapshot_format::{
 };
 use snapshot_trust::ShardCount;
 
-use super::claim::Id;
+use super::facts::{Id, Rows};
 use crate::args::{OpenArgs, WalMode};
 use crate::error::{CliError, Result};
 use crate::input::{
@@ -37,6 +37,9 @@ pub(super) struct Record {
     /// Whether the event cursor is known, without which there is no counted framing.
     has_cursor: bool,
     pub(super) diffs: Vec<Diff>,
+    /// What the headers of other snapshots allow to conclude from their blob IDs.
+    #[serde(default)]
+    pub(super) others: BTreeMap<BlobId, Rows>,
 }
 
 /// The result of comparing the node's snapshot, A, with a download, B.
@@ -140,6 +143,7 @@ impl Record {
             blob_ids,
             has_cursor,
             diffs: Vec::new(),
+            others: BTreeMap::new(),
         })
     }
 
@@ -152,23 +156,31 @@ impl Record {
         }
     }
 
-    pub(super) fn blob_id(&self, shards: ShardCount) -> Option<BlobId> {
-        self.blob_ids.get(&shards.get())?.first().copied()
+    pub(super) fn blob_id(&self, shards: u16) -> Option<BlobId> {
+        self.blob_ids.get(&shards)?.first().copied()
     }
 
     pub(super) fn diff(&self, id: Id) -> Option<&Diff> {
         (self.diffs.iter()).find(|diff| matches!(id, Id::Blob(other, _) if other == diff.blob_id))
     }
 
-    /// Whether `id` identifies this snapshot; `None` if that is unknown.
-    pub(super) fn matches(&self, id: Id) -> Option<bool> {
-        match id {
-            Id::Content(content) => Some(content == self.content),
-            Id::File(digest) => Some(self.digests.contains(&digest)),
-            Id::Blob(blob_id, shards) => self.diff(id).map(|diff| diff.same).or_else(|| {
-                let is_own = self.blob_ids.get(&shards.get())?.contains(&blob_id);
-                (is_own || self.has_cursor).then_some(is_own)
-            }),
+    pub(super) fn rows_of(&self, id: Id) -> Rows {
+        let is_equal = match (id, self.diff(id)) {
+            (Id::Content(content), _) => content == self.content,
+            (Id::File(digest), _) => self.digests.contains(&digest),
+            (_, Some(diff)) => diff.same || diff.differences == 0 && diff.version != self.version,
+            (Id::Blob(id, shards), None) => {
+                match (self.blob_ids.get(&shards), self.others.get(&id)) {
+                    (Some(own), _) if own.contains(&id) => true,
+                    (Some(_), None | Some(Rows::Different)) if self.has_cursor => false,
+                    _ => return Rows::Unknown,
+                }
+            }
+        };
+        if is_equal {
+            Rows::Equal
+        } else {
+            Rows::Different
         }
     }
 }

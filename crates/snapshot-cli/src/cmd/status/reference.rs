@@ -6,9 +6,9 @@ use std::path::Path;
 
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::{BlobId, Epoch};
-use snapshot_trust::{ShardCount, plain_text};
+use snapshot_trust::plain_text;
 
-use super::claim::{Claim, Id};
+use super::facts::{Claim, Id, Source};
 use crate::decimal;
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, WrongKind, read_limited};
@@ -23,11 +23,7 @@ const MAX_ERRORS: usize = 10;
 const NO_DIGEST: &str = "has no epoch with a digest: write the epoch and then a blob ID or the first digest from `blob-snapshot digest`";
 
 /// The claims of the file at `path`, which `setting` names, and the errors of its other lines.
-pub(super) fn read(
-    path: &Path,
-    setting: &str,
-    shards: ShardCount,
-) -> Result<(Vec<Claim>, Vec<CliError>)> {
+pub(super) fn read(path: &Path, setting: &str, shards: u16) -> Result<(Vec<Claim>, Vec<CliError>)> {
     let (mut claims, mut errors, mut column) = (Vec::new(), Vec::new(), None);
     let bytes = bytes(path, setting)?;
     // UTF-16 may have no byte order mark, and files that were concatenated have several.
@@ -54,7 +50,8 @@ pub(super) fn read(
             _ if words.iter().any(is_mistyped) => "has an invalid digest or blob ID: copy it again",
             (_, Err(problem)) => problem,
             (_, Ok(epoch)) => {
-                claims.extend(ids.iter().map(|id| Claim::new(epoch, *id, Some(&source))));
+                let claim = |id| Claim::new(epoch, id, Source::Reference(source.clone()));
+                claims.extend(ids.into_iter().map(claim));
                 continue;
             }
         };
@@ -123,7 +120,7 @@ fn cells(line: &str) -> impl Iterator<Item = &str> {
         .map(|cell| cell.trim_matches([' ', '"']))
 }
 
-fn id(word: &str, shards: ShardCount) -> Option<Id> {
+fn id(word: &str, shards: u16) -> Option<Id> {
     let lower = word.to_ascii_lowercase();
     let hex = lower.strip_prefix("0x").unwrap_or(&lower);
     match hex.len() {
@@ -161,7 +158,7 @@ fn labeled(words: &[&str]) -> Option<Epoch> {
     number(words.get(label? + 1)?)
 }
 
-fn ids(words: &[&str], shards: ShardCount) -> Vec<Id> {
+fn ids(words: &[&str], shards: u16) -> Vec<Id> {
     let mut ids: Vec<Id> = words.iter().filter_map(|word| id(word, shards)).collect();
     // `digest` prints the file digest too, which differs between the framings of the same rows.
     if ids.iter().any(|id| matches!(id, Id::Content(_))) {
@@ -175,7 +172,7 @@ fn epoch(
     line: &str,
     words: &[&str],
     column: Option<usize>,
-    shards: ShardCount,
+    shards: u16,
 ) -> Result<Epoch, &'static str> {
     let before = words.iter().take_while(|word| id(word, shards).is_none());
     let before: Vec<Epoch> = before.filter_map(|word| number(word)).collect();

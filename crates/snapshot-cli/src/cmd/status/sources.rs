@@ -1,116 +1,153 @@
 //! The snapshots that other nodes have, according to the chain, the peers' catalogs and the reference file.
 
-use snapshot_file::filesystem::is_same_file;
-use snapshot_format::Epoch;
-use snapshot_transport::{Chain, ChainState, Location, read_catalog};
+use std::path::Path;
+
+use snapshot_transport::{Catalog, Chain, ChainState, Location};
 use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
-use super::claim::{Claim, Id};
+use super::facts::{ChainFacts, Claim, Facts, Id, Source, Vote, Weight};
 use super::reference;
 use crate::error::{Cause, CliError, Result};
-use crate::input::read_chain;
+use crate::input::{is_own_store, peers, read_chain};
 use crate::output::Output;
 
 #[derive(Default)]
 pub(super) struct Sources {
     pub(super) chain: Option<Chain>,
-    /// `None` if no chain is configured, or it cannot be read.
-    pub(super) state: Option<ChainState>,
-    pub(super) claims: Vec<Claim>,
-    /// Errors that rule out success, unless the chain has certified the node's snapshot.
+    /// The peers that answered.
+    pub(super) peers: Vec<Location>,
+    /// The chain and the peers that did not.
+    pub(super) failed: Vec<Source>,
     pub(super) errors: Vec<CliError>,
-    /// Errors that only rule out `pending`, such as one peer that is down.
-    pub(super) minor_errors: Vec<CliError>,
 }
 
 impl Sources {
-    pub(super) fn read(args: &StatusArgs, out: &mut Output) -> Result<Self> {
-        let mut all = Self {
-            chain: args.chain.chain()?,
-            ..Self::default()
-        };
-        let state = all.chain.as_ref().map(|chain| read_chain(chain, out));
-        all.state = state.and_then(|state| state.map_err(|it| all.errors.push(it)).ok());
-        let shards = all.shards();
-        let snapshots = all.state.iter().flat_map(|state| &state.snapshots);
-        for certified in snapshots.flat_map(|snapshots| &snapshots.certified) {
-            let id = Id::Blob(certified.blob_id, shards);
-            all.claims.push(Claim::new(certified.epoch, id, None));
+    /// Adds the chain and all claims to `facts`. `db` is the node's database.
+    pub(super) fn read(
+        args: &StatusArgs,
+        db: &Path,
+        facts: &mut Facts,
+        out: &mut Output,
+    ) -> Result<Self> {
+        let mut all = Self::default();
+        if let Some(chain) = args.chain.chain()? {
+            match read_chain(&chain, out) {
+                Ok(state) => add_chain(&chain, &state, facts),
+                Err(error) => all.fail(Source::Chain, error),
+            }
+            all.chain = Some(chain);
         }
-        for (index, peer) in args.peer.iter().enumerate() {
-            let is_same = |other: &Location| match (peer, other) {
-                (Location::Directory(peer), Location::Directory(other)) => {
-                    is_same_file(peer, other)
-                }
-                _ => peer == other,
-            };
-            if args.peer.iter().take(index).any(is_same) {
+        let named = peers::distinct(&args.peer, |warning| out.warn(warning));
+        for (peer, catalog) in named
+            .iter()
+            .zip(peers::read_catalogs(&named, peers::TIME_LIMIT))
+        {
+            if catalog.as_ref().is_ok_and(|it| is_own_store(db, it)) {
                 out.warn(format_args!(
-                    "the peer {peer} is named twice, and counts as one node"
+                    "{peer} is this node's own store, so it is not a peer"
                 ));
                 continue;
             }
-            if let Err(cause) = all.read_peer(peer, out) {
-                let error = CliError::new("transport", cause);
-                all.minor_errors.push(error.context("cannot read a peer"));
+            if !peer.is_authenticated() {
+                out.warn(format_args!("anyone on the network path can forge the answer of the peer {peer}: use https://"));
+            }
+            let source = Source::Peer(peer.to_string());
+            match catalog.and_then(|catalog| add_peer(&source, &catalog, facts)) {
+                Ok(()) => all.peers.push(peer.clone()),
+                Err(cause) => all.fail(
+                    source,
+                    CliError::new("transport", cause)
+                        .context(format_args!("cannot use the peer {peer}")),
+                ),
             }
         }
         if let Some(path) = &args.reference {
-            let setting = if args.as_watch {
-                "BLOB_SNAPSHOT_REFERENCE"
-            } else {
-                "--reference"
-            };
-            let read = reference::read(path, setting, shards);
-            let (claims, errors) = read.unwrap_or_else(|error| (Vec::new(), vec![error]));
-            if claims.is_empty() && errors.is_empty() {
-                let name = path.display();
-                out.warn(format_args!("{name} has no digest, so nothing is compared"));
-            }
-            // A blob ID depends on the number of shards, which only the chain can tell for a private network.
-            let is_private = (all.chain.as_ref()).is_some_and(|it| it.aggregator().is_none());
-            let knows_shards = all.state.is_some() || !is_private;
-            let is_comparable = |claim: &Claim| knows_shards || !matches!(claim.id, Id::Blob(..));
-            all.claims.extend(claims.into_iter().filter(is_comparable));
-            all.errors.extend(errors);
+            all.read_reference(path, args.as_watch, facts, out);
         }
-        let last = all.last_possible_epoch();
-        if let Some(claim) = all.claims.iter().find(|claim| claim.epoch > last) {
-            let (source, epoch) = (claim.source(), claim.epoch);
-            let message = format!("{source} has epoch {epoch}, which the chain has not reached");
-            all.minor_errors.push(CliError::new("transport", message));
-        }
-        all.claims.retain(|claim| claim.epoch <= last);
         Ok(all)
     }
 
-    fn read_peer(&mut self, peer: &Location, out: &Output) -> Result<(), Cause> {
-        let name = peer.to_string();
-        for entry in (out.meter().stages(|it| read_catalog(peer, it))?).entries() {
-            let id = Id::Blob(entry.blob_id, ShardCount::new(entry.n_shards)?);
-            self.claims.push(Claim::new(entry.epoch, id, Some(&name)));
+    fn fail(&mut self, source: Source, error: CliError) {
+        self.failed.push(source);
+        self.errors.push(error);
+    }
+
+    fn read_reference(&mut self, path: &Path, as_watch: bool, facts: &mut Facts, out: &mut Output) {
+        let setting = if as_watch {
+            "BLOB_SNAPSHOT_REFERENCE"
+        } else {
+            "--reference"
+        };
+        let read = reference::read(path, setting, shards(facts));
+        let (mut claims, errors) = read.unwrap_or_else(|error| (Vec::new(), vec![error]));
+        if claims.is_empty() && errors.is_empty() {
+            let name = path.display();
+            out.warn(format_args!("{name} has no digest, so nothing is compared"));
         }
-        Ok(())
+        let count = claims.len();
+        // A blob ID depends on the number of shards, which only the chain can tell for a private network.
+        if facts.chain.is_none()
+            && self
+                .chain
+                .as_ref()
+                .is_some_and(|it| it.aggregator().is_none())
+        {
+            claims.retain(|claim| !matches!(claim.id, Id::Blob(..)));
+        }
+        facts.is_reference_unread = !errors.is_empty() || claims.len() < count;
+        self.errors.extend(errors);
+        if let Some(claim) = claims.iter().find(|it| !facts.is_possible(it.epoch)) {
+            let message = format!(
+                "{} has epoch {}, which the chain has not reached",
+                claim.source, claim.epoch
+            );
+            self.errors.push(CliError::new("transport", message));
+        }
+        claims.retain(|claim| facts.is_possible(claim.epoch));
+        facts.claims.extend(claims);
     }
+}
 
-    pub(super) fn shards(&self) -> ShardCount {
-        (self.state.as_ref()).map_or(ShardCount::MAINNET, |state| state.shards)
-    }
+pub(super) fn shards(facts: &Facts) -> u16 {
+    (facts.chain.as_ref()).map_or(ShardCount::MAINNET.get(), |chain| chain.n_shards)
+}
 
-    /// Later epochs belong to another network, or to Testnet before it was redeployed.
-    pub(super) fn last_possible_epoch(&self) -> Epoch {
-        Epoch((self.state.as_ref()).map_or(u32::MAX, |state| state.epoch.0.saturating_add(1)))
+fn add_chain(chain: &Chain, state: &ChainState, facts: &mut Facts) {
+    let (snapshots, epoch, n_shards) = (state.snapshots.as_ref(), state.epoch, state.shards.get());
+    for certified in snapshots.iter().flat_map(|it| &it.certified) {
+        let id = Id::Blob(certified.blob_id, n_shards);
+        (facts.claims).push(Claim::new(certified.epoch, id, Source::Chain));
     }
+    // The contract does not clear the tally at a boundary.
+    let tally = snapshots.filter(|it| it.tally_epoch == epoch && !it.weights.is_empty());
+    let weight = |&(blob_id, weight)| Weight { blob_id, weight };
+    facts.chain = Some(ChainFacts {
+        network: chain.network.to_string(),
+        epoch,
+        n_shards,
+        last_certified_epoch: snapshots.and_then(|it| Some(it.certified.last()?.epoch)),
+        vote: tally.map(|tally| Vote {
+            quorum: u32::from(n_shards) * 2 / 3 + 1,
+            own_weight: None,
+            weights: tally.weights.iter().map(weight).collect(),
+        }),
+    });
+}
 
-    pub(super) fn is_certified(&self, epoch: Epoch) -> bool {
-        (self.claims.iter()).any(|claim| claim.epoch == epoch && claim.source.is_none())
+fn add_peer(source: &Source, catalog: &Catalog, facts: &mut Facts) -> Result<(), Cause> {
+    let newest = catalog
+        .entries()
+        .next_back()
+        .ok_or("it has no snapshot")?
+        .epoch;
+    if facts.chain.as_ref().is_some_and(|it| it.epoch < newest) {
+        return Err(format!("it has epoch {newest}, which the chain has not reached").into());
     }
-
-    /// The claims that decide about `epoch`: the chain's if there is one, and otherwise all others.
-    pub(super) fn deciding(&self, epoch: Epoch) -> Vec<Claim> {
-        let is_certified = self.is_certified(epoch);
-        let decides = |it: &&Claim| it.epoch == epoch && it.source.is_none() == is_certified;
-        self.claims.iter().filter(decides).cloned().collect()
+    (catalog.entries()).try_for_each(|entry| ShardCount::new(entry.n_shards).map(drop))?;
+    for entry in catalog.entries() {
+        let id = Id::Blob(entry.blob_id, entry.n_shards);
+        (facts.claims).push(Claim::new(entry.epoch, id, source.clone()));
     }
+    Ok(())
 }

@@ -1,151 +1,189 @@
-//! Decides the status (`docs/operations.md`, "Verdicts").
+//! The verdict, as a pure function of the facts (`docs/operations.md`, "Verdicts").
 
-use std::collections::BTreeSet;
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Serialize;
 use snapshot_format::Epoch;
 
-use super::args::StatusArgs;
-use super::claim::Id;
-use super::explain::{DOWNLOAD, Explanation};
-use super::node::Node;
-use super::report::{ChainReport, Comparison, NodeReport, Report, Status};
-use super::sources::Sources;
-use crate::error::{CliError, Result};
-use crate::output::Output;
+use super::facts::{Claim, Facts, Id, Rows, Source};
 
-const NO_SNAPSHOT: &str = "this is normal after a bootstrap or repair, until the running node reaches its next epoch boundary";
+/// Two epochs of Mainnet, in days.
+const MAX_AGE: u64 = 30;
+const REPAIRED: &str = "was repaired, and is pending until its next epoch boundary";
 
-pub(super) struct Check<'a> {
-    pub(super) args: &'a StatusArgs,
-    pub(super) node: Node,
-    pub(super) sources: Sources,
-    pub(super) report: Report,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Status {
+    Agrees,
+    Pending,
+    Differs,
+    Behind,
+    #[default]
+    Unchecked,
 }
 
-impl<'a> Check<'a> {
-    pub(super) fn open(args: &'a StatusArgs, out: &mut Output) -> Result<Self> {
-        // The directory is listed last: a boundary during the run must not make the node appear to be behind.
-        let (dir, sources) = (args.snapshot_dir()?, Sources::read(args, out)?);
-        let (node, report) = (Node::open(&dir, args, &sources)?, Report::default());
-        Ok(Self {
-            args,
-            node,
-            sources,
-            report,
-        })
-    }
+#[derive(Debug, Default)]
+pub(super) struct Verdict {
+    pub(super) status: Status,
+    /// Completes the sentence "this node ...", or says why the node is unchecked.
+    pub(super) reason: String,
+    /// The newest epoch that could be compared.
+    pub(super) compared: Option<Epoch>,
+    /// The snapshot from which the node differs.
+    pub(super) other: Option<Id>,
+    /// Whether `other` is trusted enough to repair the node with.
+    pub(super) can_repair: bool,
+}
 
-    /// Returns the report and all errors. A success becomes `unchecked` if a source could have contradicted it.
-    pub(super) fn run(mut self, out: &mut Output) -> (Report, Vec<CliError>) {
-        let decided = self.decide(out);
-        let is_certified = (self.report.epoch).is_some_and(|it| self.sources.is_certified(it));
-        let (mut errors, mut minor) = (self.sources.errors, self.sources.minor_errors);
-        // Without the state, a late answer would never be compared.
-        minor.extend(self.node.save(out).err());
-        self.report.status = match decided.map_err(|error| errors.push(error)) {
-            Ok(Status::Agrees) if !is_certified && !errors.is_empty() => Status::Unchecked,
-            Ok(Status::Pending) if !errors.is_empty() || !minor.is_empty() => Status::Unchecked,
-            decided => decided.unwrap_or_default(),
-        };
-        errors.append(&mut minor);
-        (self.report, errors)
+pub(super) fn verdict(facts: &Facts) -> Verdict {
+    let looked_at = facts.claims.iter().filter(|it| it.rows.is_some());
+    let epochs: BTreeSet<Epoch> = looked_at.map(|it| it.epoch).collect();
+    let compared = (epochs.into_iter().rev()).find_map(|it| Some((it, is_equal(facts, it)?)));
+    let (status, reason) = first_row(facts, compared);
+    let wrong = compared.filter(|_| status == Status::Differs);
+    let claims = wrong.iter().flat_map(|(epoch, _)| facts.deciding(*epoch));
+    // A blob ID explains more than a digest, because it can be downloaded.
+    let rank = |claim: &&Claim| (!is_trusted(facts, claim), claim.id.blob().is_none());
+    let other = claims.filter(|it| it.is(Rows::Different)).min_by_key(rank);
+    Verdict {
+        status,
+        reason,
+        compared: compared.map(|(epoch, _)| epoch),
+        other: other.map(|claim| claim.id),
+        can_repair: other.is_some_and(|claim| is_trusted(facts, claim)),
     }
+}
 
-    /// Compares the newest epoch that can be compared, and fills the report except for its status and problems.
-    pub(super) fn decide(&mut self, out: &mut Output) -> Result<Status> {
-        self.report.chain = ChainReport::new(&self.sources);
-        self.report.epoch = self.node.newest();
-        let Some(newest) = self.report.epoch else {
-            self.report.reason = "this node is behind: it has no snapshot".to_owned();
-            self.report.advice = Some(NO_SNAPSHOT);
-            return Ok(Status::Behind);
-        };
-        self.update(newest, out)?;
-        let own = NodeReport::new(&self.node.kept[&newest].record, self.sources.shards());
-        self.report.set_node(own, out);
-        let epochs = self.node.present.keys().chain(self.node.kept.keys());
-        for epoch in epochs.copied().collect::<BTreeSet<_>>().into_iter().rev() {
-            if self.report.compared_epoch.is_none() && !self.sources.deciding(epoch).is_empty() {
-                self.compare(epoch, out)?;
-            }
+/// The first row of the table that applies. `compared` is the newest epoch that can be compared, and whether it is equal.
+fn first_row(facts: &Facts, compared: Option<(Epoch, bool)>) -> (Status, String) {
+    let overdue = overdue(facts);
+    if facts.restored.is_some() && facts.epoch.is_none() && overdue.is_none() {
+        return (Status::Pending, REPAIRED.to_owned());
+    }
+    let Some(ours) = facts.epoch else {
+        return (Status::Behind, "is behind: it has no snapshot".to_owned());
+    };
+    if let Some((epoch, false)) = compared {
+        let others = others(facts, epoch, Rows::Different);
+        (Status::Differs, format!("differs from {others}"))
+    } else if let Some(reason) = overdue {
+        (Status::Behind, format!("is behind: {reason}"))
+    } else if compared == Some((ours, true)) && is_confirmed(facts, ours) {
+        let others = others(facts, ours, Rows::Equal);
+        (Status::Agrees, format!("agrees with {others}"))
+    } else if let Some(source) = answer_due(facts, ours) {
+        let reason = format!("is pending: {source} does not have this epoch yet");
+        (Status::Pending, reason)
+    } else {
+        (Status::Unchecked, what_sources_have(facts))
+    }
+}
+
+/// Whether the node's snapshot of `epoch` is the network's; `None` if the claims do not show it.
+pub(super) fn is_equal(facts: &Facts, epoch: Epoch) -> Option<bool> {
+    // The chain and each value of the reference must match. Among peers, a majority that includes this node is enough.
+    let all = facts.deciding(epoch);
+    let (peers, binding): (Vec<&Claim>, Vec<_>) = all.iter().partition(|it| is_peer(it));
+    let holds = |matches: fn(&Claim) -> bool| {
+        let with_us = 1 + peers.iter().filter(|it| matches(it)).count();
+        binding.iter().all(|it| matches(it)) && 2 * with_us > 1 + peers.len()
+    };
+    let (at_worst, at_best) = (
+        holds(|it| it.is(Rows::Equal)),
+        holds(|it| !it.is(Rows::Different)),
+    );
+    (at_worst == at_best && !all.is_empty()).then_some(at_worst)
+}
+
+/// Whether `claim` is the chain's, or shared by at least two peers that are more than half of the peers with its epoch.
+fn is_trusted(facts: &Facts, claim: &Claim) -> bool {
+    let mut peers = facts.deciding(claim.epoch);
+    peers.retain(|it| is_peer(it));
+    let sharing = peers.iter().filter(|it| it.id == claim.id).count();
+    claim.source == Source::Chain || sharing >= 2 && 2 * sharing > peers.len()
+}
+
+fn is_peer(claim: &Claim) -> bool {
+    matches!(claim.source, Source::Peer(_))
+}
+
+/// The reason to think that the node has missed an epoch boundary.
+pub(super) fn overdue(facts: &Facts) -> Option<String> {
+    let ours = facts.epoch.or(facts.restored)?;
+    let latest = facts.claims.iter().max_by_key(|claim| claim.epoch);
+    if let Some(claim) = latest.filter(|claim| claim.epoch > ours) {
+        Some(format!("{} has epoch {}", claim.source, claim.epoch))
+    } else if let Some(chain) = &facts.chain {
+        (chain.epoch.0.saturating_sub(ours.0) >= 2)
+            .then(|| format!("the chain is in epoch {}", chain.epoch))
+    } else {
+        (facts.age > MAX_AGE).then(|| format!("its newest snapshot is {} days old", facts.age))
+    }
+}
+
+/// Success needs a source that answered in this run, and no unread value that could contradict it.
+fn is_confirmed(facts: &Facts, ours: Epoch) -> bool {
+    let confirms = |it: &Claim| it.epoch == ours && it.is(Rows::Equal) && !it.is_recalled;
+    facts.claims.iter().any(confirms) && (facts.is_certified(ours) || !facts.is_reference_unread)
+}
+
+/// A source that can be expected to answer about `ours`, if that answer can then be compared.
+fn answer_due(facts: &Facts, ours: Epoch) -> Option<String> {
+    let previous = Epoch(ours.0.saturating_sub(1));
+    // If the previous answers could not be compared, neither can the next ones.
+    let is_unknown = |it: &&Claim| it.is(Rows::Unknown);
+    let is_stuck =
+        facts.deciding(previous).iter().any(is_unknown) && is_equal(facts, previous).is_none();
+    if is_stuck || facts.is_reference_unread || facts.is_state_lost || facts.is_certified(ours) {
+        return None;
+    }
+    if let Some(chain) = facts.chain.as_ref().filter(|it| it.epoch == ours)
+        && (facts.is_certified(previous) || chain.vote.is_some())
+        && chain.can_certify()
+    {
+        return Some(Source::Chain.to_string());
+    }
+    let is_late = |it: &Claim| it.epoch == previous && it.source != Source::Chain;
+    let mut newest = newest_claims(facts).into_iter();
+    newest.find_map(|(name, claim)| is_late(claim).then_some(name))
+}
+
+/// The newest claim of each source that answered in this run, by its name.
+fn newest_claims(facts: &Facts) -> BTreeMap<String, &Claim> {
+    let mut claims = Vec::from_iter(facts.claims.iter().filter(|it| !it.is_recalled));
+    claims.sort_by_key(|claim| claim.epoch);
+    let name = |claim: &Claim| match &claim.source {
+        Source::Reference(_) => "the reference".to_owned(),
+        source => source.to_string(),
+    };
+    claims.into_iter().map(|it| (name(it), it)).collect()
+}
+
+fn what_sources_have(facts: &Facts) -> String {
+    let mut parts = Vec::new();
+    if let Some(chain) = &facts.chain {
+        if let Some(vote) = chain.vote.as_ref().filter(|_| !chain.can_certify()) {
+            let weights = Vec::from_iter(vote.weights.iter().map(|it| it.weight));
+            parts.push(format!("the vote failed with the weights {weights:?}"));
+        } else if chain.last_certified_epoch.is_none() {
+            parts.push("the chain has certified no snapshot".to_owned());
         }
-        let (sources, report) = (&self.sources, &self.report);
-        let differing = report.comparisons.iter().filter(|it| !it.equal).count();
-        let others = match (report.compared_epoch, report.comparisons.len()) {
-            (Some(epoch), _) if sources.is_certified(epoch) => "the certified snapshot".to_owned(),
-            (_, 1) => report.comparisons[0].source.clone(),
-            (_, all) if differing == 0 => format!("all {all} results of other nodes"),
-            (_, all) => format!("{differing} of {all} results of other nodes"),
-        };
-        let latest = sources.claims.iter().max_by_key(|claim| claim.epoch);
-        let chain_epoch = sources.state.as_ref().map_or(newest, |state| state.epoch);
-        let is_expected = report.vote().is_some()
-            || sources.is_certified(Epoch(newest.0.saturating_sub(1)))
-            || !self.args.peer.is_empty()
-            || self.args.reference.is_some();
-        let (status, reason) = if differing > 0 {
-            (Status::Differs, format!("differs from {others}"))
-        } else if let Some(claim) = latest.filter(|claim| claim.epoch > newest) {
-            let reason = format!("is behind: {} has epoch {}", claim.source(), claim.epoch);
-            (Status::Behind, reason)
-        } else if chain_epoch.0.saturating_sub(newest.0) >= 2 {
-            let reason = format!("is behind: the chain is in epoch {chain_epoch}");
-            (Status::Behind, reason)
-        } else if let Some(reason) = self.node.stalled().filter(|_| sources.state.is_none()) {
-            (Status::Behind, reason)
-        } else if report.compared_epoch == Some(newest) {
-            // The download explained a difference that no longer exists.
-            let _ = self.node.state_file(DOWNLOAD).map(fs::remove_file);
-            (Status::Agrees, format!("agrees with {others}"))
-        } else if is_expected || !sources.errors.is_empty() {
-            let reason = "is pending: no source has this epoch yet".to_owned();
-            (Status::Pending, reason)
-        } else {
-            let why = match sources.state.as_ref().map(|state| &state.snapshots) {
-                None => "no chain, peer or reference is configured",
-                Some(None) => "this network does not certify snapshots",
-                Some(_) => "the previous epoch was not certified, and no vote is under way",
-            };
-            let error = CliError::new("trust", format!("there is nothing to compare with: {why}"));
-            return Err(error.advise("add --peer or --reference, to compare with other operators"));
-        };
-        self.report.reason = format!("this node {reason}");
-        Ok(status)
     }
-
-    /// Derives the node's values of `epoch`. The blob ID is derived in advance, because an answer can be late.
-    pub(super) fn update(&mut self, epoch: Epoch, out: &mut Output) -> Result<()> {
-        let mut shards = BTreeSet::from_iter((!self.args.as_watch).then(|| self.sources.shards()));
-        for claim in self.sources.deciding(epoch) {
-            if let Id::Blob(_, count) = claim.id {
-                shards.insert(count);
-            }
-        }
-        self.node.update(epoch, &shards, out)
+    let newest = newest_claims(facts).into_iter();
+    parts.extend(newest.map(|(name, it)| format!("{name} has epoch {}", it.epoch)));
+    if parts.is_empty() {
+        return "no chain, peer or reference has a snapshot".to_owned();
     }
+    parts.join(", and ")
+}
 
-    fn compare(&mut self, epoch: Epoch, out: &mut Output) -> Result<()> {
-        self.update(epoch, out)?;
-        let (args, claims) = (self.args, &self.sources.deciding(epoch));
-        let explanation = Explanation { args, claims };
-        explanation.add_diffs(&mut self.node, epoch, self.sources.chain.as_ref(), out)?;
-        let Some(record) = self.node.kept.get(&epoch).map(|kept| &kept.record) else {
-            return Ok(());
-        };
-        for claim in claims {
-            if let Some(comparison) = Comparison::new(record, claim) {
-                self.report.comparisons.push(comparison);
-                self.report.compared_epoch = Some(epoch);
-                continue;
-            }
-            let message = format!("cannot compare epoch {epoch} with {}", claim.source());
-            let cause = "the blob ID of the node's snapshot is unknown: the snapshot was deleted, or has no event \
-                         cursor; compare content digests with --reference instead";
-            let error = CliError::new("snapshot", cause).context(message);
-            self.sources.errors.push(error);
-        }
-        explanation.advise(record, self.sources.chain.as_ref(), &mut self.report, out);
-        Ok(())
+/// Names the sources whose snapshot of `epoch` has these `rows`.
+fn others(facts: &Facts, epoch: Epoch, rows: Rows) -> String {
+    let claims = facts.deciding(epoch);
+    match (&claims[..], claims.iter().filter(|it| it.is(rows)).count()) {
+        ([claim], _) if claim.source == Source::Chain => "the certified snapshot".to_owned(),
+        ([claim], _) => claim.source.to_string(),
+        (all, some) if some == all.len() => format!("all {some} results of other nodes"),
+        (all, some) => format!("{some} of {} results of other nodes", all.len()),
     }
 }

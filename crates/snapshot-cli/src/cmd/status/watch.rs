@@ -7,10 +7,11 @@ use std::path::Path;
 
 use snapshot_format::{ContentDigest, Epoch};
 
-use super::claim::{Claim, Id};
+use super::facts::{Claim, Id, Rows};
+use super::gather::Check;
 use super::node::{Node, write_atomically};
-use super::report::Status;
-use super::verdict::Check;
+use super::report::nothing_to_compare;
+use super::verdict::{Status, overdue, verdict};
 use crate::error::{CliError, Result};
 use crate::output::{Escaped, Output};
 
@@ -25,20 +26,28 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
         let dir = check.args.snapshot_dir()?;
         out.line(format_args!("nothing in {} yet", Escaped(dir.display())))?;
     }
-    if errors.is_empty() && (!check.sources.claims.is_empty() || check.sources.state.is_some()) {
-        match check.decide(out) {
-            Ok(Status::Behind) => errors.push(CliError::unexpected(check.report.reason.clone())),
-            decided => errors.extend(decided.err()),
+    let behind = |reason| CliError::unexpected(format!("this node {reason}"));
+    if errors.is_empty() && (!check.facts.claims.is_empty() || check.facts.chain.is_some()) {
+        errors.extend(check.compare(out).err());
+        let (verdict, args) = (verdict(&check.facts), check.args);
+        errors.extend((verdict.status == Status::Behind).then(|| behind(verdict.reason.clone())));
+        errors.extend(
+            nothing_to_compare(&verdict)
+                .filter(|_| args.peer.is_empty() && args.reference.is_none()),
+        );
+        let claims = verdict
+            .compared
+            .iter()
+            .flat_map(|it| check.facts.deciding(*it));
+        for &Claim { epoch, id, .. } in claims.filter(|it| it.is(Rows::Different)) {
+            let own = check.node.record(epoch).and_then(|it| it.own(id));
+            errors.push(mismatch(format!("epoch {epoch}"), id.kind(), own, id));
         }
-        let name = format!("epoch {}", check.report.compared_epoch.unwrap_or_default());
-        for it in check.report.comparisons.iter().filter(|it| !it.equal) {
-            errors.push(mismatch(&name, it.kind, it.own.clone(), &it.value));
-        }
-        errors.extend(compare_digest_files(&check));
-    } else if let Some(reason) = check.node.stalled() {
-        errors.push(CliError::unexpected(format!("this node {reason}")));
+        errors.extend(compare_digest_files(&check, verdict.compared));
+    } else {
+        errors.extend(overdue(&check.facts).map(|reason| behind(format!("is behind: {reason}"))));
     }
-    errors.extend((check.sources.errors.into_iter()).chain(check.sources.minor_errors));
+    errors.append(&mut check.sources.errors);
     errors.extend(check.node.save(out).err());
     errors.iter().for_each(|error| out.error(error));
     out.exit = errors.first().map_or(out.exit, |error| error.exit);
@@ -48,26 +57,26 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
 /// Derives the digest of one artifact, writes it to its digest file, and compares it.
 fn look(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -> Result<()> {
     check.update(epoch, out)?;
-    let (node, claims) = (&check.node, check.sources.deciding(epoch));
+    let (node, claims) = (&check.node, check.facts.deciding(epoch));
     let record = &node.kept[&epoch].record;
-    let with = |result| (claims.iter()).filter(move |it| record.matches(it.id) == Some(result));
+    let with = |rows| (claims.iter().copied()).filter(move |it| record.rows_of(it.id) == rows);
     let (content, is_known) = (
         record.content,
         digest_file(node, epoch) == Some(record.content),
     );
     // The second line is the file digest, if the reference has confirmed one.
-    let confirmed = with(true).find(|claim| matches!(claim.id, Id::File(_)));
+    let confirmed = with(Rows::Equal).find(|claim| matches!(claim.id, Id::File(_)));
     if !is_known || confirmed.is_some() {
         let second = confirmed.map_or(String::new(), |it| format!("{}\n", it.id));
         let file = node.state_file(&format!("digest_epoch_{epoch}"))?;
         write_atomically(file, &format!("{content}\n{second}"), out)?;
     }
-    let compared = match (with(false).next(), with(true).next()) {
+    let compared = match (with(Rows::Different).next(), with(Rows::Equal).next()) {
         (Some(&Claim { id, .. }), _) => {
             return Err(mismatch(path.display(), id.kind(), record.own(id), id));
         }
         (_, Some(_)) => ", as expected",
-        _ if check.sources.claims.is_empty() || !claims.is_empty() => "",
+        _ if check.facts.claims.is_empty() || !claims.is_empty() => "",
         _ => ", which the reference does not list",
     };
     let before = if is_known { " (derived before)" } else { "" };
@@ -75,12 +84,10 @@ fn look(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -> R
 }
 
 /// Compares the newest epoch that has only a digest file, as release 0.1 leaves them, unless a later one was compared.
-fn compare_digest_files(check: &Check<'_>) -> Option<CliError> {
-    let (node, newest) = (&check.node, check.node.newest()?);
-    let known = (check.sources.claims.iter()).filter_map(|claim| match (claim.epoch, claim.id) {
-        (epoch, Id::Content(other))
-            if Some(epoch) > check.report.compared_epoch && epoch < newest =>
-        {
+fn compare_digest_files(check: &Check<'_>, compared: Option<Epoch>) -> Option<CliError> {
+    let (node, newest) = (&check.node, check.facts.epoch?);
+    let known = (check.facts.claims.iter()).filter_map(|claim| match (claim.epoch, claim.id) {
+        (epoch, Id::Content(other)) if Some(epoch) > compared && epoch < newest => {
             Some((epoch, digest_file(node, epoch)?, other))
         }
         _ => None,

@@ -106,9 +106,10 @@ fn repair(hints: &mut Followed, host: &Host) {
     let host = &Host::new(host.layout);
     host.stop_certifying();
     host.miss_an_event();
-    host.succeeds("mirror $V2");
-    let output = host.exits(1, "blob-snapshot status --peer https://node-b.example.com");
-    hints.follow(host, &output, "sudo ", &[], 0);
+    host.succeeds("mirror $V2; cp -r $ROOT/node-b node-c");
+    let status = "blob-snapshot status --peer https://node-b.example.com --peer node-c";
+    let refreshed = hints.follow(host, &host.exits(1, status), "sudo ", &[], 0);
+    assert!(refreshed.contains("was repaired"), "{refreshed}");
     host.succeeds("node_was stop start; has_rows_of $V2; has_events");
 }
 

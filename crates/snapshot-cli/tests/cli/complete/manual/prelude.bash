@@ -23,6 +23,7 @@ apt() { [ "$1" = install ]; }
 systemctl() {
     case $* in
         "stop walrus-node" | "start walrus-node") echo "$1" >> "$ROOT/walrus-node.log" ;;
+        "reload prometheus") ! command -v promtool || promtool check config "$ROOT/etc/prometheus/prometheus.yml" ;;
         "enable --now "*.timer)
             local line
             line=$(sed -n "s|^ExecStart=/usr/bin/||p" "$REPOSITORY/ops/${3%.timer}.service")

@@ -69,8 +69,12 @@ fn manual_operations() {
         host.succeeds(
             r#"grep -x 'blob_snapshot_status{status="agrees"} 1' $ROOT/var/lib/blob-snapshot/blob-snapshot.prom"#,
         );
+        // Debian's file has these keys, in this order.
+        host.succeeds(
+            r"printf 'rule_files:\n  # - a\nscrape_configs:\n  - job_name: node\n' > /etc/prometheus/prometheus.yml",
+        );
         page.run(host, "Monitoring", 1);
-        host.succeeds("test -s /etc/prometheus/blob_info_snapshots.rules.yml");
+        host.succeeds("cd /etc/prometheus; test -s $(grep -o 'blob_info.*' prometheus.yml)");
 
         host.stop_certifying();
         host.succeeds("mirror $V2");

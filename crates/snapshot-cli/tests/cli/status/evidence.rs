@@ -1,0 +1,235 @@
+//! Which peers count, what a failure or a restore leaves of earlier results, and which repair is printed.
+
+use std::fs;
+use std::sync::{Arc, Barrier};
+
+use serde_json::{Value, json};
+
+use super::{Node, WRONG};
+use crate::scripted::{Scripted, answer, file};
+
+fn text(value: &Value) -> String {
+    value.to_string()
+}
+
+#[test]
+fn status_follows_the_majority_of_peers() {
+    let node = Node::new();
+    for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
+        node.publish(file, peer);
+    }
+    let report = node.is("agrees", "--peer liar --peer b");
+    assert!(
+        text(&report["warnings"]).contains("the peer liar is outvoted"),
+        "{report}"
+    );
+    for tie in ["--peer liar", "--peer liar --peer ./liar/"] {
+        let report = node.is("differs", tie);
+        assert!(
+            text(&report["advice"]).contains("either side may be wrong"),
+            "{report}"
+        );
+        assert_eq!(report["repair"], json!([]));
+    }
+
+    node.has(11, "wrong.bin");
+    node.is("agrees", "--peer b --peer liar");
+    let report = node.is("differs", "--peer liar --peer b --peer c");
+    assert_eq!(report["diff"]["blob_id"], node.blob_id("11.bin", 1000));
+    let repair = [
+        "sudo systemctl stop walrus-node",
+        "sudo -u walrus blob-snapshot bootstrap --config node.yaml --replace-tables --keep-old --peer b --peer c",
+        "sudo systemctl start walrus-node",
+        "sudo -u walrus blob-snapshot status --config node.yaml --peer liar --peer b --peer c --state state",
+    ];
+    assert_eq!(report["repair"], json!(repair));
+}
+
+#[test]
+fn status_waits_for_a_peer_only_one_epoch() {
+    let node = Node::new();
+    node.publish("10.bin", "peer");
+    node.is("pending", "--peer peer");
+    node.has(12, "12.bin");
+    let report = node.is("unchecked", "--peer peer");
+    assert!(
+        text(&report["problems"]).contains("peer has epoch 10"),
+        "{report}"
+    );
+}
+
+#[test]
+fn status_ignores_a_peer_that_is_ahead_of_the_chain() {
+    let node = Node::new();
+    node.publish("11.bin", "b");
+    node.publish("wrong.bin", "ahead");
+    node.run("publish 12.bin --to ahead").exits(0);
+    let (_servers, chain) = node.serve(node.chain(11, &[]));
+    let report = node.is("agrees", &format!("{chain} --peer ahead --peer b"));
+    assert!(
+        text(&report["warnings"]).contains("ahead: it has epoch 12"),
+        "{report}"
+    );
+    node.is("unchecked", &format!("{chain} --peer ahead"));
+}
+
+#[test]
+fn status_keeps_differs_while_a_source_fails() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
+        node.publish(file, peer);
+    }
+    let peers = "--peer b --peer c --peer liar --no-diff";
+    node.is("differs", peers);
+    fs::remove_dir_all(node.dir().join("b")).expect("removed");
+    for _ in 0..2 {
+        node.is("differs", peers);
+    }
+    // The operator has removed that peer.
+    node.is("agrees", "--peer c --peer liar");
+
+    node.write("reference", format!("11 {WRONG}"));
+    node.is("differs", "--reference reference");
+    fs::remove_file(node.dir().join("reference")).expect("removed");
+    node.is("differs", "--reference reference");
+
+    let (servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    let options = format!("{chain} --peer liar");
+    node.is("differs", &options);
+    servers.describe(json!({ "epoch": 11, "certified": [], "fail": 3 }));
+    node.is("differs", &options);
+    node.has(12, "12.bin");
+    node.is("differs", &options);
+}
+
+#[test]
+fn status_neither_agrees_nor_differs_because_a_source_fails() {
+    let node = Node::new();
+    node.publish("11.bin", "b");
+    node.publish("wrong.bin", "liar");
+    node.is("agrees", "--peer b --peer liar");
+    fs::remove_dir_all(node.dir().join("b")).expect("removed");
+    node.is("unchecked", "--peer b --peer liar");
+}
+
+#[test]
+fn status_asks_peers_in_parallel_and_names_the_one_that_fails() {
+    let node = Node::new();
+    node.publish("11.bin", "store");
+    // Each peer answers only after the other one has been asked.
+    let both = Arc::new(Barrier::new(2));
+    let [b, c] = [(); 2].map(|()| {
+        let (both, store) = (Arc::clone(&both), node.dir().join("store"));
+        Scripted::start(move |request| {
+            if request.number == 0 {
+                both.wait();
+            }
+            file(request, &store.join(&request.path))
+        })
+    });
+    let failing = Scripted::start(|_| answer(403, ""));
+    let [b, c, down] = [b.url(), c.url(), failing.url()];
+    let report = node.is("agrees", &format!("--peer {b} --peer {c} --peer {down}"));
+    assert_eq!(report["comparisons"].as_array().map(Vec::len), Some(2));
+    let problem = text(&report["problems"]);
+    assert!(
+        problem.contains(&down) && problem.contains("403"),
+        "{problem}"
+    );
+    let report = node.is("agrees", "--peer store --peer http://127.0.0.1:9");
+    let problem = text(&report["problems"]);
+    assert!(
+        problem.contains("127.0.0.1:9") && problem.contains("refused"),
+        "{problem}"
+    );
+}
+
+#[test]
+fn status_warns_of_a_peer_over_plain_http_and_prints_no_repair_toward_it() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    node.publish("11.bin", "store");
+    let store = node.dir().join("store");
+    let server = Scripted::start(move |request| file(request, &store.join(&request.path)));
+    // Linux connects this address to the local server, but it is not a loopback address.
+    let plain = server.url().replace("127.0.0.1", "0.0.0.0");
+    for (peer, is_trusted) in [(server.url(), true), (plain, false)] {
+        let report = node.is("differs", &format!("--peer store --peer {peer}"));
+        assert_eq!(report["comparisons"].as_array().map(Vec::len), Some(2));
+        assert_eq!(
+            text(&report["warnings"]).contains("forge"),
+            !is_trusted,
+            "{report}"
+        );
+        assert_eq!(report["repair"] != json!([]), is_trusted, "{report}");
+    }
+}
+
+#[test]
+fn status_does_not_differ_by_framing_without_the_rows() {
+    let node = Node::new();
+    node.run("convert 11.bin --without-digest -o same-rows.bin")
+        .exits(0);
+    node.publish("same-rows.bin", "sealed");
+    let report = node.is("unchecked", "--peer sealed --no-diff");
+    assert!(text(&report["problems"]).contains("framings"), "{report}");
+    // The answer is late: the node has deleted that snapshot.
+    node.has(12, "12.bin");
+    node.is("unchecked", "--peer sealed");
+
+    node.has(11, "wrong.bin");
+    node.is("differs", "--peer sealed");
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn status_forgets_the_tables_that_a_restore_has_replaced() {
+    let node = Node::new();
+    node.run("restore wrong.bin --db db").exits(0);
+    node.has(11, "wrong.bin");
+    node.publish("11.bin", "peer");
+    let old = node
+        .dir()
+        .join("db/blob_info_snapshots/snapshot_epoch_10.bin");
+    fs::copy(node.dir().join("10.bin"), old).expect("copied");
+    node.is("differs", "--peer peer");
+
+    node.run("restore 11.bin --db db --replace-tables").exits(0);
+    let outcome = node.status("--peer peer --textfile node.prom").exits(0);
+    assert!(
+        outcome.text().contains("was repaired"),
+        "{}",
+        outcome.text()
+    );
+    assert!(
+        node.read("node.prom")
+            .contains("\nblob_snapshot_repaired 1\n")
+    );
+    let line = "status --snapshot-dir db/blob_info_snapshots --state other --peer peer";
+    node.run(line).exits(0);
+
+    node.has(12, "12.bin");
+    let report = node.is("pending", "--peer peer --textfile node.prom");
+    assert_eq!(report["compared_epoch"], Value::Null);
+    assert!(
+        node.read("node.prom")
+            .contains("\nblob_snapshot_repaired 0\n")
+    );
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn status_does_not_count_the_store_of_its_own_node() {
+    let node = Node::new();
+    node.run("restore 11.bin --db db").exits(0);
+    node.has(11, "11.bin");
+    fs::create_dir(node.dir().join("own")).expect("created");
+    node.run("publish --config node.yaml --to own").exits(0);
+    let store = node.dir().join("own");
+    let server = Scripted::start(move |request| file(request, &store.join(&request.path)));
+    for peer in ["own".to_owned(), server.url()] {
+        let report = node.is("unchecked", &format!("--peer {peer}"));
+        assert!(text(&report["warnings"]).contains("own store"), "{report}");
+    }
+}

@@ -1,0 +1,102 @@
+//! The metrics: when they are written, and who can read them.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+
+use super::Node;
+use crate::common::{cleaned, run};
+use crate::scripted::{Scripted, answer, file};
+
+fn verdict(metrics: &str) -> &str {
+    let mut lines = metrics.lines().filter(|line| line.ends_with("} 1"));
+    let line = lines.next().expect("a verdict");
+    line.split('"').nth(1).expect("a label")
+}
+
+#[test]
+fn textfile_has_no_old_success_during_a_run_and_the_verdict_before_the_download() {
+    let node = Node::new();
+    node.publish("11.bin", "store");
+    node.is("agrees", "--peer store --textfile node.prom");
+    node.has(11, "wrong.bin");
+    let (seen, dir) = (Arc::new(Mutex::new(Vec::new())), node.dir().to_owned());
+    let log = Arc::clone(&seen);
+    let peer = Scripted::start(move |request| {
+        let metrics = fs::read_to_string(dir.join("node.prom")).expect("a textfile");
+        log.lock()
+            .expect("no panic")
+            .push(verdict(&metrics).to_owned());
+        match &*request.path {
+            "catalog.json" => file(request, &dir.join("store/catalog.json")),
+            _ => answer(404, ""),
+        }
+    });
+    let options = format!("--peer {} --textfile node.prom", peer.url());
+    let verdicts = || {
+        node.is("differs", &options);
+        let mut seen = std::mem::take(&mut *seen.lock().expect("no panic"));
+        seen.dedup();
+        seen
+    };
+    assert_eq!(verdicts(), ["unchecked", "differs"]);
+    // The next run does not resolve the alert for a moment.
+    assert_eq!(verdicts(), ["differs"]);
+}
+
+#[test]
+fn textfile_loses_its_success_after_an_invalid_command_line() {
+    let node = Node::new();
+    node.publish("11.bin", "store");
+    for invalid in [
+        "--textfile node.prom --pear x",
+        "--peer ftp://x --textfile=node.prom",
+    ] {
+        node.is("agrees", "--peer store --textfile node.prom --node-name a");
+        node.status(&format!("{invalid} --node-name a")).exits(2);
+        let metrics = node.read("node.prom");
+        assert!(
+            metrics.contains("{status=\"unchecked\",node=\"a\"} 1"),
+            "{metrics}"
+        );
+    }
+    // The mistake may be the path itself.
+    node.status("--textfile node.yaml --pear x").exits(2);
+    assert!(node.read("node.yaml").starts_with("storage_path"));
+}
+
+#[test]
+fn textfile_is_readable_under_any_umask() {
+    let node = Node::new();
+    let script = "umask 077; exec $0 status --config node.yaml --state state --textfile node.prom";
+    let mut command = cleaned(Command::new("sh"));
+    command.args(["-c", script, env!("CARGO_BIN_EXE_blob-snapshot")]);
+    run(command.current_dir(node.dir())).exits(3);
+    let metadata = fs::metadata(node.dir().join("node.prom")).expect("written");
+    assert_eq!(metadata.permissions().mode() & 0o777, 0o644);
+}
+
+#[test]
+fn textfiles_of_two_nodes_have_distinct_series() {
+    let node = Node::new();
+    node.publish("11.bin", "store");
+    node.is("agrees", "--peer store --textfile a.prom");
+    let report = node.is("agrees", "--peer store --textfile b.prom");
+    assert!(
+        report["warnings"].to_string().contains("--node-name"),
+        "{report}"
+    );
+    let report = node.is(
+        "agrees",
+        r#"--peer store --textfile b.prom --node-name b"\"#,
+    );
+    assert_eq!(report["warnings"].to_string(), "[]");
+    for line in node
+        .read("b.prom")
+        .lines()
+        .filter(|it| !it.starts_with('#'))
+    {
+        assert!(line.contains(r#"node="b\"\\"} "#), "{line}");
+    }
+}
