@@ -56,11 +56,11 @@ pub(crate) fn entries(
 ///
 /// let header = SealedHeader::offline(Epoch(7));
 /// let file = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?.finish_versioned()?.base.sink;
-/// let mut callback = FallibleCallback::new(|item| match item {
+/// let mut callback = FallibleCallback::of_items(|item| match item {
 ///     Item::Event(Event::SectionStart(table)) => Err(table),
 ///     _ => Ok(()),
 /// });
-/// VersionedDecoder::new().push(&file, |item| callback.call(item))?;
+/// VersionedDecoder::new().push(&file, |item| callback.item(item))?;
 /// assert!(callback.finish().is_err());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -71,7 +71,7 @@ pub struct FallibleCallback<F, E> {
 }
 
 impl<E, F: FnMut(Event<'_>) -> Result<(), E>> FallibleCallback<F, E> {
-    /// Wraps `callback`.
+    /// Wraps a `callback` that takes the events of version 1. For any version, use [`Self::of_items`].
     pub const fn new(callback: F) -> Self {
         let result = Ok(());
         Self { callback, result }
