@@ -188,7 +188,7 @@ impl InvalidBlobs {
     ///
     /// The first violation of the format, in file order.
     pub fn decode(file: &[u8]) -> Result<Self, InvalidBlobsDecodeError> {
-        let mut reader = Reader { file, rest: file };
+        let mut reader = ListReader { file, rest: file };
         let magic = reader.u32()?;
         if magic != Self::MAGIC {
             return Err(InvalidBlobsDecodeError::WrongMagic { got: magic });
@@ -297,12 +297,12 @@ fn digest(body: &[u8]) -> InvalidBlobsDigest {
 }
 
 /// Reads fields from the front of a file.
-struct Reader<'a> {
+struct ListReader<'a> {
     file: &'a [u8],
     rest: &'a [u8],
 }
 
-impl Reader<'_> {
+impl ListReader<'_> {
     const fn offset(&self) -> u64 {
         (self.file.len() - self.rest.len()) as u64
     }

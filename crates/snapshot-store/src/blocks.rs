@@ -37,7 +37,7 @@ const THREAD_LIMIT: usize = BUFFER_BUDGET / BLOCK_BYTES / BLOCKS_PER_RANGE / RAN
 /// An estimate of the size of an entry, in bytes. It is rather too high, so that the blocks of a range fit its channel.
 const ENTRY_BYTES: usize = 160;
 
-struct RangeScan {
+struct ScanJob {
     table: Table,
     range: KeyRange,
 }
@@ -47,7 +47,7 @@ type Blocks = Receiver<Result<EntryBlock, CreateError>>;
 
 /// The jobs that no thread has taken yet.
 struct Queue {
-    jobs: vec::IntoIter<RangeScan>,
+    jobs: vec::IntoIter<ScanJob>,
     /// Sends the consumer the channel of each job that is taken. `None` after the last job, so that the consumer ends.
     channels: Option<SyncSender<Blocks>>,
 }
@@ -99,7 +99,7 @@ impl<'a> Rows<'a> {
     ) -> Result<T, CreateError> {
         let jobs = framing.tables().into_iter().flat_map(|table| {
             let ranges = self.ranges[table].iter().cloned();
-            ranges.map(move |range| RangeScan { table, range })
+            ranges.map(move |range| ScanJob { table, range })
         });
         // The consumer has one more channel, which it empties.
         let (sender, channels) = mpsc::sync_channel(self.threads * RANGES_PER_THREAD - 1);
@@ -164,7 +164,7 @@ impl Shared<'_> {
 
     /// Takes the next job, and sends its channel to the consumer under the same lock, so that channels come in the
     /// order of the jobs. Waits while too many ranges are in progress.
-    fn take_job(&self) -> Option<(RangeScan, SyncSender<Result<EntryBlock, CreateError>>)> {
+    fn take_job(&self) -> Option<(ScanJob, SyncSender<Result<EntryBlock, CreateError>>)> {
         let mut queue = lock(&self.queue);
         let Some(job) = queue.jobs.next() else {
             queue.channels = None;
@@ -178,7 +178,7 @@ impl Shared<'_> {
     /// Scans a range and sends its rows in blocks. Returns early if the consumer has ended.
     fn scan(
         &self,
-        job: &RangeScan,
+        job: &ScanJob,
         channel: &SyncSender<Result<EntryBlock, CreateError>>,
     ) -> Result<(), CreateError> {
         let view = self.rows.view;

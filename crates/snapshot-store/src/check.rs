@@ -97,10 +97,10 @@ pub(crate) fn check_rows(
     progress.begin(database.estimated_counts().total());
     let mut content = ContentHasher::new();
     content.item(&snapshot_format::Item::Version(version));
-    let run = Run {
+    let run = Checker {
         version,
         content: Some(content),
-        ..Run::new(database, options, progress, on_violation)
+        ..Checker::new(database, options, progress, on_violation)
     };
     run.finish(|run| {
         let mut sorter = Sorter::new(&options.scratch, SORT_BUDGET);
@@ -119,7 +119,7 @@ pub(crate) fn check_pools_and_cursors(
     progress: &Progress,
 ) -> Result<CheckReport, CheckError> {
     let tables = [Table::PerObjectPooledBlobInfo, Table::StoragePoolInfo];
-    Run::new(database, options, progress, &mut |_| {})
+    Checker::new(database, options, progress, &mut |_| {})
         .finish(|run| run.objects(&tables, |_, _| Ok(())))
 }
 
@@ -149,7 +149,7 @@ fn require_files(database: &Database) -> Result<(), OpenError> {
     Ok(())
 }
 
-struct Run<'a> {
+struct Checker<'a> {
     database: &'a Database,
     options: &'a CheckOptions,
     progress: &'a Progress,
@@ -160,7 +160,7 @@ struct Run<'a> {
     on_violation: &'a mut dyn FnMut(&Violation),
 }
 
-impl<'a> Run<'a> {
+impl<'a> Checker<'a> {
     fn new(
         database: &'a Database,
         options: &'a CheckOptions,
@@ -350,7 +350,7 @@ const REMEMBERED_POOLS: usize = 1 << 16;
 /// The end epochs of the storage pools that were looked up; `None` for a pool that does not exist.
 type Pools = HashMap<ObjectId, Option<Epoch>>;
 
-impl Run<'_> {
+impl Checker<'_> {
     /// Checks each row of `tables`, and passes the objects that count in `aggregate_blob_info` to `on_object`.
     fn objects(
         &mut self,
@@ -584,7 +584,7 @@ struct AggregateRows<'a> {
 
 impl AggregateRows<'_> {
     /// Moves on to the next row that decodes, and reports those that do not.
-    fn advance(&mut self, run: &mut Run<'_>) -> Result<(), Cause> {
+    fn advance(&mut self, run: &mut Checker<'_>) -> Result<(), Cause> {
         self.next = None;
         while let Some((key, value)) = self.scan.next()? {
             run.report.aggregate_rows += 1;
@@ -603,7 +603,11 @@ impl AggregateRows<'_> {
     }
 
     /// Compares the rows before `blob_id`, or all that are left. Their blobs have no objects.
-    fn compare_before(&mut self, blob_id: Option<&BlobId>, run: &mut Run<'_>) -> Result<(), Cause> {
+    fn compare_before(
+        &mut self,
+        blob_id: Option<&BlobId>,
+        run: &mut Checker<'_>,
+    ) -> Result<(), Cause> {
         while let Some((id, info)) = &self.next
             && blob_id.is_none_or(|blob_id| id < blob_id)
         {

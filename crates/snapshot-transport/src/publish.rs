@@ -70,7 +70,7 @@ pub fn publish(
     parcel: &Parcel<'_>,
     options: Options,
 ) -> Result<Published, StoreError> {
-    let job = Job {
+    let job = Upload {
         store,
         parcel,
         files: Files::of(parcel.epoch),
@@ -247,7 +247,7 @@ fn holds(store: &dyn Store, name: &str, ours: &[u8]) -> Result<bool, StoreError>
 }
 
 /// One snapshot on its way to one store.
-struct Job<'a> {
+struct Upload<'a> {
     store: &'a dyn Store,
     parcel: &'a Parcel<'a>,
     files: Files,
@@ -255,7 +255,7 @@ struct Job<'a> {
     metadata: Vec<u8>,
 }
 
-impl Job<'_> {
+impl Upload<'_> {
     /// Sends what is missing. Wherever this fails, the catalog names no file that is missing.
     fn run(&self, options: Options) -> Result<Published, StoreError> {
         let (store, files, epoch) = (self.store, &self.files, self.parcel.epoch);

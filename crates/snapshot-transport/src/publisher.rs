@@ -134,7 +134,7 @@ struct Request<'a> {
 }
 
 /// What a publisher answers.
-struct Answer {
+struct Reply {
     status: StatusCode,
     /// The pause that the publisher asks for.
     retry_after: Option<Duration>,
@@ -169,7 +169,7 @@ impl Request<'_> {
     }
 
     /// Sends the blob once.
-    async fn send(&self, client: &Client) -> Result<Answer, PublisherError> {
+    async fn send(&self, client: &Client) -> Result<Reply, PublisherError> {
         net::enter(self.progress, "sending", self.snapshot.size);
         let sent = Arc::new(AtomicU64::new(0));
         let body = self.body(&sent).map_err(|source| self.failed(source))?;
@@ -188,7 +188,7 @@ impl Request<'_> {
         }
         let answer = async {
             let response = request.body(body).send().await?;
-            Ok(Answer {
+            Ok(Reply {
                 status: response.status(),
                 retry_after: retry_after(response.headers()),
                 body: read(response).await?,
@@ -222,7 +222,7 @@ impl Request<'_> {
 
     /// Reads the result from the content of an answer, as an error can have the status 200. `earlier` is the failure of the
     /// first attempt.
-    fn judge(&self, answer: &Answer, earlier: Option<&str>) -> Result<Stored, PublisherError> {
+    fn judge(&self, answer: &Reply, earlier: Option<&str>) -> Result<Stored, PublisherError> {
         let (name, status) = (&self.name, answer.status);
         if status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             return Err(PublisherError::Refused(net::PROXY_PASSWORD.to_owned()));
@@ -263,7 +263,7 @@ impl Request<'_> {
     }
 
     /// The error for an answer without a blob ID: the publisher refuses, or is busy.
-    fn refused(&self, answer: &Answer, error: &Value, earlier: Option<&str>) -> PublisherError {
+    fn refused(&self, answer: &Reply, error: &Value, earlier: Option<&str>) -> PublisherError {
         let mut secrets = Secrets::of(self.publisher);
         secrets.add(self.token.unwrap_or_default());
         let reason = match error {

@@ -37,11 +37,11 @@ impl System {
     ///
     /// If the layout is unknown, or the contents belong to another object.
     pub fn decode(id: ObjectId, contents: &[u8]) -> Result<Self, LayoutError> {
-        let mut reader = Reader::of("system object", id, contents)?;
+        let mut reader = BcsReader::of("system object", id, contents)?;
         let version = u64::from_le_bytes(reader.array()?);
         let package_id = ObjectId::new(reader.array()?);
         // An option has the layout of a vector. This one names the package of a pending upgrade.
-        reader.vector(Reader::array::<32>)?;
+        reader.vector(BcsReader::array::<32>)?;
         reader.end()?;
         Ok(Self {
             id,
@@ -105,7 +105,7 @@ impl InnerState {
     ///
     /// If the layout is unknown, or the contents belong to another object.
     pub fn decode(system: &System, contents: &[u8]) -> Result<Self, LayoutError> {
-        let mut reader = Reader::of("system state", system.inner_state_id(), contents)?;
+        let mut reader = BcsReader::of("system state", system.inner_state_id(), contents)?;
         reader.expect(system.version.to_le_bytes(), "wrong key")?;
         let weights = reader.vector(|reader| {
             reader.expect([96], "a public key does not have 96 bytes")?;
@@ -159,7 +159,7 @@ impl SnapshotState {
     ///
     /// If the layout is unknown, or the contents belong to another object.
     pub fn decode(id: ObjectId, contents: &[u8]) -> Result<Self, LayoutError> {
-        let mut reader = Reader::of("snapshot state", id, contents)?;
+        let mut reader = BcsReader::of("snapshot state", id, contents)?;
         reader.expect([0], "wrong key")?;
         let state = Self {
             certified: reader.vector(|reader| {
@@ -195,12 +195,12 @@ impl SnapshotState {
 }
 
 /// Reads BCS from the front of an object's contents. The `bcs` crate cannot stop before the end, as [`InnerState`] must.
-struct Reader<'a> {
+struct BcsReader<'a> {
     object: &'static str,
     rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> BcsReader<'a> {
     /// Every object begins with its own ID.
     fn of(object: &'static str, id: ObjectId, contents: &'a [u8]) -> Result<Self, LayoutError> {
         let mut reader = Self {

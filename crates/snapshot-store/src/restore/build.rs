@@ -86,7 +86,7 @@ pub(super) fn write_tables(
     // With a capacity of 0, sending a part waits until a thread takes it.
     let (parts, next_parts) = mpsc::sync_channel(0);
     let (reuse, emptied) = mpsc::channel();
-    let job = Job {
+    let job = SstWorker {
         parts: Arc::new(Mutex::new(Some(next_parts))),
         reuse,
         target,
@@ -130,7 +130,7 @@ pub(super) fn write_tables(
 
 /// The work of one thread: writing parts as SST files.
 #[derive(Clone)]
-struct Job<'a> {
+struct SstWorker<'a> {
     /// Where the parts come from; `None` once a thread has failed.
     parts: Arc<Mutex<Option<Receiver<Part>>>>,
     /// Returns the memory of written parts to the reader.
@@ -143,7 +143,7 @@ struct Job<'a> {
     progress: &'a Progress,
 }
 
-impl Job<'_> {
+impl SstWorker<'_> {
     fn parts(&self) -> MutexGuard<'_, Option<Receiver<Part>>> {
         self.parts.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -18,7 +18,7 @@ use crate::files::{number, numbered_files};
 
 /// The place in the write-ahead logs from which on all writes are lost.
 #[derive(Clone, Copy)]
-struct Damage {
+struct LogLoss {
     /// The number of the damaged log.
     log: u64,
     /// The byte at which the damaged record starts.
@@ -27,7 +27,7 @@ struct Damage {
 
 /// Finds the damage in the logs of the database in `dir`. An incomplete record at the end of the last log is none. Nor
 /// are gaps between intact records, which RocksDB does not notice.
-fn find_damage(dir: &Path) -> Result<Option<Damage>, OpenError> {
+fn find_damage(dir: &Path) -> Result<Option<LogLoss>, OpenError> {
     let (path, start) = match rocksdb_logs::verify_wals(dir) {
         Err(WalError::Damaged {
             path,
@@ -42,7 +42,7 @@ fn find_damage(dir: &Path) -> Result<Option<Damage>, OpenError> {
         _ => return Ok(None),
     };
     let log = path.file_name().and_then(number);
-    Ok(log.map(|log| Damage { log, start }))
+    Ok(log.map(|log| LogLoss { log, start }))
 }
 
 /// Finds out whether a column family that stays has later rows than those before the damage. No node opens such a
@@ -75,7 +75,7 @@ fn retire_report(dir: &Path) -> io::Result<()> {
 pub(super) fn cut(dir: &Path, recovery: WalRecovery) -> Result<(), RestoreError> {
     let mut logs = numbered_files(dir).map_err(cannot("read", dir))?;
     logs.retain(|(_, name)| name.as_encoded_bytes().ends_with(b".log"));
-    let cut_and_sync = |damage: Option<Damage>| {
+    let cut_and_sync = |damage: Option<LogLoss>| {
         logs.iter().rev().try_for_each(|(number, name)| {
             let length = damage.and_then(|damage| match number.cmp(&damage.log) {
                 Ordering::Less => None,

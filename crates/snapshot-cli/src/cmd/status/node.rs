@@ -17,7 +17,7 @@ use snapshot_trust::ShardCount;
 
 use super::args::{StatusArgs, options};
 use super::facts::{Claim, Facts};
-use super::record::Record;
+use super::record::DigestRecord;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::file_kind::FileKind;
@@ -38,7 +38,7 @@ pub(super) struct Kept {
     network: Option<String>,
     /// When the file got its name. Release 0.2 did not record it.
     written: Option<SystemTime>,
-    pub(super) record: Record,
+    pub(super) record: DigestRecord,
     /// What the sources last claimed about this epoch.
     #[serde(default)]
     pub(super) claims: Vec<Claim>,
@@ -120,7 +120,7 @@ impl Node {
         })
     }
 
-    pub(super) fn record(&self, epoch: Epoch) -> Option<&Record> {
+    pub(super) fn record(&self, epoch: Epoch) -> Option<&DigestRecord> {
         Some(&self.kept.get(&epoch)?.record)
     }
 
@@ -141,7 +141,7 @@ impl Node {
         let is_current = |it: &mut Kept| it.stamp == stamp && covers(&it.record.blob_ids);
         let mut record = match old.take_if(is_current) {
             Some(current) => current.record,
-            None => Record::derive(path, epoch, shards, out)?,
+            None => DigestRecord::derive(path, epoch, shards, out)?,
         };
         if stamp_of(path)? != stamp {
             return Err(Source::File(path.clone()).changed("it was replaced"));

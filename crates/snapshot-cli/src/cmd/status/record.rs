@@ -24,7 +24,7 @@ use crate::input::{
 use crate::output::{Output, SnapshotReport};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct DigestRecord {
     pub(super) content: ContentDigest,
     /// The content digest that the same tables have in version 1.
     pub(super) tables: ContentDigest,
@@ -63,7 +63,7 @@ pub(super) fn open(path: &Path, like: Option<FormatVersion>, out: &mut Output) -
     ReadArgs { header, open }.open_like(&Source::of(path.into()), like, out)
 }
 
-impl Record {
+impl DigestRecord {
     /// Reads the artifact of `epoch` at `path`, and computes its blob IDs for each of `shards`.
     pub(super) fn derive(
         path: &Path,
