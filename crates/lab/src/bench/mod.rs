@@ -24,7 +24,7 @@ use snapshot_format::{FormatVersion, Framing};
 use crate::bench::machine::Machine;
 use crate::bench::measure::{Samples, Usage, in_rounds};
 use crate::bench::report::Report;
-use crate::bench::tasks::{GrowthCommand, Task};
+use crate::bench::tasks::Task;
 use crate::node::bench_db::{BenchPlan, make_bench_db};
 use crate::remove;
 
@@ -78,12 +78,6 @@ pub struct Bench {
     /// Also measure the cost per row at 0.5, 1, 2.5, 5 and 10 times --rows
     #[arg(long)]
     growth: bool,
-    /// Measure the growth of this command only; can be repeated
-    #[arg(long, value_enum, value_name = "COMMAND")]
-    growth_of: Vec<GrowthCommand>,
-    /// Measure growth only at --rows and at 10 times that
-    #[arg(long)]
-    ten_times: bool,
     /// The directory for databases and snapshots.
     #[arg(skip)]
     dir: PathBuf,
@@ -93,9 +87,6 @@ impl Bench {
     /// Runs the selected steps in `dir`, and reports progress on standard error.
     pub fn run(mut self, dir: &Path) -> Result<Report> {
         self.dir = dir.to_path_buf();
-        if !self.growth && (self.ten_times || !self.growth_of.is_empty()) {
-            self.only.push(Step::Growth);
-        }
         let start = Instant::now();
         let noise = machine::watch();
         let mut table = Vec::new();

@@ -39,16 +39,6 @@ pub(super) const EVENT: EventId = EventId {
 
 pub(super) const MIB: f64 = (1 << 20) as f64;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum GrowthCommand {
-    Create,
-    Digest,
-    Verify,
-    Diff,
-    Restore,
-    Check,
-}
-
 /// A task with two paths reads the first one and creates the second one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Task {

@@ -134,17 +134,6 @@ fn bench_shows_that_later_status_runs_skip_the_snapshot() {
 }
 
 #[test]
-fn bench_growth_can_be_limited_to_one_command_and_two_sizes() {
-    assert_targets(
-        &bench(&["--rows", "2000", "--ten-times", "--growth-of", "check"]),
-        &[
-            ("check, cost per row at 10 times the rows", Some(1.1)),
-            ("check, additional memory", Some(32.0)),
-        ],
-    );
-}
-
-#[test]
 fn bench_full_rate_measures_each_mode() {
     let rows = bench(&["--rows", "2000", "--only", "full-rate"]);
     let modes = ["mode live", "mode snapshot", "mode snapshot after prepare"];
