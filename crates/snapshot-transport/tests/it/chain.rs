@@ -3,7 +3,6 @@
 use std::io::Write as _;
 use std::net::TcpListener;
 use std::sync::mpsc::{self, Receiver};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use snapshot_file::Progress;
 use snapshot_format::ObjectId;
 use snapshot_transport::{Chain, ChainFault};
 use snapshot_trust::Network;
+use test_support::scripted::listen;
 
 /// Starts an HTTP/2 server that answers each call with `status`, `headers` and `length` bytes, and passes on the requests.
 fn server(
@@ -18,20 +18,18 @@ fn server(
     headers: &[(&str, &str)],
     length: usize,
 ) -> (String, Receiver<http::Request<()>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let url = format!("http://{}", listener.local_addr().expect("bound"));
     let response = headers.iter().fold(
         http::Response::builder().status(status),
         |response, (name, value)| response.header(*name, *value),
     );
     let response = response.body(()).expect("a response");
     let (sender, requests) = mpsc::channel();
-    thread::spawn(move || {
+    let host = listen(move |socket| {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .expect("a runtime");
-        let serve = async |socket: std::net::TcpStream| {
+        runtime.block_on(async {
             socket.set_nonblocking(true).expect("set");
             let socket = tokio::net::TcpStream::from_std(socket).expect("a socket");
             let mut connection = h2::server::handshake(socket).await.expect("HTTP/2");
@@ -45,12 +43,9 @@ fn server(
                 body.send_data(Bytes::from(vec![0; length]), true)
                     .expect("sent");
             }
-        };
-        for socket in listener.incoming().flatten() {
-            runtime.block_on(serve(socket));
-        }
+        });
     });
-    (url, requests)
+    (format!("http://{host}"), requests)
 }
 
 fn error_of(chain: &Chain) -> String {
@@ -199,15 +194,8 @@ fn chain_rejects_answers_that_are_not_grpc_or_too_long() {
 
 #[test]
 fn chain_explains_a_server_without_http_2() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let url = format!("http://{}", listener.local_addr().expect("bound"));
-    thread::spawn(move || {
-        listener
-            .accept()?
-            .0
-            .write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
-    });
-    let error = error_of(&testnet(&[url]));
+    let host = listen(|mut socket| socket.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n"));
+    let error = error_of(&testnet(&[format!("http://{host}")]));
     assert!(error.contains("needs HTTP/2"), "{error}");
 }
 
