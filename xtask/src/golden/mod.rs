@@ -36,16 +36,12 @@ type Files = BTreeMap<String, Vec<u8>>;
 pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
     let sh = repo::shell()?;
     sh.change_dir("golden-vectors");
-    run_in(&sh, check, allow_break)
-}
-
-fn run_in(sh: &Shell, check: bool, allow_break: bool) -> Result<()> {
-    let accepted = accept::vectors(sh)?;
+    let accepted = accept::vectors(&sh)?;
     let rejected = reject::vectors(reject::LIST, &accepted)?;
     let counts = format!("{} to accept, {} to reject", accepted.len(), rejected.len());
     let mut wanted = render(&[accepted, rejected].concat())?;
-    wanted.extend(trust_dumps(sh)?);
-    let on_disk = read(sh)?;
+    wanted.extend(trust_dumps(&sh)?);
+    let on_disk = read(&sh)?;
 
     let differences = differences(&on_disk, &wanted);
     if check {
