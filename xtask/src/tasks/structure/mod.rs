@@ -49,7 +49,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ),
     (
         r#"^(?!\s*//|.*\baws )(.*[ "`'(])?--[a-z]"#,
-        "crates/*/src/*.rs :!crates/snapshot-cli :!crates/lab",
+        "crates/*/src/*.rs :!crates/snapshot-cli :!crates/lab :!crates/test-support",
         "a library's user has no options; advise in crates/snapshot-cli/src/hint.rs instead",
     ),
     (
