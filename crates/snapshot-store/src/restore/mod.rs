@@ -621,9 +621,18 @@ impl Built {
         let target = &verified.run.target;
         let action = verified.preflight().action;
         let rename_stale = || stale::rename(&target.path, &verified.preflight().warnings);
+        let record = || {
+            let (snapshot, chain_epoch) = (&verified.snapshot, verified.run.chain_epoch);
+            Some(RestoreRecord::now(
+                snapshot.header.epoch(),
+                snapshot.content?,
+                chain_epoch,
+            ))
+        };
         let report = match self.work {
             Work::Unneeded => {
                 if approve(verified, None)? && target.may_change(action) {
+                    stale::record(&target.path, &verified.preflight().warnings, record())?;
                     rename_stale()?;
                 }
                 verified.report()
@@ -645,11 +654,7 @@ impl Built {
                     }
                 }
                 // Stale files go first, so that a node never finds them next to the new tables.
-                let (snapshot, chain_epoch) = (&verified.snapshot, verified.run.chain_epoch);
-                let record = (snapshot.content).map(|content| {
-                    RestoreRecord::now(snapshot.header.epoch(), content, chain_epoch)
-                });
-                let has_owner = copy.switch(staging, record, rename_stale, progress)?;
+                let has_owner = copy.switch(staging, record(), rename_stale, progress)?;
                 RestoreReport {
                     families: report::families(&rebuilt.files),
                     aggregate: rebuilt.summary,

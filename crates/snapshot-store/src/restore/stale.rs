@@ -7,7 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName, invalid_blobs_path};
-use snapshot_file::{Hashing, Progress, SnapshotSummary, decode_file_versioned, filesystem};
+use snapshot_file::publish::{AtomicFile, Replace};
+use snapshot_file::{
+    Hashing, Progress, RestoreRecord, SnapshotSummary, decode_file_versioned, filesystem,
+};
 use snapshot_format::{Epoch, InvalidBlobs, Versioned};
 
 use super::error::{Obstacle, RestoreError, cannot};
@@ -88,6 +91,23 @@ pub(super) fn rename(target: &Path, warnings: &[RestoreWarning]) -> Result<(), R
     let dir = target.join(DIRECTORY);
     if dir.is_dir() {
         filesystem::sync_dir(&dir).map_err(cannot("sync", &dir))?;
+    }
+    Ok(())
+}
+
+/// Writes the `record` of a restore that finds its tables in place, if the node has stale files or no record. Results that
+/// were derived from those files are void.
+pub(super) fn record(
+    target: &Path,
+    warnings: &[RestoreWarning],
+    record: Option<RestoreRecord>,
+) -> Result<(), RestoreError> {
+    let path = target.join(RestoreRecord::FILE);
+    let has_stale = (warnings.iter()).any(|it| matches!(it, RestoreWarning::StaleArtifact { .. }));
+    if let Some(record) = record.filter(|_| has_stale || !path.exists()) {
+        let mut file = AtomicFile::create(&path, Replace::Allow)?;
+        file.append(&record.encode().map_err(cannot("write", &path))?)?;
+        file.commit()?;
     }
     Ok(())
 }

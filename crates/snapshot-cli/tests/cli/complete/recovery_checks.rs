@@ -337,3 +337,23 @@ fn restore_verifies_chunks_of_version_2() {
     .exits(0);
     command(path, "digest db s.bin").exits(0);
 }
+
+#[test]
+fn repair_of_a_wrong_file_over_right_tables_is_recorded() {
+    let site = Site::new(&NEW);
+    let db = site.path().join("db");
+    site.run("", &format!("{} --db db", COMMANDS[1])).exits(0);
+    let wrong = db.join("blob_info_snapshots/snapshot_epoch_6.bin");
+    fs::create_dir(db.join("blob_info_snapshots")).expect("created");
+    fs::copy(fixture(OTHER), &wrong).expect("copied");
+    let written = fs::metadata(&wrong)
+        .and_then(|it| it.modified())
+        .expect("a time");
+    let line = format!("{} --db db --replace-tables", COMMANDS[1]);
+    let text = site.run("", &line).exits(0).text();
+    assert!(text.contains("already has exactly these tables"), "{text}");
+    let record = RestoreRecord::read(&db)
+        .expect("readable")
+        .expect("a record");
+    assert!(record.voids(Epoch(6), written) && !wrong.exists());
+}
