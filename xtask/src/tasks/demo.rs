@@ -1,7 +1,6 @@
-//! `cargo xtask demo`: creates, verifies and restores a snapshot of a made-up database, repairs a node, and shows every
-//! command.
+//! `cargo xtask demo`: finds a wrong node and repairs it, and shows every command. `--tour` shows the commands for files.
 //!
-//! `demo.sh` has the commands, and fails if two digests of the same content differ.
+//! `demo.sh` has the commands, and fails if one has the wrong result.
 
 use std::path::{Path, PathBuf};
 
@@ -15,24 +14,16 @@ use crate::{cargo, print, repo};
 
 const SCRIPT: &str = "xtask/src/tasks/demo.sh";
 
-/// The golden vectors with which the demo begins.
-const FILES: &str = "golden-vectors/v1/accept";
-
-/// Selects the commands for files, which are built first, so that a new user has something to see after two minutes.
-///
-/// The selected packages decide with which features dependencies are compiled. These give dependencies the features that
-/// they have in the second build, and RocksDB the features that it has in the whole workspace, so nothing is compiled twice.
-const WITHOUT_DATABASE: [&str; 5] = [
+/// The programs of the demo. These packages give RocksDB the features that it has in the whole workspace, so it is not
+/// compiled again for the tests.
+const PROGRAMS: [&str; 8] = [
+    cargo::QUICK,
     "--package=snapshot-cli",
     "--package=lab",
     "--package=snapshot-transport",
     "--no-default-features",
-    "--bin=blob-snapshot",
-];
-
-/// Adds the commands for databases and the network to the selection.
-const DATABASE: [&str; 2] = [
     "--features=snapshot-cli/database,snapshot-cli/transport",
+    "--bin=blob-snapshot",
     "--bin=reference-node",
 ];
 
@@ -41,6 +32,9 @@ const MARKER: &str = ".made-by-xtask-demo";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
+    /// Show the longer tour: framings, corruption, a cluster, format version 2 and the chain
+    #[arg(long)]
+    tour: bool,
     /// Rows of the three tables, about
     #[arg(long, default_value_t = 20_000)]
     entries: u64,
@@ -64,28 +58,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let target = cargo::metadata(&sh)?.target_directory;
     let release = target.join("release");
     let path = format!("{}:{}", release.display(), sh.var("PATH")?);
-    let mut selection = vec![cargo::QUICK];
-    selection.extend(WITHOUT_DATABASE);
-    if !release.join("reference-node").exists() {
-        print::heading("build: the commands for snapshot files, about two minutes");
-        programs::build(&sh, &selection)?;
-        // The database is made in an empty directory, so these commands get another one.
-        let _here = sh.push_dir(prepare(&sh, Some(&target.join("demo-files")))?);
-        let files = root.join(FILES);
-        let files = cmd!(sh, "sh {script} files {files}").env("PATH", &path);
-        files.quiet().run()?;
-    }
-    print::heading("build: the commands for databases, which need RocksDB");
-    selection.extend(DATABASE);
-    programs::build(&sh, &selection)?;
-    print::heading("demo");
-    print::note("To repeat what follows by hand, first:");
-    print::line(&format!("$ cd {}", dir.display()));
-    print::line(&format!("$ export PATH={}:$PATH", release.display()));
+    programs::build(&sh, &PROGRAMS)?;
+    print::line(&format!(
+        "$ cd {}; export PATH={}:$PATH",
+        dir.display(),
+        release.display()
+    ));
     sh.change_dir(dir);
     let (entries, seed) = (options.entries.to_string(), options.seed.to_string());
-    let all = cmd!(sh, "sh {script} all {entries} {seed} {decoder}");
-    Ok(all.env("PATH", &path).quiet().run()?)
+    let part = if options.tour { "tour" } else { "story" };
+    let demo = cmd!(sh, "sh {script} {part} {entries} {seed} {decoder}");
+    Ok(demo.env("PATH", &path).quiet().run()?)
 }
 
 /// Makes an empty directory to work in. An existing one is deleted only if this task made it.

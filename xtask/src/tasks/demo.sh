@@ -1,8 +1,8 @@
 #!/bin/sh
 # Run by `cargo xtask demo`, with the programs on PATH:
 #
-#   files DIRECTORY             what operators do with files alone, on golden vectors that are copied from DIRECTORY
-#   all ENTRIES SEED DECODER    the main job, on a database that is made in this directory
+#   story ENTRIES SEED          one of three nodes differs, and is repaired
+#   tour ENTRIES SEED DECODER   the commands for files, a simulated cluster, and a network that certifies snapshots
 set -eu
 
 heading() {
@@ -35,35 +35,70 @@ agree_on() {
     [ "$(sort -u ".$1" | wc -l)" -eq 1 ] || fail "this must be the same digest as above"
 }
 
-if [ "$1" = files ]; then
-    heading "Two nodes compare their snapshots"
-    cp "$2"/*-typical.bin "$2"/*-by-hand.bin .
-    show blob-snapshot verify sealed-typical.bin
-    show blob-snapshot digest sealed-typical.bin counted-typical.bin
-    [ "$(cut -d ' ' -f 1 .shown | uniq | wc -l)" -eq 1 ] || fail "these files have the same rows"
-    echo "
-    The first word of a line is the content digest. It is the same: these nodes agree, although their files are in
-    different formats. The next two do not, and the lines that begin with - and + are the rows in question:
-"
-    show_refusal blob-snapshot diff sealed-by-hand.bin counted-by-hand.bin
-    echo "
-    \`report\` makes a page of it for a ticket. These files were made to differ, so it has to find problems:
-"
-    show_refusal blob-snapshot report sealed-by-hand.bin counted-by-hand.bin --output compared.html
-    echo "
-    Open it in a browser: $(pwd)/compared.html
-"
-    exit
-fi
+# Writes the counted snapshot $1 without its first row to $2.
+drop_row() {
+    python3 - "$1" "$2" << 'END'
+import sys
+from pathlib import Path
+
+data = Path(sys.argv[1]).read_bytes()
+count, row = 10 + data[8], 18 + data[8]
+fewer = (int.from_bytes(data[count:row], "big") - 1).to_bytes(8, "big")
+Path(sys.argv[2]).write_bytes(data[:count] + fewer + data[row + 34 + data[row + 33] :])
+END
+}
+
+# Reads the boundary from what `reference-node make-db` has shown.
+read_boundary() {
+    epoch=$(sed -n 's/^epoch  *//p' .shown)
+    event=$(sed -n 's/^began with  *//p' .shown)
+    next=$(sed -n 's/^next event  *//p' .shown)
+    checkpoint=checkpoint_epoch_$epoch
+}
 
 entries=$2 seed=$3 decoder=$4
 
+if [ "$1" = story ]; then
+    heading "1. At an epoch boundary, a node's tables become a snapshot"
+    reference-node make-db --dir . --entries "$entries" --seed "$seed" > .shown
+    read_boundary
+    snapshot=snapshot_epoch_$epoch.bin
+    show blob-snapshot create "$checkpoint" --framing counted --output "$snapshot" \
+        --event-tx-digest "${event%:*}" --event-seq "${event#*:}" --next-event-index "$next"
+
+    heading "2. Three nodes publish their snapshots, and agree"
+    for node in a b c; do
+        mkdir -p "node-$node" "store-$node"
+        cp -R db "node-$node/db"
+        mkdir -p "node-$node/db/blob_info_snapshots"
+        cp "$snapshot" "node-$node/db/blob_info_snapshots"
+        echo "storage_path: $PWD/node-$node/db" > "$node.yaml"
+    done
+    show blob-snapshot publish --config a.yaml --to store-a
+    for node in b c; do
+        blob-snapshot --quiet publish --config "$node.yaml" --to "store-$node" > /dev/null
+    done
+    export STATE_DIRECTORY="$PWD/state"
+    show blob-snapshot status --config a.yaml --peer store-b --peer store-c
+
+    heading "3. Node a loses a row, and status finds it"
+    drop_row "$snapshot" lost-row.bin
+    blob-snapshot restore lost-row.bin --db node-a/db --replace-tables > /dev/null 2> .errors || fail "$(cat .errors)"
+    rm node-a/db/TABLES_ORIGIN node-a/db/blob_info_snapshots/*
+    cp lost-row.bin "node-a/db/blob_info_snapshots/$snapshot"
+    show_refusal blob-snapshot status --config a.yaml --peer store-b --peer store-c
+
+    heading "4. bootstrap repairs the node, and keeps its slivers"
+    show blob-snapshot bootstrap --config a.yaml --peer store-b --peer store-c --replace-tables
+    blob-snapshot --quiet digest --epoch "$epoch" node-a/db "$snapshot" > /dev/null || fail "the repaired tables differ"
+    show blob-snapshot status --config a.yaml --peer store-b --peer store-c
+    printf '\nThese are the three everyday commands: publish, status and bootstrap. For more, run: cargo xtask demo --tour\n'
+    exit
+fi
+
 heading "1. A storage node lives through several epochs, and takes a checkpoint at the boundary to the last"
 show reference-node make-db --dir . --entries "$entries" --seed "$seed"
-epoch=$(sed -n 's/^epoch  *//p' .shown)
-event=$(sed -n 's/^began with  *//p' .shown)
-next=$(sed -n 's/^next event  *//p' .shown)
-checkpoint=checkpoint_epoch_$epoch
+read_boundary
 
 heading "2. From the checkpoint to a snapshot file, in the sealed framing"
 sealed=snapshot_epoch_$epoch.bin
@@ -162,15 +197,7 @@ set_up_node node-a "$second"
 show blob-snapshot status --config node-a/walrus-node.yaml --state node-a/state --from "$aggregator"
 
 heading "10. node-b has lost a row, and status shows which"
-python3 - "$second" lost-row.bin << 'END'
-import sys
-from pathlib import Path
-
-data = Path(sys.argv[1]).read_bytes()
-count, row = 10 + data[8], 18 + data[8]
-fewer = (int.from_bytes(data[count:row], "big") - 1).to_bytes(8, "big")
-Path(sys.argv[2]).write_bytes(data[:count] + fewer + data[row + 34 + data[row + 33] :])
-END
+drop_row "$second" lost-row.bin
 set_up_node node-b lost-row.bin
 show_refusal blob-snapshot status --config node-b/walrus-node.yaml --state node-b/state --from "$aggregator"
 
