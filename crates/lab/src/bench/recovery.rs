@@ -137,7 +137,36 @@ impl Bench {
             )
             .details(format!("{peak:.0} MiB vs {upstream_peak:.0} MiB"))
             .target(0.1),
+            self.peers()?,
         ])
+    }
+
+    /// Compares the peers' word with a blob ID that the operator gives, with the same two stores as mirrors.
+    fn peers(&self) -> Result<Row> {
+        let (snapshot, db) = (self.node_snapshot()?, self.output());
+        let [b, c] = ["peer-b", "peer-c"].map(|name| self.dir.join(name));
+        fs::create_dir(&b).and_then(|()| fs::create_dir(&c))?;
+        Task::program(&[&"publish", &snapshot, &"--to", &b, &"--to", &c]).run_in_child()?;
+        let expected = format!(
+            "--expect-blob-id={}",
+            tasks::blob_metadata(&snapshot)?.blob_id()
+        );
+        let tasks = [
+            Task::program(&[&"bootstrap", &"--db", &db, &"--peer", &b, &"--peer", &c]),
+            Task::program(&[
+                &"bootstrap",
+                &"--db",
+                &db,
+                &"--from",
+                &b,
+                &"--from",
+                &c,
+                &expected,
+            ]),
+        ];
+        let [by_peers, by_id] = self.compare(&snapshot, tasks)?;
+        let what = "bootstrap --peer vs --expect-blob-id";
+        Ok(Row::as_long(what, &by_peers, &by_id).target(1.1))
     }
 
     pub(super) fn status(&self) -> Result<Vec<Row>> {

@@ -108,8 +108,9 @@ restore-chunks | restore in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.
     (
         Promise::Replaced,
         "
-restore-replace | restore b.bin --db db --replace-tables --without-cursor | b.bin db
-restore-replace-v2 | restore b.v2 --db db --replace-tables --without-cursor | b.v2 db stale=db",
+restore-replace | restore b.bin --db db --replace-tables --allow-other-blobs --without-cursor | b.bin db
+bootstrap-replace | bootstrap --peer store --db db --replace-tables --allow-other-blobs | b-store=store db stale=db
+restore-replace-v2 | restore b.v2 --db db --replace-tables --allow-other-blobs --without-cursor | b.v2 db stale=db",
     ),
     (
         Promise::Answer,
@@ -119,7 +120,7 @@ reads-create | create --db db --epoch EPOCH -o out.bin | db b.bin
 reads-inspect | inspect db --epoch EPOCH | db b.bin
 reads-check | check --db db | db b.bin
 reads-diff | diff db b.bin --epoch EPOCH | db b.bin
-reads-dry-run | restore b.bin --db db --replace-tables --without-cursor --dry-run | db b.bin",
+reads-dry-run | restore b.bin --db db --replace-tables --allow-other-blobs --without-cursor --dry-run | db b.bin",
     ),
 ];
 

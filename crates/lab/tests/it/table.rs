@@ -78,6 +78,7 @@ fn bench_default_prints_the_headline_rows() {
             ("memory of bootstrap", Some(96.0)),
             ("bootstrap vs upstream's loader (reimplemented)", Some(5.0)),
             ("memory of bootstrap vs that loader", Some(0.1)),
+            ("bootstrap --peer vs --expect-blob-id", Some(1.1)),
             ("status, first run vs blob-id", Some(1.15)),
             ("status, later runs: bytes read vs snapshot", Some(0.01)),
             ("publish, nothing new: bytes read vs snapshot", Some(0.01)),
