@@ -9,7 +9,7 @@ use clap::{Args, ColorChoice, ValueEnum};
 use snapshot_format::{FormatVersion, Framing, ParseIdError};
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Output options")]
+#[command(next_help_heading = "Output options", next_display_order = 900)]
 pub(crate) struct GlobalArgs {
     /// Print results as JSON, and warnings and errors as JSON lines on standard error
     #[arg(long, global = true)]

@@ -60,7 +60,7 @@ fn main() -> ExitCode {
 /// Parses the command line. Hints need the options that its command has.
 fn parse() -> Result<(Cli, CommandOptions), clap::Error> {
     cmd::require_expanded(env::args_os())?;
-    let matches = cmd::command().try_get_matches()?;
+    let matches = cmd::command(env::args_os()).try_get_matches()?;
     let cli = Cli::from_arg_matches(&matches)?;
     let options = CommandOptions::of(Cli::command(), matches.subcommand_name());
     Ok((cli, options))

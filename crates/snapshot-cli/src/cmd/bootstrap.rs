@@ -25,8 +25,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "Examples:\n",
     "  blob-snapshot bootstrap --config /opt/walrus/config/walrus-node.yaml \\\n",
     "      --peer https://b.example.com --peer https://c.example.com\n",
-    "      creates the database on a new disk; with --replace-tables, repairs a stopped\n",
-    "      node whose tables differ, and keeps its slivers\n",
+    "      creates the database on a new disk; with --replace-tables, repairs a\n",
+    "      stopped node whose tables differ, and keeps its slivers\n",
     "  blob-snapshot bootstrap --config /opt/walrus/config/walrus-node.yaml\n",
     "      creates the database from the snapshot that the chain has certified\n",
     "  blob-snapshot bootstrap --from https://a.example.com --from s3://b/snapshots \\\n",
@@ -40,7 +40,7 @@ pub(crate) struct BootstrapArgs {
     /// Database to create or repair [default with --config: the node's storage_path]
     #[arg(long, value_name = "DIR")]
     db: Option<PathBuf>,
-    /// Succeed without contacting the network if a node can start on the database
+    /// Do nothing if a node can start on the database; the network is not contacted
     #[arg(long, conflicts_with = "replace_tables")]
     if_absent: bool,
     /// Expected digest of the list of invalid blobs, 64 hex digits; ignored for format version 2

@@ -21,6 +21,7 @@ mod dump;
 mod fetch;
 mod fingerprint;
 mod get;
+mod help;
 mod inspect;
 #[cfg(feature = "database")]
 mod invalid_blobs;
@@ -39,26 +40,25 @@ pub(crate) mod status;
 mod verify;
 
 use std::ffi::OsString;
-use std::fmt::Write as _;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser, Subcommand};
 
+use self::help::GROUPS;
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::output::Output;
 
 const HELP: &str = with_exit_codes!(
     "Examples:\n",
-    "  blob-snapshot status\n",
-    "  blob-snapshot create /data/checkpoint_epoch_11\n",
-    "  blob-snapshot verify snapshot_epoch_11.bin --expect-digest 0123456789abcdef\n",
-    "  blob-snapshot digest node-*/checkpoint_epoch_11\n",
+    "  blob-snapshot status --peer https://b.example.com --peer https://c.example.com\n",
+    "  blob-snapshot bootstrap --config walrus-node.yaml --peer https://b.example.com\n",
+    "  blob-snapshot publish --config walrus-node.yaml --to /srv/snapshots\n",
     "\n",
     "For the options and examples of a command, run: blob-snapshot <COMMAND> --help"
 );
 
-/// Create, verify, compare and restore snapshots of a Walrus storage node's blob info tables.
+/// Check and repair a Walrus storage node's blob info tables, using snapshots of them.
 #[derive(Debug, Parser)]
 #[command(name = "blob-snapshot", bin_name = "blob-snapshot", version, after_help = HELP, max_term_width = 100)]
 #[command(
@@ -73,48 +73,12 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// All commands by the job they are for, as `--help` lists them. A build without some features has fewer.
-const GROUPS: [(&str, &str); 7] = [
-    (
-        "Create and restore",
-        "create verify restore bootstrap check invalid-blobs",
-    ),
-    ("Compare nodes", "status digest compare fingerprint diff"),
-    ("Sign and certify", "blob-id attest certify"),
-    ("Publish and fetch", "publish prune fetch"),
-    ("Inspect and export", "inspect report get dump"),
-    ("Convert", "convert split join"),
-    ("Other", "bench completions man"),
-];
-
-/// The definition of the command line. clap cannot group commands in its help, so a template lists them.
-pub(crate) fn command() -> clap::Command {
-    let command = Cli::command();
-    let styles = command.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
-    let mut commands = String::new();
-    // Writing to a string cannot fail.
-    for (job, names) in GROUPS {
-        let names = names.split(' ');
-        let mut subcommands = names
-            .filter_map(|name| command.find_subcommand(name))
-            .peekable();
-        if subcommands.peek().is_none() {
-            continue;
-        }
-        let _ = writeln!(commands, "{header}{job}:{header:#}");
-        for subcommand in subcommands {
-            let (name, about) = (subcommand.get_name(), subcommand.get_about());
-            let about = about.map(ToString::to_string).unwrap_or_default();
-            let _ = writeln!(commands, "  {literal}{name:13}{literal:#}  {about}");
-        }
-        commands.push('\n');
+/// The definition of the command line, with the help that `args` ask for.
+pub(crate) fn command(args: impl Iterator<Item = OsString>) -> clap::Command {
+    match help::asks_for_short(args) {
+        true => help::shortened(Cli::command()),
+        false => help::grouped(Cli::command()),
     }
-    let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n\
-         {commands}{header}Options:{header:#}\n{{options}}{{after-help}}"
-    );
-    command.help_template(template)
 }
 
 /// Refuses a path that begins with `~/`, as in `--output=~/x`: the shell did not replace it by the home directory.
@@ -214,7 +178,7 @@ pub(crate) enum Command {
     #[cfg(feature = "database")]
     #[command(after_help = bench::HELP, alias = "bench-blob-info-snapshot")]
     Bench(bench::BenchArgs),
-    /// Upload a snapshot to a store from which others can fetch it
+    /// Share this node's snapshot, so that other operators can compare and recover
     #[cfg(feature = "transport")]
     #[command(after_help = publish::HELP)]
     Publish(publish::PublishArgs),
@@ -226,7 +190,7 @@ pub(crate) enum Command {
     #[cfg(feature = "transport")]
     #[command(after_help = fetch::HELP)]
     Fetch(fetch::FetchArgs),
-    /// Create or repair a node's database from a downloaded snapshot
+    /// Repair or rebuild this node's database from the network's snapshot
     #[cfg(all(feature = "database", feature = "transport"))]
     #[command(after_help = bootstrap::HELP)]
     Bootstrap(bootstrap::BootstrapArgs),

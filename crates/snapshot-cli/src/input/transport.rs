@@ -77,7 +77,7 @@ pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {
     ArgGroup::new("proof").args(["certified", "expect_blob_id", "expect_blob_id_decimal", "committee"])
 ))]
 pub(crate) struct FetchingArgs {
-    /// Directory, web server, bucket or Walrus aggregator (walrus+https://HOST) to fetch from; repeat for more mirrors
+    /// Mirror to fetch from: a directory, web server, bucket or Walrus aggregator (walrus+https://HOST); repeat for more
     /// [default with --certified: the network's public aggregator]
     #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = SOURCE)]
     from: Vec<Location>,

@@ -31,7 +31,7 @@ use crate::output::{Escaped, Output, counted, joined};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Proof of origin")]
 pub(crate) struct TrustArgs {
-    /// Require the blob ID that the chain has certified for the snapshot's epoch
+    /// Require the blob ID that the chain has certified, for the snapshot's epoch
     #[cfg(feature = "transport")]
     #[arg(long, conflicts_with_all = ["expect_blob_id", "expect_blob_id_decimal", "n_shards", "certificate"])]
     certified: bool,

@@ -16,7 +16,7 @@ use crate::recovery::{ListRequest, Origin, Request};
 /// Options that are flattened after these need a heading of their own, or clap puts them under the last one here.
 #[derive(Debug, Args)]
 pub(crate) struct RecoveryArgs {
-    /// Replace the blob info tables and the recovery state of a stopped node's database; slivers and metadata stay
+    /// Replace the blob info tables of a stopped node, and its recovery state; slivers and metadata stay
     #[arg(long)]
     pub(crate) replace_tables: bool,
     /// Keep the previous database as <DIR>.old

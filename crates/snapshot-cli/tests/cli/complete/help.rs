@@ -46,17 +46,35 @@ fn help_is_as_it_was_reviewed() {
 #[test]
 fn every_command_s_help_has_examples_and_exit_codes() {
     for command in COMMANDS {
-        for flag in ["--help", "-h"] {
-            let text = run(blob_snapshot().args([command, flag])).exits(0).text();
-            assert!(text.contains("Examples:\n  "), "{text}");
-            assert!(text.contains("Exit codes:\n  0  "), "{text}");
-            // Wrapped, an example could not be pasted.
-            let (_, examples) = text.split_once("Examples:\n").expect("just seen");
-            for line in examples.lines() {
-                assert!(line.len() <= 80, "{line}");
-            }
+        let text = run(blob_snapshot().args([command, "--help"]))
+            .exits(0)
+            .text();
+        assert!(text.contains("Examples:\n  "), "{text}");
+        assert!(text.contains("Exit codes:\n  0  "), "{text}");
+        // Wrapped, an example could not be pasted.
+        let (_, examples) = text.split_once("Examples:\n").expect("just seen");
+        for line in examples.lines() {
+            assert!(line.len() <= 80, "{line}");
         }
     }
+}
+
+#[test]
+fn short_help_has_one_line_for_each_common_option() {
+    let all = COMMANDS.iter().map(|command| vec![*command, "-h"]);
+    for args in all.chain([vec!["-h"]]) {
+        let text = run(blob_snapshot().args(&args)).exits(0).text();
+        assert!(
+            text.lines().count() <= 40 && text.contains(" --help"),
+            "{text}"
+        );
+        let (_, options) = text.split_once("\n\n").expect("a usage");
+        let is_wrapped =
+            |line: &str| line.starts_with("        ") && !line.contains("blob-snapshot ");
+        assert!(!options.lines().any(is_wrapped), "{text}");
+    }
+    let text = run(blob_snapshot().args(["bootstrap", "-h"])).text();
+    insta::assert_snapshot!("short_help_bootstrap", text);
 }
 
 #[test]

@@ -312,7 +312,7 @@ fn publish_config_uses_the_shards_of_the_network() {
         node.configure(&format!(
             "sui:\n  rpc: {}\n  system_object: {id}\n",
             chain.url
-        ))
+        ));
     };
     let shards = |index: usize| node.catalog()["snapshots"][index]["n_shards"].clone();
     network(TESTNET);

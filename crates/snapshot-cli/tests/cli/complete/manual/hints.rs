@@ -58,7 +58,8 @@ impl Followed {
                 let (Some(name), Some(_)) = (words.next(), words.clone().next()) else {
                     continue;
                 };
-                if name == "help" || hint.ends_with("--help") {
+                // A usage line is not a hint either.
+                if name == "help" || hint.ends_with("--help") || hint.contains("[OPTIONS]") {
                     continue;
                 }
                 let mut needed = vec![format!("blob-snapshot {name}")];
