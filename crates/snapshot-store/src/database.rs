@@ -182,6 +182,7 @@ impl Database {
             options.set_paranoid_checks(true);
             options.set_wal_dir(logs);
             limit_open_files(&mut options);
+            // Direct I/O makes the read-back of a large restore faster. It would slow `create` by up to 30%.
             let mut open = |is_direct: bool| {
                 options.set_use_direct_reads(is_direct);
                 let descriptors = descriptors(column_families, &failures);

@@ -25,7 +25,8 @@ use crate::database::OpenError;
 use crate::limits;
 use crate::objects::{Item, Known, SORT_BUDGET, Sorted, Sorter};
 
-/// Bytes of rows in a part. Each part becomes an SST file, which must be worth its sync. Each thread has one in memory.
+/// Bytes of rows in a part. Each part becomes an SST file, which must be worth its sync: each sync waits for the file system's
+/// journal. Each thread has one in memory, and larger parts are no faster.
 const PART_BYTES: usize = 4 << 20;
 
 /// Additional capacity of a part, in bytes, for the row with which it reaches its size.
