@@ -125,7 +125,7 @@ impl Download {
                 };
                 fetch_undecoded(&options, &self.path, Replace::Allow, &progress, &on_event)
             });
-            let built = building.take().transpose()?.map(|it| it.join());
+            let built = building.take().transpose()?.map(ScopedJoinHandle::join);
             if !has_failed.load(Ordering::Relaxed) {
                 fetched?;
             }

@@ -263,7 +263,7 @@ impl Mirrors {
             match error {
                 FetchError::Refused(_) => refused.borrow_mut().clear(),
                 FetchError::Timeout { after, .. } => {
-                    *after = self.options.timeout.unwrap_or(*after)
+                    *after = self.options.timeout.unwrap_or(*after);
                 }
                 _ => {}
             }

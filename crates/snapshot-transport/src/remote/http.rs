@@ -123,8 +123,9 @@ impl Http {
             }
             let half = wanted.map_or(0, |range| (range.end - range.start) / 2);
             if half < MIN_RANGE {
-                return Err(asked
-                    .answered("BLOB_TOO_LARGE: its --max-blob-size is too small for this blob"));
+                return Err(
+                    asked.answered("BLOB_TOO_LARGE: its max-blob-size is too small for this blob")
+                );
             }
             self.max_range.update(|most| most.min(half));
         }

@@ -144,7 +144,7 @@ fn aggregator_with_size_limit_is_asked_for_smaller_ranges() {
     let options = options(&[format!("walrus+{}", server.url())], made.pinned());
     let error = try_fetch(made, &options, &|_| {}).unwrap_err();
     assert!(
-        error.to_string().contains("--max-blob-size") && !error.is_verdict(),
+        error.to_string().contains("max-blob-size") && !error.is_verdict(),
         "{error}"
     );
 }

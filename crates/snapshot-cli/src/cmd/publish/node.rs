@@ -147,7 +147,7 @@ impl<'a> Node<'a> {
             }
             (Some(_), _) => {}
             (None, Some(_)) => {
-                out.line("the node has written no snapshot since it was restored")?
+                out.line("the node has written no snapshot since it was restored")?;
             }
             (None, None) => out.line("the node has written no snapshot yet")?,
         }
