@@ -156,10 +156,8 @@ impl DigestArgs {
         };
         let mut summary = if opened.version.has_marks() && self.may_mix_versions(source) {
             let mut tables = ContentHasher::new();
-            let summary = out.meter().stage(opened.stage(), |progress| {
-                opened.read(hashing, progress, |item| {
-                    item.event().iter().for_each(|event| tables.event(event));
-                })
+            let summary = opened.scan(hashing, out, |item| {
+                item.event().iter().for_each(|event| tables.event(event));
             })?;
             input.tables = Some(tables.finish());
             summary

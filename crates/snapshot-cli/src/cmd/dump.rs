@@ -130,9 +130,7 @@ fn write<W: Write + Send>(
         _ => Ok(()),
     });
     // The input is read to its end even if the output fails: an invalid input is the more important error.
-    let summary = out.meter().stage(input.stage(), |progress| {
-        input.read(Hashing::File, progress, |item| rows.item(item))
-    })?;
+    let summary = input.scan(Hashing::File, out, |item| rows.item(item))?;
     require_tables(&args.filter.tables, summary.version, &args.source)?;
     rows.finish().map_err(failed)?;
     if !args.chunk {

@@ -88,9 +88,7 @@ pub(crate) fn fingerprint_of(
     out: &Output,
 ) -> Result<(VersionedFingerprint, Summary)> {
     let mut fingerprinter = VersionedFingerprinter::new(focus);
-    let summary = out.meter().stage(input.stage(), |progress| {
-        input.read(Hashing::File, progress, |item| fingerprinter.item(&item))
-    })?;
+    let summary = input.scan(Hashing::File, out, |item| fingerprinter.item(&item))?;
     let kind = match input.source {
         Source::Stdin => InputKind::Stdin,
         Source::File(_) | Source::Special(_) => InputKind::File,

@@ -76,10 +76,7 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
         let summary = input.read_keeping_copy(out, on_item)?;
         (summary, blob_id(&input, &summary, args.n_shards, out)?)
     } else {
-        let summary = out.meter().stage(input.stage(), |progress| {
-            input.read(Hashing::FileAndContent, progress, on_item)
-        })?;
-        (summary, None)
+        (input.scan(Hashing::FileAndContent, out, on_item)?, None)
     };
     let tables = statistics.finish_versioned();
     let framing = summary.header.framing();

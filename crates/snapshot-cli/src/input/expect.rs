@@ -7,7 +7,7 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use snapshot_format::{
     ContentDigest, Digest, Epoch, EventCursor, FormatVersion, Header, InvalidBlobs,
-    InvalidBlobsDigest, ParseIdError, SealedHeader,
+    InvalidBlobsDigest, ParseIdError,
 };
 
 use crate::error::{CliError, Result};
@@ -154,17 +154,10 @@ impl ExpectArgs {
         let (Some(expected), Header::Sealed(header)) = (self.expect_digest, summary.header) else {
             return Ok(None);
         };
-        let event_cursor = EventCursor::default();
-        if expected == summary.digest || header.event_cursor == event_cursor {
+        if expected == summary.digest || header.event_cursor == EventCursor::default() {
             return Ok(None);
         }
-        let header = Header::Sealed(SealedHeader {
-            event_cursor,
-            ..header
-        });
-        let without_cursor = out.meter().stage(input.stage(), |progress| {
-            input.summarize_as(Some(header), summary, progress)
-        })?;
+        let without_cursor = input.summarize_without_cursor(header, summary, out)?;
         let matching = without_cursor.filter(|summary| summary.digest == expected);
         if matching.is_some() {
             out.warn(format_args!(

@@ -2,6 +2,7 @@
 //!
 //! An [`Input`] is open: it can be read, often more than once, and on any thread.
 
+pub(crate) mod artifacts;
 mod blob;
 #[cfg(feature = "transport")]
 mod chain;
@@ -18,6 +19,7 @@ mod node_config;
 mod node_id;
 #[cfg(feature = "transport")]
 pub(crate) mod peers;
+pub(crate) mod reference;
 mod row_diff;
 pub(crate) mod select;
 mod source;
@@ -37,8 +39,9 @@ use snapshot_file::{
     WriteSink, compression, decode_file_versioned, decode_versioned,
 };
 use snapshot_format::{
-    BlobId, EncodeError, Encoder, Epoch, Event, FallibleCallback, FormatVersion, Framing, Header,
-    InvalidBlob, Item, ObjectId, Record, SealedHeader, Table, Versioned, VersionedDecoder,
+    BlobId, EncodeError, Encoder, Epoch, Event, EventCursor, FallibleCallback, FormatVersion,
+    Framing, Header, InvalidBlob, Item, ObjectId, Record, SealedHeader, Table, Versioned,
+    VersionedDecoder,
 };
 use snapshot_tools::header::Origin;
 use snapshot_tools::rows::passes;
@@ -70,7 +73,9 @@ pub(crate) use self::source::{
     warn_of_chunk,
 };
 #[cfg(feature = "transport")]
-pub(crate) use self::transport::{FetchingArgs, location, note_delay, with_store};
+pub(crate) use self::transport::{
+    FetchingArgs, location, location_options, note_delay, with_store,
+};
 pub(crate) use self::trust::{
     CertificateArgs, Claim, Signers, TrustArgs, advice_on_committee, advice_on_shards,
     is_about_list, judge_list, judge_snapshot, parse_blob_id, parse_expected_blob_id,
@@ -307,6 +312,16 @@ impl Input {
         }
     }
 
+    /// As [`Self::read`], and shows the progress.
+    pub(crate) fn scan(
+        &mut self,
+        hashing: Hashing,
+        out: &Output,
+        on_item: impl FnMut(Item<'_>),
+    ) -> Result<Summary> {
+        (out.meter()).stage(self.stage(), |it| self.read(hashing, it, on_item))
+    }
+
     /// As [`Self::read`], for the summary alone: the rows of a database are not decoded. Shows the progress.
     pub(crate) fn summarize(&mut self, hashing: Hashing, out: &Output) -> Result<Summary> {
         out.meter().stage(self.stage(), |progress| {
@@ -415,6 +430,18 @@ impl Input {
         let written = header
             .map(|it| self.write_as(&it, summary.version, summary, &mut io::sink(), progress));
         written.transpose()
+    }
+
+    /// As [`Self::summarize_as`], under `header` without its event cursor. Shows the progress.
+    pub(crate) fn summarize_without_cursor(
+        &mut self,
+        mut header: SealedHeader,
+        summary: &Summary,
+        out: &Output,
+    ) -> Result<Option<Summary>> {
+        header.event_cursor = EventCursor::default();
+        let header = Some(Header::Sealed(header));
+        (out.meter()).stage(self.stage(), |it| self.summarize_as(header, summary, it))
     }
 
     /// The row with this key, if the input is a database that has it. Other inputs have to be read.

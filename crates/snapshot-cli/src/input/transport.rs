@@ -20,7 +20,7 @@ use crate::input::{
     ChainArgs, Signers, is_own_store, parse_expected_blob_id, peers, read_chain, read_committee,
     shards, warn_of_low_threshold,
 };
-use crate::output::{Escaped, Meter, Output, one_line};
+use crate::output::{Escaped, Meter, Output, one_line, quoted};
 use crate::recovery::{Authority, Mirrors, Peers, Reporter};
 
 /// Parses a location. What is not UTF-8 can only be a directory.
@@ -29,6 +29,18 @@ pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
         Ok(text) => text.parse(),
         Err(path) => Ok(Location::Directory(path.into())),
     })
+}
+
+/// The option `name` for each of `locations`. A password is shown as ***, and a query is not shown at all.
+pub(crate) fn location_options(name: &str, locations: &[Location]) -> String {
+    let option = |location: &Location| {
+        let query = match location {
+            Location::Http(url) | Location::Walrus(url) if url.query().is_some() => "?***",
+            _ => "",
+        };
+        format!(" {name} {}", quoted(&format!("{location}{query}")))
+    };
+    locations.iter().map(option).collect()
 }
 
 /// Runs `work` with the store at `location`, and shows its progress. A signal cancels it.

@@ -391,6 +391,13 @@ pub(crate) fn require_outside(path: &Path, dir: &Path, option: &'static str) -> 
     }
 }
 
+/// As [`require_outside`], for a `path` whose directory need not exist.
+pub(crate) fn require_outside_database(path: &Path, option: &'static str) -> Result<()> {
+    let mut dirs = path.ancestors().map(|dir| dir.join("."));
+    let dir = dirs.find(|it| it.is_dir());
+    dir.map_or(Ok(()), |dir| require_outside(path, &dir, option))
+}
+
 fn is_database(dir: &Path) -> bool {
     let is_manifest = |entry: fs::DirEntry| {
         let name = entry.file_name();

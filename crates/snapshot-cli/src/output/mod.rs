@@ -12,6 +12,8 @@ mod parquet;
 mod progress;
 mod report;
 mod secrets;
+mod state_dir;
+mod textfile;
 
 use std::cell::RefCell;
 use std::error::Error;
@@ -30,8 +32,8 @@ use snapshot_file::with_causes;
 
 pub(crate) use self::destination::{
     Content, Destination, DocumentArgs, DocumentReport, ForceArg, OutputArgs, WriteArgs,
-    check_output, extension, is_overwritten, open_stdout, replace_if, require_outside, warn_of,
-    would_overwrite,
+    check_output, extension, is_overwritten, open_stdout, replace_if, require_outside,
+    require_outside_database, warn_of, would_overwrite,
 };
 use self::escape::escaped;
 pub(crate) use self::escape::{Escaped, Plain};
@@ -43,6 +45,8 @@ pub(crate) use self::report::{
     written_size,
 };
 use self::secrets::without_secrets;
+pub(crate) use self::state_dir::StateDir;
+pub(crate) use self::textfile::{Gauges, Textfile};
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, Result};
 use crate::hint::CommandOptions;

@@ -16,6 +16,7 @@ use crate::args::SNAPSHOTS;
 #[cfg(feature = "database")]
 use crate::cmd::invalid_blobs::list_of_node;
 use crate::error::{CliError, Result};
+use crate::input::artifacts::restore_record;
 use crate::input::{ChainArgs, Source, mismatch, node_id, read_chain, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line};
@@ -118,8 +119,7 @@ impl<'a> Node<'a> {
             args,
             chain,
             id: node_id(db),
-            restored: RestoreRecord::read(db)
-                .map_err(|it| CliError::scratch("read", &db.join(RestoreRecord::FILE), it))?,
+            restored: restore_record(db)?,
             newest: None,
         };
         node.newest = newest.filter(|file| !node.is_void(file.epoch, file.modified));

@@ -1,17 +1,14 @@
 //! The options and help of `status`.
 
-use std::env;
-use std::fs::DirBuilder;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
-use snapshot_file::filesystem::{create_dirs, require_writable_dir};
 use snapshot_transport::Location;
 
 use crate::args::SNAPSHOTS;
-use crate::error::{CliError, Result};
-use crate::input::{ChainArgs, location};
+use crate::error::Result;
+use crate::hint::quoted_path;
+use crate::input::{ChainArgs, location, location_options};
 use crate::output::quoted;
 
 pub(crate) const HELP: &str = "\
@@ -82,10 +79,8 @@ impl StatusArgs {
         let configured = self.chain.config()?.and_then(|it| it.storage_path().ok());
         let mut all = above.chain(configured.map(Path::to_owned));
         let found = all.find(|db| db.join("CURRENT").exists());
-        Ok(found
-            .unwrap_or_else(|| dir.join(".."))
-            .components()
-            .collect())
+        let db = found.unwrap_or_else(|| dir.join(".."));
+        Ok(db.components().collect())
     }
 
     /// The option that names the database in another command, unless the configuration does.
@@ -93,10 +88,7 @@ impl StatusArgs {
         let db = self.db().ok().filter(|db| db.join("CURRENT").exists());
         match (self.chain.config_path(), &self.snapshot_dir, db) {
             (Some(_), None, _) => String::new(),
-            (.., db) => format!(
-                " --db {}",
-                quoted(&db.unwrap_or("DIR".into()).to_string_lossy())
-            ),
+            (.., db) => format!(" --db {}", quoted_path(&db.unwrap_or("DIR".into()))),
         }
     }
 
@@ -111,46 +103,6 @@ impl StatusArgs {
             ("--node-name", self.node_name.clone()),
         ];
         let given = values.map(|(name, value)| Some(format!(" {name} {}", quoted(&value?))));
-        options("--peer", &self.peer) + &String::from_iter(given.into_iter().flatten())
-    }
-
-    pub(super) fn state_dir(&self) -> Result<PathBuf> {
-        let variable = |name| env::split_paths(&env::var_os(name)?).find(|it| it.is_absolute());
-        if let Some(dir) = self.state.clone().or_else(|| variable("STATE_DIRECTORY")) {
-            return Ok(dir);
-        }
-        let home = env::home_dir().filter(|it| it.is_dir());
-        let base = variable("XDG_STATE_HOME").or(home.map(|it| it.join(".local/state")));
-        let is_writable = |dir: &PathBuf| create_dirs(dir).and(require_writable_dir(dir)).is_ok();
-        let dir = base.map(|it| it.join("blob-snapshot")).filter(is_writable);
-        dir.map_or_else(homeless_state_dir, Ok)
-    }
-}
-
-/// The option `name` for each of `locations`. A password is shown as ***, and a query is not shown at all.
-pub(super) fn options(name: &str, locations: &[Location]) -> String {
-    let option = |location: &Location| {
-        let query = match location {
-            Location::Http(url) | Location::Walrus(url) if url.query().is_some() => "?***",
-            _ => "",
-        };
-        format!(" {name} {}", quoted(&format!("{location}{query}")))
-    };
-    locations.iter().map(option).collect()
-}
-
-/// The state directory of a user without a writable home directory, such as the node's user in the official installation.
-fn homeless_state_dir() -> Result<PathBuf> {
-    let user = rustix::process::geteuid().as_raw();
-    let lasting = Some(PathBuf::from("/var/tmp")).filter(|it| require_writable_dir(it).is_ok());
-    let dir = (lasting.unwrap_or_else(env::temp_dir)).join(format!("blob-snapshot-{user}"));
-    let _ = DirBuilder::new().mode(0o700).create(&dir);
-    // Any user can create a file with this name.
-    match dir.symlink_metadata() {
-        Ok(found) if !found.is_dir() || found.uid() != user => Err(CliError::usage(format!(
-            "this user has no writable home directory, and {} is not a directory that this user owns: pass --state DIR",
-            dir.display()
-        ))),
-        _ => Ok(dir),
+        location_options("--peer", &self.peer) + &String::from_iter(given.into_iter().flatten())
     }
 }

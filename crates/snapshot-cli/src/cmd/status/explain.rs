@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::args::options;
 use super::facts::{Id, Rows, Source};
 use super::gather::Check;
 use super::other::Other;
 use super::record::Diff;
 use super::verdict::{Status, Verdict};
-use crate::input::{HEADER_VARIABLE, peers};
+use crate::input::{HEADER_VARIABLE, location_options, peers};
 use crate::output::{Escaped, Output};
 
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -79,7 +78,7 @@ fn repair(check: &Check<'_>, other: &Other) -> Vec<String> {
     // The peers also supply the list of invalid blobs.
     let mut peers = peers::distinct(&args.peer, drop);
     peers.retain(|it| it.is_authenticated() && has_it(Source::Peer(it.to_string())));
-    let mut mirrors = options("--peer", &peers) + &options("--from", &args.from);
+    let mut mirrors = location_options("--peer", &peers) + &location_options("--from", &args.from);
     if !other.certified && peers.len() < 2 {
         return Vec::new();
     } else if mirrors.is_empty() && check.aggregator().is_none() {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use snapshot_file::RestoreRecord;
 use snapshot_format::Epoch;
 use snapshot_transport::Location;
 use snapshot_trust::ShardCount;
@@ -15,6 +14,7 @@ use super::other::Other;
 use super::sources::{Sources, shards};
 use super::verdict::is_equal;
 use crate::error::{CliError, Result};
+use crate::input::artifacts::restore_record;
 use crate::interrupt::cancellable_progress;
 use crate::output::Output;
 
@@ -40,12 +40,9 @@ impl<'a> Check<'a> {
         let (dir, db, mut facts) = (args.snapshot_dir()?, args.db()?, Facts::default());
         let sources = Sources::read(args, &db, &mut facts, out)?;
         // The directory is listed last: a boundary during the run must not make the node appear to be behind.
-        let unreadable = |error| {
-            let advice = "run as the node's user, or delete the file if it is corrupt";
-            CliError::scratch("read", &db.join(RestoreRecord::FILE), error).advise(advice)
-        };
+        let advice = "run as the node's user, or delete the file if it is corrupt";
         let restored = match !args.as_watch && db.join("CURRENT").exists() {
-            true => RestoreRecord::read(&db).map_err(unreadable)?,
+            true => restore_record(&db).map_err(|error| error.advise(advice))?,
             false => None,
         };
         let node = Node::open(&dir, restored, args, &mut facts)?;
@@ -96,12 +93,8 @@ impl<'a> Check<'a> {
 
     /// Finds the snapshots of `epoch` whose blob IDs show nothing about their rows, and compares those rows.
     fn look_at_others(&mut self, epoch: Epoch, out: &mut Output) {
-        let ids = BTreeSet::from_iter(
-            self.facts
-                .deciding(epoch)
-                .iter()
-                .filter_map(|it| it.id.blob()),
-        );
+        let claims = self.facts.deciding(epoch);
+        let ids = BTreeSet::from_iter(claims.iter().filter_map(|it| it.id.blob()));
         let others = Vec::from_iter(ids.iter().map(|it| self.other(epoch, Id::Blob(it.0, it.1))));
         let deadline = Instant::now() + HEADER_TIMEOUT;
         for other in &others {
@@ -120,10 +113,7 @@ impl<'a> Check<'a> {
             return;
         };
         let in_reference = |it: &Claim| matches!(it.source, Source::Reference(_));
-        let was_read = facts
-            .claims
-            .iter()
-            .any(|it| in_reference(it) && !it.is_recalled);
+        let was_read = (facts.claims.iter()).any(|it| in_reference(it) && !it.is_recalled);
         let is_gone = facts.is_reference_unread && !was_read;
         for mut old in kept.claims.drain(..) {
             old.is_recalled =

@@ -1,6 +1,6 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
-//! `gather` collects the `facts`, and `verdict` decides. `textfile` and `report` publish the verdict. Only then does
+//! `gather` collects the `facts`, and `verdict` decides. The textfile and `report` publish the verdict. Only then does
 //! `explain` download the other snapshot.
 
 mod args;
@@ -10,10 +10,8 @@ mod gather;
 mod node;
 mod other;
 mod record;
-mod reference;
 mod report;
 mod sources;
-mod textfile;
 mod verdict;
 mod watch;
 
@@ -25,11 +23,10 @@ use self::facts::Facts;
 use self::gather::Check;
 use self::other::DOWNLOAD;
 use self::report::Report;
-use self::textfile::{Textfile, require_outside_database};
 use self::verdict::{Status, Verdict, verdict};
 use crate::error::{Exit, Result};
 use crate::interrupt::signal_behind;
-use crate::output::Output;
+use crate::output::{Gauges, Output, Textfile, require_outside_database};
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.snapshot_dir.is_none() {
@@ -41,19 +38,13 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     let open = |path| Textfile::open(path, args.node_name.as_deref(), out);
     let textfile = args.textfile.as_deref().map(open).transpose()?;
     (args.state.iter()).try_for_each(|dir| require_outside_database(dir, "--state"))?;
-    let write_metrics = |status, facts: &Facts, out: &mut Output| {
-        textfile.iter().try_for_each(|file| {
-            file.warn_of_duplicate(out);
-            file.write(status, facts, out)
-        })
-    };
 
     let mut check = match Check::open(&args, out) {
         Ok(check) => check,
         Err(error) if error.exit == Exit::Usage => return Err(error),
         Err(error) => {
             let (facts, verdict) = (Facts::default(), Verdict::default());
-            let written = write_metrics(verdict.status, &facts, out);
+            let written = write_metrics(textfile.as_ref(), verdict.status, &facts, out);
             let report = Report::new(&facts, &verdict, None, vec![error], out);
             return out.result(&report).and(written);
         }
@@ -72,16 +63,33 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     };
     errors.extend(saved.err());
 
-    let written = write_metrics(verdict.status, &check.facts, out);
+    let written = write_metrics(textfile.as_ref(), verdict.status, &check.facts, out);
     let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
     out.line(&report)?;
     if verdict.status == Status::Agrees {
         // The download explained a difference that no longer exists.
-        let _ = check.node.state_file(DOWNLOAD).map(fs::remove_file);
+        let _ = check.node.state_dir.file(DOWNLOAD).map(fs::remove_file);
     }
     report.explanation = Explanation::new(&mut check, &verdict, out);
     out.line(&report.explanation)?;
     out.json_result(&report).and(written)
+}
+
+fn write_metrics(
+    file: Option<&Textfile>,
+    status: Status,
+    facts: &Facts,
+    out: &mut Output,
+) -> Result<()> {
+    let Some(file) = file else { return Ok(()) };
+    let chain = facts.chain.as_ref();
+    let certified = chain.and_then(|chain| chain.last_certified_epoch);
+    let gauges = Gauges {
+        epochs: [facts.epoch, chain.map(|chain| chain.epoch), certified],
+        is_repaired: status == Status::Pending && facts.epoch.is_none(),
+    };
+    file.warn_of_duplicate(out);
+    file.write(&format!("{status:?}").to_lowercase(), &gauges, out)
 }
 
 /// Withdraws the last verdict from the textfile of a `status` command line that cannot be parsed.

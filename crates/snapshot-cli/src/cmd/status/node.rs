@@ -1,35 +1,29 @@
 //! The node's snapshots and checkpoints, and the state that keeps their records after the node has removed them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind, Read as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use snapshot_file::RestoreRecord;
-use snapshot_file::filesystem::{create_dirs, require_writable_dir};
-use snapshot_file::naming::{ArtifactKind, ArtifactName};
-use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
-use super::args::{StatusArgs, options};
+use super::args::StatusArgs;
 use super::facts::{Claim, Facts};
 use super::record::DigestRecord;
-use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::file_kind::FileKind;
-use crate::hint::chown;
-use crate::input::Source;
-use crate::output::{Destination, ForceArg, Output};
+use crate::input::artifacts::{changed, list, stamp_of};
+use crate::input::{Source, location_options};
+use crate::output::{Output, StateDir};
 
 /// The number of epochs whose records are kept. A certified snapshot is stored for 53.
 const KEPT_EPOCHS: u32 = 60;
-const STATE_FILE: &str = "status.json";
-/// The maximum size of the state file in bytes. One node needs less than 1 MiB.
-const MAX_STATE: u64 = 64 << 20;
+
+/// The records of all nodes, by their directories.
+type State = BTreeMap<String, BTreeMap<Epoch, Kept>>;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Kept {
@@ -45,7 +39,7 @@ pub(super) struct Kept {
 }
 
 pub(super) struct Node {
-    state_dir: PathBuf,
+    pub(super) state_dir: StateDir,
     /// The finished artifacts. A snapshot replaces the checkpoint of its epoch.
     pub(super) present: BTreeMap<Epoch, PathBuf>,
     pub(super) kept: BTreeMap<Epoch, Kept>,
@@ -62,7 +56,7 @@ impl Node {
         args: &StatusArgs,
         facts: &mut Facts,
     ) -> Result<Self> {
-        let state_dir = args.state_dir()?;
+        let state_dir = StateDir::find(args.state.clone())?;
         let mut present = list(dir).map_err(|error| {
             let context = format!("cannot read the snapshots in {}", dir.display());
             let advice = if error.kind() == ErrorKind::NotFound && args.snapshot_dir.is_none() {
@@ -70,7 +64,7 @@ impl Node {
                     "check storage_path and that the disk is mounted; on a new disk, run \
                      `sudo -u walrus blob-snapshot bootstrap{}{}`, or see docs/recovery.md",
                     args.chain.as_options(),
-                    if args.peer.is_empty() { " --certified".to_owned() } else { options("--peer", &args.peer) }
+                    if args.peer.is_empty() { " --certified".to_owned() } else { location_options("--peer", &args.peer) }
                 )
             } else {
                 "pass the directory blob_info_snapshots in the node's storage path, and run as the node's user"
@@ -89,7 +83,7 @@ impl Node {
         present.retain(|epoch, path| facts.is_possible(*epoch) && !is_void(*epoch, changed(path)));
         let key = (dir.canonicalize().as_deref().unwrap_or(dir).display()).to_string();
         let network = args.chain.chain()?.map(|it| it.network.to_string());
-        let mut kept = read_state(&state_dir).remove(&key).unwrap_or_default();
+        let mut kept = state_dir.load::<State>().remove(&key).unwrap_or_default();
         kept.retain(|epoch, kept| !is_void(*epoch, kept.written));
         let (newest, path) = present.last_key_value().unzip();
         // A checkpoint that was unpacked from an archive has an old modification time.
@@ -165,91 +159,10 @@ impl Node {
         Ok(())
     }
 
-    /// The path of a file in the state directory, which is created if necessary.
-    pub(super) fn state_file(&self, name: &str) -> Result<PathBuf> {
-        let dir = &self.state_dir;
-        create_dirs(dir)
-            .and_then(|()| require_writable_dir(dir))
-            .map_err(|error| {
-                // The tool's own state directory holds nothing else, so its owner can be changed.
-                let is_ours =
-                    dir.ends_with("blob-snapshot") && dir.exists() || dir.join(STATE_FILE).exists();
-                let is_denied = error.kind() == ErrorKind::PermissionDenied;
-                let mut error = CliError::scratch("write to the state directory", dir, error);
-                if is_ours && is_denied {
-                    let dir = dir.canonicalize().unwrap_or_else(|_| dir.clone());
-                    error = error.advise(format!("change its owner with {}", chown(&dir)));
-                }
-                error.advice = error.advice.and("--state selects another directory");
-                error
-            })?;
-        Ok(dir.join(name))
-    }
-
     pub(super) fn save(&self, out: &mut Output) -> Result<()> {
-        let (path, mut state) = (self.state_file(STATE_FILE)?, read_state(&self.state_dir));
+        let mut state: State = self.state_dir.load();
         state.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
         state.insert(self.key.clone(), self.kept.clone());
-        let json = serde_json::to_string(&state).map_err(io::Error::from)?;
-        write_atomically(path, &json, out)
+        self.state_dir.save(&state, out)
     }
-}
-
-pub(super) fn write_atomically(path: PathBuf, text: &str, out: &mut Output) -> Result<()> {
-    let replace = Replace::Allow;
-    Destination::of(path).write_whole(text.as_bytes(), ForceArg { replace }, out)
-}
-
-/// The records of all nodes. A missing or corrupt file counts as empty.
-fn read_state(dir: &Path) -> BTreeMap<String, BTreeMap<Epoch, Kept>> {
-    let state = |file: File| serde_json::from_reader(BufReader::new(file.take(MAX_STATE))).ok();
-    File::open(dir.join(STATE_FILE))
-        .ok()
-        .and_then(state)
-        .unwrap_or_default()
-}
-
-fn stamp_of(path: &Path) -> Result<String> {
-    let failed = |error| CliError::new("snapshot", error).context(path.display());
-    let it = fs::metadata(path).map_err(failed)?;
-    let times = [it.mtime(), it.mtime_nsec(), it.ctime(), it.ctime_nsec()];
-    Ok(format!("{} {} {times:?}", it.ino(), it.size()))
-}
-
-/// The time of a file's last change, which a rename sets too.
-fn changed(path: &Path) -> Option<SystemTime> {
-    let it = fs::metadata(path).ok()?;
-    Some(
-        UNIX_EPOCH
-            + Duration::new(
-                it.ctime().try_into().ok()?,
-                it.ctime_nsec().try_into().ok()?,
-            ),
-    )
-}
-
-fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
-    // The node creates the directory at its first boundary.
-    let may_be_new = dir.ends_with(SNAPSHOTS) && dir.with_file_name("CURRENT").exists();
-    let (mut found, mut is_too_high) = (BTreeMap::new(), dir.join("CURRENT").exists());
-    let entries = match fs::read_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound && may_be_new => return Ok(found),
-        entries => entries?,
-    };
-    for entry in entries {
-        let path = entry?.path();
-        is_too_high |= path.ends_with(SNAPSHOTS) || path.join(SNAPSHOTS).exists();
-        let name = (path.file_name()).and_then(|name| ArtifactName::parse(name.to_str()?));
-        match name.map(|name| (name.kind, name.epoch, name.unfinished)) {
-            Some((ArtifactKind::Snapshot, epoch, false)) => _ = found.insert(epoch, path),
-            Some((ArtifactKind::Checkpoint, epoch, false)) => {
-                found.entry(epoch).or_insert(path);
-            }
-            _ => {}
-        }
-    }
-    if found.is_empty() && is_too_high {
-        return Err(io::Error::other("the snapshots are in a subdirectory"));
-    }
-    Ok(found)
 }

@@ -11,10 +11,10 @@ use snapshot_trust::ShardCount;
 
 use super::facts::{Id, Rows};
 use super::node::Node;
-use super::record::{self, Diff};
+use super::record::Diff;
 use crate::cmd::diff::{RowReport, differences};
 use crate::error::{CliError, Result};
-use crate::input::{DiffEvent, Input, Others, diff_rows};
+use crate::input::{DiffEvent, Input, Others, artifacts, diff_rows};
 use crate::interrupt::{cancellable_progress, clean_up_on_signals};
 use crate::output::{Output, one_line};
 
@@ -61,7 +61,7 @@ impl Other {
     /// Downloads the snapshot and compares the rows, once. The next run resumes after `timeout`. A failure is only a warning.
     pub(super) fn diff(&self, node: &mut Node, timeout: Duration, out: &mut Output) -> Option<()> {
         let (blob_id, options) = self.options(timeout)?;
-        let path = node.state_file(DOWNLOAD).ok()?;
+        let path = node.state_dir.file(DOWNLOAD).ok()?;
         let file = node.present.get(&self.epoch)?;
         let own = &mut node.kept.get_mut(&self.epoch)?.record;
         if own.diff(self.id).is_none() {
@@ -86,7 +86,7 @@ fn diff(
     out: &mut Output,
 ) -> Result<Diff> {
     let b = &mut Input::file(other);
-    let a = &mut record::open(own, Some(b.version), out)?;
+    let a = &mut artifacts::open(own, Some(b.version), out)?;
     let (version, stage) = (b.version, a.stage());
     let names = [("--- A:", &a), ("+++ B:", &b)];
     let mut lines = Vec::from(names.map(|(side, it)| format!("{side} {}", it.source.name())));

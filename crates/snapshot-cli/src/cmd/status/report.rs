@@ -145,10 +145,8 @@ fn count_votes(chain: &mut ChainFacts, own: BlobId, out: &mut Output) {
 
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let differing = self
-            .compared_epoch
-            .filter(|_| self.status == Status::Differs);
-        let shown = differing.or(self.epoch);
+        let differs = self.status == Status::Differs;
+        let shown = self.compared_epoch.filter(|_| differs).or(self.epoch);
         if let Some(epoch) = shown {
             let network = self.chain.as_ref().map(|it| format!(" ({})", it.network));
             write!(f, "epoch {epoch}{}: ", network.unwrap_or_default())?;

@@ -7,9 +7,8 @@ use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
 use super::facts::{ChainFacts, Claim, Facts, Id, Source, Vote, Weight};
-use super::reference;
 use crate::error::{Cause, CliError, Result};
-use crate::input::{is_own_store, peers, read_chain};
+use crate::input::{is_own_store, peers, read_chain, reference};
 use crate::output::Output;
 
 #[derive(Default)]
@@ -39,10 +38,8 @@ impl Sources {
             all.chain = Some(chain);
         }
         let named = peers::distinct(&args.peer, |warning| out.warn(warning));
-        for (peer, catalog) in named
-            .iter()
-            .zip(peers::read_catalogs(&named, peers::TIME_LIMIT))
-        {
+        let catalogs = peers::read_catalogs(&named, peers::TIME_LIMIT);
+        for (peer, catalog) in named.iter().zip(catalogs) {
             if catalog.as_ref().is_ok_and(|it| is_own_store(db, it)) {
                 out.warn(format_args!(
                     "{peer} is this node's own store, so it is not a peer"
@@ -79,20 +76,25 @@ impl Sources {
         } else {
             "--reference"
         };
-        let read = reference::read(path, setting, shards(facts));
-        let (mut claims, errors) = read.unwrap_or_else(|error| (Vec::new(), vec![error]));
+        let read = reference::read(path, setting);
+        let (entries, errors) = read.unwrap_or_else(|error| (Vec::new(), vec![error]));
+        let claim = |(epoch, id, line)| {
+            let id = match id {
+                reference::Id::Blob(id) => Id::Blob(id, shards(facts)),
+                reference::Id::Content(digest) => Id::Content(digest),
+                reference::Id::File(digest) => Id::File(digest),
+            };
+            Claim::new(epoch, id, Source::Reference(line))
+        };
+        let mut claims = Vec::from_iter(entries.into_iter().map(claim));
         if claims.is_empty() && errors.is_empty() {
             let name = path.display();
             out.warn(format_args!("{name} has no digest, so nothing is compared"));
         }
         let count = claims.len();
         // A blob ID depends on the number of shards, which only the chain can tell for a private network.
-        if facts.chain.is_none()
-            && self
-                .chain
-                .as_ref()
-                .is_some_and(|it| it.aggregator().is_none())
-        {
+        let is_private = (self.chain.as_ref()).is_some_and(|it| it.aggregator().is_none());
+        if facts.chain.is_none() && is_private {
             claims.retain(|claim| !matches!(claim.id, Id::Blob(..)));
         }
         facts.is_reference_unread = !errors.is_empty() || claims.len() < count;
@@ -136,11 +138,8 @@ fn add_chain(chain: &Chain, state: &ChainState, facts: &mut Facts) {
 }
 
 fn add_peer(source: &Source, catalog: &Catalog, facts: &mut Facts) -> Result<(), Cause> {
-    let newest = catalog
-        .entries()
-        .next_back()
-        .ok_or("it has no snapshot")?
-        .epoch;
+    let newest = catalog.entries().next_back();
+    let newest = newest.ok_or("it has no snapshot")?.epoch;
     if facts.chain.as_ref().is_some_and(|it| it.epoch < newest) {
         return Err(format!("it has epoch {newest}, which the chain has not reached").into());
     }

@@ -9,7 +9,7 @@ use snapshot_format::{ContentDigest, Epoch};
 
 use super::facts::{Claim, Id, Rows};
 use super::gather::Check;
-use super::node::{Node, write_atomically};
+use super::node::Node;
 use super::report::nothing_to_compare;
 use super::verdict::{Status, overdue, verdict};
 use crate::error::{CliError, Result};
@@ -31,14 +31,9 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
         errors.extend(check.compare(out).err());
         let (verdict, args) = (verdict(&check.facts), check.args);
         errors.extend((verdict.status == Status::Behind).then(|| behind(verdict.reason.clone())));
-        errors.extend(
-            nothing_to_compare(&verdict)
-                .filter(|_| args.peer.is_empty() && args.reference.is_none()),
-        );
-        let claims = verdict
-            .compared
-            .iter()
-            .flat_map(|it| check.facts.deciding(*it));
+        let has_only_chain = args.peer.is_empty() && args.reference.is_none();
+        errors.extend(nothing_to_compare(&verdict).filter(|_| has_only_chain));
+        let claims = (verdict.compared.iter()).flat_map(|it| check.facts.deciding(*it));
         for &Claim { epoch, id, .. } in claims.filter(|it| it.is(Rows::Different)) {
             let own = check.node.record(epoch).and_then(|it| it.own(id));
             errors.push(mismatch(format!("epoch {epoch}"), id.kind(), own, id));
@@ -60,16 +55,14 @@ fn look(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -> R
     let (node, claims) = (&check.node, check.facts.deciding(epoch));
     let record = &node.kept[&epoch].record;
     let with = |rows| (claims.iter().copied()).filter(move |it| record.rows_of(it.id) == rows);
-    let (content, is_known) = (
-        record.content,
-        digest_file(node, epoch) == Some(record.content),
-    );
+    let content = record.content;
+    let is_known = digest_file(node, epoch) == Some(content);
     // The second line is the file digest, if the reference has confirmed one.
     let confirmed = with(Rows::Equal).find(|claim| matches!(claim.id, Id::File(_)));
     if !is_known || confirmed.is_some() {
         let second = confirmed.map_or(String::new(), |it| format!("{}\n", it.id));
-        let file = node.state_file(&format!("digest_epoch_{epoch}"))?;
-        write_atomically(file, &format!("{content}\n{second}"), out)?;
+        let name = format!("digest_epoch_{epoch}");
+        (node.state_dir).write(&name, &format!("{content}\n{second}"), out)?;
     }
     let compared = match (with(Rows::Different).next(), with(Rows::Equal).next()) {
         (Some(&Claim { id, .. }), _) => {
@@ -101,7 +94,7 @@ fn compare_digest_files(check: &Check<'_>, compared: Option<Epoch>) -> Option<Cl
 }
 
 fn digest_file(node: &Node, epoch: Epoch) -> Option<ContentDigest> {
-    let path = node.state_file(&format!("digest_epoch_{epoch}")).ok()?;
+    let path = node.state_dir.file(&format!("digest_epoch_{epoch}")).ok()?;
     fs::read_to_string(path).ok()?.lines().next()?.parse().ok()
 }
 

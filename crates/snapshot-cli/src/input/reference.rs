@@ -5,10 +5,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use snapshot_file::naming::ArtifactName;
-use snapshot_format::{BlobId, Epoch};
+use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
 use snapshot_trust::plain_text;
 
-use super::facts::{Claim, Id, Source};
 use crate::decimal;
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, WrongKind, read_limited};
@@ -22,9 +21,19 @@ const MAX_ERRORS: usize = 10;
 
 const NO_DIGEST: &str = "has no epoch with a digest: write the epoch and then a blob ID or the first digest from `blob-snapshot digest`";
 
-/// The claims of the file at `path`, which `setting` names, and the errors of its other lines.
-pub(super) fn read(path: &Path, setting: &str, shards: u16) -> Result<(Vec<Claim>, Vec<CliError>)> {
-    let (mut claims, mut errors, mut column) = (Vec::new(), Vec::new(), None);
+#[derive(Clone, Copy)]
+pub(crate) enum Id {
+    Blob(BlobId),
+    Content(ContentDigest),
+    File(Digest),
+}
+
+/// An epoch, a value of its snapshot, and the name of the line that has them.
+type Entry = (Epoch, Id, String);
+
+/// The entries of the file at `path`, which `setting` names, and the errors of its other lines.
+pub(crate) fn read(path: &Path, setting: &str) -> Result<(Vec<Entry>, Vec<CliError>)> {
+    let (mut entries, mut errors, mut column) = (Vec::new(), Vec::new(), None);
     let bytes = bytes(path, setting)?;
     // UTF-16 may have no byte order mark, and files that were concatenated have several.
     let text =
@@ -32,8 +41,8 @@ pub(super) fn read(path: &Path, setting: &str, shards: u16) -> Result<(Vec<Claim
     for (line, number) in text.replace("\r\n", "\n").split(['\r', '\n']).zip(1_u32..) {
         let source = format!("{}, line {number}", Escaped(path.display()));
         let words = words(line);
-        let ids = ids(&words, shards);
-        let epoch = epoch(line, &words, column, shards);
+        let ids = ids(&words);
+        let epoch = epoch(line, &words, column);
         let heading = cells(line).position(|cell| cell.eq_ignore_ascii_case("epoch"));
         let is_heading = heading.is_some() && labeled(&words).is_none()
             || !line.contains(|c: char| c.is_ascii_digit());
@@ -42,7 +51,7 @@ pub(super) fn read(path: &Path, setting: &str, shards: u16) -> Result<(Vec<Claim
         let problem = match (words.first(), epoch) {
             (None, _) => continue,
             (Some(first), _) if first.starts_with('#') && !lacks_epoch => continue,
-            _ if ids.is_empty() && claims.is_empty() && is_heading => {
+            _ if ids.is_empty() && entries.is_empty() && is_heading => {
                 column = heading.or(column);
                 continue;
             }
@@ -50,14 +59,13 @@ pub(super) fn read(path: &Path, setting: &str, shards: u16) -> Result<(Vec<Claim
             _ if words.iter().any(is_mistyped) => "has an invalid digest or blob ID: copy it again",
             (_, Err(problem)) => problem,
             (_, Ok(epoch)) => {
-                let claim = |id| Claim::new(epoch, id, Source::Reference(source.clone()));
-                claims.extend(ids.into_iter().map(claim));
+                entries.extend(ids.into_iter().map(|id| (epoch, id, source.clone())));
                 continue;
             }
         };
         if errors.len() < MAX_ERRORS {
             // A line is quoted only in what is known to be a reference file, because another file can hold secrets.
-            let line = if claims.is_empty() {
+            let line = if entries.is_empty() {
                 "this line".to_owned()
             } else {
                 format!("\"{}\"", Escaped(format!("{line:.200}")))
@@ -67,9 +75,9 @@ pub(super) fn read(path: &Path, setting: &str, shards: u16) -> Result<(Vec<Claim
         }
     }
     let wrong = WrongKind::new(path, FileKind::of_bytes(&bytes), FileKind::Reference);
-    match wrong.filter(|_| claims.is_empty()) {
+    match wrong.filter(|_| entries.is_empty()) {
         Some(wrong) => Err(CliError::usage("").or_wrong_kind(Some(wrong))),
-        None => Ok((claims, errors)),
+        None => Ok((entries, errors)),
     }
 }
 
@@ -120,14 +128,14 @@ fn cells(line: &str) -> impl Iterator<Item = &str> {
         .map(|cell| cell.trim_matches([' ', '"']))
 }
 
-fn id(word: &str, shards: u16) -> Option<Id> {
+fn id(word: &str) -> Option<Id> {
     let lower = word.to_ascii_lowercase();
     let hex = lower.strip_prefix("0x").unwrap_or(&lower);
     match hex.len() {
         16 => hex.parse().ok().map(Id::File),
         64 => hex.parse().ok().map(Id::Content),
-        65.. => decimal::parse(word).ok().map(|id| Id::Blob(id, shards)),
-        _ => word.parse().ok().map(|id| Id::Blob(id, shards)),
+        65.. => decimal::parse(word).ok().map(Id::Blob),
+        _ => word.parse().ok().map(Id::Blob),
     }
 }
 
@@ -158,8 +166,8 @@ fn labeled(words: &[&str]) -> Option<Epoch> {
     number(words.get(label? + 1)?)
 }
 
-fn ids(words: &[&str], shards: u16) -> Vec<Id> {
-    let mut ids: Vec<Id> = words.iter().filter_map(|word| id(word, shards)).collect();
+fn ids(words: &[&str]) -> Vec<Id> {
+    let mut ids: Vec<Id> = words.iter().filter_map(|word| id(word)).collect();
     // `digest` prints the file digest too, which differs between the framings of the same rows.
     if ids.iter().any(|id| matches!(id, Id::Content(_))) {
         ids.retain(|id| !matches!(id, Id::File(_)));
@@ -168,13 +176,8 @@ fn ids(words: &[&str], shards: u16) -> Vec<Id> {
 }
 
 /// The epoch of a line. `column` is the position of the heading `epoch`.
-fn epoch(
-    line: &str,
-    words: &[&str],
-    column: Option<usize>,
-    shards: u16,
-) -> Result<Epoch, &'static str> {
-    let before = words.iter().take_while(|word| id(word, shards).is_none());
+fn epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch, &'static str> {
+    let before = words.iter().take_while(|word| id(word).is_none());
     let before: Vec<Epoch> = before.filter_map(|word| number(word)).collect();
     // `blob-id` prints the epoch only as a part of the path.
     let named = || Some(ArtifactName::parse(words.last()?.rsplit('/').next()?)?.epoch);

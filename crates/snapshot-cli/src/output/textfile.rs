@@ -1,4 +1,4 @@
-//! The metrics for node_exporter's textfile collector.
+//! Writes the metrics of `status` for node_exporter's textfile collector.
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;
@@ -8,13 +8,19 @@ use std::time::UNIX_EPOCH;
 
 use snapshot_file::filesystem::is_same_file;
 use snapshot_file::publish::Replace;
+use snapshot_format::Epoch;
 
-use super::facts::Facts;
-use super::verdict::Status;
 use crate::error::Result;
-use crate::output::{Destination, ForceArg, Output, joined, require_outside, warn_of};
+use crate::output::{Destination, ForceArg, Output, require_outside_database, warn_of};
 
-pub(super) struct Textfile {
+#[derive(Default)]
+pub(crate) struct Gauges {
+    /// Of the node, of the chain, and of the last certified snapshot.
+    pub(crate) epochs: [Option<Epoch>; 3],
+    pub(crate) is_repaired: bool,
+}
+
+pub(crate) struct Textfile {
     path: PathBuf,
     /// The label that tells the nodes of one host apart.
     node: Option<String>,
@@ -23,7 +29,7 @@ pub(super) struct Textfile {
 impl Textfile {
     /// Replaces the success of an earlier run with `unchecked`, so that it does not outlast a run that fails or is killed.
     /// A verdict that alerts stays: otherwise each run would resolve the alert.
-    pub(super) fn open(path: &Path, node: Option<&str>, out: &mut Output) -> Result<Self> {
+    pub(crate) fn open(path: &Path, node: Option<&str>, out: &mut Output) -> Result<Self> {
         require_outside_database(path, "--textfile")?;
         let escape = |name: &str| {
             name.replace('\\', r"\\")
@@ -40,13 +46,13 @@ impl Textfile {
             Destination::of(path.into()).file().is_some() && (path.is_file() || !path.exists());
         if is_file && !has("differs") && !has("behind") {
             // A failure is reported when the verdict is written.
-            let _ = file.write(Status::Unchecked, &Facts::default(), out);
+            let _ = file.write("unchecked", &Gauges::default(), out);
         }
         Ok(file)
     }
 
     /// node_exporter keeps only the first of two equal series.
-    pub(super) fn warn_of_duplicate(&self, out: &mut Output) {
+    pub(crate) fn warn_of_duplicate(&self, out: &mut Output) {
         let files = fs::read_dir(self.path.with_file_name(".")).into_iter();
         for other in files.flatten().flatten().map(|entry| entry.path()) {
             if other.extension().is_some_and(|it| it == "prom")
@@ -59,32 +65,21 @@ impl Textfile {
     }
 
     fn series(&self, status: &str) -> String {
-        let labels = joined(
-            [&format!("status=\"{status}\"")]
-                .into_iter()
-                .chain(&self.node),
-            ",",
-        );
-        format!("blob_snapshot_status{{{labels}}}")
+        let node = String::from_iter(self.node.iter().map(|it| format!(",{it}")));
+        format!("blob_snapshot_status{{status=\"{status}\"{node}}}")
     }
 
-    pub(super) fn write(&self, verdict: Status, facts: &Facts, out: &mut Output) -> Result<()> {
+    pub(crate) fn write(&self, verdict: &str, gauges: &Gauges, out: &mut Output) -> Result<()> {
         let head = |name, help| format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
         let mut text = head("blob_snapshot_status", "1 for the verdict of the last run.");
         for status in ["agrees", "pending", "differs", "behind", "unchecked"] {
-            let value = u8::from(status.eq_ignore_ascii_case(&format!("{verdict:?}")));
-            text += &format!("{} {value}\n", self.series(status));
+            text += &format!("{} {}\n", self.series(status), u8::from(status == verdict));
         }
-        let chain = facts.chain.as_ref();
-        let certified = chain.and_then(|chain| chain.last_certified_epoch);
-        let epochs = [facts.epoch, chain.map(|chain| chain.epoch), certified];
         let now = UNIX_EPOCH.elapsed().ok().map(|time| time.as_secs());
-        let repaired = u64::from(verdict == Status::Pending && facts.epoch.is_none());
-        let values = epochs
-            .into_iter()
-            .map(|epoch| epoch.map(|it| u64::from(it.0)));
+        let [node, chain, certified] = gauges.epochs.map(|epoch| Some(u64::from(epoch?.0)));
+        let values = [node, chain, certified, now, Some(gauges.is_repaired.into())];
         let labels = String::from_iter(self.node.iter().map(|it| format!("{{{it}}}")));
-        for ((name, help), value) in GAUGES.into_iter().zip(values.chain([now, Some(repaired)])) {
+        for ((name, help), value) in GAUGES.into_iter().zip(values) {
             text.extend(value.map(|it| format!("{}{name}{labels} {it}\n", head(name, help))));
         }
         let (destination, replace) = (Destination::of(self.path.clone()), Replace::Allow);
@@ -113,13 +108,4 @@ fn read(path: &Path) -> String {
     let is_small = fs::metadata(path).is_ok_and(|it| it.is_file() && it.len() < 1 << 16);
     let text = is_small.then(|| fs::read_to_string(path).ok());
     text.flatten().unwrap_or_default()
-}
-
-/// Rejects `path`, which need not exist, if it is inside a database.
-pub(super) fn require_outside_database(path: &Path, option: &'static str) -> Result<()> {
-    let dir = path
-        .ancestors()
-        .map(|dir| dir.join("."))
-        .find(|it| it.is_dir());
-    dir.map_or(Ok(()), |dir| require_outside(path, &dir, option))
 }
