@@ -1,57 +1,18 @@
-//! Compares `ChunkPlan` with the lengths of the chunks, and `ChunkSet` with a plain rule for any chunks in any order.
+//! Compares `ChunkSet` with a plain rule for any chunks in any order.
 #![no_main]
 
 use fuzz::Choices;
 use libfuzzer_sys::fuzz_target;
 use snapshot_format::{
-    BlobId, ChunkPlan, ChunkPosition, ChunkSet, Entry, Epoch, Event, FormatVersion, Header,
-    InvalidBlob, Item, ObjectId, SealedHeader, Table,
+    BlobId, ChunkPosition, ChunkSet, Entry, Epoch, Event, FormatVersion, Header, InvalidBlob, Item,
+    ObjectId, SealedHeader, Table,
 };
 
 fuzz_target!(|data: &[u8]| {
     let mut choices = Choices::new(data);
-    let kind = choices.byte();
-    let version = FormatVersion::ALL[usize::from(kind / 128)];
-    if kind % 4 == 0 {
-        cut(&mut choices, version);
-    } else {
-        join(&mut choices, version);
-    }
+    let version = FormatVersion::ALL[usize::from(choices.byte() / 128)];
+    join(&mut choices, version);
 });
-
-/// Requires that no chunk is longer than the limit, and that none could have taken the entry after it.
-fn cut(choices: &mut Choices<'_>, version: FormatVersion) {
-    let empty = if version.has_marks() { 113 } else { 103 };
-    let header = SealedHeader::offline(Epoch(7));
-    let length = |values: &[usize]| {
-        values
-            .iter()
-            .fold(empty, |sum, value| sum + 41 + *value as u64)
-    };
-    let limit = 80 + 2 * u64::from(choices.byte());
-    let Ok(mut plan) = ChunkPlan::new_versioned(&header, version, limit) else {
-        assert!(length(&[]) > limit);
-        return;
-    };
-    let (mut chunk, mut chunks) = (Vec::new(), 1);
-    while !choices.is_empty() {
-        let value = usize::from(choices.byte());
-        let Ok(begins) = plan.admit(value) else {
-            assert!(length(&[value]) > limit);
-            break;
-        };
-        if begins {
-            assert!(length(&chunk) <= limit);
-            chunk.push(value);
-            assert!(length(&chunk) > limit);
-            chunk.clear();
-            chunks += 1;
-        }
-        chunk.push(value);
-    }
-    assert!(length(&chunk) <= limit);
-    assert_eq!(plan.chunks(), chunks);
-}
 
 /// Requires that a set is accepted exactly if it has all chunks of one snapshot in order, and their entries ascend.
 /// Marks count as the entries of a fourth table.

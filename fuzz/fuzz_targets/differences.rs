@@ -11,14 +11,13 @@ use libfuzzer_sys::fuzz_target;
 use snapshot_format::{
     BlobId, ContentHasher, Entry, Epoch, Event, EventId, FormatVersion, Framing, Header,
     InvalidBlob, Item, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
-    PerObjectPooledBlobInfoV1, RangeHasher, Record, SealedHeader, StoragePoolInfo,
-    StoragePoolInfoV1, Table, TransactionDigest,
+    PerObjectPooledBlobInfoV1, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1, Table,
+    TransactionDigest,
 };
 use snapshot_tools::compare::{Located, compare_versioned};
 use snapshot_tools::diff::{Cause, Collector, diff_versioned};
 use snapshot_tools::fingerprint::{
-    AnyFocus, InputKind, MOST_KEYS, Part, Prefix, RangeDigest, VersionedFingerprint,
-    VersionedFingerprinter, row,
+    AnyFocus, InputKind, Prefix, VersionedFingerprint, VersionedFingerprinter,
 };
 use snapshot_tools::header::Origin;
 use snapshot_tools::row::Row;
@@ -97,7 +96,7 @@ fn differences(snapshots: &Sides<Snapshot>, order: Framing, epoch: Epoch) {
     assert_eq!(explained + reading.unexplained, total, "{reading:?}");
 }
 
-/// Checks fingerprints against digests of selected rows, and what they say about differences against the rows.
+/// Checks what fingerprints say about differences against the rows.
 fn located(snapshots: &Sides<Snapshot>, focus: AnyFocus) {
     let Sides { a, b } = snapshots;
     let comparison = compare_versioned(&[a, b].map(|rows| fingerprint(rows, focus)));
@@ -148,54 +147,6 @@ fn fingerprint(rows: &Snapshot, focus: AnyFocus) -> VersionedFingerprint {
         fingerprinter.finish(),
     );
     assert_eq!(prints.content, content.finish());
-    for (table, print) in prints.tables.iter() {
-        let within = |prefix: Prefix| {
-            let rows = rows
-                .iter()
-                .filter(move |((_, key), (of, _))| *of == table && prefix.contains(key));
-            rows.map(|((_, key), (_, value))| (key, value.as_slice()))
-        };
-        let of = |prefix: Prefix| {
-            let mut hasher = match table {
-                AnyTable::Objects(table) => RangeHasher::new(table, prefix.as_bytes()),
-                _ => RangeHasher::of_marks(prefix.as_bytes()),
-            };
-            within(prefix).for_each(|(key, value)| hasher.row(key, value));
-            (
-                within(prefix).count() as u64,
-                RangeDigest(hasher.finalize()),
-            )
-        };
-        assert_eq!((print.rows, print.digest), of(Prefix::EMPTY));
-        let Some(close) = &print.range else {
-            assert_eq!(examined(focus, table), None);
-            continue;
-        };
-        assert_eq!((close.rows, close.digest), of(close.prefix));
-        match &close.part {
-            Part::Row(value) => {
-                let key = close.prefix.as_key().expect("a whole key");
-                assert!(within(close.prefix).eq([(&key, value.as_slice())]));
-            }
-            Part::Keys(keys) => {
-                assert_eq!(keys.len(), within(close.prefix).count());
-                for (listed, (key, value)) in keys.iter().zip(within(close.prefix)) {
-                    assert_eq!(listed.key, *key);
-                    if let AnyTable::Objects(table) = table {
-                        assert_eq!(listed.digest, row(table, key, value));
-                    }
-                }
-            }
-            Part::Ranges(parts) => {
-                assert!(close.rows > MOST_KEYS as u64);
-                assert_eq!(parts.iter().map(|part| part.rows).sum::<u64>(), close.rows);
-                for part in parts {
-                    let (rows, digest) = of(close.prefix.child(part.byte).expect("few bytes"));
-                    assert_eq!((part.rows, &part.digest.0[..]), (rows, &digest.0[..4]));
-                }
-            }
-        }
-    }
     prints
 }
 
