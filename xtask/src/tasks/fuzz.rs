@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use xshell::{Shell, cmd};
 
 use super::setup::{self, CARGO_FUZZ, Install};
@@ -60,21 +60,10 @@ fn cores() -> Result<usize> {
     Ok(thread::available_parallelism()?.get())
 }
 
-/// The result of one run of a target.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Run {
-    executions: u64,
-    /// Edges in the control flow that its corpus covers.
-    edges: u64,
-    /// The file with an input on which it fails.
-    failure: Option<String>,
-}
-
-/// Runs one target after the other, each on all cores for `time`, and prints a table.
+/// Runs one target after the other, each on all cores for `time`.
 fn campaign(sh: &Shell, names: &[String], time: Duration) -> Result<()> {
     let directory = cargo::metadata(sh)?.target_directory.join("fuzz");
     let (programs, cores) = (build(sh, &directory)?, cores()?);
-    print::note("target            executions    per second   edges");
     let mut failures = Vec::new();
     for name in names {
         let runs = thread::scope(|scope| {
@@ -83,13 +72,7 @@ fn campaign(sh: &Shell, names: &[String], time: Duration) -> Result<()> {
             let runs = cores.into_iter().map(|core| core.join().expect("no panic"));
             runs.collect::<Result<Vec<_>>>()
         })?;
-        let executions: u64 = runs.iter().map(|run| run.executions).sum();
-        let per_second = executions as f64 / time.as_secs_f64() / cores as f64;
-        let edges = runs.iter().map(|run| run.edges).max().unwrap_or_default();
-        print::note(&format!(
-            "{name:<15} {executions:>12} {per_second:>13.0} {edges:>7}"
-        ));
-        let inputs = runs.into_iter().filter_map(|run| run.failure);
+        let inputs = runs.into_iter().flatten();
         let program = programs.join(name);
         failures.extend(inputs.map(|input| format!("{} {input}", program.display())));
     }
@@ -116,8 +99,8 @@ fn build(sh: &Shell, directory: &Path) -> Result<PathBuf> {
     Ok(directory.join(host).join("release"))
 }
 
-/// Runs a target for `time`.
-fn fuzz(programs: &Path, directory: &Path, name: &str, time: Duration) -> Result<Run> {
+/// Runs a target for `time`. Returns the file with an input on which it fails, if it found one.
+fn fuzz(programs: &Path, directory: &Path, name: &str, time: Duration) -> Result<Option<String>> {
     let sh = repo::shell()?;
     let program = programs.join(name);
     let corpus = directory.join("corpus").join(name);
@@ -129,7 +112,7 @@ fn fuzz(programs: &Path, directory: &Path, name: &str, time: Duration) -> Result
     // Failing inputs become part of the corpus.
     let failures = format!("-artifact_prefix={}/", corpus.display());
     // The timeout counts wall time, and a process on a busy machine can wait for more than a minute.
-    let limits = ["-rss_limit_mb=512", "-timeout=300", "-print_final_stats=1"];
+    let limits = ["-rss_limit_mb=512", "-timeout=300"];
     // These options more than double the number of runs: no time is spent on weighing inputs and looking for shorter ones.
     let speed = ["-entropic=0", "-reduce_inputs=0"];
     let command = cmd!(
@@ -140,50 +123,13 @@ fn fuzz(programs: &Path, directory: &Path, name: &str, time: Duration) -> Result
     let command = command.env("RUST_BACKTRACE", "0");
     let output = command.quiet().ignore_status().output()?;
     let printed = String::from_utf8_lossy(&output.stderr);
-    let run = Run::read(&printed);
-    ensure!(
-        output.status.success() || run.failure.is_some(),
-        "{name} did not run:\n{printed}"
-    );
-    Ok(run)
-}
-
-impl Run {
-    /// Reads the output of libFuzzer.
-    fn read(output: &str) -> Self {
-        let number = |label: &str| {
-            let (_, rest) = output.rsplit_once(label)?;
-            rest.split_whitespace().next()?.parse().ok()
-        };
-        let written = output.rsplit_once("Test unit written to ");
-        Self {
-            executions: number("stat::number_of_executed_units:").unwrap_or_default(),
-            edges: number(" cov:").unwrap_or_default(),
-            failure: written.and_then(|(_, rest)| Some(rest.lines().next()?.to_owned())),
-        }
+    let last_line = printed.lines().last().unwrap_or_default();
+    if output.status.success() {
+        print::note(&format!("{name}: {last_line}"));
+        return Ok(None);
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_libfuzzer_says_is_read() {
-        let output = "#2\tINITED cov: 11 ft: 12 corp: 1/1b exec/s: 0 rss: 29Mb\n\
-            #9\tNEW    cov: 345 ft: 99 corp: 2/3b lim: 4 exec/s: 0 rss: 29Mb L: 2/2 MS: 1 CopyPart-\n\
-            Done 1027906 runs in 16 second(s)\n\
-            stat::number_of_executed_units: 1027906\nstat::average_exec_per_sec:     64244\n";
-        let run = Run {
-            executions: 1_027_906,
-            edges: 345,
-            failure: None,
-        };
-        assert_eq!(Run::read(output), run);
-        let output = format!(
-            "{output}artifact_prefix='c/'; Test unit written to c/crash-ab\nBase64: AA==\n"
-        );
-        let failure = Some("c/crash-ab".to_owned());
-        assert_eq!(Run::read(&output), Run { failure, ..run });
-    }
+    let mut lines = printed.lines();
+    let written = lines.find_map(|line| line.split_once("Test unit written to "));
+    let (_, input) = written.with_context(|| format!("{name} did not run:\n{printed}"))?;
+    Ok(Some(input.to_owned()))
 }

@@ -6,24 +6,10 @@
 mod dependencies;
 mod requirements;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use xshell::Shell;
 
-use crate::print;
 use crate::repo::search;
-
-/// Returns one line for each mistake.
-type Check = fn(&Shell) -> Result<Vec<String>>;
-
-/// Every check, with what holds when it passes.
-const CHECKS: [(&str, Check); 3] = [
-    ("the arrows of ARCHITECTURE.md hold", dependencies::check),
-    (
-        "requirements and tests name each other",
-        requirements::check,
-    ),
-    ("no line holds what none may", forbidden),
-];
 
 /// What no line may hold: a regular expression of Perl, the files that it is about, and what to write instead.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
@@ -59,22 +45,12 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// Runs every check and prints one line for each.
+/// Runs every check. Each returns one line for each mistake, which says what to change.
 pub(crate) fn run(sh: &Shell) -> Result<()> {
-    let mut failed = 0;
-    for (what, check) in CHECKS {
-        let mistakes = check(sh)?;
-        let word = if mistakes.is_empty() { "ok  " } else { "FAIL" };
-        print::note(&format!("{word} {what}"));
-        for mistake in &mistakes {
-            print::note(&format!("       {mistake}"));
-        }
-        failed += usize::from(!mistakes.is_empty());
-    }
-    if failed > 0 {
-        let all = CHECKS.len();
-        bail!("{failed} of {all} structure checks failed; each line above says what to change");
-    }
+    let mut mistakes = dependencies::check(sh)?;
+    mistakes.extend(requirements::check(sh)?);
+    mistakes.extend(forbidden(sh)?);
+    ensure!(mistakes.is_empty(), "\n{}", mistakes.join("\n"));
     Ok(())
 }
 
@@ -98,6 +74,8 @@ mod tests {
     use xshell::{TempDir, cmd};
 
     use super::*;
+
+    type Check = fn(&Shell) -> Result<Vec<String>>;
 
     /// What `check` finds in a repository with these files.
     pub(super) fn mistakes(check: Check, files: &[(&str, &str)]) -> Vec<String> {
