@@ -3,7 +3,7 @@
 //! Only the command line and its output are here. The library does the work, and defines the arguments of each command.
 
 use std::io::{ErrorKind, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -12,7 +12,6 @@ use lab::node::bench_db::{BenchPlan, make_bench_db};
 use lab::node::follow::{Follow, Message, follow};
 use lab::node::make_db::{DemoDb, DemoPlan, make_db, take_empty_dir};
 use lab::simulation::{self, BoundaryReport, Cluster, Run, Statistics};
-use node_hook::{DIRECTORY, Mode};
 use serde::Serialize;
 
 /// Seeds after which a simulation says how far it is.
@@ -62,12 +61,6 @@ enum Command {
         /// Nodes
         #[arg(long, default_value_t = 4)]
         nodes: usize,
-        /// Epochs to live through
-        #[arg(long, default_value_t = 5)]
-        epochs: usize,
-        /// Events in each epoch
-        #[arg(long, default_value_t = 2000)]
-        events: usize,
     },
     /// Run a node, with blob info snapshots on, along a stream of events from where it stands to the end
     ///
@@ -101,14 +94,12 @@ fn run(Cli { command, json }: Cli) -> Result<()> {
             target: Target { dir },
             seed,
             nodes,
-            epochs,
-            events,
         } => {
             take_empty_dir(&dir)?;
             let cluster = Cluster {
                 nodes: Some(nodes),
-                epochs: Some(epochs),
-                events: Some(events),
+                epochs: Some(5),
+                events: Some(2000),
                 ..Cluster::new(seed)
             };
             let mut boundaries = Vec::new();
@@ -116,7 +107,7 @@ fn run(Cli { command, json }: Cli) -> Result<()> {
                 boundaries.push(boundary.clone());
             })?;
             print(json, &boundaries, || {
-                describe_cluster(&dir, &boundaries, &counts)
+                describe_cluster(nodes, &boundaries, &counts)
             })
         }
         Command::Simulate(run) => {
@@ -125,7 +116,7 @@ fn run(Cli { command, json }: Cli) -> Result<()> {
                     eprintln!("{done} of {} seeds", run.count);
                 }
             })?;
-            print(json, &counts, || describe_simulation(&run, &counts))
+            print(json, &counts, || format!("no violation: {counts:#?}\n"))
         }
         Command::Follow(plan) => follow(&plan, move |message| print_at_once(json, message)),
     }
@@ -170,94 +161,23 @@ fn describe_demo(made: &DemoDb) -> String {
     )
 }
 
-/// Describes the runs of a simulation, and the faults in them.
-fn describe_simulation(run: &Run, counts: &Statistics) -> String {
-    let last = run.first.saturating_add(run.count.saturating_sub(1));
-    let mut text = format!(
-        "seeds {} to {last}: {} clusters, {} nodes, {} starts, {} events\n\
-         {} boundaries compared between nodes; {} checkpoints and snapshots compared byte for byte, \
-         in both framings: all the same\n",
-        run.first,
-        counts.seeds,
-        counts.nodes,
-        counts.starts,
-        counts.events,
-        counts.boundaries_compared,
-        counts.artifacts_compared
-    );
-    let (before, after) = (counts.restores_before_switch, counts.restores_after_switch);
-    if before + after > 0 {
-        text += &format!(
-            "{before} nodes restored before the switch (version 1 and a list), {after} after it (version 2); \
-             their invalid blobs: {} with an object, {} without\n\
-             {} rows of aggregate_blob_info compared with a node that saw all events\n",
-            counts.marks_with_object, counts.marks_without_object, counts.aggregate_rows_compared
-        );
-    }
-    for (what, by_kind) in [
-        ("answers of the hook:".to_owned(), &counts.outcomes),
-        ("correct votes:".to_owned(), &counts.votes),
-        (
-            format!("crashes: {}", counts.crash_count()),
-            &counts.crashes,
-        ),
-        (
-            format!("other faults: {}", counts.fault_count()),
-            &counts.faults,
-        ),
-    ] {
-        let kinds = by_kind.iter();
-        let kinds = kinds.map(|(kind, count)| format!("{count:>9}  {kind}\n"));
-        text += &format!("{what}\n{}", kinds.collect::<String>());
-    }
-    text
-}
-
 /// A table of digests, a line for each boundary and a column for each node.
-fn describe_cluster(dir: &Path, boundaries: &[BoundaryReport], counts: &Statistics) -> String {
-    let Some(last) = boundaries.last() else {
-        return String::new();
-    };
-    let numbers = 0..last.nodes.len();
-    let line = |first: String, cells: Vec<String>| [vec![first], cells].concat();
-    let modes = last.nodes.iter().map(|node| match node.mode {
-        Mode::Checkpoint => "keeps checkpoints".to_owned(),
-        Mode::Snapshot => "keeps snapshots".to_owned(),
-        Mode::Live => "snapshots live".to_owned(),
-    });
-    let names = numbers.clone().map(|number| format!("node {number}"));
-    let mut lines = vec![
-        line("epoch".to_owned(), names.collect()),
-        line(String::new(), modes.collect()),
-    ];
-    let mut remarks = String::new();
-    for BoundaryReport { epoch, nodes } in boundaries {
-        for (number, node) in nodes.iter().enumerate() {
-            if let Some(remark) = &node.remark {
-                remarks += &format!("node {number} at the boundary to epoch {epoch}: {remark}\n");
-            }
+fn describe_cluster(nodes: usize, boundaries: &[BoundaryReport], counts: &Statistics) -> String {
+    let mut heading = vec!["epoch".to_owned()];
+    heading.extend((0..nodes).map(|number| format!("node {number}")));
+    let mut lines = vec![heading];
+    for BoundaryReport { epoch, digests } in boundaries {
+        let mut line = vec![format!("{:>5}", epoch.0)];
+        for digest in digests {
+            line.push(digest.as_deref().unwrap_or("skipped or failed").to_owned());
         }
-        let digests = nodes.iter().map(|node| node.digest.as_deref());
-        let digests = digests.map(|digest| digest.unwrap_or("none").to_owned());
-        lines.push(line(format!("{:>5}", epoch.0), digests.collect()));
+        lines.push(line);
     }
-    let crashes = last.nodes.iter();
-    let crashes = crashes.map(|node| count(node.crashes, "crash", "crashes"));
-    lines.push(line(String::new(), crashes.collect()));
-    let kept = numbers.map(|number| {
-        let directory = dir.join(format!("node-{number}")).join(DIRECTORY);
-        format!("node {number} keeps them in {}\n", directory.display())
-    });
     format!(
-        "{}{remarks}{} checkpoints and snapshots compared byte for byte, in both framings, with {} and {} on the way\n{}",
+        "{}checkpoints and snapshots compared byte for byte: {}; crashes: {}; other faults: {}\n",
         lab::table(&lines),
         counts.artifacts_compared,
-        count(counts.crash_count(), "crash", "crashes"),
-        count(counts.fault_count(), "other fault", "other faults"),
-        kept.collect::<String>()
+        counts.crash_count(),
+        counts.fault_count()
     )
-}
-
-fn count(number: u64, one: &str, many: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { many })
 }

@@ -38,9 +38,6 @@ pub(crate) struct Options {
     /// Only these kinds of faults
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     kinds: Vec<Kind>,
-    /// Only every K-th operation
-    #[arg(long, value_name = "K", default_value_t = 1)]
-    every: usize,
     /// At most this many faults, chosen by the seed
     #[arg(long, value_name = "N")]
     count: Option<usize>,
@@ -53,9 +50,6 @@ pub(crate) struct Options {
     /// Seed that selects the cases
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
-    /// Cases to run in parallel [default: one per core]
-    #[arg(long, value_name = "N")]
-    jobs: Option<usize>,
     /// Directory to work in [default: in memory, if there is room]
     #[arg(long)]
     dir: Option<PathBuf>,
@@ -142,10 +136,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
             }
         }
     };
-    let jobs = match options.jobs {
-        Some(jobs) => jobs,
-        None => thread::available_parallelism()?.get(),
-    };
+    let jobs = thread::available_parallelism()?.get();
     thread::scope(|scope| {
         let start = |number| scope.spawn(move || work(number));
         let threads: Vec<_> = (0..jobs).map(start).collect();
@@ -224,16 +215,15 @@ fn cases<'a>(
         for (what, operations) in alone.disturbances(command, options.random_kills) {
             tally.row(command, &what).operations += operations;
             let kinds = &options.kinds;
-            let (group, every) = match what {
+            let group = match what {
                 Disturbance::Fault(_, kind) if !(kinds.is_empty() || kinds.contains(&kind)) => {
                     continue;
                 }
-                Disturbance::Fault(_, Kind::Random) => (&mut random, 1),
-                Disturbance::Fault(..) => (&mut faults, options.every),
-                Disturbance::Node(..) => (&mut nodes, options.every),
+                Disturbance::Fault(_, Kind::Random) => &mut random,
+                Disturbance::Fault(..) => &mut faults,
+                Disturbance::Node(..) => &mut nodes,
             };
-            let all = (1..=operations).step_by(every.max(1));
-            group.extend(all.map(|at| Case { command, what, at }));
+            group.extend((1..=operations).map(|at| Case { command, what, at }));
         }
     }
     if let Some(name) = &options.case {

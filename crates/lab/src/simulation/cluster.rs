@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use node_hook::Outcome;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 use snapshot_format::Epoch;
@@ -11,7 +10,7 @@ use tokio::runtime;
 use super::member::Member;
 use super::oracle::{MIX, Oracle};
 use super::plan::{Cluster, ClusterPlan};
-use super::report::{BoundaryReport, Failure, Finding, NodeReport, Statistics};
+use super::report::{BoundaryReport, Failure, Finding, Statistics};
 use super::restoring::{self, RestorePlan};
 use crate::node::{NodeConfig, ReferenceNode};
 use crate::workload::{FIRST_EPOCH, Workload};
@@ -81,7 +80,7 @@ fn run(
             }
         }
         let report = report(&oracle, &members);
-        let compared = report.nodes.iter().filter(|node| node.digest.is_some());
+        let compared = report.digests.iter().flatten();
         total.boundaries_compared += u64::from(compared.count() >= 2);
         on_boundary(&report);
         if let Some(plan) = restore.as_ref().filter(|plan| plan.starts <= number)
@@ -99,7 +98,6 @@ fn run(
         *current_node = node;
         member.end(&oracle)?;
         total += &member.injector.lock().stats;
-        total.nodes += 1;
         total.artifacts_compared += member.compared.len() as u64;
     }
     Ok(total)
@@ -109,25 +107,13 @@ fn run(
 fn report(oracle: &Oracle, members: &[Member<'_>]) -> BoundaryReport {
     let last = oracle.boundaries.last();
     let epoch = last.map_or(FIRST_EPOCH, |boundary| boundary.epoch);
-    let nodes = members.iter().map(|member| {
+    let digests = members.iter().map(|member| {
         let was_compared = member.compared.iter().any(|(name, _)| name.epoch == epoch);
         let compared = last.filter(|_| was_compared);
-        NodeReport {
-            mode: member.plan.config.blob_info_snapshot.mode,
-            digest: compared.map(|boundary| boundary.snapshots[0].encoded.digest.to_string()),
-            remark: match member.last {
-                Some((of, Outcome::Skipped(reason))) if of == epoch => Some(reason.to_string()),
-                Some((of, Outcome::Failed(stage))) if of == epoch => Some(format!(
-                    "failed in stage {}, by an injected fault",
-                    stage.name()
-                )),
-                _ => None,
-            },
-            crashes: member.injector.lock().stats.crash_count(),
-        }
+        compared.map(|boundary| boundary.snapshots[0].encoded.digest.to_string())
     });
     BoundaryReport {
         epoch,
-        nodes: nodes.collect(),
+        digests: digests.collect(),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::{fmt, io};
 
-use node_hook::{Mode, Outcome, SkipReason};
+use node_hook::{Outcome, SkipReason};
 use serde::Serialize;
 use snapshot_file::with_causes;
 use snapshot_format::{Epoch, FormatVersion};
@@ -14,7 +14,6 @@ use crate::node::error::NodeError;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Statistics {
     pub seeds: u64,
-    pub nodes: u64,
     /// Events handled, including replays.
     pub events: u64,
     /// Boundaries of a cluster at which at least two nodes had something to compare.
@@ -29,8 +28,6 @@ pub struct Statistics {
     pub starts: u64,
     /// Crashes, by location and kind.
     pub crashes: BTreeMap<String, u64>,
-    /// Nodes restored from a snapshot of any version.
-    pub restores: u64,
     /// Nodes restored from a version 1 snapshot and the complete list of invalid blobs.
     pub restores_before_switch: u64,
     /// Nodes restored from a version 2 snapshot, without a list.
@@ -55,7 +52,6 @@ impl Statistics {
 
     /// Counts a restore with `marks` invalid blobs.
     pub(super) fn restore(&mut self, version: FormatVersion, marks: usize, without_object: usize) {
-        self.restores += 1;
         self.restores_after_switch += u64::from(version.has_marks());
         self.restores_before_switch += u64::from(!version.has_marks());
         self.marks_with_object += (marks - without_object) as u64;
@@ -77,12 +73,10 @@ impl Statistics {
 impl AddAssign<&Self> for Statistics {
     fn add_assign(&mut self, other: &Self) {
         self.seeds += other.seeds;
-        self.nodes += other.nodes;
         self.events += other.events;
         self.boundaries_compared += other.boundaries_compared;
         self.artifacts_compared += other.artifacts_compared;
         self.starts += other.starts;
-        self.restores += other.restores;
         self.restores_before_switch += other.restores_before_switch;
         self.restores_after_switch += other.restores_after_switch;
         self.marks_with_object += other.marks_with_object;
@@ -105,21 +99,8 @@ impl AddAssign<&Self> for Statistics {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BoundaryReport {
     pub epoch: Epoch,
-    /// Ordered by node number.
-    pub nodes: Vec<NodeReport>,
-}
-
-/// What a node had at a boundary.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NodeReport {
-    /// The mode of its hook.
-    pub mode: Mode,
-    /// The digest of its sealed snapshot with the boundary's cursor, if the node had an artifact for this boundary.
-    pub digest: Option<String>,
-    /// Why the hook skipped or failed this boundary, if it did.
-    pub remark: Option<String>,
-    /// How often the node crashed so far.
-    pub crashes: u64,
+    /// For each node, the digest of its sealed snapshot with the boundary's cursor, if it had an artifact for this boundary.
+    pub digests: Vec<Option<String>>,
 }
 
 /// A violation that the simulation found in a node.
