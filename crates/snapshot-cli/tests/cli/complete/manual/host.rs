@@ -118,7 +118,7 @@ impl Host {
         );
     }
 
-    /// Makes the node miss the certification of one blob, and write its snapshot from those tables.
+    /// Makes the node miss the certification of one blob, and write its snapshot again in the same format version.
     pub(super) fn miss_an_event(&self) {
         let db = make_database(&self.home().join("db"), &ColumnFamily::ALL);
         let table = db.cf_handle(Table::PerObjectBlobInfo.name());
@@ -133,8 +133,10 @@ impl Host {
         drop(rows);
         drop(db);
         self.succeeds(&format!(
-            "blob-snapshot create db --epoch 11 --format-version 2 --framing counted {} -o wrong.bin
-            mv wrong.bin db/blob_info_snapshots/snapshot_epoch_11.bin",
+            "OWN=db/blob_info_snapshots/snapshot_epoch_11.bin
+            VERSION=$(blob-snapshot inspect --json $OWN | jq .version)
+            blob-snapshot create db --epoch 11 --format-version $VERSION --framing counted {} -o wrong.bin
+            mv wrong.bin $OWN",
             cursor().join(" ")
         ));
     }

@@ -76,8 +76,7 @@ fn manual_operations() {
         page.run(host, "Monitoring", 1);
         host.succeeds("cd /etc/prometheus; test -s $(grep -o 'blob_info.*' prometheus.yml)");
 
-        host.stop_certifying();
-        host.succeeds("mirror $V2");
+        host.become_like_mainnet();
         page.run(host, "Check your node", 1);
         page.run(host, "The reference file", 0);
         host.succeeds(
@@ -96,8 +95,9 @@ fn manual_operations() {
 fn manual_divergence() {
     play("docs/divergence.md", |page, layout| {
         let host = &Host::new(layout);
+        host.become_like_mainnet();
         host.miss_an_event();
-        host.succeeds("cp $V2 node-b.bin; cp $V2 node-c.bin");
+        host.succeeds("cp $V1 node-b.bin; cp $V1 node-c.bin");
         page.run(host, "My node differs", 0);
         page.exits(1, host, "See what differs", 0);
         page.run(host, "Find the wrong node", 0);
