@@ -135,14 +135,10 @@ fn advice_on_owner(path: &Path) -> Option<String> {
     let user = geteuid().as_raw();
     let owner_of = |path: &Path| fs::metadata(path).map_or(user, |it| it.uid());
     // Replacing a file requires access to its directory.
-    let path = path
-        .ancestors()
-        .take(2)
-        .find(|it| it.is_dir() || owner_of(it) != user)?;
-    let foreign = path
-        .ancestors()
-        .take_while(|it| owner_of(it) != user)
-        .last()?;
+    let mut with_parent = path.ancestors().take(2);
+    let path = with_parent.find(|it| it.is_dir() || owner_of(it) != user)?;
+    let foreign = path.ancestors().take_while(|it| owner_of(it) != user);
+    let foreign = foreign.last()?;
     let (owner, name) = (user_name(owner_of(path)), user_name(user));
     let fix = if foreign.parent().is_some() && user != 0 {
         format!("run {}", chown(foreign))
@@ -157,11 +153,8 @@ fn advice_on_owner(path: &Path) -> Option<String> {
 
 /// The command that gives `path` and everything in it to this user.
 pub(crate) fn chown(path: &Path) -> String {
-    format!(
-        "`sudo chown -R {} {}`",
-        user_name(geteuid().as_raw()),
-        quoted_path(path)
-    )
+    let user = user_name(geteuid().as_raw());
+    format!("`sudo chown -R {user} {}`", quoted_path(path))
 }
 
 fn advice_on_read_only(path: &Path) -> String {
@@ -188,9 +181,8 @@ fn advice_on_read_only(path: &Path) -> String {
 /// Field `index` of the user's line in /etc/passwd.
 pub(crate) fn passwd_field(uid: u32, index: usize) -> Option<String> {
     let users = fs::read_to_string("/etc/passwd").ok()?;
-    let line = users
-        .lines()
-        .find(|line| line.split(':').nth(2) == Some(&uid.to_string()))?;
+    let is_of_user = |line: &&str| line.split(':').nth(2) == Some(&uid.to_string());
+    let line = users.lines().find(is_of_user)?;
     line.split(':').nth(index).map(str::to_owned)
 }
 

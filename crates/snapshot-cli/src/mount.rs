@@ -38,12 +38,8 @@ pub(crate) fn advice(point: &Path) -> String {
 fn resolved(path: &Path) -> PathBuf {
     let path = path::absolute(path).unwrap_or_default();
     let resolve = |above: &Path| {
-        Some(
-            above
-                .canonicalize()
-                .ok()?
-                .join(path.strip_prefix(above).ok()?),
-        )
+        let below = path.strip_prefix(above).ok()?;
+        Some(above.canonicalize().ok()?.join(below))
     };
     let resolved = path.ancestors().find_map(resolve).unwrap_or_default();
     resolved.components().collect()

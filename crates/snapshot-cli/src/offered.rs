@@ -10,7 +10,7 @@ use crate::cmd;
 
 #[test]
 fn the_listing_has_all_that_the_command_line_offers() {
-    let mut cli = cmd::command();
+    let mut cli = cmd::command(iter::empty());
     cli.build();
     let commands = iter::once(&cli).chain(cli.get_subcommands());
     let lines: BTreeSet<String> = commands.flat_map(lines).collect();

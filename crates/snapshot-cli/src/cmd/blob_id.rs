@@ -8,7 +8,7 @@ use snapshot_trust::{BlobMetadata, RootHash, ShardCount};
 
 use crate::decimal;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{Blob, Source, shards};
+use crate::input::{Blob, Bytes, Source, shards};
 use crate::output::{Content, Destination, Escaped, ForceArg, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -91,7 +91,11 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
 }
 
 fn encode(args: &BlobIdArgs, source: &Source, out: &mut Output) -> Result<BlobMetadata> {
-    let blob = Blob::open_as(source, args.as_is, args.n_shards, out.meter())?;
+    let bytes = match args.as_is {
+        true => Bytes::AsIs,
+        false => Bytes::Decompressed,
+    };
+    let blob = Blob::open_as(source, bytes, args.n_shards, out.meter())?;
     if blob.is_decompressed {
         out.note(format_args!(
             "{} is compressed: this is the ID of its content, which is what nodes store; for the ID of the \

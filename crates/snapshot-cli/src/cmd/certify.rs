@@ -4,13 +4,12 @@ use std::path::PathBuf;
 use std::slice;
 
 use clap::{Args, ValueHint};
-use serde::Serialize;
 use serde_json::json;
-use snapshot_trust::{JudgeError, Member, PublicKey, Statement};
+use snapshot_trust::{JudgeError, Member};
 
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
-    Source, is_about_list, judge_list, judge_snapshot, warn_of_low_threshold, warn_of_unknown_keys,
+    Source, is_about_list, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold,
 };
 use crate::output::{DocumentArgs, DocumentReport, Escaped, Output, joined};
 
@@ -42,36 +41,15 @@ pub(crate) struct CertifyArgs {
     output: DocumentArgs,
 }
 
-#[derive(Debug, Serialize)]
-struct CertifyReport {
-    certified: bool,
-    /// A single statement, unless nodes signed contradicting ones.
-    statements: Vec<SignedStatement>,
-    /// The members that signed nothing, those with the most shards first.
-    missing: Vec<Member>,
-}
-
-#[derive(Debug, Serialize)]
-struct SignedStatement {
-    statement: Statement,
-    /// The number of shards of the members who signed.
-    weight: u16,
-    signed: Vec<Member>,
-    wrong: Vec<Member>,
-    unknown: Vec<PublicKey>,
-}
-
 fn certified(what: &str, weight: u16, signed: &[Member]) -> String {
-    let signers = signed
-        .iter()
-        .map(|member| format!("{} ({})", Escaped(&member.name), member.weight));
-    let signers = joined(signers, ", ");
+    let signer = |member: &Member| format!("{} ({})", Escaped(&member.name), member.weight);
+    let signers = joined(signed.iter().map(signer), ", ");
     format!("certified: {what}\nsigned by {weight} shards: {signers}")
 }
 
 fn certify_list(args: &CertifyArgs, out: &mut Output) -> Result<()> {
     let tally = judge_list(&args.files, &args.committee, args.threshold)?;
-    warn_of_unknown_keys(&tally.unknown, out);
+    out.warn_all(unknown_keys(&tally.unknown));
     warn_of_low_threshold(tally.needed, tally.total, out);
     let certificate = tally.certificate().expect("it was judged to be proven");
     let (epoch, digest) = (tally.statement.epoch, tally.statement.invalid_blobs);
@@ -108,23 +86,23 @@ pub(crate) fn run(args: &CertifyArgs, out: &mut Output) -> Result<()> {
         },
     };
     for side in sides {
-        warn_of_unknown_keys(&side.unknown, out);
+        out.warn_all(unknown_keys(&side.unknown));
     }
-    let statements = sides.iter().map(|support| SignedStatement {
-        statement: support.statement,
-        weight: support.weight,
-        signed: support.signed.clone(),
-        wrong: support.bad.iter().map(|bad| bad.member.clone()).collect(),
-        unknown: support.unknown.clone(),
-    });
-    let report = CertifyReport {
-        certified: judged.is_ok(),
-        statements: statements.collect(),
-        missing: missing.to_vec(),
-    };
+    // There is a single statement, unless nodes signed contradicting ones.
+    let statements = Vec::from_iter(sides.iter().map(|support| {
+        json!({
+            "statement": support.statement,
+            "weight": support.weight,
+            "signed": support.signed,
+            "wrong": Vec::from_iter(support.bad.iter().map(|bad| &bad.member)),
+            "unknown": support.unknown,
+        })
+    }));
+    let report =
+        json!({ "certified": judged.is_ok(), "statements": statements, "missing": missing });
     let tally = match judged {
         Ok(tally) => tally,
-        Err(error) if report.statements.is_empty() => return Err(error),
+        Err(error) if statements.is_empty() => return Err(error),
         Err(error) => {
             out.failed(&error);
             return out.json_result(&DocumentReport {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use node_tables::ColumnFamily;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use snapshot_file::Unit;
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::check::{CheckOptions, CheckReport, Problem, check_versioned};
@@ -62,31 +62,25 @@ struct TablesReport {
     version: Option<FormatVersion>,
     #[serde(flatten)]
     checked: CheckReport,
-    listed: Vec<ViolationReport>,
-}
-
-#[derive(Debug, Serialize)]
-struct ViolationReport {
-    table: &'static str,
-    key: String,
-    problem: String,
+    listed: Vec<Value>,
 }
 
 /// Violations that the JSON object lists: it is held in memory. Lines of text have no limit.
 const MAX_LISTED: usize = 10_000;
 
 pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
+    let path = args.db.path();
     if args.files {
-        return check_files(args.db.path(), out);
+        return check_files(path, out);
     }
     if let Some(dir) = &args.scratch_dir {
         require_outside(dir, dir, "--scratch-dir")?;
     }
     // This comes first, because a partly wiped database may not open.
-    if let Some(finding) = unfinished_wipe(args.db.path()) {
+    if let Some(finding) = unfinished_wipe(path) {
         return Err(CliError::new("database", finding).exiting(Exit::CheckFailed));
     }
-    let database = open_families(args.db.path(), &ColumnFamily::ALL, &args.open, out)?;
+    let database = open_families(path, &ColumnFamily::ALL, &args.open, out)?;
     let options = CheckOptions {
         epoch: args.epoch,
         scratch: match &args.scratch_dir {
@@ -94,30 +88,28 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
             None => temporary_file()?.1,
         },
     };
-    let version = args
-        .format_version
-        .or_else(|| recorded_version(args.db.path()))
-        .unwrap_or_default();
+    let version = args.format_version.or_else(|| recorded_version(path));
+    let version = version.unwrap_or_default();
     let (mut listed, mut only_pools) = (Vec::new(), true);
     let mut printed = Ok(());
     let checked = out.meter().during("checking", Unit::Rows, |progress| {
-        check_versioned(&database.opened, &options, version, progress, |violation| {
+        check_versioned(&database, &options, version, progress, |violation| {
             if printed.is_ok() {
                 printed = out.line(Escaped(violation));
             }
             only_pools &= matches!(violation.problem, Problem::NoPool { .. });
             if listed.len() < MAX_LISTED {
-                listed.push(ViolationReport {
-                    table: violation.family.name(),
-                    key: violation.family.key_text(&violation.key),
-                    problem: violation.problem.to_string(),
-                });
+                listed.push(json!({
+                    "table": violation.family.name(),
+                    "key": violation.family.key_text(&violation.key),
+                    "problem": violation.problem.to_string(),
+                }));
             }
         })
     })?;
     printed?;
     let ok = checked.violations == 0;
-    let (db, rows) = (args.db.path().display().to_string(), &checked.rows);
+    let (db, rows) = (path.display().to_string(), &checked.rows);
     if let Some(content) = checked.content {
         let covered = if version.has_marks() {
             let rows = counted(rows.total() + checked.invalid_rows, "row");
@@ -126,10 +118,11 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
             counted(rows.total(), "row")
         };
         out.line(format_args!("content digest {content} ({covered})"))?;
-        if args.format_version.is_none() && epoch_of_checkpoint(args.db.path()).is_none() {
+        if args.format_version.is_none() && epoch_of_checkpoint(path).is_none() {
             out.note(ASSUMED_VERSION);
         }
     }
+    let objects = rows.per_object_blob_info + rows.per_object_pooled_blob_info;
     out.line(format_args!(
         "{}: {}, {}, {}, {} ({} invalid, {} pending garbage collection)",
         Escaped(&db),
@@ -137,10 +130,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
             0 => "ok".to_owned(),
             violations => counted(violations, "violation"),
         },
-        counted(
-            rows.per_object_blob_info + rows.per_object_pooled_blob_info,
-            "object"
-        ),
+        counted(objects, "object"),
         counted(rows.storage_pool_info, "storage pool"),
         counted(checked.aggregate_rows, "aggregate row"),
         checked.invalid_rows,
@@ -158,7 +148,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         out.note("event_cursor is empty, so a node cannot resume from these tables: restore a snapshot that has an event cursor");
     }
     // Garbage collection removes storage pools before their objects.
-    if !ok && only_pools && is_collecting(args.db.path()).unwrap_or(false) {
+    if !ok && only_pools && is_collecting(path).unwrap_or(false) {
         out.note(
             "the node was stopped during garbage collection, and completes it at its next start: check again afterwards",
         );
@@ -170,7 +160,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
 /// Tells whether a node can start on the database `db`, without opening it.
 fn check_files(db: &Path, out: &mut Output) -> Result<()> {
     let files = input::check_files(db)?;
-    files.warnings.iter().for_each(|it| out.warn(it));
+    out.warn_all(&files.warnings);
     let ok = files.condition == "complete";
     let db = db.display().to_string();
     out.line(format_args!("{}: {}", Escaped(&db), Escaped(&files.text)))?;

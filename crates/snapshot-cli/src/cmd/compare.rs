@@ -122,11 +122,8 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
         OpenedInput::Fingerprint(fingerprint) => fingerprint.version(),
         OpenedInput::Snapshot(input) => input.version,
     };
-    let opened = open_each(
-        &sources,
-        |source, like| open(args.read.open_like(source, like, out)?),
-        version,
-    );
+    let open = |source: &Source, like| open(args.read.open_like(source, like, out)?);
+    let opened = open_each(&sources, open, version);
     let focus = common_focus(&opened);
     let (mut inputs, mut fingerprints, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
     for (source, opened) in sources.iter().zip(opened) {
@@ -243,23 +240,16 @@ impl NextCommands {
             .flat_map(|of| [&of.vote].into_iter().chain(&of.marks));
         let groups = votes.flat_map(|vote| &vote.groups);
         // A database does not record its version.
-        let option = |index: usize| match inputs[index] {
-            InputReport {
-                kind: InputKind::Database,
-                version: FormatVersion::V2,
-                ..
-            } => " --format-version 2",
+        let option = |index: usize| match (inputs[index].kind, inputs[index].version) {
+            (InputKind::Database, FormatVersion::V2) => " --format-version 2",
             _ => "",
         };
         for table in groups.flat_map(|group| &group.tables) {
             let pair = [table.inputs.a, table.inputs.b];
             let snapshots = pair.map(|input| quoted(&inputs[input].of));
             if pair.iter().all(|input| !inputs[*input].is_document) {
-                let command = format!(
-                    "blob-snapshot diff {}{}",
-                    snapshots.join(" "),
-                    option(pair[0]).max(option(pair[1]))
-                );
+                let (paths, option) = (snapshots.join(" "), option(pair[0]).max(option(pair[1])));
+                let command = format!("blob-snapshot diff {paths}{option}");
                 push_new(&mut commands.next, &command);
                 push_new(&mut commands.diffs, &command);
             } else if let Some(prefix) = table.located.next() {
@@ -334,25 +324,18 @@ impl CompareReport {
         let members = of_epoch.vote.groups.iter().flat_map(|group| &group.members);
         if of_epoch.versions_differ {
             let of = |version| {
-                let inputs = members
-                    .clone()
-                    .filter(|input| self.inputs[**input].version == version);
+                let has_it = |input: &&usize| self.inputs[**input].version == version;
+                let inputs = members.clone().filter(has_it);
                 joined(inputs.map(|input| self.name(*input)), ", ")
             };
             let (a, b) = (&*of(FormatVersion::V1), &*of(FormatVersion::V2));
             let cause = Cause::DifferentVersions { side: Side::A };
-            write!(
-                f,
-                "{}\nwithout the invalid blobs: ",
-                cause.named(&Sides { a, b })
-            )?;
-        }
-        let what = if of_epoch.versions_differ {
-            "tables"
+            writeln!(f, "{}", cause.named(&Sides { a, b }))?;
+            f.write_str("without the invalid blobs: ")?;
+            self.write_vote(&of_epoch.vote, "tables", f)?;
         } else {
-            "rows"
-        };
-        self.write_vote(&of_epoch.vote, what, f)?;
+            self.write_vote(&of_epoch.vote, "rows", f)?;
+        }
         if let Some(marks) = &of_epoch.marks {
             f.write_str("version 2 inputs of the largest group: ")?;
             self.write_vote(marks, "marks", f)?;
@@ -410,22 +393,15 @@ impl CompareReport {
 
 /// Why a group's marks differ from the majority's. Where keys are not listed, only the difference in numbers is known.
 fn causes_of_marks(table: &VersionedDifference) -> impl Iterator<Item = Cause> {
-    let (missing, extra) = match (&table.located, table.rows) {
+    let (rows, extra) = match (&table.located, table.rows) {
         (Located::Keys { only, .. }, _) => (only.a.len() as u64, only.b.len() as u64),
         (_, Sides { a, b }) => (a.saturating_sub(b), b.saturating_sub(a)),
     };
     let (side, epoch) = (Side::B, None);
-    let causes = [
-        Cause::WrongMarks { side, rows: extra },
-        Cause::MarksMissing {
-            side,
-            rows: missing,
-            epoch,
-        },
-    ];
-    causes
-        .into_iter()
-        .filter(|cause| table.table == AnyTable::Marks && cause.rows() > 0)
+    let wrong = Cause::WrongMarks { side, rows: extra };
+    let missing = Cause::MarksMissing { side, rows, epoch };
+    let causes = [wrong, missing].into_iter();
+    causes.filter(|cause| table.table == AnyTable::Marks && cause.rows() > 0)
 }
 
 /// Writes where a table differs between two groups, and the keys or fields if they are known.

@@ -7,7 +7,7 @@ use snapshot_format::{BlobId, Framing, Header};
 use snapshot_tools::header::Origin;
 
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{ExpectArgs, Input, InputArgs, Source, require_whole};
+use crate::input::{ExpectArgs, InputArgs, Source, require_whole};
 use crate::output::{Content, Escaped, Output, OutputArgs, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -46,16 +46,6 @@ pub(crate) struct ConvertArgs {
     input: InputArgs,
 }
 
-impl ConvertArgs {
-    /// Whether the output gets a checksum of content that has none, and that no expected file digest proves.
-    fn seals_unproven(&self, input: &Input, framing: Option<Framing>) -> bool {
-        input.origin() == Origin::Found
-            && input.framing == Framing::Counted
-            && framing != Some(Framing::Counted)
-            && self.expect.expect_digest.is_none()
-    }
-}
-
 pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     let InputArgs { source, read } = &args.input;
     if matches!(source, Source::Database(_)) {
@@ -64,7 +54,7 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     args.output
         .output
         .prepare(Content::Snapshot, slice::from_ref(source), out)?;
-    let mut input = read.open(source, out)?;
+    let mut input = read.open_like(source, None, out)?;
     let summary = input.read_keeping_copy(out, |_| {})?;
     require_whole(&summary.header, &source.name())?;
     out.require_expected(args.expect.differences(&source.name(), &summary))?;
@@ -86,7 +76,10 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
             Escaped(source.name())
         ));
     }
-    if args.seals_unproven(&input, options.framing) {
+    // The output would get a checksum of content that has none, and that no expected file digest proves.
+    let has_no_checksum = input.origin() == Origin::Found && input.framing == Framing::Counted;
+    let is_unproven = has_no_checksum && args.expect.expect_digest.is_none();
+    if is_unproven && options.framing != Some(Framing::Counted) {
         let remark = if args.expect.expect_content.is_some() {
             "its rows have the expected digest, but corruption of its epoch or event cursor would go unnoticed"
         } else {

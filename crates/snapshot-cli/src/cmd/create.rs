@@ -87,10 +87,7 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     });
     match &chunks {
         Some(_) if header.framing() == Framing::Counted => return Err(not_sealed(&source.name())),
-        Some(chunks) => {
-            chunks.check(&source)?;
-            chunks.recover(out)?;
-        }
+        Some(chunks) => chunks.prepare(&source, out)?,
         None => output.prepare(Content::Snapshot, slice::from_ref(&source), out)?,
     }
     let start = Instant::now();

@@ -15,8 +15,8 @@ use snapshot_tools::table::{AnyTable, Tables};
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table};
 use crate::input::{
-    CauseReport, Causes, ComparedRows, DiffEvent, Others, ReadArgs, Source, diff_rows,
-    note_not_compared, note_unproven, open_each, require_whole,
+    CauseReport, Causes, DiffEvent, Others, ReadArgs, Source, diff_rows, note_not_compared,
+    note_unproven, open_each, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport, cells, counted, joined};
 
@@ -110,9 +110,8 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
     let both = [args.a.clone(), args.b.clone()];
     args.read.check(&both, out)?;
     let open = |source: &Source, like| args.read.open_like(source, like, out);
-    let mut inputs = open_each(&both, open, |input| input.version)
-        .into_iter()
-        .collect::<Result<Vec<_>>>()?;
+    let opened = open_each(&both, open, |input| input.version);
+    let mut inputs = opened.into_iter().collect::<Result<Vec<_>>>()?;
     let [a, b] = &mut inputs[..] else {
         unreachable!("each source is opened as one input");
     };
@@ -140,11 +139,8 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
                     if !args.chunk {
                         require_whole(&headers[side], &name)?;
                     }
-                    require_tables(
-                        args.table.as_slice(),
-                        collector.versions()[side],
-                        sources[side],
-                    )?;
+                    let version = collector.versions()[side];
+                    require_tables(args.table.as_slice(), version, sources[side])?;
                     note_not_compared(&name, fields, out);
                 }
                 let Sides { a, b } = collector.versions();
@@ -174,33 +170,24 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
             }
         })
     })?;
-    let summary = SummaryReport::new(compared, &sources, printed, left_out);
-    out.check(summary.same);
-    out.result(&summary)
-}
-
-impl SummaryReport {
-    fn new(compared: ComparedRows, sources: &Sides<&Source>, printed: u64, left_out: u64) -> Self {
-        let side = |side: Side| SideReport {
-            path: sources[side].name(),
-            kind: sources[side].kind(),
-            snapshot: (&compared.snapshots[side]).into(),
-        };
-        let (a, b) = (side(Side::A), side(Side::B));
-        let causes = compared.causes(&Sides { a: "A", b: "B" }, Others::Unknown);
-        let differences = compared.differences;
-        Self {
-            same: differences.is_same(),
-            a,
-            b,
-            differences: differences.differences(),
-            printed,
-            left_out,
-            tables: differences.tables(),
-            header: differences.base.header,
-            causes,
-        }
-    }
+    let side = |side: Side| SideReport {
+        path: sources[side].name(),
+        kind: sources[side].kind(),
+        snapshot: (&compared.snapshots[side]).into(),
+    };
+    let differences = &compared.differences;
+    out.check(differences.is_same());
+    out.result(&SummaryReport {
+        same: differences.is_same(),
+        a: side(Side::A),
+        b: side(Side::B),
+        differences: differences.differences(),
+        printed,
+        left_out,
+        tables: differences.tables(),
+        causes: compared.causes(&Sides { a: "A", b: "B" }, Others::Unknown),
+        header: compared.differences.base.header,
+    })
 }
 
 impl Display for SummaryReport {
@@ -282,10 +269,7 @@ impl Display for RowReport<'_> {
         match (&self.a, &self.b) {
             (Some(FieldsByName(a)), None) => write!(f, "- {table} {key}  {a}"),
             (None, Some(FieldsByName(b))) => write!(f, "+ {table} {key}  {b}"),
-            _ => {
-                let fields = joined(self.fields, ", ");
-                write!(f, "M {table} {key}  {fields}")
-            }
+            _ => write!(f, "M {table} {key}  {}", joined(self.fields, ", ")),
         }
     }
 }

@@ -105,11 +105,11 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
         }
     }
     let mut nodes = Source::distinct(sources, out).into_iter().peekable();
-    let distinct = sources
-        .iter()
-        .zip(&inputs)
-        .filter(|(source, _)| nodes.next_if_eq(*source).is_some());
-    differences.extend(args.compare(&Vec::from_iter(distinct.map(|(_, input)| input)), out));
+    let mut distinct = Vec::new();
+    for (source, input) in sources.iter().zip(&inputs) {
+        distinct.extend(nodes.next_if_eq(source).map(|_| input));
+    }
+    differences.extend(args.compare(&distinct, out));
     out.unexpected(&differences);
     let agree = out.exit == Exit::Ok;
     out.json_result(&json!({ "agree": agree, "inputs": inputs }))
@@ -176,11 +176,8 @@ impl DigestArgs {
                 Escaped(&input.path)
             ));
         }
-        if read
-            .header
-            .format_version
-            .is_some_and(|requested| requested != summary.version)
-        {
+        let requested = read.header.format_version;
+        if requested.is_some_and(|it| it != summary.version) {
             out.warn(format_args!(
                 "{} has format version {}: --format-version only applies to databases",
                 Escaped(&input.path),
@@ -200,7 +197,7 @@ impl DigestArgs {
         input.epoch = HeaderFacts::new(&summary.header, origin).epoch();
         input.snapshot = Some((&summary).into());
         let differences = self.expect.differences(&input.path, &summary);
-        if let (Source::Database(path), None) = (source, like.or(read.header.format_version))
+        if let (Source::Database(path), None) = (source, like.or(requested))
             && (epoch_of_checkpoint(path).is_none() || !differences.is_empty())
         {
             out.note(ASSUMED_VERSION);
@@ -222,20 +219,14 @@ impl DigestArgs {
     }
 
     fn compare(&self, inputs: &[&InputReport], out: &mut Output) -> Vec<CliError> {
-        let lists = inputs
-            .iter()
-            .copied()
-            .filter(|it| it.invalid_blobs.is_some());
+        let inputs = inputs.iter().copied();
+        let lists = inputs.clone().filter(|it| it.invalid_blobs.is_some());
         let epochs = by_epoch(lists, |list| list.epoch).into_iter();
         let lists_differ = epochs.filter_map(|epoch| {
             let what = format!("the lists of invalid blobs{} differ", of_epoch(epoch.key));
             disagreement(epoch.members, |list| list.digest.clone(), &what)
         });
-        let snapshots: Vec<&InputReport> = inputs
-            .iter()
-            .copied()
-            .filter(|it| it.snapshot.is_some())
-            .collect();
+        let snapshots = Vec::from_iter(inputs.filter(|it| it.snapshot.is_some()));
         let rows_differ = if self.files {
             compare_files(&snapshots, out)
         } else {
@@ -342,19 +333,14 @@ fn disagreement<'a>(
 }
 
 fn differing_counts(snapshots: &[&InputReport]) -> Option<String> {
-    let mut counts: Vec<(&str, BTreeSet<u64>)> = Vec::new();
-    for snapshot in snapshots.iter().filter_map(|it| it.snapshot.as_ref()) {
-        for (table, rows) in snapshot.counts.named() {
-            match counts.iter_mut().find(|(name, _)| *name == table) {
-                Some((_, seen)) => _ = seen.insert(rows),
-                None => counts.push((table, BTreeSet::from([rows]))),
-            }
+    let snapshots = snapshots.iter().filter_map(|it| it.snapshot.as_ref());
+    let counts = snapshots.flat_map(|it| it.counts.named());
+    let mut tables = Vec::new();
+    for table in by_key(counts, |(table, _)| *table) {
+        let seen = BTreeSet::from_iter(table.members.iter().map(|(_, rows)| rows));
+        if seen.len() > 1 {
+            tables.push(format!("{}: {}", table.key, joined(seen, " or ")));
         }
     }
-    let tables: Vec<String> = counts
-        .into_iter()
-        .filter(|(_, seen)| seen.len() > 1)
-        .map(|(table, seen)| format!("{table}: {}", joined(seen, " or ")))
-        .collect();
     (!tables.is_empty()).then(|| tables.join("; "))
 }

@@ -16,7 +16,7 @@ use snapshot_tools::row::Row;
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
-use crate::input::{Input, Source, note_unproven, warn_of_chunk};
+use crate::input::{Input, Source, warn_of_chunk};
 #[cfg(feature = "parquet")]
 use crate::output::ParquetWriter;
 use crate::output::{
@@ -74,10 +74,11 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
         Format::Jsonl | Format::Csv => Content::Text,
     };
     args.output.prepare(content, slice::from_ref(source), out)?;
-    let version = args.filter.version(source);
-    let mut input = Input::open_versioned(source, version, &args.open, None, out)?;
-    note_unproven(source, input.framing, out);
+    let mut input = args.filter.open(source, &args.open, out)?;
     if args.output.file().is_none() {
+        let is_broken_pipe = |error: &CliError| {
+            error.cause().map(io::Error::kind) == Some(io::ErrorKind::BrokenPipe)
+        };
         return match write(args, &mut input, format, open_stdout()?, out) {
             // The reader of text may close the pipe early, as `head` does: not an error.
             Err(error) if content == Content::Text && is_broken_pipe(&error) => Ok(()),
@@ -96,11 +97,6 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
     let written = counted(rows, "row");
     out.line(format_args!("wrote {}: {written}", Escaped(&output)))?;
     out.json_result(&json!({ "output": output, "format": format.name(), "rows": rows }))
-}
-
-fn is_broken_pipe(error: &CliError) -> bool {
-    let cause: Option<&io::Error> = error.cause();
-    cause.is_some_and(|cause| cause.kind() == io::ErrorKind::BrokenPipe)
 }
 
 /// Writes the selected rows, and returns the sink and the number of rows.

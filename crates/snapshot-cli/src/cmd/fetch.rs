@@ -102,11 +102,8 @@ impl Display for FetchReport {
             writeln!(f, "  {bytes:>12} bytes from {}", Escaped(source))?;
         }
         if self.resumed_bytes > 0 {
-            writeln!(
-                f,
-                "  {:>12} bytes were already downloaded",
-                self.resumed_bytes
-            )?;
+            let bytes = self.resumed_bytes;
+            writeln!(f, "  {bytes:>12} bytes were already downloaded")?;
         }
         let (output, size) = (Escaped(&self.output), self.snapshot.size);
         write!(f, "wrote {output}: {size} bytes")?;

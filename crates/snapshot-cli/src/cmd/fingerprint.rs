@@ -48,17 +48,15 @@ pub(crate) struct FingerprintArgs {
 
 fn prefix(text: &str) -> Result<Prefix, ParsePrefixError> {
     let blob_id = text.parse::<BlobId>().ok();
-    blob_id
-        .and_then(|id| Prefix::new(id.as_bytes()))
-        .map_or_else(|| text.parse(), Ok)
+    let key = blob_id.and_then(|id| Prefix::new(id.as_bytes()));
+    key.map_or_else(|| text.parse(), Ok)
 }
 
 pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
     let InputArgs { source, read } = &args.input;
     read.check(slice::from_ref(source), out)?;
-    let focus = args
-        .table
-        .map(|table| (table, args.prefix.unwrap_or(Prefix::EMPTY)));
+    let prefix = args.prefix.unwrap_or(Prefix::EMPTY);
+    let focus = args.table.map(|table| (table, prefix));
     let mut input = read.open_like(source, version_for(args.table.as_slice()), out)?;
     note_unproven(source, input.framing, out);
     let (mut fingerprint, summary) = fingerprint_of(&mut input, focus, out)?;

@@ -12,7 +12,7 @@ use snapshot_tools::table::AnyTable;
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
-use crate::input::{Input, Source, note_unproven, parse_blob_id, warn_of_chunk};
+use crate::input::{Source, parse_blob_id, warn_of_chunk};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -63,46 +63,50 @@ struct Ids {
     pools: Vec<ObjectId>,
 }
 
-struct Search<'a, F> {
-    args: &'a GetArgs,
-    admits: F,
-    /// The names of the IDs that matched a printed row.
-    found: BTreeSet<String>,
-}
-
 pub(crate) fn run(args: &GetArgs, out: &mut Output) -> Result<()> {
     let source = &args.source;
-    let version = args.filter.version(source);
-    let mut input = Input::open_versioned(source, version, &args.open, None, out)?;
-    note_unproven(source, input.framing, out);
-    let mut search = Search {
-        args,
-        admits: args.filter.filter(&[]),
-        found: BTreeSet::new(),
+    let mut input = args.filter.open(source, &args.open, out)?;
+    let (ids, admits) = (&args.ids, args.filter.filter(&[]));
+    // The names of the IDs that matched a printed row.
+    let mut found = BTreeSet::new();
+    // Each row is printed as soon as it matches: collecting the blobs of a large pool would take much memory.
+    let mut search = |row: Row| {
+        let matches = ids.matching(&row);
+        if matches.is_empty() || !admits(&row) {
+            return Ok(());
+        }
+        found.extend(matches);
+        out.record(&row, format_args!("{} {} {row}", row.table(), row.id()))
     };
-    let ids = &args.ids;
     let has_only_keys =
         ids.pools.is_empty() && (ids.blobs.is_empty() || args.filter.tables == [AnyTable::Marks]);
     if has_only_keys && matches!(source, Source::Database(_)) {
         for table in Table::ALL {
             for key in &ids.objects {
                 if let Some(record) = input.row(table, key)? {
-                    search.row(&Row::Object(*key, record), out)?;
+                    search(Row::Object(*key, record))?;
                 }
             }
         }
         for blob_id in BTreeSet::from_iter(&ids.blobs) {
             if let Some(mark) = input.mark(blob_id)? {
-                search.row(&Row::Mark(mark), out)?;
+                search(Row::Mark(mark))?;
             }
         }
     } else {
-        search.scan(&mut input, out)?;
+        let mut rows =
+            FallibleCallback::of_items(|item| Row::of(&item).map_or(Ok(()), &mut search));
+        let summary = input.read(Hashing::File, &Progress::new(), |item| rows.item(item));
+        rows.finish()?;
+        let header = summary?.header;
+        if !args.chunk {
+            warn_of_chunk(&header, &source.name(), out);
+        }
     }
     require_tables(&args.filter.tables, input.version, source)?;
-    let mut missing: Vec<String> = names(&ids.objects, &ids.blobs, &ids.pools).collect();
-    missing.retain(|name| !search.found.contains(name));
-    if search.found.is_empty() {
+    let mut missing = names(&ids.objects, &ids.blobs, &ids.pools);
+    missing.retain(|name| !found.contains(name));
+    if found.is_empty() {
         let (name, missing) = (source.name(), missing.join(", "));
         let message = format!("{name} has no row with {missing}");
         return Err(CliError::unexpected(message));
@@ -113,36 +117,17 @@ pub(crate) fn run(args: &GetArgs, out: &mut Output) -> Result<()> {
     Ok(())
 }
 
-impl<F: Fn(&Row) -> bool> Search<'_, F> {
-    /// Reads all rows. Each is printed as soon as it matches: collecting the blobs of a large pool would take much memory.
-    fn scan(&mut self, input: &mut Input, out: &mut Output) -> Result<()> {
-        let mut rows = FallibleCallback::of_items(|item| {
-            Row::of(&item).map_or(Ok(()), |row| self.row(&row, out))
-        });
-        let summary = input.read(Hashing::File, &Progress::new(), |item| rows.item(item));
-        rows.finish()?;
-        let header = summary?.header;
-        if !self.args.chunk {
-            warn_of_chunk(&header, &self.args.source.name(), out);
-        }
-        Ok(())
-    }
-
-    fn row(&mut self, row: &Row, out: &mut Output) -> Result<()> {
-        let ids = &self.args.ids;
+impl Ids {
+    /// The names of the IDs that `row` has.
+    fn matching(&self, row: &Row) -> Vec<String> {
         let (object, pool) = match row {
             Row::Object(key, record) => (Some(key), pool_id(key, record)),
             _ => (None, None),
         };
-        let object = object.filter(|key| ids.objects.contains(key));
-        let blob = row.blob_id().filter(|blob| ids.blobs.contains(blob));
-        let pool = pool.filter(|pool| ids.pools.contains(pool));
-        let mut matches = names(object, &blob, &pool).peekable();
-        if matches.peek().is_none() || !(self.admits)(row) {
-            return Ok(());
-        }
-        self.found.extend(matches);
-        out.record(row, format_args!("{} {} {row}", row.table(), row.id()))
+        let object = object.filter(|key| self.objects.contains(key));
+        let blob = row.blob_id().filter(|blob| self.blobs.contains(blob));
+        let pool = pool.filter(|pool| self.pools.contains(pool));
+        names(object, &blob, &pool)
     }
 }
 
@@ -150,9 +135,9 @@ fn names<'a>(
     objects: impl IntoIterator<Item = &'a ObjectId>,
     blobs: impl IntoIterator<Item = &'a BlobId>,
     pools: impl IntoIterator<Item = &'a ObjectId>,
-) -> impl Iterator<Item = String> {
+) -> Vec<String> {
     let objects = objects.into_iter().map(|id| format!("object ID {id}"));
     let blobs = blobs.into_iter().map(|id| format!("blob ID {id}"));
     let pools = pools.into_iter().map(|id| format!("pool ID {id}"));
-    objects.chain(blobs).chain(pools)
+    objects.chain(blobs).chain(pools).collect()
 }

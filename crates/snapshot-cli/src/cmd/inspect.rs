@@ -70,7 +70,7 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     }
     read.check(slice::from_ref(source), out)?;
     let mut statistics = Statistics::default();
-    let mut input = read.open(source, out)?;
+    let mut input = read.open_like(source, None, out)?;
     let on_item = |item: Item<'_>| statistics.item(&item);
     let (summary, blob_id) = if args.blob_id {
         let summary = input.read_keeping_copy(out, on_item)?;
@@ -107,10 +107,8 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
 
 fn print_list(path: &str, list: &InvalidBlobs, out: &mut Output) -> Result<()> {
     let (digest, epoch, blobs) = (list.digest(), list.epoch(), list.blobs());
-    out.line(format_args!(
-        "{LIST_DIGEST} {digest}\n\ninput  {}",
-        Escaped(path)
-    ))?;
+    let name = Escaped(path);
+    out.line(format_args!("{LIST_DIGEST} {digest}\n\ninput  {name}"))?;
     out.line(format_args!("epoch  {epoch}\nblobs  {}", blobs.len()))?;
     for blob in blobs {
         let (id, epoch, event) = (blob.blob_id, blob.epoch, blob.event_id);

@@ -70,10 +70,9 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     } else {
         args.partial_list(out)?
     };
-    let view = &database;
     if let Some(snapshot) = &args.snapshot
         && (args.all || list.blobs().is_empty())
-        && is_foreign(view, snapshot, out)?
+        && is_foreign(&database, snapshot, out)?
     {
         out.warn(format_args!(
             "the database {} has none of the blobs in {}, so they are probably from different networks, and the list is useless: \
@@ -115,10 +114,8 @@ pub(super) fn list_of_node(path: &Path, header: Header, out: &mut Output) -> Res
     require_reached(path, header)?;
     let (_, list) = read_marks(path, header.epoch(), &OpenArgs::default(), out)?;
     if gap(path)? == Some(NO_HISTORY) {
-        return Err(CliError::new(
-            "database",
-            format!("the node that uses {} {NO_HISTORY}", path.display()),
-        ));
+        let message = format!("the node that uses {} {NO_HISTORY}", path.display());
+        return Err(CliError::new("database", message));
     }
     Ok(list)
 }
@@ -127,13 +124,7 @@ fn open_running(path: &Path, open: &OpenArgs) -> Result<Database> {
     let (families, recovery) = ([ColumnFamily::AggregateBlobInfo], open.wal_recovery.into());
     let spare = OUTPUT_DISK.get().map(PathBuf::as_path);
     clean_up_on_signals();
-    Ok(Database::open_running(
-        path,
-        &families,
-        recovery,
-        spare,
-        |_| {},
-    )?)
+    Database::open_running(path, &families, recovery, spare, |_| {}).map_err(CliError::from)
 }
 
 /// Lists every invalid blob. The node's progress must be read first, so that a running node has written all marks.
@@ -147,9 +138,7 @@ fn read_marks(
     for warning in database.warnings() {
         out.warn(format_args!("{}: {warning}", path.display()));
     }
-    let list = out
-        .meter()
-        .stages(|progress| all_invalid_blobs(&database, epoch, progress))?;
+    let list = (out.meter()).stages(|it| all_invalid_blobs(&database, epoch, it))?;
     Ok((database, list))
 }
 
@@ -208,11 +197,8 @@ impl InvalidBlobsArgs {
             // Opening explains best why this is not a database.
             open_running(path, &self.open)?;
         }
-        let header = self
-            .snapshot
-            .as_ref()
-            .map(|file| require_reached(path, *SnapshotReader::open(file)?.header()))
-            .transpose()?;
+        let read = |file| require_reached(path, *SnapshotReader::open(file)?.header());
+        let header = self.snapshot.as_deref().map(read).transpose()?;
         let epoch = header.map_or_else(|| self.epoch(out), |header| Ok(header.epoch()))?;
         if header.is_none_or(|header| header.event_cursor().event_id.is_none()) {
             let collected = retry_while_running(path, || collection_epoch(path))?;
@@ -241,19 +227,15 @@ impl InvalidBlobsArgs {
         if self.snapshot.is_none() {
             families.extend(Table::ALL.map(ColumnFamily::from));
         }
-        let database = open_families(path, &families, &self.open, out)?.opened;
-        let list = match &self.snapshot {
-            Some(snapshot) => {
-                require_reached(path, *SnapshotReader::open(snapshot)?.header())?;
-                out.meter()
-                    .stages(|progress| invalid_blobs_of_snapshot(&database, snapshot, progress))
-            }
-            None => {
-                let epoch = self.epoch(out)?;
-                out.meter()
-                    .stages(|progress| invalid_blobs(&database, epoch, progress))
-            }
-        }?;
+        let database = open_families(path, &families, &self.open, out)?;
+        let meter = out.meter();
+        let list = if let Some(snapshot) = &self.snapshot {
+            require_reached(path, *SnapshotReader::open(snapshot)?.header())?;
+            meter.stages(|progress| invalid_blobs_of_snapshot(&database, snapshot, progress))?
+        } else {
+            let epoch = self.epoch(out)?;
+            meter.stages(|progress| invalid_blobs(&database, epoch, progress))?
+        };
         out.note("this list has only the blobs with a certified object: add --all, or the restored node will differ from others in format version 2");
         Ok((database, list))
     }

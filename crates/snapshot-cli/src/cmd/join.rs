@@ -4,8 +4,8 @@ use clap::{Args, ValueHint};
 use snapshot_file::chunks::join_versioned;
 use snapshot_file::{Hashing, decode_file_versioned};
 
-use crate::error::{Result, with_exit_codes};
-use crate::input::{Source, require_files};
+use crate::error::{CliError, Result, with_exit_codes};
+use crate::input::Source;
 use crate::output::{Content, Output, OutputArgs};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -29,7 +29,9 @@ pub(crate) struct JoinArgs {
 
 pub(crate) fn run(args: &JoinArgs, out: &mut Output) -> Result<()> {
     Source::require_distinct(&args.chunks)?;
-    require_files(&args.chunks)?;
+    if let Some(stream) = args.chunks.iter().find(|it| it.is_stream()) {
+        return Err(CliError::not_a_file(stream.name()));
+    }
     args.output
         .output
         .prepare(Content::Snapshot, &args.chunks, out)?;

@@ -3,8 +3,7 @@
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use serde::Serialize;
-use snapshot_format::Epoch;
+use serde_json::json;
 use snapshot_transport::{Location, prune_all_possible};
 
 use crate::args::positive;
@@ -38,20 +37,6 @@ pub(crate) struct PruneArgs {
     /// Print what would be removed, without removing it
     #[arg(long)]
     dry_run: bool,
-}
-
-#[derive(Debug, Serialize)]
-struct PruneReport {
-    location: String,
-    dry_run: bool,
-    removed: Vec<Removed>,
-    kept: Vec<Epoch>,
-}
-
-#[derive(Debug, Serialize)]
-struct Removed {
-    epoch: Epoch,
-    files: Vec<String>,
 }
 
 pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
@@ -100,13 +85,11 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     for error in errors {
         out.failed(&CliError::store(&args.location, error));
     }
-    let removed = pruned.removed.into_iter();
-    out.json_result(&PruneReport {
-        location: args.location.to_string(),
-        dry_run: args.dry_run,
-        removed: removed
-            .map(|(epoch, files)| Removed { epoch, files })
-            .collect(),
-        kept: pruned.kept,
-    })
+    let removed = |(epoch, files)| json!({ "epoch": epoch, "files": files });
+    out.json_result(&json!({
+        "location": args.location.to_string(),
+        "dry_run": args.dry_run,
+        "removed": Vec::from_iter(pruned.removed.into_iter().map(removed)),
+        "kept": pruned.kept,
+    }))
 }

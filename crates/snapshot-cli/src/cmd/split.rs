@@ -80,9 +80,8 @@ pub(crate) fn run(args: &SplitArgs, out: &mut Output) -> Result<()> {
         output: &args.output.path,
         write: args.write,
     };
-    chunks.check(source)?;
-    chunks.recover(out)?;
-    let mut input = read.open(source, out)?;
+    chunks.prepare(source, out)?;
+    let mut input = read.open_like(source, None, out)?;
     chunks.write(&mut input, out)
 }
 
@@ -98,8 +97,9 @@ pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output
 }
 
 impl ChunkOutput<'_> {
-    /// Rejects invalid outputs before anything is opened.
-    pub(crate) fn check(&self, source: &Source) -> Result<()> {
+    /// Rejects invalid outputs before anything is opened, and restores chunks that a killed run had moved aside. They stay
+    /// restored even if this run fails later.
+    pub(crate) fn prepare(&self, source: &Source, out: &Output) -> Result<()> {
         // Whether a chunk would overwrite the input is checked when the number of chunks is known.
         let inputs = match source {
             Source::Database(_) => slice::from_ref(source),
@@ -114,11 +114,7 @@ impl ChunkOutput<'_> {
                 self.output.display()
             ))),
             _ => Ok(()),
-        }
-    }
-
-    /// Restores chunks that a killed run had moved aside. They stay restored even if this run fails later.
-    pub(crate) fn recover(&self, out: &Output) -> Result<()> {
+        }?;
         if FileSet::recover(self.output)? {
             out.note(format_args!(
                 "restored the chunks of {} that an interrupted run had moved aside",
@@ -218,12 +214,8 @@ impl ChunkOutput<'_> {
                 (Item::Event(Event::Header(Header::Sealed(header))), None) => {
                     plan = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
                 }
-                (Item::Mark(_), Some(plan)) => {
-                    plan.admit(InvalidBlob::VALUE_LEN)?;
-                }
-                (Item::Event(Event::Entry(entry)), Some(plan)) => {
-                    plan.admit(entry.value.len())?;
-                }
+                (Item::Mark(_), Some(plan)) => _ = plan.admit(InvalidBlob::VALUE_LEN)?,
+                (Item::Event(Event::Entry(it)), Some(plan)) => _ = plan.admit(it.value.len())?,
                 _ => {}
             }
             Ok(())

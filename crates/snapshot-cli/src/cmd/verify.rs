@@ -6,7 +6,7 @@ use clap::{Args, ValueHint};
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::Hashing;
-use snapshot_format::{BlobId, Framing, InvalidBlobs};
+use snapshot_format::{BlobId, FormatVersion, Framing, InvalidBlobs};
 
 use crate::args::{OpenArgs, framing};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
@@ -98,19 +98,18 @@ pub(crate) fn run(args: &VerifyArgs, out: &mut Output) -> Result<()> {
     args.trust.require_certificate(None)?;
     let claim = args.trust.claim(out)?;
     for source in &args.files {
-        let report = args
-            .check(source, claim.as_ref(), out)
-            .unwrap_or_else(|mut error| {
-                if error.is_unsound {
-                    error.exit = Exit::CheckFailed;
-                }
-                FileReport {
-                    path: source.name(),
-                    sound: error.is_unsound.then_some(false),
-                    problems: vec![out.failed(&error)],
-                    ..FileReport::default()
-                }
-            });
+        let checked = args.check(source, claim.as_ref(), out);
+        let report = checked.unwrap_or_else(|mut error| {
+            if error.is_unsound {
+                error.exit = Exit::CheckFailed;
+            }
+            FileReport {
+                path: source.name(),
+                sound: error.is_unsound.then_some(false),
+                problems: vec![out.failed(&error)],
+                ..FileReport::default()
+            }
+        });
         if report.ok {
             out.line(&report)?;
         }
@@ -158,16 +157,14 @@ impl VerifyArgs {
                 let summary = blob.verify(out.meter())?;
                 let metadata = blob.encode(claim.shards, out.meter())?;
                 report.blob_id = Some(metadata.blob_id());
-                (
-                    summary,
-                    claim.differences(&report.path, &summary, &metadata),
-                )
+                let differences = claim.differences(&report.path, &summary, &metadata);
+                (summary, differences)
             }
             None => {
                 let mut input = match source {
                     // Reading a directory as a file fails: only files are verified.
                     Source::Database(path) => Input::file(path),
-                    _ => Input::open(source, &OpenArgs::default(), None, out)?,
+                    _ => Input::open(source, FormatVersion::V1, &OpenArgs::default(), None, out)?,
                 };
                 (input.summarize(Hashing::FileAndContent, out)?, Vec::new())
             }

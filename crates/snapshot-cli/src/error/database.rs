@@ -135,12 +135,9 @@ fn errno(error: &(dyn Error + 'static)) -> Option<Errno> {
         let (_, of_rocksdb) = text.split_once("IO error: ").unwrap_or_default();
         // An `io::Error` with added context keeps only its kind, and EMFILE has no kind.
         let has_kind = |it: Errno| it != Errno::MFILE && io.map(io::Error::kind) == Some(it.kind());
-        let mut known = SYSTEM_ERRORS.into_iter();
-        Some(
-            known
-                .find(|it| has_kind(it.0) || of_rocksdb.contains(it.1))?
-                .0,
-        )
+        let is_cause =
+            |(errno, text): &(Errno, &str)| has_kind(*errno) || of_rocksdb.contains(text);
+        Some(SYSTEM_ERRORS.into_iter().find(is_cause)?.0)
     })
 }
 
@@ -170,21 +167,16 @@ fn as_node(path: &Path) -> String {
     let is_named_db = (path.ends_with("db") && path.exists())
         || (path.ends_with("db/CURRENT") && parent(path).exists());
     let is_database = |dir: &&Path| dir.join("CURRENT").exists() || is_named_db && dir.is_dir();
-    match found.ancestors().find(is_database) {
-        // The root directory of a new file system belongs to root.
-        Some(db) if db.metadata().is_ok_and(|it| it.uid() == 0) => format!(
-            "give the database to the node's user with `sudo chown -R walrus:walrus {}`, then {RUN}",
-            quoted_path(db)
-        ),
-        Some(db) => format!(
-            "{RUN}; if that user does not own the database, run `sudo chown -R walrus:walrus {}`",
-            quoted_path(db)
-        ),
-        None => format!(
-            "{RUN}; {}",
-            advice_on_access(path, io::ErrorKind::PermissionDenied)
-        ),
+    let Some(db) = found.ancestors().find(is_database) else {
+        let advice = advice_on_access(path, io::ErrorKind::PermissionDenied);
+        return format!("{RUN}; {advice}");
+    };
+    let chown = format!("`sudo chown -R walrus:walrus {}`", quoted_path(db));
+    // The root directory of a new file system belongs to root.
+    if db.metadata().is_ok_and(|it| it.uid() == 0) {
+        return format!("give the database to the node's user with {chown}, then {RUN}");
     }
+    format!("{RUN}; if that user does not own the database, run {chown}")
 }
 
 fn advice_on_limits(path: &Path, error: &(dyn Error + 'static)) -> String {

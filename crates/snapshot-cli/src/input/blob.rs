@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek as _};
 use std::num::NonZeroUsize;
 use std::os::fd::AsRawFd as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::thread;
 use std::time::SystemTime;
 
@@ -15,12 +15,12 @@ use snapshot_file::{
     Hashing, ReadError, Unit, VerifyError, chunks, decode_file_versioned, decode_versioned,
     encode_blob,
 };
+use snapshot_format::BlobId;
 use snapshot_format::limits::MAGIC;
-use snapshot_format::{BlobId, Item};
 use snapshot_trust::{BlobMetadata, BlobTooLarge, EncodeError, ShardCount};
 
 use crate::error::{CliError, Result};
-use crate::input::{Input, Source, Summary, Tee, temporary_file};
+use crate::input::{Input, Source, Summary, Tee, cannot_open, temporary_file};
 use crate::output::{CountingWriter, Meter, Output};
 
 /// The maximum number of threads: the node may need the other processors.
@@ -56,6 +56,14 @@ pub(crate) fn blob_id(
     Ok(Some(blob.encode(shards, out.meter())?.blob_id()))
 }
 
+/// Which bytes of a file are the blob. A snapshot is decompressed too, and other content is not copied to its end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Bytes {
+    AsIs,
+    Decompressed,
+    Snapshot,
+}
+
 /// The bytes of a file, or of its temporary copy.
 pub(crate) struct Blob {
     pub(crate) source: Source,
@@ -69,34 +77,21 @@ pub(crate) struct Blob {
 impl Blob {
     /// Opens the snapshot `source`, to be encoded for `shards`. A compressed file is decompressed.
     pub(crate) fn open(source: &Source, shards: ShardCount, meter: Meter) -> Result<Self> {
-        Self::open_with(source, false, true, shards, meter)
+        Self::open_as(source, Bytes::Snapshot, shards, meter)
     }
 
-    /// As [`Self::open`], but a compressed file can stay `as_is`.
+    /// As [`Self::open`], for a file of any kind.
     pub(crate) fn open_as(
         source: &Source,
-        as_is: bool,
-        shards: ShardCount,
-        meter: Meter,
-    ) -> Result<Self> {
-        Self::open_with(source, as_is, false, shards, meter)
-    }
-
-    fn open_with(
-        source: &Source,
-        as_is: bool,
-        is_snapshot: bool,
+        bytes: Bytes,
         shards: ShardCount,
         meter: Meter,
     ) -> Result<Self> {
         if matches!(source, Source::Stdin) {
-            return Self::copy(source, io::stdin(), as_is, is_snapshot, shards, meter);
+            return Self::copy(source, io::stdin(), bytes, shards, meter);
         }
         let path = source.path().to_path_buf();
-        let failed = |source| {
-            let path = path.clone();
-            CliError::from(VerifyError::Open { path, source })
-        };
+        let failed = |error| cannot_open(&path, error);
         let mut file = File::open(&path).map_err(failed)?;
         let metadata = file.metadata().map_err(failed)?;
         if metadata.is_dir() {
@@ -105,11 +100,11 @@ impl Blob {
         if metadata.is_file() {
             let is_compressed = Transport::new(&file).map_err(failed)?.is_compressed();
             file.rewind().map_err(failed)?;
-            if as_is || !is_compressed {
+            if bytes == Bytes::AsIs || !is_compressed {
                 return Ok(Self::of(source, file));
             }
         }
-        Self::copy(source, file, as_is, is_snapshot, shards, meter)
+        Self::copy(source, file, bytes, shards, meter)
     }
 
     fn of(source: &Source, file: File) -> Self {
@@ -125,8 +120,7 @@ impl Blob {
     fn copy(
         source: &Source,
         reader: impl Read,
-        as_is: bool,
-        is_snapshot: bool,
+        bytes: Bytes,
         shards: ShardCount,
         meter: Meter,
     ) -> Result<Self> {
@@ -134,7 +128,7 @@ impl Blob {
         let max = shards.max_length();
         let mut is_decompressed = false;
         let copied = meter.during("copying", Unit::Bytes, |progress| {
-            let mut reader: Box<dyn Read> = if as_is {
+            let mut reader: Box<dyn Read> = if bytes == Bytes::AsIs {
                 Box::new(reader)
             } else {
                 let reader = Transport::new(reader)?;
@@ -144,7 +138,7 @@ impl Blob {
             let mut magic = Vec::new();
             reader.by_ref().take(4).read_to_end(&mut magic)?;
             // The first bytes are enough to reject a stream that is not a snapshot.
-            let max = if is_snapshot && magic != MAGIC.to_be_bytes() {
+            let max = if bytes == Bytes::Snapshot && magic != MAGIC.to_be_bytes() {
                 4096
             } else {
                 max
@@ -176,10 +170,10 @@ impl Blob {
     pub(crate) fn join(chunks: &[PathBuf], meter: Meter) -> Result<Self> {
         let (mut file, _) = temporary_file()?;
         meter.during("joining", Unit::Bytes, |progress| {
-            let decode = |path: &Path, on_item: &mut dyn FnMut(Item<'_>)| {
+            let joined = chunks::join_versioned(chunks, &mut file, |path, on_item| {
                 decode_file_versioned(path, Hashing::File, progress, on_item)
-            };
-            chunks::join_versioned(chunks, &mut file, decode).map_err(CliError::from)
+            });
+            joined.map_err(CliError::from)
         })?;
         let first = chunks.first().cloned().unwrap_or_default();
         Ok(Self::of(&Source::File(first), file))
@@ -231,7 +225,5 @@ impl Blob {
 }
 
 fn modified(file: &File) -> Option<SystemTime> {
-    file.metadata()
-        .and_then(|metadata| metadata.modified())
-        .ok()
+    file.metadata().ok()?.modified().ok()
 }

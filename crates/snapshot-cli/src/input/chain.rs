@@ -14,7 +14,7 @@ use snapshot_trust::chain::SnapshotState;
 
 use super::node_config::NodeConfig;
 use crate::error::{CliError, Result};
-use crate::hint::Advice;
+use crate::hint::{Advice, quoted_path};
 use crate::output::{Output, quoted};
 
 /// The node's configuration in the official installation.
@@ -133,12 +133,11 @@ impl ChainArgs {
         };
         let configured = config.filter(|_| self.sui_rpc.is_empty());
         let all = configured.map_or(&self.sui_rpc, |config| &config.endpoints);
+        let has_wanted_hosts = |chain: Chain| chain.hosts().all(|it| is_wanted(&it));
         let is_usable = |url: &&String| {
             let alone = Chain::new(network, std::slice::from_ref(url));
             // A node runs with an invalid endpoint beside a valid one. On the command line, it is an error.
-            alone.map_or(configured.is_none(), |it| {
-                it.hosts().all(|it| is_wanted(&it))
-            })
+            alone.map_or(configured.is_none(), has_wanted_hosts)
         };
         let usable: Vec<String> = all.iter().filter(is_usable).cloned().collect();
         let endpoints = if usable.is_empty() { all } else { &usable };
@@ -161,12 +160,8 @@ impl ChainArgs {
 
     /// The options that name the same chain in another command. A URL that may contain a token is left to fill in.
     pub(crate) fn as_options(&self) -> String {
-        let config = self
-            .config_path()
-            .map(|path| format!(" --config {}", quoted(&path.to_string_lossy())));
-        let network = self
-            .named_network()
-            .map(|network| format!(" --network {network}"));
+        let config = (self.config_path()).map(|path| format!(" --config {}", quoted_path(path)));
+        let network = self.named_network().map(|it| format!(" --network {it}"));
         let endpoints = self.sui_rpc.iter().map(|url| {
             let is_host = url.split_once("://").is_some_and(|(_, rest)| {
                 !rest.trim_end_matches('/').contains(['/', '?', '@', '#'])
@@ -233,12 +228,8 @@ fn advice_on_fault(fault: ChainFault) -> Advice {
     let key = format!(
         "put the provider's API key in the URL, or for the first full node in {HEADER_VARIABLE}, as in `x-api-key: KEY`"
     );
-    let or_other = |step| {
-        Advice::with(
-            "sui-rpc",
-            format!("{step}, or name another full node with --sui-rpc"),
-        )
-    };
+    let other = "or name another full node with --sui-rpc";
+    let or_other = |step| Advice::with("sui-rpc", format!("{step}, {other}"));
     match fault {
         ChainFault::Denied => key.into(),
         ChainFault::NoService => {

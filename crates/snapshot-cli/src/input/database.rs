@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use node_tables::ColumnFamily;
 use snapshot_file::{Hashing, Progress};
-use snapshot_format::{BlobId, FormatVersion, Header, InvalidBlob, ObjectId, Record, Table};
+use snapshot_format::{FormatVersion, Header, Table};
 use snapshot_store::{CreateOptions, OpenOptions, WalRecovery, create_versioned};
 
 use crate::args::{OpenArgs, WalMode};
@@ -32,14 +32,13 @@ pub(crate) fn open_database(
     out: &mut Output,
 ) -> Result<Database> {
     let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
-    families.extend(
-        version
-            .has_marks()
-            .then_some(ColumnFamily::AggregateBlobInfo),
-    );
+    if version.has_marks() {
+        families.push(ColumnFamily::AggregateBlobInfo);
+    }
     Ok(Database {
+        opened: open_families(path, &families, args, out)?,
         version,
-        ..open_families(path, &families, args, out)?
+        threads: args.threads,
     })
 }
 
@@ -49,7 +48,7 @@ pub(crate) fn open_families(
     families: &[ColumnFamily],
     args: &OpenArgs,
     out: &mut Output,
-) -> Result<Database> {
+) -> Result<snapshot_store::Database> {
     // Opening may create a temporary directory of links.
     clean_up_on_signals();
     let options = OpenOptions {
@@ -61,12 +60,7 @@ pub(crate) fn open_families(
     for warning in opened.warnings() {
         out.warn(format_args!("{}: {warning}", path.display()));
     }
-    let threads = args.threads;
-    Ok(Database {
-        opened,
-        version: FormatVersion::V1,
-        threads,
-    })
+    Ok(opened)
 }
 
 impl Database {
@@ -85,23 +79,9 @@ impl Database {
             ..CreateOptions::default()
         };
         let file = file.map(|file| file as &dyn FileExt);
-        Ok(create_versioned(
-            &self.opened,
-            header,
-            self.version,
-            sink,
-            file,
-            &options,
-            progress,
-        )?)
-    }
-
-    pub(crate) fn mark(&self, blob_id: &BlobId) -> Result<Option<InvalidBlob>> {
-        Ok(snapshot_store::mark(&self.opened, blob_id)?)
-    }
-
-    pub(crate) fn row(&self, table: Table, key: &ObjectId) -> Result<Option<Record>> {
-        Ok(snapshot_store::row(&self.opened, table, key)?)
+        let (view, version) = (&self.opened, self.version);
+        let created = create_versioned(view, header, version, sink, file, &options, progress);
+        Ok(created?)
     }
 }
 

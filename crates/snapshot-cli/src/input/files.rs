@@ -63,10 +63,8 @@ pub(crate) fn check_files(db: &Path) -> Result<FilesCheck> {
 fn require_readable(db: &Path) -> Result<()> {
     for file in fs::read_dir(db).into_iter().flatten().flatten() {
         let path = file.path();
-        if path
-            .extension()
-            .is_some_and(|it| it == "sst" || it == "blob")
-        {
+        let extension = path.extension().unwrap_or_default();
+        if extension == "sst" || extension == "blob" {
             File::open(&path).map_err(|source| OpenError::Unreadable { path, source })?;
         }
     }

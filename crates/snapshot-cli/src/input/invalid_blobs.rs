@@ -11,8 +11,9 @@ use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, read_limited};
+use crate::hint::quoted_path;
 use crate::input::{LIST_DIGEST, Source, open};
-use crate::output::{counted, quoted};
+use crate::output::counted;
 
 /// The longest list that is read, in bytes. It has more than three million blobs, where a network has a few. Without a limit,
 /// a small compressed file could take all memory.
@@ -50,18 +51,15 @@ impl Display for ListReport {
 
 /// The command that writes the `list` for `snapshot` from the database `db`.
 pub(crate) fn writing_command(db: &Path, snapshot: &Path, list: &Path) -> String {
-    let [db, snapshot, list] = [db, snapshot, list].map(|path| quoted(&path.to_string_lossy()));
+    let [db, snapshot, list] = [db, snapshot, list].map(quoted_path);
     format!("blob-snapshot invalid-blobs {db} --all --snapshot {snapshot} -o {list}")
 }
 
 /// As [`writing_command`], for the snapshot that nodes write of `epoch`. The path of a healthy node's database is left to fill in.
 pub(crate) fn writing_command_of(epoch: Epoch) -> String {
     let snapshot = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
-    writing_command(
-        "/path/to/db".as_ref(),
-        &snapshot,
-        &invalid_blobs_path(&snapshot),
-    )
+    let list = invalid_blobs_path(&snapshot);
+    writing_command("/path/to/db".as_ref(), &snapshot, &list)
 }
 
 /// Reads the list in `source`, if that is a file that begins as one. Streams are taken for snapshots.

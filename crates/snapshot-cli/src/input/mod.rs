@@ -47,7 +47,7 @@ use snapshot_tools::header::Origin;
 use snapshot_tools::rows::passes;
 use snapshot_trust::plain_text;
 
-pub(crate) use self::blob::{Blob, blob_id, shards};
+pub(crate) use self::blob::{Blob, Bytes, blob_id, shards};
 #[cfg(feature = "transport")]
 pub(crate) use self::chain::{ChainArgs, HEADER_VARIABLE, read_chain};
 #[cfg(feature = "database")]
@@ -66,11 +66,10 @@ pub(crate) use self::invalid_blobs::{
 #[cfg(feature = "transport")]
 pub(crate) use self::node_id::{is_own_store, node_id};
 pub(crate) use self::row_diff::{
-    CauseReport, Causes, ComparedRows, DiffEvent, Others, diff_rows, not_comparable, open_each,
+    CauseReport, Causes, DiffEvent, Others, diff_rows, not_comparable, open_each,
 };
 pub(crate) use self::source::{
-    Proof, Source, Summary, note_not_compared, note_unproven, require_files, require_whole,
-    warn_of_chunk,
+    Proof, Source, Summary, note_not_compared, note_unproven, require_whole, warn_of_chunk,
 };
 #[cfg(feature = "transport")]
 pub(crate) use self::transport::{
@@ -79,7 +78,7 @@ pub(crate) use self::transport::{
 pub(crate) use self::trust::{
     CertificateArgs, Claim, Signers, TrustArgs, advice_on_committee, advice_on_shards,
     is_about_list, judge_list, judge_snapshot, parse_blob_id, parse_expected_blob_id,
-    read_committee, unusable, warn_of_low_threshold, warn_of_unknown_keys,
+    read_committee, unknown_keys, unusable, warn_of_low_threshold,
 };
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result};
@@ -131,11 +130,7 @@ impl ReadArgs {
         Ok(())
     }
 
-    pub(crate) fn open(&self, source: &Source, out: &mut Output) -> Result<Input> {
-        self.open_like(source, None, out)
-    }
-
-    /// As [`Self::open`]. A database gets the version `like`, unless an option or its checkpoint names another one.
+    /// Opens `source`. A database gets the version `like`, unless an option or its checkpoint names another one.
     pub(crate) fn open_like(
         &self,
         source: &Source,
@@ -143,7 +138,7 @@ impl ReadArgs {
         out: &mut Output,
     ) -> Result<Input> {
         let version = self.header.version(source.path(), like);
-        Input::open_versioned(source, version, &self.open, Some(&self.header), out)
+        Input::open(source, version, &self.open, Some(&self.header), out)
     }
 }
 
@@ -179,22 +174,9 @@ enum Medium {
 }
 
 impl Input {
-    /// Opens `source`, and prints all warnings. Without options for the `header` of a database, only the rows are of use.
+    /// Opens `source`, and prints all warnings. A database is serialized in `version`; without options for its `header`, only
+    /// the rows are of use.
     pub(crate) fn open(
-        source: &Source,
-        args: &OpenArgs,
-        header: Option<&HeaderArgs>,
-        out: &mut Output,
-    ) -> Result<Self> {
-        let version = header
-            .copied()
-            .unwrap_or_default()
-            .version(source.path(), None);
-        Self::open_versioned(source, version, args, header, out)
-    }
-
-    /// As [`Self::open`]. A database is serialized in `version`.
-    pub(crate) fn open_versioned(
         source: &Source,
         version: FormatVersion,
         args: &OpenArgs,
@@ -286,14 +268,9 @@ impl Input {
         progress: &Progress,
         on_item: impl FnMut(Item<'_>),
     ) -> Result<Summary> {
-        let unreadable = |error| self.source.unreadable(error);
+        let (path, unreadable) = (self.source.path(), |error| self.source.unreadable(error));
         match &mut self.medium {
-            Medium::File => Ok(decode_file_versioned(
-                self.source.path(),
-                hashing,
-                progress,
-                on_item,
-            )?),
+            Medium::File => Ok(decode_file_versioned(path, hashing, progress, on_item)?),
             Medium::Stream(reader) => {
                 decode_versioned(reader, hashing, progress, on_item).map_err(unreadable)
             }
@@ -303,10 +280,7 @@ impl Input {
                 .map_err(unreadable),
             #[cfg(feature = "database")]
             Medium::Database(database, header) => {
-                let sink = DecodingWriter {
-                    decoder: VersionedDecoder::new(),
-                    on_item,
-                };
+                let sink = DecodingWriter(VersionedDecoder::new(), on_item);
                 database.write(header, sink, None, hashing, progress)
             }
         }
@@ -409,9 +383,7 @@ impl Input {
             encoding.finish().map_err(|error| self.not_encoded(error))?;
             self.require_same(summary, &again)?;
         }
-        let encoded = encoder
-            .finish_versioned()
-            .map_err(|error| self.not_encoded(error))?;
+        let encoded = (encoder.finish_versioned()).map_err(|error| self.not_encoded(error))?;
         Ok(encoded.map(|encoded| {
             let written = SnapshotSummary::encoded(*header, None, &encoded);
             let content = encoded.sink.0.finish().1.or(summary.content);
@@ -448,7 +420,7 @@ impl Input {
     pub(crate) fn row(&self, table: Table, key: &ObjectId) -> Result<Option<Record>> {
         #[cfg(feature = "database")]
         if let Medium::Database(database, _) = &self.medium {
-            return database.row(table, key);
+            return Ok(snapshot_store::row(&database.opened, table, key)?);
         }
         Ok(None)
     }
@@ -459,7 +431,7 @@ impl Input {
         if let Medium::Database(database, _) = &self.medium
             && self.version.has_marks()
         {
-            return database.mark(id);
+            return Ok(snapshot_store::mark(&database.opened, id)?);
         }
         Ok(None)
     }
@@ -489,30 +461,28 @@ impl Input {
     }
 }
 
-pub(crate) fn open(path: &Path) -> Result<Transport<File>> {
-    compression::open(path).map_err(|source| {
-        let path = path.to_path_buf();
-        VerifyError::Open { path, source }.into()
-    })
+fn open(path: &Path) -> Result<Transport<File>> {
+    compression::open(path).map_err(|error| cannot_open(path, error))
+}
+
+fn cannot_open(path: &Path, source: io::Error) -> CliError {
+    let path = path.to_path_buf();
+    VerifyError::Open { path, source }.into()
 }
 
 /// The first bytes, which tell the framing. There may be fewer: errors are reported when the input is read to its end.
 fn first_bytes(reader: impl Read) -> Vec<u8> {
-    let mut begin = Vec::new();
+    let (mut begin, limit) = (Vec::new(), Framing::DETECTION_LEN as u64);
     // The vector has the bytes that were read before an error.
-    let _ = reader
-        .take(Framing::DETECTION_LEN as u64)
-        .read_to_end(&mut begin);
+    let _ = reader.take(limit).read_to_end(&mut begin);
     begin
 }
 
 fn framing_of(begin: &[u8]) -> Framing {
     // A file with a foreign compression has no framing, and is refused when it is read.
-    let is_foreign = begin
-        .first_chunk()
-        .is_some_and(|magic| Foreign::of_magic(*magic).is_some());
+    let foreign = begin.first_chunk().copied().and_then(Foreign::of_magic);
     match begin.last() {
-        Some(byte) if begin.len() == Framing::DETECTION_LEN && !is_foreign => {
+        Some(byte) if begin.len() == Framing::DETECTION_LEN && foreign.is_none() => {
             Framing::from_byte_8(*byte)
         }
         _ => Framing::Sealed,
@@ -553,16 +523,13 @@ impl<R: Read, W: Write> Read for Tee<R, W> {
     }
 }
 
-struct DecodingWriter<F> {
-    decoder: VersionedDecoder,
-    on_item: F,
-}
+/// Decodes what is written, and hands each item to a callback.
+struct DecodingWriter<F>(VersionedDecoder, F);
 
 impl<F: FnMut(Item<'_>)> Write for DecodingWriter<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.decoder
-            .push(bytes, &mut self.on_item)
-            .map_err(io::Error::other)?;
+        let Self(decoder, on_item) = self;
+        decoder.push(bytes, on_item).map_err(io::Error::other)?;
         Ok(bytes.len())
     }
 

@@ -33,17 +33,17 @@ pub(crate) struct NodeConfig {
 
 impl NodeConfig {
     pub(super) fn read(path: &Path) -> Result<Self> {
-        let unusable = |cause: String| unusable(path, cause).expecting(path, FileKind::NodeConfig);
+        let unusable = |cause: &str| unusable(path, cause).expecting(path, FileKind::NodeConfig);
         let file = File::open(path).map_err(|error| {
-            unusable(error.to_string()).advise(
+            unusable(&error.to_string()).advise(
                 "run this as the node's user, or pass the node's walrus-node.yaml with --config",
             )
         })?;
         let bytes = read_limited(&file, MAX_LEN, FileKind::NodeConfig)
-            .map_err(|error| unusable(error.to_string()))?;
+            .map_err(|error| unusable(&error.to_string()))?;
         let bytes = plain_text(&bytes);
         let text = String::from_utf8_lossy(&bytes);
-        let invalid = |error| unusable(explain(&text, &error));
+        let invalid = |error| unusable(&explain(&text, &error));
         // The node rejects these characters, and this parser does not.
         if str::from_utf8(&bytes).is_err() || text.contains(is_control) {
             return Err(invalid(YamlError::Line(1)));
@@ -56,9 +56,7 @@ impl NodeConfig {
         let endpoints = rpc.into_iter().chain(others.map_err(invalid)?);
         // Any other YAML file would stand for the default database.
         if storage_path.or(network).or(rpc).is_none() {
-            return Err(unusable(
-                "it has no storage_path and no sui section".to_owned(),
-            ));
+            return Err(unusable("it has no storage_path and no sui section"));
         }
         let mut storage_path = PathBuf::from(storage_path.unwrap_or(DEFAULT_STORAGE_PATH));
         if let Ok(below) = storage_path.strip_prefix("~")
@@ -66,12 +64,12 @@ impl NodeConfig {
         {
             storage_path = home.join(below);
         }
+        let network = network.map(str::parse).transpose();
         Ok(Self {
             path: path.to_owned(),
             storage_path,
-            network: network.map(str::parse).transpose().map_err(|_| {
-                unusable("sui.system_object is not 0x and 64 hex digits".to_owned())
-            })?,
+            network: network
+                .map_err(|_| unusable("sui.system_object is not 0x and 64 hex digits"))?,
             endpoints: endpoints.map(str::to_owned).collect(),
         })
     }
@@ -92,11 +90,11 @@ impl NodeConfig {
         let advice = Advice::from("write the full path in storage_path")
             .and(Advice::with("db", "or pass the node's database with --db"))
             .and(Advice::with("snapshot-dir", snapshots));
-        Err(unusable(&self.path, cause.to_owned()).advise(advice))
+        Err(unusable(&self.path, cause).advise(advice))
     }
 }
 
-fn unusable(path: &Path, cause: String) -> CliError {
+fn unusable(path: &Path, cause: &str) -> CliError {
     let context = format!("cannot use the node's configuration {}", path.display());
     CliError::new("config", cause).context(context)
 }

@@ -16,9 +16,8 @@ pub(crate) fn node_id(db: &Path) -> String {
     };
     let db = db.canonicalize().unwrap_or_else(|_| db.to_owned());
     let mut hasher = blake3::Hasher::new_derive_key("walrus blob info snapshots: node ID 1");
-    hasher
-        .update(&host)
-        .update(db.as_os_str().as_encoded_bytes());
+    hasher.update(&host);
+    hasher.update(db.as_os_str().as_encoded_bytes());
     hasher.finalize().to_hex()[..32].to_owned()
 }
 

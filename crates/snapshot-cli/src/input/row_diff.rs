@@ -67,31 +67,23 @@ impl ComparedRows {
     /// Describes the likely causes, with advice.
     pub(crate) fn causes(&self, names: &Sides<&str>, others: Others) -> Causes {
         let reading = self.differences.reading();
-        let (majority, advice) = match others {
-            Others::Unknown => (
-                None,
-                "; compare with a third node to find out which side is correct".to_owned(),
-            ),
-            Others::Split => (
-                None,
-                "; there is no majority, so compare with more nodes".to_owned(),
-            ),
-            Others::Majority(side) => (
-                Some(side),
-                format!(
-                    "; the majority agrees with {}, so replace the tables of {}",
-                    names[side],
-                    names[side.other()]
-                ),
-            ),
-            Others::MajorityOfTables(side) => (
-                None,
-                format!(
-                    "; apart from the marks, the majority agrees with {}",
-                    names[side]
-                ),
-            ),
-            Others::Status { certified } => (certified.then_some(Side::B), String::new()),
+        let majority = match others {
+            Others::Majority(side) => Some(side),
+            Others::Status { certified: true } => Some(Side::B),
+            _ => None,
+        };
+        let advice = match others {
+            Others::Unknown => "; compare with a third node to find out which side is correct",
+            Others::Split => "; there is no majority, so compare with more nodes",
+            Others::Majority(side) => {
+                let (right, wrong) = (names[side], names[side.other()]);
+                &format!("; the majority agrees with {right}, so replace the tables of {wrong}")
+            }
+            Others::MajorityOfTables(side) => {
+                let right = names[side];
+                &format!("; apart from the marks, the majority agrees with {right}")
+            }
+            Others::Status { .. } => "",
         };
         let describe = |cause: Cause| {
             let cause = majority.into_iter().fold(cause, Cause::with_majority);
@@ -189,7 +181,7 @@ pub(crate) fn diff_rows(
                 b: (headers.b, b_origin),
             };
             let mut collector = Collector::new(with_origins, order);
- collector.set_versions(versions);
+            collector.set_versions(versions);
             on_event(DiffEvent::Headers(&headers, &collector)).map_err(DiffError::Consumer)?;
             diff_versioned(a, b, order, &mut collector, |row| {
                 on_event(DiffEvent::Row(row))
@@ -231,9 +223,7 @@ fn outdated(
             let mut statistics = Statistics::default();
             inputs[side].read(Hashing::File, progress, |item| statistics.item(&item))?;
             let tables = statistics.finish_versioned();
-            let registered = tables
-                .iter()
-                .filter_map(|(_, table)| table.registered_epoch);
+            let registered = tables.iter().filter_map(|(_, it)| it.registered_epoch);
             let last = registered.map(|epochs| epochs.max).max();
             outdated[side] = last.filter(|last| epoch.is_some_and(|epoch| last.0 + 1 < epoch.0));
         }

@@ -7,9 +7,10 @@ use snapshot_tools::filter::Filter;
 use snapshot_tools::row::Row;
 use snapshot_tools::table::AnyTable;
 
-use crate::args::format_version;
+use crate::args::{OpenArgs, format_version};
 use crate::error::{CliError, Result};
-use crate::input::{Source, recorded_version};
+use crate::input::{Input, Source, note_unproven, recorded_version};
+use crate::output::Output;
 
 pub(crate) fn table() -> impl TypedValueParser<Value = AnyTable> {
     let value = |table: AnyTable| {
@@ -27,9 +28,8 @@ pub(crate) fn table() -> impl TypedValueParser<Value = AnyTable> {
 
 /// The version in which a database has all of these tables, if it is not the default.
 pub(crate) fn version_for(tables: &[AnyTable]) -> Option<FormatVersion> {
-    tables
-        .contains(&AnyTable::Marks)
-        .then_some(FormatVersion::V2)
+    let has_marks = tables.contains(&AnyTable::Marks);
+    has_marks.then_some(FormatVersion::V2)
 }
 
 /// Rejects a request for the marks of a version 1 input: an empty result would suggest that no blob is invalid.
@@ -69,12 +69,13 @@ pub(crate) struct FilterArgs {
 }
 
 impl FilterArgs {
-    /// The version in which `source` is read, if it is a database.
-    pub(crate) fn version(&self, source: &Source) -> FormatVersion {
+    /// Opens `source`. A database is read in the version that these options ask for.
+    pub(crate) fn open(&self, source: &Source, args: &OpenArgs, out: &mut Output) -> Result<Input> {
         let asked = self.format_version.or(version_for(&self.tables));
-        asked
-            .or_else(|| recorded_version(source.path()))
-            .unwrap_or_default()
+        let version = asked.or_else(|| recorded_version(source.path()));
+        let input = Input::open(source, version.unwrap_or_default(), args, None, out)?;
+        note_unproven(source, input.framing, out);
+        Ok(input)
     }
 
     /// Returns a test for rows, which must also belong to one of `pools` if there are any.

@@ -69,10 +69,8 @@ impl Source {
     pub(crate) fn distinct(sources: &[Self], out: &mut Output) -> Vec<Self> {
         let mut distinct: Vec<Self> = Vec::new();
         for source in sources {
-            match distinct
-                .iter()
-                .find(|it| is_same_file(it.path(), source.path()))
-            {
+            let is_same = |other: &&Self| is_same_file(other.path(), source.path());
+            match distinct.iter().find(is_same) {
                 Some(first) => out.warn(format_args!(
                     "{} is the same file as {}, so it counts as one node",
                     Escaped(source.name()),
@@ -153,11 +151,6 @@ fn is_same_pipe(path: &Path, other: &Source) -> bool {
         && is_same_file(path, other.path())
 }
 
-pub(crate) fn require_files(sources: &[Source]) -> Result<()> {
-    let stream = sources.iter().find(|source| source.is_stream());
-    stream.map_or(Ok(()), |stream| Err(CliError::not_a_file(stream.name())))
-}
-
 /// What proves a snapshot, besides that it follows the rules of the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -202,11 +195,8 @@ pub(crate) fn note_unproven(source: &Source, framing: Framing, out: &Output) {
 
 pub(crate) fn note_not_compared(name: &str, fields: &[&str], out: &Output) {
     if !fields.is_empty() {
-        out.note(format_args!(
-            "not comparing {}: missing from {}",
-            fields.join(", "),
-            Escaped(name)
-        ));
+        let (fields, name) = (fields.join(", "), Escaped(name));
+        out.note(format_args!("not comparing {fields}: missing from {name}"));
     }
 }
 
@@ -220,9 +210,7 @@ pub(crate) fn require_whole(header: &Header, name: &str) -> Result<()> {
 
 pub(crate) fn warn_of_chunk(header: &Header, name: &str, out: &mut Output) {
     if let Err(error) = require_whole(header, name) {
-        out.warn(format_args!(
-            "only the rows in this chunk were read: {}",
-            one_line(&error)
-        ));
+        let error = one_line(&error);
+        out.warn(format!("only the rows in this chunk were read: {error}"));
     }
 }

@@ -49,9 +49,7 @@ pub(crate) fn with_store<T>(
     out: &mut Output,
     work: impl FnOnce(&dyn Store) -> Result<T, StoreError>,
 ) -> Result<T> {
-    ignored_settings(location)
-        .into_iter()
-        .for_each(|it| out.warn(it));
+    out.warn_all(ignored_settings(location));
     let on_delay = note_delay(out);
     out.meter().stages(|progress| {
         let done = match location {
@@ -185,18 +183,16 @@ impl FetchingArgs {
         options.parallel = self.parallel;
         options.min_speed = self.min_speed.0;
         options.timeout = timeout;
-        let meter = out.meter_as(self.progress);
+        let meter = match self.progress {
+            Meter::Bar => out.meter(),
+            asked => asked,
+        };
         out.reporting(|reporter| {
             let is_own = |catalog: &_| db.is_some_and(|db| is_own_store(db, catalog));
             let peers = Peers::ask(&self.peer, state.as_ref(), limit, is_own, reporter);
             let reporter = Reporter { meter, ..reporter };
-            Mirrors::new(
-                (options, start),
-                authority,
-                (state, aggregator),
-                peers,
-                reporter,
-            )
+            let chain = (state, aggregator);
+            Mirrors::new((options, start), authority, chain, peers, reporter)
         })
     }
 

@@ -2,7 +2,6 @@
 //!
 //! `snapshot-trust` decides what signatures prove. Only committees that the command line names are trusted.
 
-use std::any::TypeId;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -149,13 +148,13 @@ impl TrustArgs {
         let paths = slice::from_ref(path);
         if is_about_list(path) {
             let tally = judge_list(paths, committee, self.threshold)?;
-            warn_of_unknown_keys(&tally.unknown, out);
+            out.warn_all(unknown_keys(&tally.unknown));
             warn_of_low_threshold(tally.needed, tally.total, out);
             claim.certified_list = Some(tally.statement);
         } else {
             let tally = judge_snapshot(paths, committee, self.threshold)?;
             let support = &tally.support;
-            warn_of_unknown_keys(&support.unknown, out);
+            out.warn_all(unknown_keys(&support.unknown));
             warn_of_low_threshold(tally.needed, tally.total, out);
             out.note(format_args!(
                 "{} is signed by {} of {} shards ({} required)",
@@ -200,7 +199,7 @@ impl CertificateArgs {
         let Some(path) = &self.invalid_blobs_certificate else {
             return Ok(None);
         };
-        let certificate = read_certificate(path, InvalidBlobsCertificate::from_json)?;
+        let certificate = read_certificate(path, OF_LIST)?;
         let list = list.ok_or_else(|| {
             CliError::usage(
                 "--invalid-blobs-certificate needs a list of invalid blobs, and there is none next to the snapshot: pass --invalid-blobs",
@@ -209,17 +208,10 @@ impl CertificateArgs {
         if let Some(committee) = &self.committee {
             judge_list(slice::from_ref(path), committee, self.threshold)?;
         } else {
-            check_signatures(
-                path,
-                &certificate.statement().to_bytes(),
-                certificate.signatures(),
-                out,
-            )?;
+            let statement = certificate.statement().to_bytes();
+            check_signatures(path, &statement, certificate.signatures(), out)?;
         }
-        match uncertified(name, certificate.statement(), list) {
-            Some(error) => Err(error),
-            None => Ok(Some(certificate)),
-        }
+        uncertified(name, certificate.statement(), list).map_or(Ok(Some(certificate)), Err)
     }
 
     /// Reads the certificate of the snapshot, and its claim. One that proves nothing to the committee is an error.
@@ -229,10 +221,10 @@ impl CertificateArgs {
         };
         if let Some(committee) = &self.committee {
             let tally = judge_snapshot(slice::from_ref(path), committee, self.threshold)?;
-            warn_of_unknown_keys(&tally.support.unknown, out);
+            out.warn_all(unknown_keys(&tally.support.unknown));
             warn_of_low_threshold(tally.needed, tally.total, out);
         }
-        let certificate = read_certificate(path, Certificate::from_json)?;
+        let certificate = read_certificate(path, OF_SNAPSHOT)?;
         if self.committee.is_none() {
             let document = read_document(path, FileKind::Certificate)?;
             if serde_json::from_slice::<Attestation>(&plain_text(&document)).is_ok() {
@@ -240,12 +232,8 @@ impl CertificateArgs {
                     .exiting(Exit::CheckFailed)
                     .advise("merge the attestations of enough nodes with `blob-snapshot certify`, or omit --certificate"));
             }
-            check_signatures(
-                path,
-                &certificate.statement().to_bytes(),
-                certificate.signatures(),
-                out,
-            )?;
+            let statement = certificate.statement().to_bytes();
+            check_signatures(path, &statement, certificate.signatures(), out)?;
         }
         let claim = Claim {
             blob_id: None,
@@ -308,11 +296,9 @@ impl Claim {
     ) -> Vec<CliError> {
         let list = self.certified_list.map(|_| snapshot_for_list(name));
         let blob_id = mismatch(name, "blob ID", self.blob_id, metadata.blob_id());
-        let blob_id = blob_id.map(|it| {
-            it.advise(advice_on_shards(self.shards).unwrap_or_else(|| {
-                "check the blob ID and its epoch, or get the file again".to_owned()
-            }))
-        });
+        let advice = advice_on_shards(self.shards);
+        let usual = "check the blob ID and its epoch, or get the file again";
+        let blob_id = blob_id.map(|it| it.advise(advice.as_deref().unwrap_or(usual)));
         let uncertified = self.certified.and_then(|certified| {
             let got = statement_versioned(certified.network, summary, metadata);
             let fields = joined(certified.differences(&got), "; ");
@@ -320,14 +306,10 @@ impl Claim {
                 CliError::unexpected(format!("{name} is not the certified file: {fields}"))
             })
         });
-        let chain = self
-            .chain
-            .as_ref()
-            .and_then(|chain| not_on_chain(name, chain, summary, metadata.blob_id()));
-        [list, blob_id, uncertified, chain]
-            .into_iter()
-            .flatten()
-            .collect()
+        let chain = self.chain.as_ref();
+        let chain = chain.and_then(|it| not_on_chain(name, it, summary, metadata.blob_id()));
+        let differences = [list, blob_id, uncertified, chain];
+        differences.into_iter().flatten().collect()
     }
 
     pub(crate) fn list_difference(&self, name: &str, list: &InvalidBlobs) -> Option<CliError> {
@@ -387,7 +369,7 @@ pub(crate) fn judge_snapshot(
     committee: &Path,
     threshold: Option<u16>,
 ) -> Result<Tally> {
-    judge_files(paths, committee, threshold, Certificate::from_json, judge)
+    judge_files(paths, committee, threshold, OF_SNAPSHOT, judge)
 }
 
 /// As [`judge_snapshot`], for certificates of a list of invalid blobs.
@@ -396,19 +378,18 @@ pub(crate) fn judge_list(
     committee: &Path,
     threshold: Option<u16>,
 ) -> Result<InvalidBlobsTally> {
-    let parse = InvalidBlobsCertificate::from_json;
-    judge_files(paths, committee, threshold, parse, judge_invalid_blobs)
+    judge_files(paths, committee, threshold, OF_LIST, judge_invalid_blobs)
 }
 
-fn judge_files<C: 'static, T>(
+fn judge_files<C, T>(
     paths: &[PathBuf],
     committee: &Path,
     threshold: Option<u16>,
-    parse: fn(&[u8]) -> Result<C, CertificateError>,
+    kind: Kind<C>,
     judge: fn(&Committee, Threshold, &[C]) -> Result<T, JudgeError>,
 ) -> Result<T> {
     let committee = read_committee(committee)?;
-    let documents = paths.iter().map(|path| read_certificate(path, parse));
+    let documents = paths.iter().map(|path| read_certificate(path, kind));
     let certificates: Vec<C> = documents.collect::<Result<_, _>>()?;
     let threshold = threshold.map_or(Threshold::Quorum, Threshold::AtLeast);
     judge(&committee, threshold, &certificates).map_err(|error| {
@@ -515,13 +496,8 @@ pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
     })
 }
 
-pub(crate) fn warn_of_unknown_keys(unknown: &[PublicKey], out: &mut Output) {
-    unknown_keys(unknown)
-        .into_iter()
-        .for_each(|it| out.warn(it));
-}
-
-fn unknown_keys(unknown: &[PublicKey]) -> Option<String> {
+/// The warning about signers that are not in the committee, if there are any.
+pub(crate) fn unknown_keys(unknown: &[PublicKey]) -> Option<String> {
     Some(format!(
         "ignoring {} not in the committee: {}{}",
         counted(unknown.len() as u64, "signing key"),
@@ -543,19 +519,19 @@ pub(crate) fn warn_of_low_threshold(threshold: u16, total: u16, out: &mut Output
 
 /// Whether the certificate at `path` is about a list of invalid blobs, not about a snapshot.
 pub(crate) fn is_about_list(path: &Path) -> bool {
-    read_certificate(path, InvalidBlobsCertificate::from_json).is_ok()
+    read_certificate(path, OF_LIST).is_ok()
 }
 
-fn read_certificate<C: 'static>(
-    path: &Path,
-    parse: fn(&[u8]) -> Result<C, CertificateError>,
-) -> Result<C> {
-    let is_of_list = TypeId::of::<C>() == TypeId::of::<InvalidBlobsCertificate>();
-    let kind = if is_of_list {
-        FileKind::ListCertificate
-    } else {
-        FileKind::Certificate
-    };
+/// A kind of certificate file, and its parser.
+type Kind<C> = (FileKind, fn(&[u8]) -> Result<C, CertificateError>);
+
+const OF_SNAPSHOT: Kind<Certificate> = (FileKind::Certificate, Certificate::from_json);
+const OF_LIST: Kind<InvalidBlobsCertificate> = (
+    FileKind::ListCertificate,
+    InvalidBlobsCertificate::from_json,
+);
+
+fn read_certificate<C>(path: &Path, (kind, parse): Kind<C>) -> Result<C> {
     parse(&read_document(path, kind)?).map_err(|error| unusable(path, error).expecting(path, kind))
 }
 

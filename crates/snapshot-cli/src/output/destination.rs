@@ -207,9 +207,7 @@ impl Destination {
         let meter = out.meter();
         let Some(path) = self.file() else {
             let mut stdout = open_stdout()?;
-            let summary = meter.during("writing", unit, |progress| {
-                write(&mut stdout, None, progress)
-            })?;
+            let summary = meter.during("writing", unit, |it| write(&mut stdout, None, it))?;
             // Standard output is neither compressed nor read back.
             return Ok(WrittenReport::new(&summary, None, summary.size, None));
         };
@@ -224,11 +222,9 @@ impl Destination {
         if !args.no_verify && file.is_file() {
             file.sync()?;
             let start = Instant::now();
-            meter
-                .during("verifying", Unit::Bytes, |progress| {
-                    read_back(&mut file, &summary, progress)
-                })
-                .map_err(|source| CliError::read_back(path, source))?;
+            let read = |progress: &Progress| read_back(&mut file, &summary, progress);
+            let verified = meter.during("verifying", Unit::Bytes, read);
+            verified.map_err(|source| CliError::read_back(path, source))?;
             time = Some(start.elapsed());
         }
         let warnings = file.commit()?;
@@ -258,9 +254,7 @@ pub(crate) fn open_stdout() -> Result<File> {
 
 /// Prints the warnings about outputs that are in place, such as that a directory could not be synced.
 pub(crate) fn warn_of(warnings: &[PublishWarning], out: &mut Output) {
-    for warning in warnings {
-        out.warn(one_line(warning));
-    }
+    out.warn_all(warnings.iter().map(|it| one_line(it)));
 }
 
 /// The content of an output, with which its extension must agree.

@@ -41,8 +41,8 @@ pub(crate) use self::escape::{Escaped, Plain};
 pub(crate) use self::parquet::ParquetWriter;
 pub(crate) use self::progress::{CountingWriter, Meter};
 pub(crate) use self::report::{
-    SnapshotReport, UnreadableInput, WrittenReport, bytes, cells, grouped, rate, seconds,
-    written_size,
+    SnapshotReport, UnreadableInput, WrittenReport, bytes, cells, grouped, grouped_rows, rate,
+    seconds, written_size,
 };
 use self::secrets::without_secrets;
 pub(crate) use self::state_dir::StateDir;
@@ -110,14 +110,6 @@ impl Output {
             Meter::Bar
         } else {
             Meter::Hidden
-        }
-    }
-
-    /// As [`Self::meter`], where the command line asks for another one than a bar.
-    pub(crate) fn meter_as(&self, asked: Meter) -> Meter {
-        match asked {
-            Meter::Bar => self.meter(),
-            other => other,
         }
     }
 
@@ -198,6 +190,10 @@ impl Output {
             self.labeled(WARNING, "warning", &message);
         }
         self.warnings.push(message);
+    }
+
+    pub(crate) fn warn_all(&mut self, messages: impl IntoIterator<Item = impl Display>) {
+        messages.into_iter().for_each(|it| self.warn(it));
     }
 
     /// Prints an error that does not decide the result as a warning, with its hint.

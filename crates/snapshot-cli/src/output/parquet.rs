@@ -61,9 +61,8 @@ impl<W: Write + Send> ParquetWriter<W> {
         }
         let mut group = self.file.next_row_group().map_err(failed)?;
         if let Some(mut column) = group.next_column().map_err(failed)? {
-            let written = column
-                .typed::<ByteArrayType>()
-                .write_batch(&self.tables, None, None);
+            let writer = column.typed::<ByteArrayType>();
+            let written = writer.write_batch(&self.tables, None, None);
             written.and_then(|_| column.close()).map_err(failed)?;
         }
         for (index, (_, kind)) in NAMES.iter().enumerate().skip(1) {

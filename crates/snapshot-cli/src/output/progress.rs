@@ -181,11 +181,8 @@ fn update(bar: &ProgressBar, progress: &Progress, width: u16) {
     // The total of a database is an estimate, which `done` can exceed. At the start, the remaining time is unknown.
     let is_total_known = (1..=total).contains(&done);
     let style = ProgressStyle::with_template(template(unit, is_total_known, width));
-    bar.set_style(
-        style
-            .unwrap_or_else(|_| ProgressStyle::default_bar())
-            .progress_chars("=> "),
-    );
+    let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
+    bar.set_style(style.progress_chars("=> "));
 }
 
 /// A template that fits into `width` columns. If the line wrapped, the bar could not erase it.

@@ -42,10 +42,7 @@ pub(crate) struct Counts {
 impl Counts {
     /// The name and the number of rows of each table.
     pub(crate) fn named(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let tables = self
-            .tables
-            .iter()
-            .map(|(table, rows)| (table.name(), *rows));
+        let tables = self.tables.iter().map(|(it, rows)| (it.name(), *rows));
         tables.chain(self.invalid_blobs.map(|marks| (InvalidBlob::TABLE, marks)))
     }
 }
@@ -192,6 +189,10 @@ pub(crate) fn cells(width: usize, cells: impl IntoIterator<Item = impl Display>)
 /// A number with commas between thousands.
 pub(crate) fn grouped(number: u64) -> String {
     HumanCount(number).to_string()
+}
+
+pub(crate) fn grouped_rows(rows: u64) -> String {
+    format!("{} row{}", grouped(rows), if rows == 1 { "" } else { "s" })
 }
 
 pub(crate) fn bytes(count: u64) -> String {

@@ -13,9 +13,8 @@ static SECRETS: LazyLock<Vec<(String, &str)>> = LazyLock::new(|| {
     let mut secrets = Vec::new();
     for argument in env::args_os().skip(1) {
         let argument = argument.to_string_lossy();
-        let option = argument
-            .split_once('=')
-            .filter(|_| argument.starts_with("--"));
+        let is_long = argument.starts_with("--");
+        let option = argument.split_once('=').filter(|_| is_long);
         let value = option.map_or(&*argument, |(_, value)| value);
         if Path::new(value).exists() {
             continue;

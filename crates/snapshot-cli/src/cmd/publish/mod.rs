@@ -22,14 +22,13 @@ use snapshot_trust::{BlobMetadata, Certificate, InvalidBlobsCertificate, ShardCo
 
 use crate::args::positive;
 use crate::error::{CliError, Result, with_exit_codes};
+use crate::hint::quoted_path;
 use crate::input::{
     Blob, CertificateArgs, ListReport, Source, Summary, location, mismatch, note_delay, read_list,
     require_whole, shards, with_store, writing_command,
 };
 use crate::interrupt;
-use crate::output::{
-    Escaped, Output, SnapshotReport, bytes, joined, quoted, replace_if, require_outside,
-};
+use crate::output::{Escaped, Output, SnapshotReport, bytes, joined, replace_if, require_outside};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and list of invalid blobs, and ",
@@ -186,8 +185,7 @@ fn closed(store: &Path) -> Option<(PathBuf, String)> {
         let is_shared = metadata.gid() != metadata.uid();
         let group = if is_shared { metadata.mode() >> 3 } else { 0 };
         if group & needed != needed && metadata.mode() & needed != needed {
-            let path = quoted(&directory.to_string_lossy());
-            commands.push(format!("chmod {change} {path}"));
+            commands.push(format!("chmod {change} {}", quoted_path(directory)));
             first = Some(directory.to_path_buf());
         }
     }
@@ -237,9 +235,8 @@ impl PublishArgs {
             _ => &usual,
         };
         let directory = parent(snapshot).canonicalize().unwrap_or_default();
-        let db = directory
-            .ancestors()
-            .find(|it| it.join("CURRENT").is_file());
+        let is_database = |dir: &&Path| dir.join("CURRENT").is_file();
+        let db = directory.ancestors().find(is_database);
         // Nothing is written inside a database, where a node keeps its snapshots.
         let is_usable = require_outside(snapshot, &directory, "").is_ok()
             && require_writable_dir(&directory).is_ok();
@@ -249,12 +246,10 @@ impl PublishArgs {
             None if is_usable => next_to_it.clone(),
             None => invalid_blobs_path(&usual),
         };
-        let option = (list != next_to_it)
-            .then(|| format!(" with --invalid-blobs {}", quoted(&list.to_string_lossy())));
-        (
-            writing_command(db.unwrap_or("/path/to/db".as_ref()), snapshot, &list),
-            option.unwrap_or_default(),
-        )
+        let option =
+            (list != next_to_it).then(|| format!(" with --invalid-blobs {}", quoted_path(&list)));
+        let command = writing_command(db.unwrap_or("/path/to/db".as_ref()), snapshot, &list);
+        (command, option.unwrap_or_default())
     }
 
     fn list(&self, snapshot: &Summary, out: &mut Output) -> Result<Option<CertifiedList>> {

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io, mem};
 
-use serde::Serialize;
+use serde_json::json;
 use snapshot_file::RestoreRecord;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_transport::{Catalog, Files, Location, Origin, Published, Store, StoreError};
 use snapshot_trust::ShardCount;
 
-use super::{LocationReport, Publication, PublishArgs};
+use super::{Publication, PublishArgs};
 use crate::args::SNAPSHOTS;
 #[cfg(feature = "database")]
 use crate::cmd::invalid_blobs::list_of_node;
@@ -20,13 +20,6 @@ use crate::input::artifacts::restore_record;
 use crate::input::{ChainArgs, Source, mismatch, node_id, read_chain, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line};
-
-#[derive(Serialize)]
-struct NodeReport {
-    dry_run: bool,
-    epoch: Option<Epoch>,
-    locations: Vec<LocationReport>,
-}
 
 pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result<()> {
     if args.to.iter().any(|it| matches!(it, Location::Walrus(_))) {
@@ -49,11 +42,8 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
         };
         locations.push(args.report(location, published, out)?);
     }
-    out.json_result(&NodeReport {
-        dry_run: args.dry_run,
-        epoch: node.newest.map(|file| file.epoch),
-        locations,
-    })
+    let epoch = node.newest.map(|file| file.epoch);
+    out.json_result(&json!({ "dry_run": args.dry_run, "epoch": epoch, "locations": locations }))
 }
 
 #[derive(PartialEq)]

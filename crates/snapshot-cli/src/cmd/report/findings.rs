@@ -115,9 +115,8 @@ impl Findings {
         // A chunk has only a part of the rows, so it is not compared row by row.
         let is_whole = |index| overview(&index).header.chunk().is_whole();
         let mut compare_all = |pairs: Vec<Sides<usize>>, others| -> Result<Vec<_>, _> {
-            let whole = pairs
-                .into_iter()
-                .filter(|of| is_whole(of.a) && is_whole(of.b));
+            let are_whole = |of: &Sides<usize>| is_whole(of.a) && is_whole(of.b);
+            let whole = pairs.into_iter().filter(are_whole);
             whole.map(|pair| compare(pair, others, &inputs)).collect()
         };
         let (mut comparisons, mut one_per_epoch) = (Vec::new(), Vec::new());
@@ -141,24 +140,16 @@ impl Findings {
             let marks = (marks.divergence.groups.len() > 1).then_some(marks);
             for mut compared in compared.into_iter().chain(marks) {
                 if let (true, Some(epoch)) = (has_several, group.key) {
-                    compared
-                        .check
-                        .text
-                        .insert_str(0, &format!("epoch {epoch}: "));
+                    compared.check.text = format!("epoch {epoch}: {}", compared.check.text);
                 }
                 let first = |group| compared.group(group)[0];
-                let pairs = (1..compared.divergence.groups.len()).map(|b| Sides {
-                    a: first(0),
-                    b: first(b),
-                });
-                let others = if compared.majority && compared.versions.is_some() {
-                    Others::MajorityOfTables(Side::A)
-                } else if compared.majority {
-                    Others::Majority(Side::A)
-                } else if compared.members.len() > 2 {
-                    Others::Split
-                } else {
-                    Others::Unknown
+                let rest = (1..compared.divergence.groups.len()).map(first);
+                let pairs = rest.map(|b| Sides { a: first(0), b });
+                let others = match (compared.majority, &compared.versions) {
+                    (true, Some(_)) => Others::MajorityOfTables(Side::A),
+                    (true, None) => Others::Majority(Side::A),
+                    _ if compared.members.len() > 2 => Others::Split,
+                    _ => Others::Unknown,
                 };
                 compared.differences = compare_all(pairs.collect(), others)?;
                 comparisons.push(compared);
@@ -193,12 +184,9 @@ impl Findings {
     }
 
     pub(super) fn checks_of_several(&self) -> impl Iterator<Item = &Check> {
-        let comparisons = self
-            .comparisons
-            .iter()
-            .flat_map(|it| it.versions.iter().chain([&it.check]));
-        let series = self.series.iter().flat_map(|series| &series.checks);
-        comparisons.chain(series)
+        let comparisons = self.comparisons.iter();
+        let of_epochs = comparisons.flat_map(|it| it.versions.iter().chain([&it.check]));
+        of_epochs.chain(self.series.iter().flat_map(|series| &series.checks))
     }
 }
 
@@ -210,15 +198,11 @@ impl EpochComparison {
         let paths: Vec<_> = inputs.clone().map(|input| &*input.path).collect();
         let (divergence, differing_marks) = divergence_versioned(&overviews);
         let [a, b] = &[false, true].map(|has_marks| {
-            let inputs = inputs
-                .clone()
-                .filter(|it| it.overview.marks.is_some() == has_marks);
-            joined(inputs.map(|input| &input.path), ", ")
+            let is_of_kind = |it: &&InputFindings| it.overview.marks.is_some() == has_marks;
+            joined(inputs.clone().filter(is_of_kind).map(|it| &it.path), ", ")
         });
-        let (cause, names) = (
-            Cause::DifferentVersions { side: Side::A },
-            Sides { a: &**a, b },
-        );
+        let cause = Cause::DifferentVersions { side: Side::A };
+        let names = Sides { a: &**a, b };
         Self {
             epoch,
             differing_marks,

@@ -136,10 +136,8 @@ fn summary(findings: &Findings) -> Markup {
 
 fn problems(input: &InputFindings) -> Markup {
     let level = worst(&input.checks);
-    let found = input
-        .checks
-        .iter()
-        .filter(|check| check.level != Level::Good);
+    let checks = input.checks.iter();
+    let found = checks.filter(|check| check.level != Level::Good);
     html! {
         @if level != Level::Good {
             section class={ "verdict " (class(level)) } {

@@ -14,7 +14,7 @@ use snapshot_tools::table::AnyTable;
 use super::charts::{COLORS, Cell, Column, column_chart, key_map, legend, shown};
 use super::findings::{EpochComparison, EpochSeries, Findings, InputFindings, PairComparison};
 use crate::cmd::diff::differences;
-use crate::output::{Plain, bytes, grouped, joined, quoted};
+use crate::output::{Plain, bytes, grouped, grouped_rows, joined, quoted};
 
 /// Minimum number of columns in the chart of end epochs.
 const FEWEST_ENDS: usize = 12;
@@ -196,11 +196,7 @@ fn key_cells(overview: &VersionedOverview, table: AnyTable, color: &'static str)
     let cell = |(byte, rows): (u8, u64)| Cell {
         class: if rows == 0 { "none" } else { color },
         strength: 0.15 + 0.85 * rows as f64 / most as f64,
-        title: format!(
-            "{byte:02x}: {} row{}",
-            grouped(rows),
-            if rows == 1 { "" } else { "s" }
-        ),
+        title: format!("{byte:02x}: {}", grouped_rows(rows)),
     };
     let ranges = ranges.iter().map(|(byte, range)| (byte, range.rows));
     ranges.map(cell).collect()
@@ -331,7 +327,7 @@ fn rows(pair: &PairComparison, names: Sides<&str>) -> Markup {
     html! {
         @for (table, total) in pair.suspicious.rows.iter().filter(|(_, total)| **total > 0) {
             @let more = total - of_table(table).count() as u64;
-            h4 { (table.name()) ": " (grouped(*total)) @if *total == 1 { " row" } @else { " rows" } }
+            h4 { (table.name()) ": " (grouped_rows(*total)) }
             table.rows {
                 tr { th { "key" } th { (Plain(names.a)) } th { (Plain(names.b)) } }
                 @for row in of_table(table) {
@@ -374,10 +370,8 @@ fn cell(row: &Difference, side: Side) -> Markup {
 
 fn divergence_map(differing: &[u8], inputs: &[&InputFindings], table: AnyTable) -> Markup {
     let cell = |byte: u8| {
-        let ranges = inputs
-            .iter()
-            .map(|input| input.overview.ranges(table).range(byte));
-        let rows: Vec<u64> = ranges.map(|range| range.rows).collect();
+        let rows_of = |input: &&InputFindings| input.overview.ranges(table).range(byte).rows;
+        let rows: Vec<u64> = inputs.iter().map(rows_of).collect();
         let (class, how) = if differing.contains(&byte) {
             ("differs", "differs")
         } else if rows.iter().all(|rows| *rows == 0) {
@@ -420,11 +414,8 @@ pub(super) fn series(series: &EpochSeries, findings: &Findings) -> Markup {
         };
         column_chart(name, &inputs.iter().map(column).collect::<Vec<_>>(), unit)
     };
-    let has = |table: &AnyTable| {
-        inputs
-            .iter()
-            .any(|it| it.overview.tables().get(*table).is_some())
-    };
+    let of_each = Vec::from_iter(inputs.iter().map(|it| it.overview.tables()));
+    let has = |table: &AnyTable| of_each.iter().any(|it| it.get(*table).is_some());
     let tables: Vec<_> = AnyTable::all().filter(has).map(AnyTable::name).collect();
     // Comparing the rows of unrelated snapshots is pointless.
     let is_related = |pair: &&PairComparison| {

@@ -96,9 +96,8 @@ fn write_metrics(
 pub(crate) fn withdraw_verdict(out: &mut Output) {
     let words = Vec::from_iter(env::args_os().map(|it| it.to_string_lossy().into_owned()));
     let value = |option: &str| {
-        let mut words = words
-            .iter()
-            .skip_while(|it| it.split('=').next() != Some(option));
+        let is_other = |word: &&String| word.split('=').next() != Some(option);
+        let mut words = words.iter().skip_while(is_other);
         let attached = words.next()?.split_once('=').map(|(_, value)| value);
         attached.or(words.next().map(String::as_str))
     };

@@ -11,7 +11,7 @@ use super::node::Node;
 use super::sources::shards;
 use super::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit};
-use crate::output::{Escaped, Output, grouped, one_line};
+use crate::output::{Escaped, Output, grouped_rows, one_line};
 
 const OTHER_VERSION: &str = "the same three tables in another format version, so invalid blobs are not compared: \
                              upgrade the node that writes version 1, or check its activation epoch";
@@ -77,15 +77,13 @@ impl Report {
         let problems = errors.into_iter().map(problem).collect();
         let mut comparisons = Vec::new();
         for claim in verdict.compared.iter().flat_map(|it| facts.deciding(*it)) {
+            let source = &claim.source;
             if status == Status::Agrees && claim.is(Rows::Different) {
-                out.warn(format_args!(
-                    "the peer {} is outvoted: tell its operator",
-                    claim.source
-                ));
+                out.warn(format!("the peer {source} is outvoted: tell its operator"));
             }
             let diff = record(verdict.compared).and_then(|it| it.diff(claim.id));
             if claim.is(Rows::Equal) && diff.is_some_and(|it| !it.same) {
-                out.warn(format_args!("{} has {OTHER_VERSION}", claim.source));
+                out.warn(format!("{source} has {OTHER_VERSION}"));
             }
             comparisons.extend((!claim.is(Rows::Unknown)).then(|| Comparison {
                 source: claim.source.to_string(),
@@ -158,9 +156,8 @@ impl Display for Report {
         let own = self.node.as_ref().and_then(|node| node.blob_id);
         if let Some(node) = self.node.as_ref().filter(|_| shown == self.epoch) {
             let id = own.map_or("unknown".to_owned(), |id| id.to_string());
-            let (version, rows) = (node.version, grouped(node.rows));
-            let noun = if node.rows == 1 { "row" } else { "rows" };
-            writeln!(f, "blob ID {id}, format version {version}, {rows} {noun}")?;
+            let (version, rows) = (node.version, grouped_rows(node.rows));
+            writeln!(f, "blob ID {id}, format version {version}, {rows}")?;
         }
         if let Some(chain) = &self.chain
             && let Some(vote) = &chain.vote

@@ -52,11 +52,10 @@ impl Sources {
             let source = Source::Peer(peer.to_string());
             match catalog.and_then(|catalog| add_peer(&source, &catalog, facts)) {
                 Ok(()) => all.peers.push(peer.clone()),
-                Err(cause) => all.fail(
-                    source,
-                    CliError::new("transport", cause)
-                        .context(format_args!("cannot use the peer {peer}")),
-                ),
+                Err(cause) => {
+                    let context = format!("cannot use the peer {peer}");
+                    all.fail(source, CliError::new("transport", cause).context(context));
+                }
             }
         }
         if let Some(path) = &args.reference {
@@ -100,10 +99,8 @@ impl Sources {
         facts.is_reference_unread = !errors.is_empty() || claims.len() < count;
         self.errors.extend(errors);
         if let Some(claim) = claims.iter().find(|it| !facts.is_possible(it.epoch)) {
-            let message = format!(
-                "{} has epoch {}, which the chain has not reached",
-                claim.source, claim.epoch
-            );
+            let (source, epoch) = (&claim.source, claim.epoch);
+            let message = format!("{source} has epoch {epoch}, which the chain has not reached");
             self.errors.push(CliError::new("transport", message));
         }
         claims.retain(|claim| facts.is_possible(claim.epoch));
