@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-latest
     container:
       image: rust:bookworm
-      # Tests mount file systems, and the package is tested in a chroot.
+      # Tests mount file systems, and the package is tested on booted hosts.
       options: --privileged
     env:
       # Overrides rust-toolchain.toml. release.yml pins the same version.

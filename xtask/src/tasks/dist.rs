@@ -13,14 +13,8 @@ use super::setup::{self, Install};
 use crate::rocksdb::OPTIMIZED;
 use crate::{cargo, print, repo};
 
-/// The Debian that the package is tested in.
-const SUITE: &str = "bookworm";
-
-/// The commands of the test, which run in that Debian.
-const TEST: &str = include_str!("dist.sh");
-
-/// The snapshot that the test uses.
-const SNAPSHOT: &str = "golden-vectors/v1/accept/sealed-with-cursor.bin";
+/// The script that boots Debian hosts and tests the package on them.
+const HOSTS: &str = "xtask/src/tasks/dist_hosts.sh";
 
 /// The documents in the package: what operators read or copy.
 const DOCUMENTS: [&str; 6] = [
@@ -37,7 +31,7 @@ const NOTICES: &str = r".*/\(licen[cs]e\|copying\|copyright\|notice\)[^/]*";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Install, use and purge the package in a Debian that has nothing else; takes root and a mirror
+    /// Follow the manual on three booted Debian hosts; needs root and a mirror
     #[arg(long)]
     test: bool,
     /// Install what is missing without asking
@@ -54,7 +48,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let sh = repo::shell()?;
     print::heading("build");
     // The whole workspace is selected, as everywhere, so that dependencies have the same features and are not compiled again.
-    let selection = ["--workspace", "--bin=blob-snapshot"];
+    let mut selection = vec!["--workspace", "--bin=blob-snapshot"];
+    selection.extend(options.test.then_some("--bin=reference-node"));
     // `cargo auditable` passes the option on to commands that it runs in other directories.
     let optimized = OPTIMIZED.replacen('=', &format!("={}/", sh.current_dir().display()), 1);
     cmd!(
@@ -85,7 +80,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             again.display()
         );
         sh.remove_path(again)?;
-        test(&sh, &package, &target.join("dist-test"))?;
+        test(&sh, &target)?;
     }
     Ok(())
 }
@@ -123,7 +118,10 @@ fn generate(sh: &Shell, release: &Path) -> Result<()> {
     write_documents(sh, &generated.join("doc"))?;
     let notices = generated.join("notices");
     sh.write_file(&notices, collect_notices(sh)?)?;
-    cmd!(sh, "gzip --best --no-name {notices}").run()?;
+    // Debian requires this name.
+    let changelog = generated.join("doc/changelog");
+    sh.write_file(&changelog, sh.read_file("CHANGELOG.md")?)?;
+    cmd!(sh, "gzip --best --no-name {notices} {changelog}").run()?;
     Ok(())
 }
 
@@ -262,33 +260,15 @@ fn show(sh: &Shell, package: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Installs, uses and purges the package in a new Debian in `root`.
-fn test(sh: &Shell, package: &Path, root: &Path) -> Result<()> {
-    ensure!(
-        cmd!(sh, "id -u").read()? == "0",
-        "the files were built but not tested, because the test needs root"
-    );
-    let remove = cmd!(sh, "rm -rf --one-file-system {root}");
-    remove.run()?;
-    print::note(&format!("making a Debian ({SUITE}) in {}", root.display()));
-    // The test asks systemd to verify the units.
-    cmd!(
-        sh,
-        "debootstrap --variant=minbase --include=ca-certificates,systemd {SUITE} {root}"
-    )
-    .ignore_stdout()
-    .run()?;
-    let inside = root.join("test");
-    sh.create_dir(&inside)?;
-    sh.copy_file(package, inside.join("package.deb"))?;
-    // The file has the name that nodes give a snapshot of its epoch.
-    sh.copy_file(SNAPSHOT, inside.join("snapshot_epoch_25.bin"))?;
-    // Namespaces of its own make sure that nothing stays mounted.
-    let isolated = ["--mount", "--pid", "--fork", "--mount-proc"];
-    cmd!(sh, "unshare {isolated...} --root={root} sh -eux -c {TEST}").run()?;
-    remove.run()?;
-    print::note("installed, used and purged");
-    Ok(())
+/// Tests the package that the step `package` has built, with the `reference-node` of the tests.
+pub(crate) fn run_on_hosts(sh: &Shell, yes: bool) -> Result<()> {
+    setup::run(Install::ask_unless(yes), &[setup::DEBOOTSTRAP])?;
+    cmd!(sh, "cargo test --no-run").args(cargo::TESTS).run()?;
+    test(sh, &cargo::metadata(sh)?.target_directory)
+}
+
+fn test(sh: &Shell, target: &Path) -> Result<()> {
+    Ok(cmd!(sh, "{HOSTS} {target}").run()?)
 }
 
 #[cfg(test)]

@@ -81,6 +81,7 @@ const LINKS: &str = "lychee --offline --include-fragments --no-progress $(git ls
 const PYTHON: &str = "ruff check --no-cache tools && ruff format --no-cache --check tools && \
     mypy --strict --cache-dir=/dev/null tools/snapshot_decoder.py tools/stand_in.py";
 const SCRIPTS: &str = "shellcheck $(git grep -lE '^#!/.*sh')";
+const LINTIAN: &str = "lintian --fail-on error \"${CARGO_TARGET_DIR:-target}\"/dist/*.deb";
 const ALERTS: &str = "promtool test rules ops/tests/*.yml";
 /// Advisories are checked on a schedule instead, so that a new one does not fail an unrelated change.
 const DENY: &str = "cargo deny --locked check --deny unmatched-skip --deny unnecessary-skip \
@@ -129,6 +130,10 @@ pub(super) fn steps() -> Vec<Step> {
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
         step("api", "the public API matches api/", Task(|_| api::run(true, "release"))).slow(),
         step("package", "each release file runs the main job", Task(|c| dist::run_unpacked(c.sh, c.yes))).slow(),
+        step("lintian", "that package follows Debian's policy", Command(LINTIAN)).slow()
+            .needs("lintian --version", "Debian's package `lintian`"),
+        step("hosts", "the manual works with that package under systemd", Task(|c| dist::run_on_hosts(c.sh, c.yes))).slow()
+            .needs("xtask/src/tasks/dist_hosts.sh --probe", "root, namespaces and cgroups; `xtask/src/tasks/dist_hosts.sh --probe` says which is missing"),
     ]
 }
 
