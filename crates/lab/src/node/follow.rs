@@ -30,6 +30,9 @@ pub struct Follow {
     /// The hook's mode: `checkpoint` keeps a checkpoint of each boundary, `snapshot` and `live` write a snapshot file
     #[arg(long, default_value = "checkpoint", value_parser = mode)]
     pub mode: Mode,
+    /// Write snapshots as released nodes do, without the hook
+    #[arg(long, conflicts_with = "mode")]
+    pub released_writer: bool,
     /// Wait for background work at the start and after each boundary, not only at the end
     ///
     /// This makes the order of steps reproducible.
@@ -97,11 +100,12 @@ pub fn follow(plan: &Follow, report: impl Fn(&Message) + Send + Sync + 'static) 
     // Short delays, so that all deferred work is due within an epoch of some dozens of events.
     let config = NodeConfig {
         blob_info_snapshot: BlobInfoSnapshotConfig {
-            enabled: true,
+            enabled: !plan.released_writer,
             mode: plan.mode,
             ..BlobInfoSnapshotConfig::default()
         },
         activation_epoch: plan.stream.activation_epoch.map(Epoch),
+        released_writer: plan.released_writer,
         finisher_delay: 5,
         phase_two_delay: 11,
         consistency_check_delay: 17,
