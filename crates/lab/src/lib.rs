@@ -11,11 +11,15 @@
     reason = "a tool of this repository, where names are enough for most items"
 )]
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, ExitCode};
-use std::{fs, io};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{fs, io, thread};
 
 use anyhow::{Context as _, Result, ensure};
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
 
 #[cfg(feature = "benchmark")]
 pub mod bench;
@@ -52,6 +56,62 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::IsADirectory => fs::remove_dir_all(path),
         removed => removed,
     }
+}
+
+/// Copies a file or directory recursively. The files for which `is_linked` holds become hard links.
+pub(crate) fn copy(from: &Path, to: &Path, is_linked: fn(&Path) -> bool) -> io::Result<()> {
+    if from.is_dir() {
+        fs::create_dir_all(to)?;
+        fs::read_dir(from)?.try_for_each(|entry| {
+            let name = entry?.file_name();
+            copy(&from.join(&name), &to.join(&name), is_linked)
+        })
+    } else if is_linked(from) {
+        fs::hard_link(from, to)
+    } else {
+        fs::copy(from, to).map(drop)
+    }
+}
+
+/// Whether RocksDB never changes this file, so that a hard link is as good as a copy.
+pub(crate) fn is_immutable(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|it| it == "sst" || it == "blob")
+}
+
+/// One of the independent streams of random numbers that a seed has.
+pub(crate) fn random(seed: u64, stream: u64) -> ChaCha8Rng {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    rng.set_stream(stream);
+    rng
+}
+
+/// Calls `work` with the number of a thread and each number below `count`, until a call fails. Returns the results in order,
+/// or the error of the lowest number.
+pub(crate) fn in_parallel<T: Send, E: Send>(
+    threads: usize,
+    count: usize,
+    work: impl Fn(usize, usize) -> Result<T, E> + Sync,
+) -> Result<Vec<T>, E> {
+    let next = AtomicUsize::new(0);
+    let run = |thread| {
+        let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        let numbers = numbers.take_while(|number| *number < count);
+        let stop = |_: &E| next.store(count, Ordering::Relaxed);
+        let results = numbers.map(|number| (number, work(thread, number).inspect_err(stop)));
+        results.collect::<Vec<_>>()
+    };
+    let results: BTreeMap<_, _> = thread::scope(|scope| {
+        let start = |thread| scope.spawn(move || run(thread));
+        let threads = (0..threads.max(1))
+            .map(start)
+            .collect::<Vec<_>>()
+            .into_iter();
+        threads
+            .flat_map(|it| it.join().expect("no panic"))
+            .collect()
+    });
+    results.into_values().collect()
 }
 
 /// Lines of cells as text, each column as wide as its widest cell.

@@ -131,7 +131,7 @@ impl BenchNode {
         let mut batch = WriteBatch::default();
         batch.put_cf(&family(ColumnFamily::PerObjectBlobInfo)?, key, value);
         batch.delete_cf(&family(ColumnFamily::AggregateBlobInfo)?, key);
-        Ok(self.tables.write(batch)?)
+        self.tables.write(batch)
     }
 
     /// Writes `bytes` bytes into each column family of a shard, without a log or flush.

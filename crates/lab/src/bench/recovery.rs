@@ -74,7 +74,7 @@ impl Bench {
     /// A clone of the shared database, with shards and sliver files.
     fn node_database(&self, shards: u16, files: u64) -> Result<PathBuf> {
         let path = self.dir.join(format!("node-{shards}-{files}"));
-        tasks::clone_database(&self.database()?, &path)?;
+        crate::copy(&self.database()?, &path, crate::is_immutable)?;
         add_shards(&path, shards, files as usize)?;
         Ok(path)
     }

@@ -80,7 +80,7 @@ impl Program {
 
     fn run(&self) -> Result<Usage> {
         if let Some((from, to)) = &self.clone {
-            clone_database(from, to)?;
+            crate::copy(from, to, crate::is_immutable)?;
             machine::sync(to)?;
         }
         let mut command = Command::new(env::current_exe()?.with_file_name("blob-snapshot"));
@@ -155,21 +155,6 @@ pub fn run(task: &str) -> Result<Usage> {
 /// All reads of this process and of the children that it has waited for.
 fn read_mib() -> Result<f64> {
     Ok(machine::proc_value("/proc/self/io", "rchar:")? / MIB)
-}
-
-/// Copies a closed database. Table files never change, so hard links suffice for them.
-pub(super) fn clone_database(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let copy = to.join(entry.file_name());
-        if copy.extension() == Some("sst".as_ref()) {
-            fs::hard_link(entry.path(), copy)?;
-        } else {
-            fs::copy(entry.path(), copy)?;
-        }
-    }
-    Ok(())
 }
 
 pub(super) fn create_snapshot(

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use node_tables::merge::{BlobInfoOperand, ChangeInfo, PooledInfo, aggregate};
+use node_tables::merge::{BlobInfoOperand, aggregate};
 use node_tables::{
     ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVENT_INDEX_KEY, StoredEventCursor,
 };
@@ -23,7 +23,7 @@ use test_support::plain_blob_id;
 
 use crate::bench::baseline::{MAGIC, create_database, decode, handle, number};
 use crate::node::bench_db::LIFE;
-use crate::node::writes::{of_object, of_pooled_object};
+use crate::node::event::{BlobObject, Storage};
 
 /// The tag of the section with the marks of invalid blobs.
 const MARKS: u64 = 4;
@@ -60,7 +60,7 @@ pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
         }
         anyhow::Ok(())
     };
-    for (blob_id, mut operands) in rows.iter().filter_map(|row| aggregate_operands(&row.2)) {
+    for (blob_id, mut operands) in rows.iter().filter_map(|row| operands(row.1, &row.2)) {
         apply(blob_id, &mut operands)?;
     }
     for _ in 0..section(input, MARKS)? {
@@ -94,31 +94,33 @@ pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
 }
 
 /// The blob of an object, and the merge operands of the events that registered and certified the object.
-fn aggregate_operands(record: &Record) -> Option<(BlobId, impl Iterator<Item = BlobInfoOperand>)> {
-    let (blob_id, certified, operands) = match record {
+fn operands(
+    object_id: ObjectId,
+    record: &Record,
+) -> Option<(BlobId, impl Iterator<Item = BlobInfoOperand>)> {
+    let (blob_id, epoch, certified, event, storage) = match record {
         Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) => {
-            let info = ChangeInfo {
-                blob_id: row.blob_id,
-                deletable: row.deletable,
-                epoch: row.registered_epoch,
+            let own = Storage::Own {
                 end_epoch: row.end_epoch,
-                status_event: row.event,
+                deletable: row.deletable,
             };
-            let operands = LIFE.map(|change| of_object(change, info).1);
-            (row.blob_id, row.certified_epoch, operands)
+            let (registered, certified) = (row.registered_epoch, row.certified_epoch);
+            (row.blob_id, registered, certified, row.event, own)
         }
         Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(row)) => {
-            let info = PooledInfo {
-                blob_id: row.blob_id,
-                epoch: row.registered_epoch,
-                storage_pool_id: row.storage_pool_id,
-                status_event: row.event,
-            };
-            let operands = LIFE.map(|change| of_pooled_object(change, info).1);
-            (row.blob_id, row.certified_epoch, operands)
+            let pool = Storage::Pool(row.storage_pool_id);
+            let (registered, certified) = (row.registered_epoch, row.certified_epoch);
+            (row.blob_id, registered, certified, row.event, pool)
         }
         Record::StoragePoolInfo(_) => return None,
     };
+    let object = BlobObject {
+        object_id,
+        blob_id,
+        epoch,
+        storage,
+    };
+    let operands = LIFE.map(|change| object.aggregate_operand(change, event));
     let count = 1 + usize::from(certified.is_some());
     Some((blob_id, operands.into_iter().take(count)))
 }

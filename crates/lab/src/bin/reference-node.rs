@@ -3,19 +3,17 @@
 //! Only the command line and its output are here. The library does the work, and defines the arguments of each command.
 
 use std::io::{ErrorKind, Write as _};
+use std::iter;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{Args, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use lab::node::bench_db::{BenchPlan, make_bench_db};
-use lab::node::follow::{Follow, Message, follow};
+use lab::node::follow::{Follow, follow};
 use lab::node::make_db::{DemoDb, DemoPlan, make_db, take_empty_dir};
-use lab::simulation::{self, BoundaryReport, Cluster, Run, Statistics};
+use lab::simulation::{self, CRASHES, Cluster, FAULTS, Run};
 use serde::Serialize;
-
-/// Seeds after which a simulation says how far it is.
-const PROGRESS_EVERY: u64 = 500;
 
 /// Makes databases like those of a storage node
 #[derive(Debug, Parser)]
@@ -36,15 +34,17 @@ enum Command {
     /// DIR/checkpoint_epoch_N is a checkpoint with the same rows. Both are the same for the same
     /// arguments, as far as rows go.
     MakeDb {
-        #[command(flatten)]
-        target: Target,
+        /// Directory to make, or an empty one (hidden files aside)
+        #[arg(long)]
+        dir: PathBuf,
         #[command(flatten)]
         plan: DemoPlan,
     },
     /// Make a large database quickly, in DIR/db: rows without events behind them
     BenchDb {
-        #[command(flatten)]
-        target: Target,
+        /// Directory to make, or an empty one (hidden files aside)
+        #[arg(long)]
+        dir: PathBuf,
         #[command(flatten)]
         plan: BenchPlan,
     },
@@ -53,8 +53,9 @@ enum Command {
     Simulate(Run),
     /// Run one such cluster and show what each node had at each boundary; its files stay
     Cluster {
-        #[command(flatten)]
-        target: Target,
+        /// Directory to make, or an empty one (hidden files aside)
+        #[arg(long)]
+        dir: PathBuf,
         /// Seed of everything
         #[arg(long, default_value_t = 1)]
         seed: u64,
@@ -69,32 +70,21 @@ enum Command {
     Follow(Follow),
 }
 
-#[derive(Debug, Args)]
-struct Target {
-    /// Directory to make, or an empty one (hidden files aside)
-    #[arg(long)]
-    dir: PathBuf,
-}
-
 fn main() -> ExitCode {
     lab::end(run(Cli::parse()).map(|()| true))
 }
 
 fn run(Cli { command, json }: Cli) -> Result<()> {
     match command {
-        Command::MakeDb { target, plan } => {
-            let made = make_db(&target.dir, &plan)?;
+        Command::MakeDb { dir, plan } => {
+            let made = make_db(&dir, &plan)?;
             print(json, &made, || describe_demo(&made))
         }
-        Command::BenchDb { target, plan } => {
-            let made = make_bench_db(&target.dir, &plan)?;
+        Command::BenchDb { dir, plan } => {
+            let made = make_bench_db(&dir, &plan)?;
             print(json, &made, || format!("{}\n", made.database.display()))
         }
-        Command::Cluster {
-            target: Target { dir },
-            seed,
-            nodes,
-        } => {
+        Command::Cluster { dir, seed, nodes } => {
             take_empty_dir(&dir)?;
             let cluster = Cluster {
                 nodes: Some(nodes),
@@ -102,35 +92,30 @@ fn run(Cli { command, json }: Cli) -> Result<()> {
                 events: Some(2000),
                 ..Cluster::new(seed)
             };
-            let mut boundaries = Vec::new();
-            let counts = simulation::simulate(&cluster, &dir, |boundary| {
-                boundaries.push(boundary.clone());
+            // A table of digests, a line for each boundary and a column for each node.
+            let mut lines = vec![vec!["epoch".to_owned()]];
+            lines[0].extend((0..nodes).map(|number| format!("node {number}")));
+            let counts = simulation::simulate(&cluster, &dir, |epoch, digests| {
+                let cell =
+                    |it: &Option<String>| it.as_deref().unwrap_or("skipped or failed").into();
+                let epoch = iter::once(format!("{:>5}", epoch.0));
+                lines.push(epoch.chain(digests.iter().map(cell)).collect());
             })?;
-            print(json, &boundaries, || {
-                describe_cluster(nodes, &boundaries, &counts)
+            let [compared, crashes, faults] =
+                ["artifacts compared", CRASHES, FAULTS].map(|name| counts.sum(name));
+            print(json, &lines, || {
+                format!(
+                    "{}checkpoints and snapshots compared byte for byte: {compared}; crashes: {crashes}; other faults: {faults}\n",
+                    lab::table(&lines)
+                )
             })
         }
         Command::Simulate(run) => {
-            let counts = simulation::run(&run, |done| {
-                if done % PROGRESS_EVERY == 0 {
-                    eprintln!("{done} of {} seeds", run.count);
-                }
-            })?;
-            print(json, &counts, || format!("no violation: {counts:#?}\n"))
+            let counts = simulation::run(&run)?;
+            print(json, &counts, || format!("no violation: {:#?}\n", counts.0))
         }
-        Command::Follow(plan) => follow(&plan, move |message| print_at_once(json, message)),
+        Command::Follow(plan) => follow(&plan),
     }
-}
-
-/// Prints one line and flushes it, as the process may be killed right after.
-fn print_at_once(json: bool, message: &Message) {
-    let line = match json {
-        true => serde_json::to_string(message).unwrap_or_else(|error| error.to_string()),
-        false => message.to_string(),
-    };
-    let mut out = std::io::stdout().lock();
-    // A reader that has closed the pipe does not keep a node from its work.
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
 fn print(json: bool, made: &impl Serialize, describe: impl FnOnce() -> String) -> Result<()> {
@@ -158,26 +143,5 @@ fn describe_demo(made: &DemoDb) -> String {
         made.next_event_index,
         made.database.display(),
         made.checkpoint.display()
-    )
-}
-
-/// A table of digests, a line for each boundary and a column for each node.
-fn describe_cluster(nodes: usize, boundaries: &[BoundaryReport], counts: &Statistics) -> String {
-    let mut heading = vec!["epoch".to_owned()];
-    heading.extend((0..nodes).map(|number| format!("node {number}")));
-    let mut lines = vec![heading];
-    for BoundaryReport { epoch, digests } in boundaries {
-        let mut line = vec![format!("{:>5}", epoch.0)];
-        for digest in digests {
-            line.push(digest.as_deref().unwrap_or("skipped or failed").to_owned());
-        }
-        lines.push(line);
-    }
-    format!(
-        "{}checkpoints and snapshots compared byte for byte: {}; crashes: {}; other faults: {}\n",
-        lab::table(&lines),
-        counts.artifacts_compared,
-        counts.crash_count(),
-        counts.fault_count()
     )
 }

@@ -8,6 +8,7 @@ use std::process::{self, Child, ChildStdout, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
+use node_tables::merge::ChangeType;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
 use self::Action::{Flush, Wait, Write};
@@ -16,7 +17,7 @@ use super::judge::Violations;
 use super::supervise::{Exit, Fault, ITSELF, Run};
 use super::syscalls::Class;
 use super::worker::Worker;
-use crate::node::event::{BlobObject, Event, EventKind};
+use crate::node::event::{BlobObject, Event, EventKind, Storage};
 use crate::node::families::Tuning;
 use crate::node::tables::Tables;
 
@@ -242,10 +243,12 @@ fn register_objects(tables: &mut Tables) -> Result<()> {
             object_id: ObjectId::new([number.wrapping_mul(6) | 1; 32]),
             blob_id: BlobId::new([number; 32]),
             epoch: Epoch(1),
-            end_epoch: Epoch(100),
+            storage: Storage::Own {
+                end_epoch: Epoch(100),
+                deletable: number % 2 == 0,
+            },
         };
-        let deletable = number % 2 == 0;
-        let kind = EventKind::BlobRegistered { blob, deletable };
+        let kind = EventKind::Object(ChangeType::Register, blob);
         let id = EventId {
             tx_digest: TransactionDigest::new([number; 32]),
             event_seq: 0,

@@ -349,7 +349,7 @@ impl Trial<'_> {
     /// artifacts are as the model expects after a restart.
     fn judge_hook(&mut self, mode: &str) -> Result<()> {
         let may_end = self.kind.kills() || self.is_refused();
-        let has_ended = self.ran.stdout.contains("ended before event");
+        let has_ended = self.ran.stdout.contains(r#""what":"ended""#);
         self.require(may_end || has_ended, || {
             "the node did not get to its last event".into()
         });

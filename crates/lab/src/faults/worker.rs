@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::commands::{ARTIFACTS, Command, Fixtures, Promise};
 use super::supervise::{self, Exit, Fault, Plan, Run, TIME_LIMIT};
@@ -41,7 +41,9 @@ impl<'a> Worker<'a> {
         fs::create_dir(&case)?;
         for input in command.inputs.split(' ') {
             let (fixture, name) = input.split_once('=').unwrap_or((input, input));
-            copy(&self.fixtures.dir.join(fixture), &case.join(name))?;
+            crate::copy(&self.fixtures.dir.join(fixture), &case.join(name), |_| {
+                false
+            })?;
         }
         let node = case.join(ARTIFACTS);
         let beside = if node.exists() { node } else { case };
@@ -170,19 +172,4 @@ impl Tree {
         let new = |path: &&Path| !self.0.contains_key(*path);
         self.changed(other).chain(other.changed(self).filter(new))
     }
-}
-
-/// Copies a file or directory recursively, without hard links.
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    let failed = || format!("cannot copy {} to {}", from.display(), to.display());
-    if !from.is_dir() {
-        fs::copy(from, to).with_context(failed)?;
-        return Ok(());
-    }
-    fs::create_dir_all(to).with_context(failed)?;
-    for entry in fs::read_dir(from).with_context(failed)? {
-        let name = entry?.file_name();
-        copy(&from.join(&name), &to.join(&name))?;
-    }
-    Ok(())
 }

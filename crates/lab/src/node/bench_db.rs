@@ -7,12 +7,9 @@ use std::{fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use nix::libc::{SYS_fdatasync, SYS_fsync};
-use node_tables::merge::{
-    BlobInfoOperand, ChangeInfo, ChangeType, PooledInfo, StoragePoolOperand, merge,
-};
+use node_tables::merge::{BlobInfoOperand, ChangeType, StoragePoolOperand, merge};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY, NodeStatus};
-use rand::{RngCore as _, SeedableRng as _};
-use rand_chacha::ChaCha8Rng;
+use rand::RngCore as _;
 use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde::Serialize;
@@ -20,11 +17,11 @@ use snapshot_format::{BlobId, Epoch, EventId, ObjectId, PerTable, Table, Transac
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::options;
 
+use crate::node::event::{BlobObject, Storage};
 use crate::node::families::{self, Tuning};
 use crate::node::make_db::{DATABASE, take_empty_dir};
 use crate::node::shards::ShardStatus;
 use crate::node::tables::{NodeDb, Tables};
-use crate::node::writes::{of_object, of_pooled_object};
 
 /// The epoch that has just started: all objects were registered before it, and end after it.
 pub const EPOCH: Epoch = Epoch(21);
@@ -82,6 +79,46 @@ impl BenchPlan {
             storage_pool_info: pooled.div_ceil(POOLED_PER_POOL),
         }
     }
+
+    /// The row of `table` with this number: an object, its last event, and its end. A storage pool takes the ID and the epochs
+    /// of such an object. IDs ascend with the numbers.
+    fn row(&self, table: Table, number: u64) -> (BlobObject, EventId, Epoch) {
+        let (mut rng, counts) = (crate::random(self.seed, 0), self.counts());
+        // Each table has a separate part of the stream, so no blob is in two tables.
+        rng.set_word_pos(((table as u128) << 48 | u128::from(number)) * WORDS_PER_ROW);
+        let [mut key, mut blob_id, mut tx_digest] = [[0; 32]; 3];
+        rng.fill_bytes(&mut key);
+        // The key space is divided evenly among the rows, and each row has a random key in its part.
+        let start = |number: u64| (u128::from(number) << 64) / u128::from(counts[table].max(1));
+        let jitter = (u128::from(rng.next_u64()) * (start(number + 1) - start(number))) >> 64;
+        // This is below 2^64, where the last part ends.
+        key[..8].copy_from_slice(&((start(number) + jitter) as u64).to_be_bytes());
+        rng.fill_bytes(&mut blob_id);
+        rng.fill_bytes(&mut tx_digest);
+        let epoch = Epoch(1 + rng.next_u32() % (EPOCH.0 - 1));
+        let end_epoch = Epoch(1 + EPOCH.0 + rng.next_u32() % 40);
+        let dice = rng.next_u32();
+        let storage = if table == Table::PerObjectPooledBlobInfo {
+            let (pool, ..) = self.row(Table::StoragePoolInfo, number % counts.storage_pool_info);
+            Storage::Pool(pool.object_id)
+        } else {
+            Storage::Own {
+                end_epoch,
+                deletable: dice & 1 == 0,
+            }
+        };
+        let object = BlobObject {
+            object_id: ObjectId::new(key),
+            blob_id: BlobId::new(blob_id),
+            epoch,
+            storage,
+        };
+        let event = EventId {
+            tx_digest: TransactionDigest::new(tx_digest),
+            event_seq: u64::from(dice >> 30),
+        };
+        (object, event, end_epoch)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -90,7 +127,6 @@ pub struct BenchDb {
     pub database: PathBuf,
     pub rows: u64,
     pub tables: PerTable<u64>,
-    pub seed: u64,
 }
 
 /// Creates a database in `dir`, which must be empty or missing. After an error, the files written so far stay.
@@ -101,16 +137,24 @@ pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
         "sliver files need at least one shard; add --shards"
     );
     take_empty_dir(dir)?;
-    let tuning = Tuning {
-        auto_compaction: false,
-        ..Tuning::default()
-    };
-    let tables = Tables::open(&dir.join(DATABASE), tuning)?;
+    let tables = Tables::open(&dir.join(DATABASE), Tuning::uncompacted())?;
     let counts = plan.counts();
     for (table, &rows) in counts.iter() {
-        ingest(&tables, table.into(), rows, plan, |rows, number| {
-            let row = rows.row(table, number);
-            (row.key, merged(table.into(), &row.life()))
+        ingest(&tables, table.into(), rows, |number| {
+            let (object, event, end_epoch) = plan.row(table, number);
+            let operands = if table == Table::StoragePoolInfo {
+                let create = StoragePoolOperand::Create {
+                    start_epoch: object.epoch,
+                    end_epoch,
+                };
+                vec![create.encode()]
+            } else {
+                LIFE.map(|it| object.own_operand(it, event).1).into()
+            };
+            (
+                *object.object_id.as_bytes(),
+                merged(table.into(), &operands),
+            )
         })?;
     }
     ingest_aggregate(&tables, plan)?;
@@ -121,7 +165,6 @@ pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
         database: tables.path().to_path_buf(),
         rows: plan.rows,
         tables: counts,
-        seed: plan.seed,
     };
     drop(tables);
     if plan.shards > 0 {
@@ -135,31 +178,16 @@ fn ingest(
     tables: &Tables,
     family: ColumnFamily,
     count: u64,
-    plan: &BenchPlan,
-    entry: impl Fn(&mut RowGenerator, u64) -> ([u8; 32], Vec<u8>) + Sync,
+    entry: impl Fn(u64) -> ([u8; 32], Vec<u8>) + Sync,
 ) -> Result<()> {
     let scratch = tempfile::tempdir_in(tables.path())?;
-    let write_file = |first: u64| -> Result<PathBuf> {
-        let mut rows = RowGenerator::new(plan);
-        let numbers = first..count.min(first + ROWS_PER_FILE);
+    let files = count.div_ceil(ROWS_PER_FILE) as usize;
+    let files = crate::in_parallel(files, files, |_, file| {
+        let first = file as u64 * ROWS_PER_FILE;
+        let entries = (first..count.min(first + ROWS_PER_FILE)).map(&entry);
         let path = scratch.path().join(format!("{first}.sst"));
         let options = options::writer_options(family, &MergeFailures::new());
-        write_sst(
-            &path,
-            &options,
-            numbers.map(|number| entry(&mut rows, number)),
-        )?;
-        Ok(path)
-    };
-    let files = thread::scope(|scope| {
-        let threads: Vec<_> = (0..count)
-            .step_by(ROWS_PER_FILE as usize)
-            .map(|first| scope.spawn(move || write_file(first)))
-            .collect();
-        threads
-            .into_iter()
-            .map(|thread| thread.join().expect("a writer does not panic"))
-            .collect::<Result<_>>()
+        write_sst(&path, &options, entries).map(|()| path)
     })?;
     move_into(tables.database(), family.name(), files)
 }
@@ -189,20 +217,26 @@ fn move_into(db: &NodeDb, family: &str, files: Vec<PathBuf>) -> Result<()> {
 
 /// Writes `aggregate_blob_info`. Each object has a different blob. Sorting the blobs takes 48 bytes of memory for each.
 fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
-    let mut rows = RowGenerator::new(plan);
     let mut blobs = Vec::new();
     for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
         for number in 0..plan.counts()[table] {
-            blobs.push((rows.row(table, number).info.blob_id, table, number));
+            blobs.push((plan.row(table, number).0.blob_id, table, number));
         }
     }
     blobs.sort_unstable_by_key(|&(blob_id, ..)| blob_id);
     let family = ColumnFamily::AggregateBlobInfo;
-    ingest(tables, family, blobs.len() as u64, plan, |rows, index| {
+    ingest(tables, family, blobs.len() as u64, |index| {
         let (blob_id, table, number) = blobs[index as usize];
-        let is_invalid = index % BLOBS_PER_INVALID == 0;
-        let value = rows.row(table, number).aggregate_value(is_invalid);
-        (*blob_id.as_bytes(), value)
+        let (object, event, _) = plan.row(table, number);
+        let mut operands = Vec::from(LIFE.map(|it| object.aggregate_operand(it, event).encode()));
+        if index % BLOBS_PER_INVALID == 0 {
+            let mark = BlobInfoOperand::MarkInvalid {
+                epoch: object.epoch,
+                status_event: event,
+            };
+            operands.push(mark.encode());
+        }
+        (*blob_id.as_bytes(), merged(family, &operands))
     })
 }
 
@@ -212,10 +246,7 @@ pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
     let mut options = Options::default();
     options.create_missing_column_families(true);
     options.set_max_open_files(MAX_OPEN_FILES);
-    let tuning = Tuning {
-        auto_compaction: false,
-        ..Tuning::default()
-    };
+    let tuning = Tuning::uncompacted();
     let descriptors = families::descriptors(tuning, &(0..shards).collect(), &MergeFailures::new());
     let db = NodeDb::open_cf_descriptors(&options, path, descriptors)?;
     let mut sliver_families = Vec::new();
@@ -254,13 +285,11 @@ fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
         std::env::consts::ARCH.try_into()?,
     )?
     .try_into()?;
-    thread::scope(|scope| {
-        let worker = scope.spawn(|| {
-            seccompiler::apply_filter(&filter)?;
-            work()
-        });
-        worker.join().expect("a writer does not panic")
-    })
+    let worker = || {
+        seccompiler::apply_filter(&filter)?;
+        work()
+    };
+    thread::scope(|scope| scope.spawn(worker).join().expect("a writer does not panic"))
 }
 
 fn write_cursor(tables: &Tables, plan: &BenchPlan) -> Result<()> {
@@ -269,128 +298,8 @@ fn write_cursor(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     let (family, latest) = (ColumnFamily::LatestHandledEventIndex.name(), events - 1);
     let key = LATEST_HANDLED_EVENT_INDEX_KEY;
     tables.put(family, key, &latest.to_le_bytes())?;
-    let last = RowGenerator::new(plan).row(Table::PerObjectBlobInfo, plan.rows - 1);
-    Ok(tables.advance_cursor(last.info.status_event, events)?)
-}
-
-struct RowGenerator {
-    rng: ChaCha8Rng,
-    counts: PerTable<u64>,
-}
-
-/// A row of a certified object, or of a storage pool.
-struct GeneratedRow {
-    key: [u8; 32],
-    table: Table,
-    info: ChangeInfo,
-    /// The pool of a pooled object.
-    pool: Option<ObjectId>,
-}
-
-impl RowGenerator {
-    fn new(plan: &BenchPlan) -> Self {
-        Self {
-            rng: ChaCha8Rng::seed_from_u64(plan.seed),
-            counts: plan.counts(),
-        }
-    }
-
-    /// The row of `table` with this number; keys ascend with the numbers.
-    fn row(&mut self, table: Table, number: u64) -> GeneratedRow {
-        let pool = (table == Table::PerObjectPooledBlobInfo).then(|| {
-            let pool = number % self.counts.storage_pool_info;
-            ObjectId::new(self.row(Table::StoragePoolInfo, pool).key)
-        });
-        // Each table has a separate part of the stream, so no blob is in two tables.
-        let position = (table as u128) << 48 | u128::from(number);
-        self.rng.set_word_pos(position * WORDS_PER_ROW);
-        let key = self.key(number, self.counts[table]);
-        let blob_id = BlobId::new(self.bytes());
-        let tx_digest = TransactionDigest::new(self.bytes());
-        let epoch = 1 + self.rng.next_u32() % (EPOCH.0 - 1);
-        let end_epoch = 1 + EPOCH.0 + self.rng.next_u32() % 40;
-        let dice = self.rng.next_u32();
-        let info = ChangeInfo {
-            blob_id,
-            deletable: dice & 1 == 0,
-            epoch: Epoch(epoch),
-            end_epoch: Epoch(end_epoch),
-            status_event: EventId {
-                tx_digest,
-                event_seq: u64::from(dice >> 30),
-            },
-        };
-        GeneratedRow {
-            key,
-            table,
-            info,
-            pool,
-        }
-    }
-
-    /// The key space is divided evenly among the rows, and each row has a random key in its part.
-    fn key(&mut self, number: u64, rows: u64) -> [u8; 32] {
-        let mut key = self.bytes();
-        let jitter = u128::from(self.rng.next_u64());
-        let start = |number: u128| (number << 64) / u128::from(rows.max(1));
-        let from = start(number.into());
-        let part = start(u128::from(number) + 1) - from;
-        // This is below 2^64, where the last part ends.
-        let head = (from + ((jitter * part) >> 64)) as u64;
-        key[..8].copy_from_slice(&head.to_be_bytes());
-        key
-    }
-
-    fn bytes(&mut self) -> [u8; 32] {
-        let mut bytes = [0; 32];
-        self.rng.fill_bytes(&mut bytes);
-        bytes
-    }
-}
-
-impl GeneratedRow {
-    /// The value of this object's blob in `aggregate_blob_info`.
-    fn aggregate_value(&self, is_invalid: bool) -> Vec<u8> {
-        let life = LIFE.map(|change| match self.pooled_info() {
-            Some(info) => of_pooled_object(change, info).1,
-            None => of_object(change, self.info).1,
-        });
-        let mark = is_invalid.then_some(BlobInfoOperand::MarkInvalid {
-            epoch: self.info.epoch,
-            status_event: self.info.status_event,
-        });
-        let operands: Vec<_> = life
-            .iter()
-            .chain(&mark)
-            .map(BlobInfoOperand::encode)
-            .collect();
-        merged(ColumnFamily::AggregateBlobInfo, &operands)
-    }
-
-    fn pooled_info(&self) -> Option<PooledInfo> {
-        Some(PooledInfo {
-            blob_id: self.info.blob_id,
-            epoch: self.info.epoch,
-            storage_pool_id: self.pool?,
-            status_event: self.info.status_event,
-        })
-    }
-
-    /// All merge operands of the row, the oldest first.
-    fn life(&self) -> Vec<Vec<u8>> {
-        if self.table == Table::StoragePoolInfo {
-            let operand = StoragePoolOperand::Create {
-                start_epoch: self.info.epoch,
-                end_epoch: self.info.end_epoch,
-            };
-            return vec![operand.encode()];
-        }
-        let operand = |change| match self.pooled_info() {
-            Some(info) => of_pooled_object(change, info).0.encode(),
-            None => of_object(change, self.info).0.encode(),
-        };
-        LIFE.map(operand).into()
-    }
+    let (_, last, _) = plan.row(Table::PerObjectBlobInfo, plan.rows - 1);
+    tables.advance_cursor(last, events)
 }
 
 fn merged(family: ColumnFamily, operands: &[Vec<u8>]) -> Vec<u8> {

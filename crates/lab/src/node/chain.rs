@@ -14,10 +14,12 @@ pub struct Chain {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct ChainState {
+pub struct ChainState {
     epoch: Epoch,
-    invalid: HashSet<BlobId>,
-    synced: Epoch,
+    /// The invalid blobs, whose data other nodes have deleted.
+    pub(crate) invalid: HashSet<BlobId>,
+    /// The last epoch for which the node attested to have all data of its shards, or 0.
+    pub synced: Epoch,
     /// The node's first vote in each epoch.
     pub(crate) votes: BTreeMap<Epoch, BlobId>,
 }
@@ -50,32 +52,11 @@ impl Chain {
 
     /// The shards that the node owns in `epoch`. The list is empty if the node is not in the committee.
     pub fn shards(&self, epoch: Epoch) -> &[u16] {
-        let of_epoch = usize::try_from(epoch.0).ok();
-        let shards = of_epoch.and_then(|epoch| self.shards.get(epoch));
+        let shards = self.shards.get(epoch.0 as usize);
         shards.or(self.shards.last()).map_or(&[], Vec::as_slice)
     }
 
-    /// Marks a blob as invalid: other nodes have deleted its data.
-    pub fn invalidate(&self, blob_id: BlobId) {
-        self.lock().invalid.insert(blob_id);
-    }
-
-    /// Whether other nodes have the data of a certified blob.
-    pub(crate) fn has(&self, blob_id: &BlobId) -> bool {
-        !self.lock().invalid.contains(blob_id)
-    }
-
-    /// Records that the node attests to have all data of its shards for `epoch`.
-    pub(crate) fn attest(&self, epoch: Epoch) {
-        self.lock().synced = epoch;
-    }
-
-    /// The last epoch for which the node attested its data, or 0.
-    pub fn synced(&self) -> Epoch {
-        self.lock().synced
-    }
-
-    pub(crate) fn lock(&self) -> MutexGuard<'_, ChainState> {
+    pub fn lock(&self) -> MutexGuard<'_, ChainState> {
         // Each change is one assignment, so a panic leaves nothing half changed.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

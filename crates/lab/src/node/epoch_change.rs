@@ -3,11 +3,12 @@
 //! Other nodes supply the data of every valid blob. A node that owns a shard but has no storage for it fails at the first blob
 //! that it must fetch, and fails again after each restart.
 
+use anyhow::Result;
+use node_tables::merge::ChangeType;
 use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
 use rocksdb::WriteBatch;
 use snapshot_format::{BlobId, Epoch};
 
-use crate::node::error::NodeError;
 use crate::node::event::{Event, EventKind};
 use crate::node::shards::ShardStatus;
 use crate::node::{DeferredWork, ReferenceNode};
@@ -15,7 +16,7 @@ use crate::workload::FIRST_EPOCH;
 
 impl ReferenceNode {
     /// Continues the work that the previous process left unfinished, before any event is replayed.
-    pub(crate) fn resume(&mut self) -> Result<(), NodeError> {
+    pub(crate) fn resume(&mut self) -> Result<()> {
         self.tables.drain_pending()?;
         let started = self.tables.collection(COLLECTION_STARTED_KEY)?;
         let completed = self.tables.collection(COLLECTION_COMPLETED_KEY)?;
@@ -45,12 +46,12 @@ impl ReferenceNode {
     }
 
     /// Whether the node is replaying past events, and defers fetching blobs and changing shards.
-    pub(crate) fn is_catching_up(&self) -> Result<bool, NodeError> {
+    pub(crate) fn is_catching_up(&self) -> Result<bool> {
         Ok(self.tables.status()? == NodeStatus::RecoveryCatchUp)
     }
 
     /// Finds out how far behind the node is, from the first event that contains its epoch.
-    pub(crate) fn notice_lag(&mut self, event: &Event) -> Result<(), NodeError> {
+    pub(crate) fn notice_lag(&mut self, event: &Event) -> Result<()> {
         if let (None, Some(epoch)) = (self.event_epoch, event.kind.epoch()) {
             self.event_epoch = Some(epoch);
             if epoch.0 + 1 < self.chain.epoch().0 && !self.is_catching_up()? {
@@ -60,14 +61,14 @@ impl ReferenceNode {
         Ok(())
     }
 
-    fn fall_behind(&mut self) -> Result<(), NodeError> {
+    fn fall_behind(&mut self) -> Result<()> {
         self.tables.set_status(NodeStatus::RecoveryCatchUp)?;
         self.take_job(|_, job| *job == DeferredWork::Fill);
         self.cancel_syncs(None)
     }
 
     /// Updates the node's status and shards for `epoch`, which starts with `event`.
-    pub(crate) fn change_epoch(&mut self, event: &Event, epoch: Epoch) -> Result<(), NodeError> {
+    pub(crate) fn change_epoch(&mut self, event: &Event, epoch: Epoch) -> Result<()> {
         self.event_epoch = Some(epoch);
         let catching_up = self.is_catching_up()?;
         if epoch < self.chain.reach(epoch) {
@@ -126,16 +127,16 @@ impl ReferenceNode {
     }
 
     /// Fetches or deletes the data of the event's blob, and completes the event afterwards.
-    pub(crate) fn update_blob_data(&mut self, event: &Event) -> Result<(), NodeError> {
-        if let EventKind::InvalidBlobId { blob_id, .. } = event.kind {
-            self.chain.invalidate(blob_id);
+    pub(crate) fn update_blob_data(&mut self, event: &Event) -> Result<()> {
+        if let EventKind::InvalidBlobId(blob_id, _) = event.kind {
+            self.chain.lock().invalid.insert(blob_id);
             let mut batch = WriteBatch::default();
             self.tables.delete_blob(&mut batch, &blob_id)?;
             self.tables.write(batch)?;
         }
         let epoch = self.chain.epoch();
-        if let Some(blob_id) = event.kind.certified_blob() {
-            let shards = self.chain.shards(self.epoch());
+        if let EventKind::Object(ChangeType::Certify | ChangeType::Extend, object) = event.kind {
+            let (blob_id, shards) = (object.blob_id, self.chain.shards(self.epoch()));
             if !self.is_catching_up()?
                 && self.tables.is_certified(&blob_id, epoch)?
                 && !self.tables.has_slivers(&blob_id, shards)?
@@ -154,8 +155,8 @@ impl ReferenceNode {
     }
 
     /// Fetches the missing slivers of a certified blob. Returns whether other nodes had them.
-    pub(crate) fn sync(&self, blob_id: &BlobId) -> Result<bool, NodeError> {
-        if !self.chain.has(blob_id) {
+    pub(crate) fn sync(&self, blob_id: &BlobId) -> Result<bool> {
+        if self.chain.lock().invalid.contains(blob_id) {
             return Ok(false);
         }
         let shards = self.chain.shards(self.epoch());
@@ -165,7 +166,7 @@ impl ReferenceNode {
 
     /// Fetches all missing slivers of the node's shards, and attests that the node is synced. Returns `false` if that is
     /// impossible: a node that missed a blob's invalidation requests the blob forever.
-    pub(crate) fn fill(&self) -> Result<bool, NodeError> {
+    pub(crate) fn fill(&self) -> Result<bool> {
         let epoch = self.epoch();
         let status = self.tables.status()?;
         let mut shards = Vec::new();
@@ -179,7 +180,8 @@ impl ReferenceNode {
             }
         }
         let certified = self.tables.blobs(|info| info.is_certified_at(epoch))?;
-        if !certified.iter().all(|blob_id| self.chain.has(blob_id)) {
+        let is_invalid = |blob_id| self.chain.lock().invalid.contains(blob_id);
+        if certified.iter().any(is_invalid) {
             return Ok(false);
         }
         for blob_id in &certified {
@@ -193,12 +195,12 @@ impl ReferenceNode {
         if is_recovering(status) {
             self.tables.set_status(NodeStatus::Active)?;
         }
-        self.chain.attest(epoch);
+        self.chain.lock().synced = epoch;
         Ok(true)
     }
 
     /// Cancels the fetches of blobs that are not certified in `epoch`, or all fetches for `None`, and completes their events.
-    fn cancel_syncs(&mut self, epoch: Option<Epoch>) -> Result<(), NodeError> {
+    fn cancel_syncs(&mut self, epoch: Option<Epoch>) -> Result<()> {
         let mut cancelled = Vec::new();
         for (_, job) in &self.jobs {
             if let DeferredWork::Sync(event, blob_id) = job

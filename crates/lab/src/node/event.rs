@@ -1,6 +1,10 @@
-//! The events of the chain. `writes` has their effect on the tables, and `workload` makes streams of them.
+//! The events of the chain, and their merge operands (`docs/tables.md`, "Merge operands"). `workload` makes streams of them.
 
-use snapshot_format::{BlobId, Epoch, EventId, ObjectId};
+use node_tables::merge::{
+    BlobInfoOperand, ChangeInfo, ChangeType, PerObjectOperand, PooledInfo, PooledOperand,
+    StoragePoolOperand,
+};
+use snapshot_format::{BlobId, Epoch, EventId, ObjectId, Table};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Event {
@@ -12,95 +16,96 @@ pub struct Event {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EventKind {
-    BlobRegistered {
-        blob: BlobObject,
-        deletable: bool,
-    },
-    /// A quorum of the network stores the object's blob, or the object was extended.
-    BlobCertified {
-        blob: BlobObject,
-        deletable: bool,
-        /// Whether the object was certified before and now ends later.
-        is_extension: bool,
-    },
-    BlobDeleted {
-        blob: BlobObject,
-        was_certified: bool,
-    },
+    /// A blob object was registered, certified, extended or deleted.
+    Object(ChangeType, BlobObject),
+    /// A storage pool was created or extended.
+    Pool(ObjectId, StoragePoolOperand),
     /// The slivers of a blob do not match its ID.
-    InvalidBlobId {
-        blob_id: BlobId,
-        epoch: Epoch,
-    },
-    PooledBlobRegistered {
-        blob: PooledBlobObject,
-    },
-    PooledBlobCertified {
-        blob: PooledBlobObject,
-    },
-    PooledBlobDeleted {
-        blob: PooledBlobObject,
-        was_certified: bool,
-    },
-    StoragePoolCreated {
-        storage_pool_id: ObjectId,
-        start_epoch: Epoch,
-        end_epoch: Epoch,
-    },
-    StoragePoolExtended {
-        storage_pool_id: ObjectId,
-        end_epoch: Epoch,
-    },
-    EpochChangeStart {
-        epoch: Epoch,
-    },
+    InvalidBlobId(BlobId, Epoch),
+    EpochChangeStart(Epoch),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct BlobObject {
     pub object_id: ObjectId,
     pub blob_id: BlobId,
+    /// The epoch of the event.
     pub epoch: Epoch,
-    /// The first epoch in which the object is no longer stored. Pools end likewise.
-    pub end_epoch: Epoch,
+    pub storage: Storage,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct PooledBlobObject {
-    pub object_id: ObjectId,
-    pub blob_id: BlobId,
-    pub epoch: Epoch,
-    pub storage_pool_id: ObjectId,
+pub enum Storage {
+    /// `end_epoch` is the first epoch in which the object is no longer stored. Pools end likewise.
+    Own { end_epoch: Epoch, deletable: bool },
+    /// The storage belongs to this pool.
+    Pool(ObjectId),
 }
 
 impl EventKind {
-    /// The blob of an event that certifies or extends an object.
-    pub const fn certified_blob(&self) -> Option<BlobId> {
-        match self {
-            Self::BlobCertified { blob, .. } => Some(blob.blob_id),
-            Self::PooledBlobCertified { blob } => Some(blob.blob_id),
-            _ => None,
+    /// The epoch in which the event happened. Extension events do not contain it.
+    pub const fn epoch(&self) -> Option<Epoch> {
+        match *self {
+            Self::Object(ChangeType::Extend, _) => None,
+            Self::Object(_, object) => Some(object.epoch),
+            Self::Pool(_, StoragePoolOperand::Extend { .. }) => None,
+            Self::Pool(_, StoragePoolOperand::Create { start_epoch, .. }) => Some(start_epoch),
+            Self::InvalidBlobId(_, epoch) | Self::EpochChangeStart(epoch) => Some(epoch),
+        }
+    }
+}
+
+impl BlobObject {
+    /// The merge operand of a change for the aggregate row of the object's blob.
+    pub(crate) fn aggregate_operand(
+        &self,
+        change_type: ChangeType,
+        id: EventId,
+    ) -> BlobInfoOperand {
+        match self.storage {
+            Storage::Own {
+                end_epoch,
+                deletable,
+            } => BlobInfoOperand::ChangeStatus {
+                change_type,
+                change_info: ChangeInfo {
+                    blob_id: self.blob_id,
+                    deletable,
+                    epoch: self.epoch,
+                    end_epoch,
+                    status_event: id,
+                },
+            },
+            Storage::Pool(storage_pool_id) => BlobInfoOperand::PooledBlobChangeStatus {
+                change_type,
+                change_info: PooledInfo {
+                    blob_id: self.blob_id,
+                    epoch: self.epoch,
+                    storage_pool_id,
+                    status_event: id,
+                },
+            },
         }
     }
 
-    /// The epoch in which the event happened. Extension events do not contain it.
-    pub const fn epoch(&self) -> Option<Epoch> {
-        match self {
-            Self::BlobCertified {
-                is_extension: true, ..
+    /// The table of the object's own row, and the merge operand of a change for that row.
+    pub(crate) fn own_operand(&self, change_type: ChangeType, id: EventId) -> (Table, Vec<u8>) {
+        match self.aggregate_operand(change_type, id) {
+            BlobInfoOperand::ChangeStatus { change_info, .. } => {
+                let operand = PerObjectOperand {
+                    change_type,
+                    change_info,
+                };
+                (Table::PerObjectBlobInfo, operand.encode())
             }
-            | Self::StoragePoolExtended { .. } => None,
-            Self::BlobRegistered { blob, .. }
-            | Self::BlobCertified { blob, .. }
-            | Self::BlobDeleted { blob, .. } => Some(blob.epoch),
-            Self::PooledBlobRegistered { blob }
-            | Self::PooledBlobCertified { blob }
-            | Self::PooledBlobDeleted { blob, .. } => Some(blob.epoch),
-            Self::InvalidBlobId { epoch, .. }
-            | Self::StoragePoolCreated {
-                start_epoch: epoch, ..
+            BlobInfoOperand::PooledBlobChangeStatus { change_info, .. } => {
+                let operand = PooledOperand::V1 {
+                    change_type,
+                    change_info,
+                };
+                (Table::PerObjectPooledBlobInfo, operand.encode())
             }
-            | Self::EpochChangeStart { epoch } => Some(*epoch),
+            other => unreachable!("{other:?} is not about an object"),
         }
     }
 }

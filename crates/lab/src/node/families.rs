@@ -75,6 +75,14 @@ impl Default for Tuning {
 }
 
 impl Tuning {
+    /// The default settings without automatic compaction, so that files stay in their levels.
+    pub fn uncompacted() -> Self {
+        Self {
+            auto_compaction: false,
+            ..Self::default()
+        }
+    }
+
     fn apply(self, mut options: Options) -> Options {
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_disable_auto_compactions(!self.auto_compaction);

@@ -1,11 +1,12 @@
 //! Runs a node as a process that follows a seeded stream of events, and can kill itself with SIGKILL at a chosen place.
 //!
-//! The caller gets a message for each step and prints it.
+//! It prints a line of JSON for each step.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::{fmt, fs, io};
+use std::{fs, io};
 
 use anyhow::{Context as _, Result, bail};
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Probe, Step};
@@ -15,8 +16,7 @@ use snapshot_format::Epoch;
 use tokio::runtime;
 use tokio::task::yield_now;
 
-use crate::node::error::NodeError;
-use crate::node::point::{Point, Watch};
+use crate::node::point::Point;
 use crate::node::{Handled, Instruments, NodeConfig, ReferenceNode};
 use crate::simulation::EventStream;
 
@@ -83,17 +83,20 @@ pub enum Message {
     },
 }
 
-/// Follows the stream from the node's next event to the end. `report` may be called from any thread.
-pub fn follow(plan: &Follow, report: impl Fn(&Message) + Send + Sync + 'static) -> Result<()> {
+/// Follows the stream from the node's next event to the end.
+pub fn follow(plan: &Follow) -> Result<()> {
     fs::create_dir_all(&plan.dir).with_context(|| format!("cannot make {}", plan.dir.display()))?;
-    let killer = Arc::new(Killer {
-        plan: plan.clone(),
-        steps: AtomicU64::new(0),
-        points: AtomicU64::new(0),
-        report: Box::new(report),
-    });
+    let (steps, fatal) = (AtomicU64::new(0), plan.kill_at_step);
+    let killer = Arc::new(Killer { steps, fatal });
+    let (passed, fatal, passes) = (AtomicU64::new(0), plan.kill_at_point, plan.passes);
+    let watch = move |point| {
+        if fatal == Some(point) && passed.fetch_add(1, Ordering::AcqRel) == passes {
+            kill(format!("{point:?}"), Path::new(""))?;
+        }
+        Ok(())
+    };
     let instruments = Instruments {
-        watch: Some(Arc::clone(&killer) as Arc<dyn Watch>),
+        watch: Some(Box::new(watch)),
         probe: Some(Arc::clone(&killer) as Arc<dyn Probe>),
         ..Instruments::default()
     };
@@ -120,8 +123,9 @@ pub fn follow(plan: &Follow, report: impl Fn(&Message) + Send + Sync + 'static) 
 }
 
 async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result<()> {
-    node.start();
-    (killer.report)(&Message::Started {
+    // In the background, the hook finishes what a crash interrupted.
+    node.snapshots().start();
+    report(&Message::Started {
         next_event_index: node.next_event_index(),
     });
     if plan.settle {
@@ -143,9 +147,9 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
     }
     for event in plan.stream.events() {
         if let Handled::Boundary(boundary, outcome) = node.handle(&event).await? {
-            (killer.report)(&Message::Boundary {
-                epoch: boundary.epoch.0,
-                event_index: boundary.event_index,
+            report(&Message::Boundary {
+                epoch: boundary.at.epoch.0,
+                event_index: event.index,
                 outcome: match outcome {
                     Outcome::Taken => "taken".to_owned(),
                     Outcome::Skipped(reason) => format!("skipped: {reason}"),
@@ -160,75 +164,39 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
         yield_now().await;
     }
     node.snapshots().idle().await;
-    (killer.report)(&Message::Ended {
+    report(&Message::Ended {
         next_event_index: node.next_event_index(),
         steps: killer.steps.load(Ordering::Acquire),
     });
     Ok(())
 }
 
-/// Kills the process at the chosen step or point.
-struct Killer {
-    plan: Follow,
-    steps: AtomicU64,
-    /// How often the node has passed the chosen point.
-    points: AtomicU64,
-    report: Box<dyn Fn(&Message) + Send + Sync>,
+/// Prints a message and flushes it, as the process may be killed right after.
+fn report(message: &Message) {
+    let (mut out, line) = (io::stdout().lock(), serde_json::json!(message));
+    // A reader that has closed the pipe does not keep a node from its work.
+    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
-impl Killer {
-    /// Kills this process. Returns only if the system refuses.
-    fn kill(&self, at: String, path: &Path) -> io::Error {
-        let path = path.to_owned();
-        (self.report)(&Message::Dying { at, path });
-        match kill_process(getpid(), Signal::KILL) {
-            Ok(()) => io::Error::other("the process is alive after SIGKILL"),
-            Err(error) => error.into(),
-        }
-    }
+/// Kills this process. Returns only if the system refuses.
+fn kill(at: String, path: &Path) -> io::Result<()> {
+    let path = path.to_owned();
+    report(&Message::Dying { at, path });
+    kill_process(getpid(), Signal::KILL)?;
+    Err(io::Error::other("the process is alive after SIGKILL"))
+}
+
+/// Counts the hook's steps, and kills the process at the `fatal` one.
+struct Killer {
+    steps: AtomicU64,
+    fatal: Option<u64>,
 }
 
 impl Probe for Killer {
     fn step(&self, step: Step, path: &Path) -> io::Result<()> {
-        let number = self.steps.fetch_add(1, Ordering::AcqRel);
-        if self.plan.kill_at_step == Some(number) {
-            return Err(self.kill(format!("{step:?}"), path));
+        if self.fatal == Some(self.steps.fetch_add(1, Ordering::AcqRel)) {
+            kill(format!("{step:?}"), path)?;
         }
         Ok(())
-    }
-}
-
-impl Watch for Killer {
-    fn at(&self, at: Point) -> Result<(), NodeError> {
-        if self.plan.kill_at_point == Some(at)
-            && self.points.fetch_add(1, Ordering::AcqRel) == self.plan.passes
-        {
-            let refused = self.kill(format!("{at:?}"), Path::new(""));
-            return Err(anyhow::Error::from(refused).into());
-        }
-        Ok(())
-    }
-}
-
-impl fmt::Display for Message {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Started { next_event_index } => {
-                write!(f, "started, event {next_event_index} is next")
-            }
-            Self::Boundary {
-                epoch,
-                event_index,
-                outcome,
-            } => write!(f, "epoch {epoch} began with event {event_index}: {outcome}"),
-            Self::Dying { at, path } => write!(f, "SIGKILL at {at} {}", path.display()),
-            Self::Ended {
-                next_event_index,
-                steps,
-            } => write!(
-                f,
-                "ended before event {next_event_index}, after {steps} steps of the hook"
-            ),
-        }
     }
 }

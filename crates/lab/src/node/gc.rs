@@ -5,18 +5,17 @@
 
 use std::collections::HashSet;
 
+use anyhow::Result;
 use node_tables::merge::BlobInfoOperand;
 use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, ValidBlobInfoV2};
 use rocksdb::WriteBatch;
 use snapshot_format::{
-    Epoch, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, PerTable, Record, StoragePoolInfo,
-    Table,
+    BlobId, Epoch, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, PerTable, Record,
+    StoragePoolInfo, Table,
 };
 
-use crate::node::error::NodeError;
-use crate::node::point::{NoWatch, Point, Watch};
-use crate::node::tables::{Tables, fixed, value_error};
-use crate::node::writes::Write;
+use crate::node::point::Point;
+use crate::node::tables::{Tables, fixed};
 
 /// The number of entries at which a batch is written. The writes for one row are never split between batches.
 const BATCH: usize = 2000;
@@ -26,42 +25,35 @@ pub type Collected = PerTable<u64>;
 /// Phase 1 for `epoch`: deletes the rows that have ended, pools first, and updates the aggregate rows of their blobs.
 ///
 /// The deletion of a row and the operand that goes with it are in one batch, so a crash in between
-/// neither loses nor repeats an operand.
-pub fn phase_one(tables: &Tables, epoch: Epoch) -> Result<Collected, NodeError> {
-    phase_one_watched(tables, epoch, &NoWatch)
-}
-
-/// As [`phase_one`], and calls `watch` at each point.
-pub(crate) fn phase_one_watched(
+/// neither loses nor repeats an operand. `watch` is called at each point.
+pub fn phase_one(
     tables: &Tables,
     epoch: Epoch,
-    watch: &dyn Watch,
-) -> Result<Collected, NodeError> {
+    watch: &dyn Fn(Point) -> Result<()>,
+) -> Result<Collected> {
     let mut pools_left = HashSet::new();
     let mut collect = |table: Table| {
         let (mut batch, mut deleted) = (WriteBatch::default(), 0);
         tables.scan(table.into(), |key, value| {
-            let wrong = |source| value_error(table.name(), key, source);
-            let record = Record::decode(table, value).map_err(wrong)?;
-            let key = fixed(key).map_err(wrong)?;
+            let record = Record::decode(table, value)?;
             if has_ended(&record, epoch, &pools_left) {
-                tables.add(&mut batch, &Write::new(table.into(), key, None))?;
-                if let Some(write) = aggregate_write(&record) {
-                    tables.add(&mut batch, &write)?;
+                batch.delete_cf(&tables.family(table.name())?, key);
+                if let Some((blob_id, operand)) = aggregate_operand(&record) {
+                    tables.merge(&mut batch, &blob_id, &operand)?;
                 }
                 deleted += 1;
             } else if table == Table::StoragePoolInfo {
-                pools_left.insert(ObjectId::new(key));
+                pools_left.insert(ObjectId::new(fixed(key)?));
             }
             tables.write_if_full(BATCH, &mut batch)
         })?;
         tables.write_if_full(1, &mut batch)?;
-        Ok::<u64, NodeError>(deleted)
+        anyhow::Ok(deleted)
     };
     let storage_pool_info = collect(Table::StoragePoolInfo)?;
-    watch.at(Point::PoolsCollected)?;
+    watch(Point::PoolsCollected)?;
     let per_object_blob_info = collect(Table::PerObjectBlobInfo)?;
-    watch.at(Point::ObjectsCollected)?;
+    watch(Point::ObjectsCollected)?;
     Ok(Collected {
         per_object_blob_info,
         per_object_pooled_blob_info: collect(Table::PerObjectPooledBlobInfo)?,
@@ -84,31 +76,30 @@ fn has_ended(record: &Record, epoch: Epoch, pools: &HashSet<ObjectId>) -> bool {
 
 /// The merge operand that updates a blob's aggregate row when an object's row is removed. An object that is marked as deleted
 /// needs none, because its deletion already updated the aggregate row.
-fn aggregate_write(record: &Record) -> Option<Write> {
-    let (blob_id, operand) = match record {
+fn aggregate_operand(record: &Record) -> Option<(BlobId, BlobInfoOperand)> {
+    match record {
         Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(object)) if !object.deleted => {
             let was_certified = object.certified_epoch.is_some();
             let operand = match object.deletable {
                 true => BlobInfoOperand::DeletableExpired { was_certified },
                 false => BlobInfoOperand::PermanentExpired { was_certified },
             };
-            (object.blob_id, operand)
+            Some((object.blob_id, operand))
         }
         Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(object)) => {
             let operand = BlobInfoOperand::PoolExpired {
                 storage_pool_id: object.storage_pool_id,
                 was_certified: object.certified_epoch.is_some(),
             };
-            (object.blob_id, operand)
+            Some((object.blob_id, operand))
         }
-        _ => return None,
-    };
-    Some(Write::aggregate(&blob_id, &operand))
+        _ => None,
+    }
 }
 
 /// Phase 2: scans the aggregate rows. Deletes the data of each blob that is no longer registered, and the aggregate rows without
 /// objects. Returns the number of these blobs. Phase 2 never changes the three tables of a snapshot.
-pub fn phase_two(tables: &Tables) -> Result<u64, NodeError> {
+pub fn phase_two(tables: &Tables) -> Result<u64> {
     let (mut batch, mut deleted) = (WriteBatch::default(), 0);
     tables.aggregates(|blob_id, info| {
         let is_invalid = info.is_invalid();

@@ -3,7 +3,6 @@
 //!
 //! `workload` decides which events happen, and this file when the node flushes, compacts and stops.
 
-use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -82,117 +81,76 @@ pub fn make_db(dir: &Path, plan: &DemoPlan) -> Result<DemoDb> {
     );
     take_empty_dir(dir)?;
     let database = dir.join(DATABASE);
-    let mut history = History {
-        node: ReferenceNode::open(&database, config())?,
-        workload: Workload::new(plan.seed, Mix::default()),
-        collected: Collected::default(),
+    // Without automatic compaction, entries stay in level 0.
+    let config = NodeConfig {
+        tuning: Tuning::uncompacted(),
+        ..NodeConfig::default()
     };
-    let boundary = history.run(plan)?;
-    let checkpoint = ArtifactName::finished(ArtifactKind::Checkpoint, boundary.epoch);
-    let tables = history.node.tables();
+    let mut node = ReferenceNode::open(&database, config)?;
+    let Boundary { at, collected, .. } = run(&mut node, plan)?;
+    let checkpoint = ArtifactName::finished(ArtifactKind::Checkpoint, at.epoch);
+    let tables = node.tables();
     let made = DemoDb {
-        epoch: boundary.epoch,
+        epoch: at.epoch,
         database,
         checkpoint: dir.join(checkpoint.to_string()),
-        event_tx_digest: boundary.event_id.tx_digest,
-        event_seq: boundary.event_id.event_seq,
-        next_event_index: boundary.next_event_index(),
+        event_tx_digest: at.event_id.tx_digest,
+        event_seq: at.event_id.event_seq,
+        next_event_index: at.event_index + 1,
         latest_handled_event_index: tables.latest_handled_event_index(),
         tables: tables.count_rows()?,
         seed: plan.seed,
-        collected: history.collected,
+        collected,
     };
     // Dropping the node closes the database as a crash would: its write-ahead log stays.
-    drop(history.node);
-    make_checkpoint(&made.database, &made.checkpoint)?;
+    drop(node);
+    // The checkpoint is made of a copy, because opening the database itself would flush that log.
+    let copy = tempfile::tempdir_in(dir)?;
+    crate::copy(&made.database, copy.path(), crate::is_immutable)?;
+    let tables = Tables::open(copy.path(), config.tuning)?;
+    create_checkpoint(&**tables.database(), &made.checkpoint)?;
     Ok(made)
 }
 
-/// A node, its events, and how many rows garbage collection deleted.
-struct History {
-    node: ReferenceNode,
-    workload: Workload,
-    collected: Collected,
-}
-
-impl History {
-    /// Processes all epochs and stops at the last boundary, before the node finishes it.
-    fn run(&mut self, plan: &DemoPlan) -> Result<Boundary> {
-        let epochs = u64::from(plan.epochs);
-        let share = |part: u64, parts: u64| {
-            let entries = u128::from(plan.entries) * u128::from(part);
-            (entries / u128::from(parts)) as u64
-        };
-        let compacted_epochs = epochs / 2;
-        for epoch in 1..epochs {
-            self.grow_to(share(epoch, epochs))?;
-            let event = self.workload.begin_epoch();
-            if let Handled::Boundary(boundary, _) = self.node.handle_now(&event)? {
-                self.count(boundary.collected);
-            }
-            if epoch == compacted_epochs {
-                self.node.tables().compact()?;
-            } else if epoch > compacted_epochs {
-                // A family that is rarely flushed keeps old logs alive, as on a node.
-                self.flush(epoch + 1 == epochs)?;
-            }
+/// Processes all epochs and stops at the last boundary, before the node finishes it. Returns that boundary, with the rows
+/// that garbage collection deleted in all epochs.
+fn run(node: &mut ReferenceNode, plan: &DemoPlan) -> Result<Boundary> {
+    let (mut workload, epochs) = (Workload::new(plan.seed, Mix::NETWORK), plan.epochs.into());
+    let share = |part: u64, parts: u64| plan.entries * part / parts;
+    let mut earlier = Vec::new();
+    for epoch in 1..epochs {
+        grow_to(node, &mut workload, share(epoch, epochs))?;
+        if let Handled::Boundary(boundary, _) = node.handle_now(&workload.begin_epoch())? {
+            earlier.push(boundary.collected);
         }
-        // The events of the second half of the last epoch are only in the log.
-        self.grow_to(share(2 * epochs - 1, 2 * epochs))?;
-        self.flush(true)?;
-        self.grow_to(plan.entries)?;
-        let event = self.workload.begin_epoch();
-        let boundary = self.node.reach_boundary(&event)?;
-        self.count(boundary.collected);
-        Ok(boundary)
-    }
-
-    /// Handles events until garbage collection would leave `rows` rows.
-    fn grow_to(&mut self, rows: u64) -> Result<()> {
-        while self.workload.surviving_rows() < rows {
-            let event = self.workload.next_event();
-            self.node.handle_now(&event)?;
-        }
-        Ok(())
-    }
-
-    fn flush(&self, keep_old_logs: bool) -> Result<()> {
-        let tables = self.node.tables();
-        let [slivers, ..] = of_shard(0);
-        let flushed = tables.families().into_iter();
-        Ok(tables.flush(flushed.filter(|name| !(keep_old_logs && *name == slivers)))?)
-    }
-
-    fn count(&mut self, collected: Collected) {
-        for (table, rows) in collected.iter() {
-            self.collected[table] += rows;
+        if epoch == epochs / 2 {
+            node.tables().compact()?;
+        } else if epoch > epochs / 2 {
+            // A family that is rarely flushed keeps old logs alive, as on a node.
+            flush(node.tables(), epoch + 1 == epochs)?;
         }
     }
+    // The events of the second half of the last epoch are only in the log.
+    grow_to(node, &mut workload, share(2 * epochs - 1, 2 * epochs))?;
+    flush(node.tables(), true)?;
+    grow_to(node, &mut workload, plan.entries)?;
+    let mut boundary = node.reach_boundary(&workload.begin_epoch())?;
+    for (table, rows) in earlier.iter().flat_map(Collected::iter) {
+        boundary.collected[table] += rows;
+    }
+    Ok(boundary)
 }
 
-/// Turns automatic compaction off, so that entries stay in level 0.
-fn config() -> NodeConfig {
-    NodeConfig {
-        tuning: Tuning {
-            auto_compaction: false,
-            ..Tuning::default()
-        },
-        ..NodeConfig::default()
+/// Handles events until garbage collection would leave `rows` rows.
+fn grow_to(node: &mut ReferenceNode, workload: &mut Workload, rows: u64) -> Result<()> {
+    while workload.rows_after(1) < rows {
+        node.handle_now(&workload.next_event())?;
     }
+    Ok(())
 }
 
-/// Makes a checkpoint of a copy of a closed database: opening the database itself would flush its write-ahead log.
-fn make_checkpoint(database: &Path, checkpoint: &Path) -> Result<()> {
-    let copy = tempfile::tempdir_in(checkpoint.parent().unwrap_or(checkpoint))?;
-    for entry in fs::read_dir(database)? {
-        let (from, to) = entry.map(|entry| (entry.path(), copy.path().join(entry.file_name())))?;
-        // RocksDB never changes these files, so a link is enough.
-        let copied = match from.extension().and_then(OsStr::to_str) {
-            Some("sst" | "blob") => fs::hard_link(&from, &to),
-            _ => fs::copy(&from, &to).map(drop),
-        };
-        copied.with_context(|| format!("cannot copy {}", from.display()))?;
-    }
-    let tables = Tables::open(copy.path(), config().tuning)?;
-    Ok(create_checkpoint(&**tables.database(), checkpoint)?)
+fn flush(tables: &Tables, keep_old_logs: bool) -> Result<()> {
+    let [slivers, ..] = of_shard(0);
+    let flushed = tables.families().into_iter();
+    tables.flush(flushed.filter(|name| !(keep_old_logs && *name == slivers)))
 }

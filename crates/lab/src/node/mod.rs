@@ -1,6 +1,6 @@
 //! A small storage node that processes events and epoch boundaries, and takes blob info snapshots.
 //!
-//! `writes` defines the writes of each event, `gc` the deletions at a boundary, and `epoch_change` the handling of shards and
+//! `tables` defines the writes of each event, `gc` the deletions at a boundary, and `epoch_change` the handling of shards and
 //! blobs. This file defines their order: [`ReferenceNode::handle`] shows where a node calls the hook (`docs/lifecycle.md`).
 //!
 //! Everything that can influence a snapshot works as in a real node: the column families, the merge operands, garbage collection,
@@ -9,7 +9,6 @@
 pub mod bench_db;
 pub mod chain;
 mod epoch_change;
-pub mod error;
 pub mod event;
 pub mod families;
 pub mod follow;
@@ -20,7 +19,6 @@ mod released_writer;
 mod shards;
 pub mod tables;
 pub(crate) mod vote;
-pub mod writes;
 
 use std::future::Future as _;
 use std::path::Path;
@@ -29,18 +27,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, bail, ensure};
 use node_hook::{BlobInfoSnapshotConfig, EpochBoundary, NodeStore, Outcome, Probe, SnapshotHook};
 use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
 use prometheus::Registry;
-use snapshot_format::{BlobId, CountedHeader, Epoch, EventId, FormatVersion};
+use snapshot_format::{BlobId, Epoch, FormatVersion};
 
 use crate::node::chain::Chain;
-pub use crate::node::error::NodeError;
 use crate::node::event::{Event, EventKind};
 use crate::node::families::Tuning;
 use crate::node::gc::Collected;
-use crate::node::point::{NoWatch, Point, Watch};
-use crate::node::tables::{Applied, Tables};
+use crate::node::point::{Point, Watch};
+use crate::node::tables::Tables;
 
 /// Background work that is due some events later. Delays count events and not seconds, so that runs can be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +113,7 @@ pub type WrapStore = Box<dyn FnOnce(Arc<dyn NodeStore>, &Tables) -> Arc<dyn Node
 #[derive(Default)]
 pub struct Instruments {
     /// Is called at each point of the node's own work.
-    pub watch: Option<Arc<dyn Watch>>,
+    pub watch: Option<Watch>,
     /// Is called at each step of the hook's work on disk.
     pub probe: Option<Arc<dyn Probe>>,
     pub store: Option<WrapStore>,
@@ -137,30 +135,10 @@ pub enum Handled {
 /// later event is applied until the boundary is finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Boundary {
-    pub epoch: Epoch,
-    pub event_id: EventId,
-    pub event_index: u64,
+    pub at: EpochBoundary,
     pub collected: Collected,
     /// Whether later events were already applied, so that the tables differ from other nodes' tables at this boundary.
     pub reprocessing: bool,
-    /// Whether the node processes past events to catch up with the network.
-    pub catching_up: bool,
-}
-
-impl Boundary {
-    /// The next event of a node that starts from the tables at this boundary.
-    pub const fn next_event_index(&self) -> u64 {
-        self.event_index + 1
-    }
-
-    const fn for_hook(&self) -> EpochBoundary {
-        EpochBoundary {
-            epoch: self.epoch,
-            event_id: self.event_id,
-            event_index: self.event_index,
-            catching_up: self.catching_up,
-        }
-    }
 }
 
 pub struct ReferenceNode {
@@ -168,7 +146,7 @@ pub struct ReferenceNode {
     snapshots: SnapshotHook,
     registry: Registry,
     pub(crate) config: NodeConfig,
-    watch: Arc<dyn Watch>,
+    watch: Watch,
     pub(crate) chain: Arc<Chain>,
     /// The epoch of the events being processed. It is unknown until an event contains it.
     pub(crate) event_epoch: Option<Epoch>,
@@ -184,7 +162,7 @@ impl ReferenceNode {
     /// directory is inside it.
     ///
     /// An interrupted garbage collection runs again.
-    pub fn open(database: &Path, config: NodeConfig) -> Result<Self, NodeError> {
+    pub fn open(database: &Path, config: NodeConfig) -> Result<Self> {
         Self::open_with(database, config, Instruments::default())
     }
 
@@ -192,13 +170,10 @@ impl ReferenceNode {
         database: &Path,
         config: NodeConfig,
         instruments: Instruments,
-    ) -> Result<Self, NodeError> {
+    ) -> Result<Self> {
         let tables = Tables::open(database, config.tuning)?;
-        let watch = instruments.watch.unwrap_or_else(|| Arc::new(NoWatch));
-        watch.at(Point::Opened)?;
-        let next_event_index = tables
-            .event_cursor()?
-            .map_or(0, |cursor| cursor.next_event_index());
+        let watch = instruments.watch.unwrap_or_else(|| Box::new(|_| Ok(())));
+        watch(Point::Opened)?;
         let mut store: Arc<dyn NodeStore> = tables.database().clone();
         if let Some(wrap) = instruments.store {
             store = wrap(store, &tables);
@@ -208,15 +183,16 @@ impl ReferenceNode {
         if let Some(probe) = instruments.probe {
             hook = hook.probe(probe);
         }
+        let hook = hook.node_votes(true).build();
         let mut node = Self {
-            snapshots: hook.node_votes(true).build()?,
+            snapshots: hook.context("cannot make the hook for blob info snapshots")?,
+            next_event_index: tables.cursor,
             tables,
             registry,
             config,
             watch,
             chain: instruments.chain.unwrap_or_default(),
             event_epoch: None,
-            next_event_index,
             pending_vote: None,
             jobs: Vec::new(),
         };
@@ -224,12 +200,6 @@ impl ReferenceNode {
         // The previous process may have crashed before it voted.
         node.pending_vote = Some(node.chain.epoch());
         Ok(node)
-    }
-
-    /// Starts the hook, which finishes in the background what a crash interrupted. To be called once,
-    /// on a tokio runtime with time enabled, before events are handled; it returns at once.
-    pub fn start(&self) {
-        self.snapshots.start();
     }
 
     /// The index of the next event to handle. After a crash, events from here on are replayed; those
@@ -252,55 +222,50 @@ impl ReferenceNode {
 
     /// Handles an event. With blob info snapshots on, this needs a tokio runtime with time enabled. After an error, restart the
     /// node and replay the event.
-    pub async fn handle(&mut self, event: &Event) -> Result<Handled, NodeError> {
+    pub async fn handle(&mut self, event: &Event) -> Result<Handled> {
         if event.index < self.next_event_index {
             return Ok(Handled::Skipped);
         }
-        if let EventKind::EpochChangeStart { .. } = event.kind {
+        if let EventKind::EpochChangeStart(_) = event.kind {
             return self.on_epoch_change_start(event).await;
         }
         self.expect_next(event)?;
-        self.watch.at(Point::Event)?;
+        (self.watch)(Point::Event)?;
         self.notice_lag(event)?;
         self.run_due_jobs()?;
         let applied = self.tables.apply(event)?;
-        self.watch.at(Point::Applied)?;
+        (self.watch)(Point::Applied)?;
         self.next_event_index = event.index + 1;
         self.update_blob_data(event)?;
-        self.watch.at(Point::Handled)?;
+        (self.watch)(Point::Handled)?;
         Ok(match applied {
-            Applied::Now => Handled::Applied,
-            Applied::Before => Handled::Skipped,
+            true => Handled::Applied,
+            false => Handled::Skipped,
         })
     }
 
     /// As [`handle`](Self::handle), without a runtime. Blob info snapshots must be off, so that the handler never awaits.
-    pub fn handle_now(&mut self, event: &Event) -> Result<Handled, NodeError> {
+    pub fn handle_now(&mut self, event: &Event) -> Result<Handled> {
         let handling = pin!(self.handle(event));
         match handling.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(handled) => handled,
-            Poll::Pending => Err(NodeError::Waits { index: event.index }),
+            Poll::Pending => bail!("event {} needs a tokio runtime", event.index),
         }
     }
 
     /// The handler of `EpochChangeStart`. The order is that of `docs/lifecycle.md`, "The boundary".
-    async fn on_epoch_change_start(&mut self, event: &Event) -> Result<Handled, NodeError> {
+    async fn on_epoch_change_start(&mut self, event: &Event) -> Result<Handled> {
         let boundary = self.reach_boundary(event)?;
-        let outcome = self.take_snapshot(&boundary).await;
-        self.watch.at(Point::HookReturned)?;
-        let is_current = !boundary.reprocessing && !boundary.catching_up;
+        let outcome = self.take_snapshot(boundary.at).await;
+        (self.watch)(Point::HookReturned)?;
+        let is_current = !boundary.reprocessing && !boundary.at.catching_up;
         if self.config.released_writer && is_current {
-            let header = CountedHeader {
-                epoch: boundary.epoch,
-                event_id: boundary.event_id,
-                next_event_index: boundary.next_event_index(),
-            };
-            let version = self.config.format_version(boundary.epoch);
-            released_writer::write(&self.tables, header, version)?;
+            let version = self.config.format_version(boundary.at.epoch);
+            released_writer::write(&self.tables, boundary.at, version)?;
         }
-        self.finish_boundary(&boundary)?;
+        self.finish_boundary(event, boundary.at)?;
         if is_current {
-            self.tables.set_publication(boundary.epoch)?;
+            self.tables.set_publication(boundary.at.epoch)?;
         }
         if self.config.votes_in_handler {
             self.vote(vote::LIMIT).await?;
@@ -309,7 +274,7 @@ impl ReferenceNode {
     }
 
     /// Waits for the file of the latest boundary, reads it, and votes. Without a file the node casts no vote.
-    pub async fn vote(&mut self, limit: Duration) -> Result<(), NodeError> {
+    pub async fn vote(&mut self, limit: Duration) -> Result<()> {
         if let Some(epoch) = self.pending_vote.take()
             && let Ok(file) = self.snapshots.snapshot_file(epoch, limit).await
         {
@@ -320,86 +285,74 @@ impl ReferenceNode {
 
     /// Runs the steps before the hook: finishes the previous epoch change, collects garbage, and detects whether the boundary is
     /// a replay.
-    pub fn reach_boundary(&mut self, event: &Event) -> Result<Boundary, NodeError> {
+    pub fn reach_boundary(&mut self, event: &Event) -> Result<Boundary> {
         self.expect_next(event)?;
-        let EventKind::EpochChangeStart { epoch } = event.kind else {
-            return Err(NodeError::NotABoundary { index: event.index });
+        let EventKind::EpochChangeStart(epoch) = event.kind else {
+            bail!("event {} is no EpochChangeStart", event.index);
         };
-        self.watch.at(Point::Boundary)?;
+        (self.watch)(Point::Boundary)?;
         self.notice_lag(event)?;
-        let mut boundary = Boundary {
+        let at = EpochBoundary {
             epoch,
             event_id: event.id,
             event_index: event.index,
-            collected: Collected::default(),
-            reprocessing: false,
             catching_up: self.is_catching_up()?,
         };
         // An early flush shortens the pause for the checkpoint.
         if self.config.prepare {
-            self.snapshots.prepare(boundary.for_hook());
+            self.snapshots.prepare(at);
         }
         self.finish_earlier_boundary()?;
-        self.watch.at(Point::EarlierComplete)?;
-        boundary.collected = self.collect_garbage(epoch)?;
-        self.watch.at(Point::Collected)?;
+        (self.watch)(Point::EarlierComplete)?;
+        let collected = self.collect_garbage(epoch)?;
+        (self.watch)(Point::Collected)?;
         // Check this before the boundary is finished. Afterwards, the cursor would make a first run look like a replay.
-        let latest = self.tables.latest_handled_event_index();
-        boundary.reprocessing = latest.is_some_and(|latest| latest >= event.index);
-        Ok(boundary)
+        let reprocessing = self.tables.latest_handled_event_index() >= Some(event.index);
+        Ok(Boundary {
+            at,
+            collected,
+            reprocessing,
+        })
     }
 
-    pub(crate) fn collect_garbage(&mut self, epoch: Epoch) -> Result<Collected, NodeError> {
+    pub(crate) fn collect_garbage(&mut self, epoch: Epoch) -> Result<Collected> {
         self.tables.set_collection(COLLECTION_STARTED_KEY, epoch)?;
-        let collected = gc::phase_one_watched(&self.tables, epoch, &*self.watch)?;
+        let collected = gc::phase_one(&self.tables, epoch, &*self.watch)?;
         self.take_job(|_, job| matches!(job, DeferredWork::PhaseTwo(_)));
         self.schedule(self.config.phase_two_delay, DeferredWork::PhaseTwo(epoch));
         Ok(collected)
     }
 
     /// Calls the hook, which detects a replayed event by itself and cannot fail the epoch.
-    pub async fn take_snapshot(&self, boundary: &Boundary) -> Outcome {
-        let version = self.config.format_version(boundary.epoch);
+    pub(crate) async fn take_snapshot(&self, at: EpochBoundary) -> Outcome {
+        let version = self.config.format_version(at.epoch);
         self.snapshots
-            .on_epoch_boundary_versioned(boundary.for_hook(), version)
+            .on_epoch_boundary_versioned(at, version)
             .await
     }
 
     /// Runs the steps after the hook: executes the epoch change, and schedules its finisher and the consistency check.
-    pub fn finish_boundary(&mut self, boundary: &Boundary) -> Result<(), NodeError> {
-        self.next_event_index = boundary.next_event_index();
-        let epoch = boundary.epoch;
-        let event = Event {
-            index: boundary.event_index,
-            id: boundary.event_id,
-            kind: EventKind::EpochChangeStart { epoch },
-        };
-        self.change_epoch(&event, epoch)?;
-        self.pending_vote = Some(epoch).filter(|_| !boundary.catching_up);
-        self.schedule(
-            self.config.consistency_check_delay,
-            DeferredWork::ConsistencyCheck,
-        );
-        self.watch.at(Point::EpochChanged)?;
+    pub(crate) fn finish_boundary(&mut self, event: &Event, at: EpochBoundary) -> Result<()> {
+        self.next_event_index = event.index + 1;
+        self.change_epoch(event, at.epoch)?;
+        self.pending_vote = Some(at.epoch).filter(|_| !at.catching_up);
+        let delay = self.config.consistency_check_delay;
+        self.schedule(delay, DeferredWork::ConsistencyCheck);
+        (self.watch)(Point::EpochChanged)?;
         if self.config.finisher_delay == 0 {
             self.finish_earlier_boundary()?;
         }
         Ok(())
     }
 
-    fn expect_next(&self, event: &Event) -> Result<(), NodeError> {
-        if event.index == self.next_event_index {
-            Ok(())
-        } else {
-            Err(NodeError::Gap {
-                expected: self.next_event_index,
-                got: event.index,
-            })
-        }
+    fn expect_next(&self, event: &Event) -> Result<()> {
+        let (next, got) = (self.next_event_index, event.index);
+        ensure!(got == next, "event {got} does not follow: {next} is next");
+        Ok(())
     }
 
     /// Runs the previous boundary's finisher, if it is still scheduled.
-    pub(crate) fn finish_earlier_boundary(&mut self) -> Result<(), NodeError> {
+    pub(crate) fn finish_earlier_boundary(&mut self) -> Result<()> {
         let finisher = self.take_job(|_, job| matches!(job, DeferredWork::Finish(..)));
         finisher.map_or(Ok(()), |finisher| self.run(finisher).map(drop))
     }
@@ -418,7 +371,7 @@ impl ReferenceNode {
         Some(self.jobs.remove(index).1)
     }
 
-    fn run_due_jobs(&mut self) -> Result<(), NodeError> {
+    fn run_due_jobs(&mut self) -> Result<()> {
         let next = self.next_event_index;
         while let Some(job) = self.take_job(|due, _| due <= next) {
             if !self.run(job)? {
@@ -429,7 +382,7 @@ impl ReferenceNode {
     }
 
     /// Runs all scheduled jobs, due or not. A job stays scheduled if no other node has the data that it needs.
-    pub fn finish_jobs(&mut self) -> Result<(), NodeError> {
+    pub fn finish_jobs(&mut self) -> Result<()> {
         let mut waiting = Vec::new();
         // Phase 2 comes last, as only an active node deletes data.
         let is_early = |_, job: &DeferredWork| !matches!(job, DeferredWork::PhaseTwo(_));
@@ -446,15 +399,15 @@ impl ReferenceNode {
     }
 
     /// Runs a job. Returns `false` if it must be retried, because it could not fetch its data.
-    pub(crate) fn run(&mut self, job: DeferredWork) -> Result<bool, NodeError> {
+    pub(crate) fn run(&mut self, job: DeferredWork) -> Result<bool> {
         match job {
             DeferredWork::Finish(event, synced) => {
-                self.watch.at(Point::Finisher)?;
+                (self.watch)(Point::Finisher)?;
                 if let Some(epoch) = synced {
-                    self.chain.attest(epoch);
+                    self.chain.lock().synced = epoch;
                 }
                 self.tables.complete(&event)?;
-                self.watch.at(Point::Finished)?;
+                (self.watch)(Point::Finished)?;
             }
             DeferredWork::Sync(event, blob_id) => {
                 if !self.sync(&blob_id)? {
@@ -465,13 +418,13 @@ impl ReferenceNode {
             }
             DeferredWork::Fill => return self.fill(),
             DeferredWork::PhaseTwo(epoch) => {
-                self.watch.at(Point::PhaseTwo)?;
+                (self.watch)(Point::PhaseTwo)?;
                 if self.tables.status()? == NodeStatus::Active {
                     gc::phase_two(&self.tables)?;
                     self.tables
                         .set_collection(COLLECTION_COMPLETED_KEY, epoch)?;
                 }
-                self.watch.at(Point::PhaseTwoDone)?;
+                (self.watch)(Point::PhaseTwoDone)?;
             }
             DeferredWork::ConsistencyCheck => self.tables.count_rows().map(drop)?,
         }

@@ -1,10 +1,7 @@
 //! Points in a node's work at which a test may stop it, as a crash would.
 
-use crate::node::error::NodeError;
-
 /// A point between two steps of a node's work. The writes of the earlier step are complete, and the later step has not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum Point {
     /// The database is open, and nothing was done with it yet.
     Opened,
@@ -34,16 +31,10 @@ pub enum Point {
     PhaseTwoDone,
 }
 
-pub trait Watch: Send + Sync + 'static {
-    /// Is called when the node is at `point`. An error stops the node there.
-    fn at(&self, point: Point) -> Result<(), NodeError>;
-}
+/// Is called when the node is at a point. An error stops the node there.
+pub type Watch = Box<dyn Fn(Point) -> anyhow::Result<()> + Send + Sync>;
 
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NoWatch;
-
-impl Watch for NoWatch {
-    fn at(&self, _: Point) -> Result<(), NodeError> {
-        Ok(())
-    }
-}
+/// The error with which a test stops a node, as a crash would.
+#[derive(Debug, thiserror::Error)]
+#[error("stopped by a test")]
+pub struct Stopped;

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use node_hook::{DIRECTORY, NodeStore as _};
+use node_hook::{DIRECTORY, EpochBoundary, NodeStore as _};
 use snapshot_file::Progress;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{CountedHeader, FormatVersion, Header};
@@ -14,13 +14,13 @@ use snapshot_store::{CreateOptions, create_versioned};
 use crate::node::tables::Tables;
 
 /// Writes the counted snapshot of a boundary unless its file exists, and removes those of other epochs.
-pub(crate) fn write(tables: &Tables, header: CountedHeader, version: FormatVersion) -> Result<()> {
+pub(crate) fn write(tables: &Tables, at: EpochBoundary, version: FormatVersion) -> Result<()> {
     let directory = tables.path().join(DIRECTORY);
     fs::create_dir_all(&directory)?;
-    let kept = ArtifactName::finished(ArtifactKind::Snapshot, header.epoch);
+    let kept = ArtifactName::finished(ArtifactKind::Snapshot, at.epoch);
     let path = directory.join(kept.to_string());
     if !path.exists() {
-        write_file(tables, header, version, &path)
+        write_file(tables, at, version, &path)
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     for entry in fs::read_dir(directory)? {
@@ -39,16 +39,19 @@ pub(crate) fn write(tables: &Tables, header: CountedHeader, version: FormatVersi
 
 fn write_file(
     tables: &Tables,
-    header: CountedHeader,
+    at: EpochBoundary,
     version: FormatVersion,
     path: &Path,
 ) -> Result<()> {
     let unfinished = path.with_extension("bin.tmp");
     let mut file = File::create(&unfinished)?;
-    let mut written = None;
+    let header = Header::Counted(CountedHeader {
+        epoch: at.epoch,
+        event_id: at.event_id,
+        next_event_index: at.event_index + 1,
+    });
+    let (options, progress, mut written) = (CreateOptions::default(), Progress::new(), None);
     tables.database().with_view(&mut |view| {
-        let (header, options) = (Header::Counted(header), CreateOptions::default());
-        let progress = Progress::new();
         let created =
             create_versioned(view, &header, version, &mut file, None, &options, &progress);
         written = Some(created);

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::{Result, ensure};
 use node_tables::merge::BlobInfoOperand;
 use node_tables::{BlobInfo, ColumnFamily};
 use rocksdb::{IteratorMode, WriteBatch};
 use snapshot_format::{BlobId, Epoch};
 
-use crate::node::error::NodeError;
 use crate::node::families::{
     METADATA, PENDING_RECOVER_BLOBS, SNAPSHOT_PUBLICATION, of_shard, other_options,
 };
-use crate::node::tables::{Tables, fixed, value_error};
-use crate::node::writes::Write;
+use crate::node::tables::{Tables, fixed};
 
 /// The status of a shard as nodes store it. Other values do not occur here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +25,7 @@ pub(crate) enum ShardStatus {
 
 impl Tables {
     /// Creates storage for a shard, unless it exists.
-    pub(crate) fn create_shard(&mut self, shard: u16) -> Result<(), NodeError> {
+    pub(crate) fn create_shard(&mut self, shard: u16) -> Result<()> {
         if !self.shards.insert(shard) {
             return Ok(());
         }
@@ -37,50 +36,40 @@ impl Tables {
         self.set_shard_status(shard, ShardStatus::New)
     }
 
-    pub(crate) fn remove_shard(&mut self, shard: u16) -> Result<(), NodeError> {
+    pub(crate) fn remove_shard(&mut self, shard: u16) -> Result<()> {
         self.shards.remove(&shard);
-        let families = of_shard(shard);
-        Ok(families
-            .iter()
-            .try_for_each(|name| self.database().drop_cf(name))?)
+        let remove = |name: &String| self.database().drop_cf(name);
+        Ok(of_shard(shard).iter().try_for_each(remove)?)
     }
 
-    pub(crate) fn has_shard_status(
-        &self,
-        shard: u16,
-        status: ShardStatus,
-    ) -> Result<bool, NodeError> {
+    pub(crate) fn has_shard_status(&self, shard: u16, status: ShardStatus) -> Result<bool> {
         let [_, _, family, ..] = of_shard(shard);
-        let stored = self.get_other(&family, b"")?;
+        let stored = self.get(&family, b"")?;
         Ok(stored.unwrap_or_else(|| vec![ShardStatus::New as u8]) == [status as u8])
     }
 
-    pub(crate) fn set_shard_status(
-        &self,
-        shard: u16,
-        status: ShardStatus,
-    ) -> Result<(), NodeError> {
+    pub(crate) fn set_shard_status(&self, shard: u16, status: ShardStatus) -> Result<()> {
         let [_, _, family, ..] = of_shard(shard);
         self.put(&family, b"", &[status as u8])
     }
 
     /// Stores the metadata of a blob and notes it in the aggregate row, as for a client's request at any time.
-    pub fn store_metadata(&self, blob_id: &BlobId) -> Result<(), NodeError> {
+    pub fn store_metadata(&self, blob_id: &BlobId) -> Result<()> {
         let mut batch = WriteBatch::default();
         batch.put_cf(&self.family(METADATA)?, blob_id, blob_id);
-        let mark = Write::aggregate(blob_id, &BlobInfoOperand::MarkMetadataStored(true));
-        self.add(&mut batch, &mark)?;
+        let mark = BlobInfoOperand::MarkMetadataStored(true);
+        self.merge(&mut batch, blob_id, &mark)?;
         self.write(batch)
     }
 
     /// Whether each shard has storage that contains both slivers of a blob.
-    pub(crate) fn has_slivers(&self, blob_id: &BlobId, shards: &[u16]) -> Result<bool, NodeError> {
+    pub(crate) fn has_slivers(&self, blob_id: &BlobId, shards: &[u16]) -> Result<bool> {
         for &shard in shards {
             if !self.shards.contains(&shard) {
                 return Ok(false);
             }
             for family in &of_shard(shard)[..2] {
-                if self.get_other(family, blob_id.as_ref())?.is_none() {
+                if self.get(family, blob_id.as_ref())?.is_none() {
                     return Ok(false);
                 }
             }
@@ -88,15 +77,14 @@ impl Tables {
         Ok(true)
     }
 
-    pub(crate) fn store_blob(&self, blob_id: &BlobId, shards: &[u16]) -> Result<(), NodeError> {
-        if self.get_other(METADATA, blob_id.as_ref())?.is_none() {
+    pub(crate) fn store_blob(&self, blob_id: &BlobId, shards: &[u16]) -> Result<()> {
+        if self.get(METADATA, blob_id.as_ref())?.is_none() {
             self.store_metadata(blob_id)?;
         }
         let mut batch = WriteBatch::default();
         for &shard in shards {
-            if !self.shards.contains(&shard) {
-                return Err(NodeError::NoStorage { shard });
-            }
+            // A real node panics here, and replays the event after each restart.
+            ensure!(self.shards.contains(&shard), "no storage for shard {shard}");
             let sliver = [blob_id.as_bytes().as_slice(), &shard.to_le_bytes()].concat();
             for family in &of_shard(shard)[..2] {
                 batch.put_cf(&self.family(family)?, blob_id, &sliver);
@@ -106,16 +94,13 @@ impl Tables {
     }
 
     /// Records that the slivers of a blob have yet to be fetched. Only the length of the value matches a real node.
-    pub(crate) fn add_pending(&self, blob_id: &BlobId) -> Result<(), NodeError> {
+    pub(crate) fn add_pending(&self, blob_id: &BlobId) -> Result<()> {
         self.put(PENDING_RECOVER_BLOBS, blob_id.as_ref(), &[0; 13])
     }
 
-    pub(crate) fn remove_pending(&self, blob_id: &BlobId) -> Result<(), NodeError> {
+    pub(crate) fn remove_pending(&self, blob_id: &BlobId) -> Result<()> {
         // Most blobs are never pending, and a tombstone for each would only fill the log.
-        if self
-            .get_other(PENDING_RECOVER_BLOBS, blob_id.as_ref())?
-            .is_some()
-        {
+        if self.get(PENDING_RECOVER_BLOBS, blob_id.as_ref())?.is_some() {
             let family = self.family(PENDING_RECOVER_BLOBS)?;
             self.database().delete_cf(&family, blob_id)?;
         }
@@ -123,7 +108,7 @@ impl Tables {
     }
 
     /// Removes the pending blobs of an earlier process. Their events are replayed, or the node checks all blobs.
-    pub(crate) fn drain_pending(&self) -> Result<(), NodeError> {
+    pub(crate) fn drain_pending(&self) -> Result<()> {
         let family = self.family(PENDING_RECOVER_BLOBS)?;
         for row in self.database().iterator_cf(&family, IteratorMode::Start) {
             self.database().delete_cf(&family, row?.0)?;
@@ -132,21 +117,26 @@ impl Tables {
     }
 
     /// Records the publication of the snapshot of `epoch`, with a made-up blob ID.
-    pub(crate) fn set_publication(&self, epoch: Epoch) -> Result<(), NodeError> {
+    pub(crate) fn set_publication(&self, epoch: Epoch) -> Result<()> {
         let value = [&[0], &epoch.0.to_le_bytes()[..], &[1; 32]].concat();
         self.put(SNAPSHOT_PUBLICATION, b"", &value)
     }
 
-    /// The blobs of which the node has data, except in shards that have moved.
-    pub(crate) fn stored(&self) -> Result<BTreeSet<BlobId>, NodeError> {
+    /// The column families with data of blobs, except those of shards that have moved, which keep their slivers.
+    fn data_families(&self) -> Result<Vec<String>> {
         let mut families = vec![METADATA.to_owned()];
         for &shard in &self.shards {
             if !self.has_shard_status(shard, ShardStatus::LockedToMove)? {
                 families.extend(of_shard(shard).into_iter().take(2));
             }
         }
+        Ok(families)
+    }
+
+    /// The blobs of which the node has data.
+    pub(crate) fn stored(&self) -> Result<BTreeSet<BlobId>> {
         let mut stored = BTreeSet::new();
-        for name in families {
+        for name in self.data_families()? {
             let family = self.family(&name)?;
             for row in self.database().iterator_cf(&family, IteratorMode::Start) {
                 stored.extend(fixed(&row?.0).map(BlobId::new));
@@ -155,25 +145,16 @@ impl Tables {
         Ok(stored)
     }
 
-    /// Adds the deletion of a blob's data to a batch. Shards that have moved keep their slivers.
-    pub(crate) fn delete_blob(
-        &self,
-        batch: &mut WriteBatch,
-        blob_id: &BlobId,
-    ) -> Result<(), NodeError> {
-        batch.delete_cf(&self.family(METADATA)?, blob_id);
-        for &shard in &self.shards {
-            if !self.has_shard_status(shard, ShardStatus::LockedToMove)? {
-                for family in &of_shard(shard)[..2] {
-                    batch.delete_cf(&self.family(family)?, blob_id);
-                }
-            }
+    /// Adds the deletion of a blob's data to a batch.
+    pub(crate) fn delete_blob(&self, batch: &mut WriteBatch, blob_id: &BlobId) -> Result<()> {
+        for name in self.data_families()? {
+            batch.delete_cf(&self.family(&name)?, blob_id);
         }
         Ok(())
     }
 
     /// Whether the aggregate row of a blob says that it is certified in `epoch`.
-    pub(crate) fn is_certified(&self, blob_id: &BlobId, epoch: Epoch) -> Result<bool, NodeError> {
+    pub(crate) fn is_certified(&self, blob_id: &BlobId, epoch: Epoch) -> Result<bool> {
         let family = ColumnFamily::AggregateBlobInfo.name();
         let info = self.read(family, blob_id.as_ref(), BlobInfo::decode)?;
         Ok(info.is_some_and(|info| info.is_certified_at(epoch)))
@@ -182,26 +163,18 @@ impl Tables {
     /// Hands the aggregate row of each blob to `visit`, as [`scan`](Self::scan) does.
     pub(crate) fn aggregates(
         &self,
-        mut visit: impl FnMut(BlobId, BlobInfo) -> Result<(), NodeError>,
-    ) -> Result<(), NodeError> {
-        let table = ColumnFamily::AggregateBlobInfo;
-        self.scan(table, |key, value| {
-            let wrong = |source| value_error(table.name(), key, source);
-            let blob_id = BlobId::new(fixed(key).map_err(wrong)?);
-            visit(blob_id, BlobInfo::decode(value).map_err(wrong)?)
+        mut visit: impl FnMut(BlobId, BlobInfo) -> Result<()>,
+    ) -> Result<()> {
+        self.scan(ColumnFamily::AggregateBlobInfo, |key, value| {
+            visit(BlobId::new(fixed(key)?), BlobInfo::decode(value)?)
         })
     }
 
     /// The blobs for whose aggregate rows `which` holds.
-    pub(crate) fn blobs(
-        &self,
-        which: impl Fn(&BlobInfo) -> bool,
-    ) -> Result<Vec<BlobId>, NodeError> {
+    pub(crate) fn blobs(&self, which: impl Fn(&BlobInfo) -> bool) -> Result<Vec<BlobId>> {
         let mut blobs = Vec::new();
         self.aggregates(|blob_id, info| {
-            if which(&info) {
-                blobs.push(blob_id);
-            }
+            blobs.extend(which(&info).then_some(blob_id));
             Ok(())
         })?;
         Ok(blobs)

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::anyhow;
-use node_tables::merge::CursorOperand;
+use anyhow::{Context as _, Result, anyhow, bail};
+use node_tables::merge::{BlobInfoOperand, ChangeType, CursorOperand};
 use node_tables::{
     ColumnFamily, EVENT_CURSOR_KEY, GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY,
     NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus, StoredEventCursor,
@@ -17,21 +17,11 @@ use rocksdb::{
     BottommostLevelCompaction, BoundColumnFamily, CompactOptions, DBWithThreadMode, FlushOptions,
     MultiThreaded, Options, ReadOptions, WriteBatch,
 };
-use snapshot_format::{Epoch, EventId, PerTable, Table, ValueError};
+use snapshot_format::{BlobId, Epoch, EventId, PerTable, Table, ValueError};
 use snapshot_store::merge::MergeFailures;
 
-use crate::node::error::NodeError;
-use crate::node::event::Event;
+use crate::node::event::{Event, EventKind};
 use crate::node::families::{self, Tuning};
-use crate::node::writes::{Write, writes};
-
-/// Whether an event was applied to the tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Applied {
-    Now,
-    /// Nothing was written, since the event had been applied before.
-    Before,
-}
 
 /// A node's database. It is multi-threaded, so that shards can be created and dropped through a shared handle.
 pub type NodeDb = DBWithThreadMode<MultiThreaded>;
@@ -49,24 +39,20 @@ pub struct Tables {
     failures: MergeFailures,
     latest_handled_event_index: Option<u64>,
     /// The index of the next event for the event cursor.
-    cursor: u64,
+    pub(crate) cursor: u64,
     /// Complete events that the cursor has not reached, as earlier ones are incomplete.
     complete: BTreeMap<u64, EventId>,
 }
 
 impl Tables {
     /// Opens the tables in the directory `path`, and creates what is missing.
-    pub fn open(path: &Path, tuning: Tuning) -> Result<Self, NodeError> {
+    pub fn open(path: &Path, tuning: Tuning) -> Result<Self> {
         Self::open_with(path, tuning, families::existing_shards(path))
     }
 
     /// As [`open`](Self::open), with storage for `shards`, which must include all existing ones. Creating them together is
     /// much faster than one by one.
-    pub(crate) fn open_with(
-        path: &Path,
-        tuning: Tuning,
-        shards: BTreeSet<u16>,
-    ) -> Result<Self, NodeError> {
+    pub(crate) fn open_with(path: &Path, tuning: Tuning, shards: BTreeSet<u16>) -> Result<Self> {
         let failures = MergeFailures::new();
         let mut options = Options::default();
         options.create_if_missing(true);
@@ -96,20 +82,36 @@ impl Tables {
         Ok(tables)
     }
 
-    /// Applies an event: all its rows and the latest handled event index in one batch, or nothing if
-    /// it was applied before. An `EpochChangeStart` writes nothing here.
-    pub fn apply(&mut self, event: &Event) -> Result<Applied, NodeError> {
-        let latest = self.latest_handled_event_index;
-        if latest.is_some_and(|latest| event.index <= latest) {
-            return Ok(Applied::Before);
-        }
-        let writes = writes(event);
-        if writes.is_empty() {
-            return Ok(Applied::Now);
+    /// Applies an event: all its rows and the latest handled event index in one batch. Returns `false`, and writes nothing, if
+    /// it was applied before. An `EpochChangeStart` writes nothing here, and does not count as handled.
+    pub fn apply(&mut self, event: &Event) -> Result<bool> {
+        if self.latest_handled_event_index >= Some(event.index) {
+            return Ok(false);
         }
         let mut batch = WriteBatch::default();
-        for write in writes {
-            self.add(&mut batch, &write)?;
+        match event.kind {
+            EventKind::Object(change, object) => {
+                let (table, operand) = object.own_operand(change, event.id);
+                let family = self.family(table.name())?;
+                match change {
+                    ChangeType::Delete { .. } => batch.delete_cf(&family, object.object_id),
+                    _ => batch.merge_cf(&family, object.object_id, operand),
+                }
+                let operand = object.aggregate_operand(change, event.id);
+                self.merge(&mut batch, &object.blob_id, &operand)?;
+            }
+            EventKind::Pool(id, operand) => {
+                let family = self.family(Table::StoragePoolInfo.name())?;
+                batch.merge_cf(&family, id, operand.encode());
+            }
+            EventKind::InvalidBlobId(blob_id, epoch) => {
+                let operand = BlobInfoOperand::MarkInvalid {
+                    epoch,
+                    status_event: event.id,
+                };
+                self.merge(&mut batch, &blob_id, &operand)?;
+            }
+            EventKind::EpochChangeStart(_) => return Ok(true),
         }
         let family = self.family(ColumnFamily::LatestHandledEventIndex.name())?;
         let index = event.index.to_le_bytes();
@@ -117,7 +119,7 @@ impl Tables {
         drop(family);
         self.write(batch)?;
         self.latest_handled_event_index = Some(event.index);
-        Ok(Applied::Now)
+        Ok(true)
     }
 
     pub const fn latest_handled_event_index(&self) -> Option<u64> {
@@ -125,7 +127,7 @@ impl Tables {
     }
 
     /// Marks an event as complete. The cursor moves over complete events in their order.
-    pub(crate) fn complete(&mut self, event: &Event) -> Result<(), NodeError> {
+    pub(crate) fn complete(&mut self, event: &Event) -> Result<()> {
         self.complete.insert(event.index, event.id);
         let (mut last, mut count) = (None, 0);
         while let Some(id) = self.complete.remove(&(self.cursor + count)) {
@@ -137,48 +139,44 @@ impl Tables {
     }
 
     /// Moves the event cursor on by `increment` events, the last of which is `event_id`.
-    pub fn advance_cursor(&self, event_id: EventId, increment: u64) -> Result<(), NodeError> {
+    pub fn advance_cursor(&self, event_id: EventId, increment: u64) -> Result<()> {
         let operand = CursorOperand {
             event_id,
             increment,
         };
-        let mut batch = WriteBatch::default();
         let family = self.family(ColumnFamily::EventCursor.name())?;
-        batch.merge_cf(&family, EVENT_CURSOR_KEY, operand.encode());
-        self.write(batch)
+        Ok(self
+            .db
+            .merge_cf(&family, EVENT_CURSOR_KEY, operand.encode())?)
     }
 
     /// The event cursor, unless no event was ever completed.
-    pub fn event_cursor(&self) -> Result<Option<StoredEventCursor>, NodeError> {
+    pub fn event_cursor(&self) -> Result<Option<StoredEventCursor>> {
         let family = ColumnFamily::EventCursor.name();
         self.read(family, EVENT_CURSOR_KEY, StoredEventCursor::decode)
     }
 
     /// The node's status, which is `Standby` if the database has none.
-    pub fn status(&self) -> Result<NodeStatus, NodeError> {
+    pub fn status(&self) -> Result<NodeStatus> {
         let status = self.read(NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus::decode)?;
         Ok(status.unwrap_or(NodeStatus::Standby))
     }
 
-    pub(crate) fn set_status(&self, status: NodeStatus) -> Result<(), NodeError> {
+    pub(crate) fn set_status(&self, status: NodeStatus) -> Result<()> {
         self.put(NODE_STATUS_FAMILY, NODE_STATUS_KEY, &status.encode())
     }
 
     /// The last epoch whose garbage collection started or completed, depending on `key`.
-    pub(crate) fn collection(&self, key: &[u8]) -> Result<Epoch, NodeError> {
+    pub(crate) fn collection(&self, key: &[u8]) -> Result<Epoch> {
         let epoch = self.read(GARBAGE_COLLECTOR_FAMILY, key, fixed)?;
         Ok(Epoch(epoch.map_or(0, u32::from_le_bytes)))
     }
 
-    pub(crate) fn set_collection(&self, key: &[u8], epoch: Epoch) -> Result<(), NodeError> {
+    pub(crate) fn set_collection(&self, key: &[u8], epoch: Epoch) -> Result<()> {
         self.put(GARBAGE_COLLECTOR_FAMILY, key, &epoch.0.to_le_bytes())
     }
 
-    pub fn get(&self, table: ColumnFamily, key: &[u8]) -> Result<Option<Vec<u8>>, NodeError> {
-        self.get_other(table.name(), key)
-    }
-
-    pub(crate) fn get_other(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, NodeError> {
+    pub fn get(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let value = self.db.get_cf(&self.family(family)?, key);
         value.map_err(|error| self.read_error(family, error))
     }
@@ -188,16 +186,14 @@ impl Tables {
         family: &'static str,
         key: &[u8],
         decode: impl FnOnce(&[u8]) -> Result<T, ValueError>,
-    ) -> Result<Option<T>, NodeError> {
-        let value = self.get_other(family, key)?;
+    ) -> Result<Option<T>> {
+        let value = self.get(family, key)?;
         let decoded = value.map(|value| decode(&value)).transpose();
-        decoded.map_err(|source| value_error(family, key, source))
+        decoded.with_context(|| format!("cannot read row {key:02x?} of {family}"))
     }
 
-    pub(crate) fn put(&self, family: &str, key: &[u8], value: &[u8]) -> Result<(), NodeError> {
-        let mut batch = WriteBatch::default();
-        batch.put_cf(&self.family(family)?, key, value);
-        self.write(batch)
+    pub(crate) fn put(&self, family: &str, key: &[u8], value: &[u8]) -> Result<()> {
+        Ok(self.db.put_cf(&self.family(family)?, key, value)?)
     }
 
     /// Hands all merged rows of a table to `visit`, in the order of their keys, from one consistent
@@ -205,22 +201,22 @@ impl Tables {
     pub fn scan(
         &self,
         table: ColumnFamily,
-        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), NodeError>,
-    ) -> Result<(), NodeError> {
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         let family = self.family(table.name())?;
         let mut rows = self.db.raw_iterator_cf_opt(&family, options);
         rows.seek_to_first();
         while let Some((key, value)) = rows.item() {
-            visit(key, value)?;
+            visit(key, value).with_context(|| format!("at row {key:02x?} of {table}"))?;
             rows.next();
         }
         rows.status()
             .map_err(|error| self.read_error(table.name(), error))
     }
 
-    pub fn count_rows(&self) -> Result<PerTable<u64>, NodeError> {
+    pub fn count_rows(&self) -> Result<PerTable<u64>> {
         let mut counts = PerTable::default();
         for table in Table::ALL {
             self.scan(table.into(), |_, _| {
@@ -231,25 +227,24 @@ impl Tables {
         Ok(counts)
     }
 
-    pub(crate) fn add(&self, batch: &mut WriteBatch, write: &Write) -> Result<(), NodeError> {
-        let family = self.family(write.table.name())?;
-        match &write.operand {
-            Some(operand) => batch.merge_cf(&family, write.key, operand),
-            None => batch.delete_cf(&family, write.key),
-        }
+    /// Adds a merge operand for the aggregate row of a blob to a batch.
+    pub(crate) fn merge(
+        &self,
+        batch: &mut WriteBatch,
+        blob_id: &BlobId,
+        operand: &BlobInfoOperand,
+    ) -> Result<()> {
+        let family = self.family(ColumnFamily::AggregateBlobInfo.name())?;
+        batch.merge_cf(&family, blob_id, operand.encode());
         Ok(())
     }
 
-    pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), NodeError> {
+    pub(crate) fn write(&self, batch: WriteBatch) -> Result<()> {
         Ok(self.db.write(batch)?)
     }
 
     /// Writes and empties a batch that has at least `least` entries.
-    pub(crate) fn write_if_full(
-        &self,
-        least: usize,
-        batch: &mut WriteBatch,
-    ) -> Result<(), NodeError> {
+    pub(crate) fn write_if_full(&self, least: usize, batch: &mut WriteBatch) -> Result<()> {
         if batch.len() >= least {
             self.write(std::mem::take(batch))?;
         }
@@ -261,10 +256,7 @@ impl Tables {
     }
 
     /// Flushes the memtables of these column families into SST files of level 0.
-    pub fn flush(
-        &self,
-        families: impl IntoIterator<Item = impl AsRef<str>>,
-    ) -> Result<(), NodeError> {
+    pub fn flush(&self, families: impl IntoIterator<Item = impl AsRef<str>>) -> Result<()> {
         let families = families.into_iter().map(|name| self.family(name.as_ref()));
         let families = families.collect::<Result<Vec<_>, _>>()?;
         let families: Vec<_> = families.iter().collect();
@@ -272,7 +264,7 @@ impl Tables {
     }
 
     /// Flushes and compacts everything: no merge operand, no tombstone, nothing in level 0 remains.
-    pub fn compact(&self) -> Result<(), NodeError> {
+    pub fn compact(&self) -> Result<()> {
         self.flush(self.families())?;
         let mut options = CompactOptions::default();
         // Force a rewrite, because a file that is only moved to a lower level keeps its operands.
@@ -282,8 +274,10 @@ impl Tables {
             self.db
                 .compact_range_cf_opt(&family, whole, whole, &options);
         }
-        let failure = self.failures.last();
-        failure.map_or(Ok(()), |failure| Err(NodeError::Merge { failure }))
+        if let Some(failure) = self.failures.last() {
+            bail!("cannot merge row {failure}");
+        }
+        Ok(())
     }
 
     pub const fn database(&self) -> &Arc<NodeDb> {
@@ -299,19 +293,16 @@ impl Tables {
         &self.failures
     }
 
-    pub(crate) fn family(&self, name: &str) -> Result<Arc<BoundColumnFamily<'_>>, NodeError> {
-        self.db.cf_handle(name).ok_or_else(|| {
-            let path = self.path.display();
-            anyhow!("the database {path} has no column family {name}; it was not made by this node")
-                .into()
-        })
+    pub(crate) fn family(&self, name: &str) -> Result<Arc<BoundColumnFamily<'_>>> {
+        let missing = || format!("{} has no column family {name}", self.path.display());
+        self.db.cf_handle(name).with_context(missing)
     }
 
     /// RocksDB does not say which row could not be merged; the merge operators do.
-    fn read_error(&self, family: &str, error: rocksdb::Error) -> NodeError {
+    fn read_error(&self, family: &str, error: rocksdb::Error) -> anyhow::Error {
         let failure = self.failures.last();
         let failure = failure.filter(|failure| failure.column_family.name() == family);
-        failure.map_or(error.into(), |failure| NodeError::Merge { failure })
+        failure.map_or(error.into(), |it| anyhow!("cannot merge row {it}"))
     }
 }
 
@@ -319,11 +310,4 @@ impl Tables {
 pub(crate) fn fixed<const LEN: usize>(bytes: &[u8]) -> Result<[u8; LEN], ValueError> {
     let what = "a key or a number has another length";
     bytes.try_into().map_err(|_| ValueError::Invalid { what })
-}
-
-pub(crate) fn value_error(table: &'static str, key: &[u8], source: ValueError) -> NodeError {
-    let key = key.iter().fold(String::from("0x"), |text, byte| {
-        text + &format!("{byte:02x}")
-    });
-    NodeError::Value { table, key, source }
 }

@@ -16,10 +16,8 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(3600);
 
 /// The blob ID of a file in a network of 10 shards.
 pub(crate) fn blob_id(file: &[u8]) -> Result<BlobId> {
-    let (encoder, spill) = (
-        BlobEncoder::new(ShardCount::new(10)?),
-        Mutex::new(Vec::new()),
-    );
+    let encoder = BlobEncoder::new(ShardCount::new(10)?);
+    let spill = Mutex::new(Vec::new());
     Ok(encoder.encode(&file, file.len() as u64, &spill)?.blob_id())
 }
 

@@ -5,9 +5,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{io, panic};
 
+use anyhow::Result;
 use snapshot_format::Epoch;
 
-use crate::node::error::NodeError;
 use crate::node::tables::Tables;
 
 /// The time between two requests. Without a pause, the merge operands of a row would pile up.
@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_micros(100);
 /// The thread on which a node answers the requests of clients.
 #[derive(Debug)]
 pub(super) struct Clients {
-    thread: JoinHandle<Result<(), NodeError>>,
+    thread: JoinHandle<Result<()>>,
     /// Dropping the sender ends the requests. Nothing is ever sent.
     end: Sender<()>,
 }
@@ -39,7 +39,7 @@ impl Clients {
     }
 
     /// Waits until the current request has ended and the thread has dropped its clone of the tables.
-    pub(super) fn stop(self) -> Result<(), NodeError> {
+    pub(super) fn stop(self) -> Result<()> {
         drop(self.end);
         let answered = self.thread.join();
         answered.unwrap_or_else(|panic| panic::resume_unwind(panic))

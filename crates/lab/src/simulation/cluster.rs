@@ -2,35 +2,38 @@
 
 use std::path::Path;
 
-use rand::SeedableRng as _;
-use rand_chacha::ChaCha8Rng;
 use snapshot_format::Epoch;
 use tokio::runtime;
 
 use super::member::Member;
 use super::oracle::{MIX, Oracle};
 use super::plan::{Cluster, ClusterPlan};
-use super::report::{BoundaryReport, Failure, Finding, Statistics};
+use super::report::{Failure, Finding, Statistics};
 use super::restoring::{self, RestorePlan};
 use crate::node::{NodeConfig, ReferenceNode};
 use crate::workload::{FIRST_EPOCH, Workload};
 
-/// Runs a cluster in the directory `dir`, and calls `on_boundary` after each boundary.
+/// Runs a cluster in the directory `dir`, and calls `on_boundary` after each boundary, with the digest of each node's
+/// sealed snapshot if the node had an artifact for that boundary.
 pub fn simulate(
     cluster: &Cluster,
     dir: &Path,
-    on_boundary: impl FnMut(&BoundaryReport),
-) -> Result<Statistics, Box<Failure>> {
+    on_boundary: impl FnMut(Epoch, &[Option<String>]),
+) -> Result<Statistics, Failure> {
     let mut position = (0, FIRST_EPOCH);
-    run(cluster, dir, on_boundary, &mut position)
-        .map_err(|finding| Failure::new(cluster.seed, position, finding))
+    run(cluster, dir, on_boundary, &mut position).map_err(|finding| Failure {
+        seed: cluster.seed,
+        node: position.0,
+        epoch: position.1,
+        finding,
+    })
 }
 
 /// Runs the cluster. The last argument tracks the current node and epoch, for the error message.
 fn run(
     cluster: &Cluster,
     dir: &Path,
-    mut on_boundary: impl FnMut(&BoundaryReport),
+    mut on_boundary: impl FnMut(Epoch, &[Option<String>]),
     (current_node, current_epoch): &mut (usize, Epoch),
 ) -> Result<Statistics, Finding> {
     let (seed, mutation) = (cluster.seed, cluster.mutation);
@@ -51,18 +54,15 @@ fn run(
             // The restore decides how far this node is behind.
             node.epochs.iter_mut().for_each(|epoch| epoch.lags = false);
         }
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
         // The events take stream 0 of the random numbers, and the plan stream 1.
-        rng.set_stream(2 + number as u64);
+        let rng = crate::random(seed, 2 + number as u64);
         let dir = dir.join(format!("node-{number}"));
         members.push(Member::new(dir, &blank, node, rng, &runtime, mutation)?);
     }
     let mut workload = Workload::new(seed, MIX);
     let mut oracle = Oracle::empty(Some(plan.activation_epoch));
-    let mut total = Statistics {
-        seeds: 1,
-        ..Statistics::default()
-    };
+    let mut total = Statistics::default();
+    total.add("seeds", 1);
     for (number, &length) in plan.epochs.iter().enumerate() {
         for _ in 0..length {
             oracle.follow(workload.next_event())?;
@@ -79,10 +79,19 @@ fn run(
                 member.check_votes(&oracle, &before)?;
             }
         }
-        let report = report(&oracle, &members);
-        let compared = report.digests.iter().flatten();
-        total.boundaries_compared += u64::from(compared.count() >= 2);
-        on_boundary(&report);
+        let digest = |member: &Member<'_>| {
+            let was_compared = member.compared.iter().any(|(name, _)| name.epoch == epoch);
+            was_compared.then(|| {
+                oracle.boundaries[number].snapshots[0]
+                    .encoded
+                    .digest
+                    .to_string()
+            })
+        };
+        let digests: Vec<_> = members.iter().map(digest).collect();
+        let is_compared = digests.iter().flatten().count() >= 2;
+        total.add("boundaries compared", is_compared.into());
+        on_boundary(epoch, &digests);
         if let Some(plan) = restore.as_ref().filter(|plan| plan.starts <= number)
             && let [first, others @ ..] = members.as_mut_slice()
             && let Some(victim) = others.get_mut(plan.victim - 1)
@@ -91,29 +100,15 @@ fn run(
             if plan.starts == number {
                 plan.carry_out(victim, &oracle, mutation)?;
             }
-            total.aggregate_rows_compared += restoring::compare(first, victim, epoch)?;
+            let rows = restoring::compare(first, victim, epoch)?;
+            total.add("aggregate rows compared", rows);
         }
     }
     for (node, member) in members.iter_mut().enumerate() {
         *current_node = node;
         member.end(&oracle)?;
-        total += &member.injector.lock().stats;
-        total.artifacts_compared += member.compared.len() as u64;
+        total.add_all(&member.injector.lock().stats);
+        total.add("artifacts compared", member.compared.len());
     }
     Ok(total)
-}
-
-/// Reports what each node had at the last boundary.
-fn report(oracle: &Oracle, members: &[Member<'_>]) -> BoundaryReport {
-    let last = oracle.boundaries.last();
-    let epoch = last.map_or(FIRST_EPOCH, |boundary| boundary.epoch);
-    let digests = members.iter().map(|member| {
-        let was_compared = member.compared.iter().any(|(name, _)| name.epoch == epoch);
-        let compared = last.filter(|_| was_compared);
-        compared.map(|boundary| boundary.snapshots[0].encoded.digest.to_string())
-    });
-    BoundaryReport {
-        epoch,
-        digests: digests.collect(),
-    }
 }

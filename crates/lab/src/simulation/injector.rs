@@ -9,6 +9,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
 use std::{fs, panic};
 
+use anyhow::{Result, ensure};
 use node_hook::{Need, NodeStore, NodeView, Probe, Step, StoreError};
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
@@ -17,9 +18,8 @@ use tokio::sync::watch;
 use super::mutation::{self, Mutation, PresentView};
 use super::plan::{Effect, PlannedFault, Trigger, Work};
 use super::power::{self, UnsyncedNames};
-use super::report::Statistics;
-use crate::node::error::NodeError;
-use crate::node::point::{Point, Watch};
+use super::report::{CRASHES, FAULTS, Statistics};
+use crate::node::point::{Point, Stopped};
 use crate::node::tables::Tables;
 
 /// The fault injector of one node. It persists across the node's restarts.
@@ -86,7 +86,7 @@ impl Injector {
 
     pub(super) fn begin_start(&self) -> MutexGuard<'_, State> {
         let mut state = self.lock();
-        state.stats.starts += 1;
+        state.stats.add("starts", 1);
         state.crashed = None;
         state.disk_full = false;
         state.is_starting = true;
@@ -107,7 +107,7 @@ impl Injector {
     }
 
     /// Records that the hook has returned, and unblocks background work. Fails if a fault has ended the process.
-    pub(super) fn end_boundary(&self) -> Result<(), NodeError> {
+    pub(super) fn end_boundary(&self) -> Result<()> {
         let mut state = self.lock();
         let process = state.require_process();
         state.boundary = None;
@@ -137,6 +137,21 @@ impl Injector {
         state.waiting = false;
         drop(state);
         self.release();
+    }
+
+    /// Called at each point of the node's own work.
+    pub(super) fn at(&self, point: Point) -> Result<()> {
+        let mut state = self.lock();
+        if state.crashed.is_none()
+            && let Some(effect) = state.occurs(Trigger::Point(point))
+        {
+            state.record(&format!("node, {point:?}"), effect);
+        }
+        if point == Point::HookReturned && self.is_early {
+            state.waiting = false;
+            self.gate.notify_all();
+        }
+        state.require_process()
     }
 
     /// Called before each step of the hook. In background work, this waits until the step may be taken.
@@ -187,11 +202,9 @@ impl Injector {
 
 impl State {
     /// Fails if the simulated process has crashed.
-    pub(super) fn require_process(&self) -> Result<(), NodeError> {
-        match self.crashed {
-            None => Ok(()),
-            Some(_) => Err(NodeError::Stopped),
-        }
+    pub(super) fn require_process(&self) -> Result<()> {
+        ensure!(self.crashed.is_none(), Stopped);
+        Ok(())
     }
 
     fn work(&self) -> Work {
@@ -212,9 +225,9 @@ impl State {
     fn occurs(&mut self, trigger: Trigger) -> Option<Effect> {
         let number = self.occurrences(trigger);
         self.seen.insert(trigger, number + 1);
-        let strikes = |fault: &PlannedFault| fault.trigger == trigger && fault.after == number;
+        let strikes = |&(at, after, _): &PlannedFault| (at, after) == (trigger, number);
         let index = self.planned_faults.iter().position(strikes)?;
-        Some(self.planned_faults.swap_remove(index).effect)
+        Some(self.planned_faults.swap_remove(index).2)
     }
 
     /// Fails a step of the hook's work on disk if the process has ended, the disk is full, or a fault is planned there.
@@ -258,35 +271,19 @@ impl State {
     fn record(&mut self, place: &str, effect: Effect) {
         self.injected += 1;
         self.disk_full |= effect == Effect::DiskFull;
-        let mut by_kind = &mut self.stats.faults;
+        let mut kind = FAULTS;
         if let Effect::Crash | Effect::PowerLoss = effect {
             self.crashed = Some(effect);
             self.names.interrupted();
-            by_kind = &mut self.stats.crashes;
+            kind = CRASHES;
         }
-        *by_kind.entry(format!("{place}: {effect}")).or_default() += 1;
+        self.stats.add(&format!("{kind}{place}: {effect}"), 1);
     }
 
     /// A number that changes whenever the artifact of this name may have been replaced: after a rename to the name, and after
     /// a power failure, which may undo renames.
     pub(super) fn version(&self, name: ArtifactName) -> u64 {
         self.power_failures + self.renames.get(&name).copied().unwrap_or(0)
-    }
-}
-
-impl Watch for Injector {
-    fn at(&self, point: Point) -> Result<(), NodeError> {
-        let mut state = self.lock();
-        if state.crashed.is_none()
-            && let Some(effect) = state.occurs(Trigger::Point(point))
-        {
-            state.record(&format!("node, {point:?}"), effect);
-        }
-        if point == Point::HookReturned && self.is_early {
-            state.waiting = false;
-            self.gate.notify_all();
-        }
-        state.require_process()
     }
 }
 

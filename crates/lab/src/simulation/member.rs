@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
+use anyhow::Context as _;
 use node_hook::{DIRECTORY, NodeStore, Outcome, Probe};
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
@@ -22,11 +23,10 @@ use super::mutation::{self, Mutation};
 use super::oracle::Oracle;
 use super::plan::{self, Effect, EpochPlan, NodePlan, Trigger, Upkeep};
 use super::power::{self, UnsyncedNames};
-use super::report::Finding;
+use super::report::{CRASHES, Finding};
 use crate::node::chain::Chain;
-use crate::node::error::NodeError;
 use crate::node::event::{Event, EventKind};
-use crate::node::point::{Point, Watch};
+use crate::node::point::{Point, Stopped};
 use crate::node::{Handled, Instruments, ReferenceNode, vote};
 use crate::workload::FIRST_EPOCH;
 
@@ -36,7 +36,7 @@ const ASIDE: &str = "aside";
 /// An upper bound on the crashes that one epoch's plan can cause. More crashes indicate a bug in the simulation.
 const MAX_CRASHES: u32 = 64;
 
-/// One node and its directory. Its methods fail with [`NodeError::Stopped`] when a fault has ended the process.
+/// One node and its directory. Its methods fail with [`Stopped`] when a fault has ended the process.
 pub(super) struct Member<'a> {
     /// The node's database directory, which also contains the hook's directory.
     pub(super) dir: PathBuf,
@@ -168,7 +168,7 @@ impl<'a> Member<'a> {
         self.epoch = EpochPlan::default();
         self.until_done(|member| {
             member.follow(oracle)?;
-            let node = member.node.as_mut().ok_or(NodeError::Stopped)?;
+            let node = member.node.as_mut().context(Stopped)?;
             let done = node.finish_jobs();
             member.injector.lock().require_process()?;
             Ok(done?)
@@ -183,7 +183,7 @@ impl<'a> Member<'a> {
     ) -> Result<(), Finding> {
         for _ in 0..MAX_CRASHES {
             match work(self) {
-                Err(Finding::Node(NodeError::Stopped)) => self.stop()?,
+                Err(Finding::Node(error)) if error.is::<Stopped>() => self.stop()?,
                 ended => return ended,
             }
         }
@@ -215,13 +215,13 @@ impl<'a> Member<'a> {
     }
 
     fn handle(&mut self, event: &Event, oracle: &Oracle) -> Result<(), Finding> {
-        self.injector.lock().stats.events += 1;
-        if let EventKind::EpochChangeStart { epoch } = event.kind {
+        self.injector.lock().stats.add("events", 1);
+        if let EventKind::EpochChangeStart(epoch) = event.kind {
             return self.handle_boundary(event, epoch, oracle);
         }
         let phase_two = Trigger::Point(Point::PhaseTwoDone);
         let ran_before = self.injector.lock().occurrences(phase_two);
-        let node = self.node.as_mut().ok_or(NodeError::Stopped)?;
+        let node = self.node.as_mut().context(Stopped)?;
         let handled = self.runtime.block_on(node.handle(event));
         self.injector.lock().require_process()?;
         handled?;
@@ -243,7 +243,7 @@ impl<'a> Member<'a> {
         // Work that has been paused since the previous boundary resumes after this boundary, so no new work is paused.
         let hold = self.epoch.hold.filter(|_| is_last && !self.held);
         self.injector.begin_boundary(hold);
-        let node = self.node.as_mut().ok_or(NodeError::Stopped)?;
+        let node = self.node.as_mut().context(Stopped)?;
         if is_last && self.epoch.lags {
             self.chain.reach(Epoch(epoch.0 + 1));
         }
@@ -261,7 +261,7 @@ impl<'a> Member<'a> {
         let Handled::Boundary(boundary, outcome) = handled? else {
             return Err(Finding::internal("no boundary"));
         };
-        self.judge(outcome, &boundary, latest)?;
+        self.judge(outcome, boundary.at, latest)?;
         self.injector.lock().stats.outcome(outcome);
         self.last = Some((epoch, outcome));
         if hold.is_some() && outcome == Outcome::Taken {
@@ -293,7 +293,7 @@ impl<'a> Member<'a> {
     fn settle(&mut self, oracle: &Oracle) -> Result<Option<Artifacts>, Finding> {
         self.injector.release();
         self.held = false;
-        let node = self.node.as_mut().ok_or(NodeError::Stopped)?;
+        let node = self.node.as_mut().context(Stopped)?;
         self.runtime.block_on(node.snapshots().idle());
         let mut state = self.injector.lock();
         state.require_process()?;
@@ -308,7 +308,7 @@ impl<'a> Member<'a> {
     /// Starts the node, and waits until its hook has recovered from the previous run.
     fn start(&mut self, oracle: &Oracle) -> Result<(), Finding> {
         let mut state = self.injector.begin_start();
-        if !self.is_left_alone && state.stats.crash_count() > 0 {
+        if !self.is_left_alone && state.stats.sum(CRASHES) > 0 {
             state
                 .planned_faults
                 .extend(plan::fault_at_start(&mut self.rng));
@@ -318,7 +318,7 @@ impl<'a> Member<'a> {
         self.injector.lock().require_process()?;
         self.node = Some(opened?);
         self.begin_requests()?;
-        let hook = self.node.as_ref().ok_or(NodeError::Stopped)?.snapshots();
+        let hook = self.node.as_ref().context(Stopped)?.snapshots();
         self.runtime.block_on(async {
             hook.start();
             hook.idle().await;
@@ -333,9 +333,9 @@ impl<'a> Member<'a> {
     }
 
     fn instruments(&self) -> Instruments {
-        let injector = Arc::clone(&self.injector);
+        let (injector, watcher) = (Arc::clone(&self.injector), Arc::clone(&self.injector));
         Instruments {
-            watch: Some(Arc::clone(&injector) as Arc<dyn Watch>),
+            watch: Some(Box::new(move |point| watcher.at(point))),
             probe: Some(Arc::clone(&injector) as Arc<dyn Probe>),
             chain: Some(Arc::clone(&self.chain)),
             store: Some(Box::new(move |inner, tables| {
@@ -369,7 +369,7 @@ impl<'a> Member<'a> {
     }
 
     fn do_upkeep(&mut self, upkeep: Upkeep, oracle: &Oracle) -> Result<(), Finding> {
-        let node = self.node.as_ref().ok_or(NodeError::Stopped)?;
+        let node = self.node.as_ref().context(Stopped)?;
         let tables = node.tables();
         match upkeep {
             Upkeep::Flush => tables.flush(tables.families())?,

@@ -26,5 +26,5 @@ pub use cluster::simulate;
 pub use mutation::Mutation;
 pub use oracle::{EventStream, Oracle};
 pub use plan::{Cluster, Trigger};
-pub use report::{BoundaryReport, Failure, Finding, Statistics};
+pub use report::{CRASHES, FAULTS, Failure, Finding, Statistics};
 pub use run::{Run, default_root, run};

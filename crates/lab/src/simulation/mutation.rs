@@ -1,9 +1,10 @@
 //! Plausible bugs in a node, a hook or a restore, which tests inject to show that the simulation detects them.
 
+use std::io;
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, io};
 
+use anyhow::Result;
 use node_hook::{DIRECTORY, EpochBoundary, Mode, NodeStore, NodeView, StoreError};
 use node_tables::{
     BlobInfo, BlobInfoV1, BlobInfoV2, COLLECTION_COMPLETED_KEY, ColumnFamily,
@@ -14,11 +15,11 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, PerObjectBlobInfo, PerTable, Table};
 use snapshot_store::{Extent, KeyRange, Row, RowCursor, ScanError, TableView};
 
+use super::artifacts::Artifacts;
 use super::oracle::Expected;
-use crate::node::error::NodeError;
 use crate::node::event::Event;
-use crate::node::tables::{Tables, value_error};
-use crate::node::{Boundary, Handled, ReferenceNode, gc, vote};
+use crate::node::tables::Tables;
+use crate::node::{Handled, ReferenceNode, gc, vote};
 
 /// The ID of a blob that no event names. Before a restore of version 2, the old database gets a mark for it.
 pub(super) const STRAY_BLOB: [u8; 32] = [0xee; 32];
@@ -79,16 +80,16 @@ impl Mutation {
         node: &mut ReferenceNode,
         event: &Event,
         epoch: Epoch,
-    ) -> Result<Handled, NodeError> {
+    ) -> Result<Handled> {
         let is_live = node.config.blob_info_snapshot.mode == Mode::Live;
         let previous = ArtifactName::finished(ArtifactKind::Snapshot, Epoch(epoch.0 - 1));
         let previous = node.tables().path().join(format!("{DIRECTORY}/{previous}"));
         match self {
             Self::GuardAfterFinisher => {
                 let boundary = node.reach_boundary(event)?;
-                node.finish_boundary(&boundary)?;
+                node.finish_boundary(event, boundary.at)?;
                 node.finish_earlier_boundary()?;
-                let outcome = node.take_snapshot(&boundary).await;
+                let outcome = node.take_snapshot(boundary.at).await;
                 return Ok(Handled::Boundary(boundary, outcome));
             }
             Self::VoteWithoutWaiting => {
@@ -109,16 +110,10 @@ impl Mutation {
             event_index: event.index,
             catching_up: node.is_catching_up()?,
         };
-        let version = node.config.format_version(epoch);
-        let outcome = node
-            .snapshots()
-            .on_epoch_boundary_versioned(early, version)
-            .await;
-        let boundary = Boundary {
-            catching_up: early.catching_up,
-            ..node.reach_boundary(event)?
-        };
-        node.finish_boundary(&boundary)?;
+        let outcome = node.take_snapshot(early).await;
+        let mut boundary = node.reach_boundary(event)?;
+        boundary.at = early;
+        node.finish_boundary(event, early)?;
         Ok(Handled::Boundary(boundary, outcome))
     }
 
@@ -143,7 +138,7 @@ impl Mutation {
         tables: &Tables,
         expected: &Expected,
         old: Option<Vec<u8>>,
-    ) -> Result<(), NodeError> {
+    ) -> Result<()> {
         let mut batch = WriteBatch::default();
         if let Some((family, key)) = self.row_left() {
             let family = tables.family(family)?;
@@ -180,25 +175,19 @@ impl Mutation {
 
 /// Removes all finished checkpoints.
 pub(super) fn remove_checkpoints(directory: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        let artifact = name.to_str().and_then(ArtifactName::parse);
-        if artifact.is_some_and(|it| it.kind == ArtifactKind::Checkpoint && !it.unfinished) {
-            crate::remove(&entry.path())?;
-        }
-    }
-    Ok(())
+    Artifacts::list(directory)?
+        .finished()
+        .filter(|name| name.kind == ArtifactKind::Checkpoint)
+        .try_for_each(|name| crate::remove(&directory.join(name.to_string())))
 }
 
 /// Deletes the object rows of invalid blobs, which a correct phase 2 keeps.
-pub(super) fn delete_invalid_objects(tables: &Tables) -> Result<(), NodeError> {
+pub(super) fn delete_invalid_objects(tables: &Tables) -> Result<()> {
     let invalid = tables.blobs(BlobInfo::is_invalid)?;
     let table = ColumnFamily::PerObjectBlobInfo;
     let mut batch = WriteBatch::default();
     tables.scan(table, |key, value| {
-        let PerObjectBlobInfo::V1(object) = PerObjectBlobInfo::decode(value)
-            .map_err(|source| value_error(table.name(), key, source))?;
+        let PerObjectBlobInfo::V1(object) = PerObjectBlobInfo::decode(value)?;
         if invalid.contains(&object.blob_id) {
             batch.delete_cf(&tables.family(table.name())?, key);
         }

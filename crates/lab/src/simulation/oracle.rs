@@ -6,15 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
+use node_tables::merge::{ChangeType, StoragePoolOperand};
 use snapshot_format::{
-    BlobId, CountedHeader, EncodeError, Encoded, Encoder, Epoch, EventCursor, FormatVersion,
-    Header, InvalidBlob, InvalidBlobs, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1,
-    PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1, PerTable, SealedHeader, StoragePoolInfo,
-    StoragePoolInfoV1,
+    BlobId, CountedHeader, EncodeError, Encoded, Encoder, Epoch, EventCursor, EventId,
+    FormatVersion, Header, InvalidBlob, InvalidBlobs, ObjectId, PerObjectBlobInfo,
+    PerObjectBlobInfoV1, PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1, PerTable,
+    SealedHeader, StoragePoolInfo, StoragePoolInfoV1,
 };
 
 use super::report::Finding;
-use crate::node::event::{Event, EventKind};
+use crate::node::event::{BlobObject, Event, EventKind, Storage};
 use crate::workload::{Mix, Workload};
 
 /// The events of the simulation. Short lifetimes give every boundary garbage to collect, and invalid blobs are more common than
@@ -63,8 +64,8 @@ impl EventStream {
 #[derive(Debug, Default)]
 pub struct Oracle {
     activation_epoch: Option<Epoch>,
-    objects: BTreeMap<ObjectId, PerObjectBlobInfoV1>,
-    pooled: BTreeMap<ObjectId, PerObjectPooledBlobInfoV1>,
+    /// Each object with the epoch of its registration, the epoch of its certification, and its last event.
+    objects: BTreeMap<ObjectId, (BlobObject, Option<Epoch>, EventId)>,
     pools: BTreeMap<ObjectId, StoragePoolInfoV1>,
     invalid: BTreeMap<BlobId, InvalidBlob>,
     pub(super) events: Vec<Event>,
@@ -151,72 +152,40 @@ impl Oracle {
     pub(super) fn follow(&mut self, event: Event) -> Result<(), Finding> {
         self.events.push(event);
         match event.kind {
-            EventKind::BlobRegistered { blob, deletable } => {
-                let row = PerObjectBlobInfoV1 {
-                    blob_id: blob.blob_id,
-                    registered_epoch: blob.epoch,
-                    certified_epoch: None,
-                    end_epoch: blob.end_epoch,
-                    deletable,
-                    event: event.id,
-                    deleted: false,
-                };
-                self.objects.insert(blob.object_id, row);
+            EventKind::Object(ChangeType::Register, blob) => {
+                self.objects.insert(blob.object_id, (blob, None, event.id));
             }
-            EventKind::BlobCertified {
-                blob, is_extension, ..
-            } => {
-                if let Some(row) = self.objects.get_mut(&blob.object_id) {
-                    row.event = event.id;
-                    if is_extension {
-                        row.end_epoch = blob.end_epoch;
-                    } else {
-                        row.certified_epoch = Some(blob.epoch);
+            EventKind::Object(ChangeType::Delete { .. }, blob) => {
+                self.objects.remove(&blob.object_id);
+            }
+            EventKind::Object(change, blob) => {
+                if let Some((object, certified, last)) = self.objects.get_mut(&blob.object_id) {
+                    *last = event.id;
+                    match change {
+                        ChangeType::Extend => object.storage = blob.storage,
+                        _ => *certified = Some(blob.epoch),
                     }
                 }
             }
-            EventKind::BlobDeleted { blob, .. } => {
-                self.objects.remove(&blob.object_id);
-            }
-            EventKind::PooledBlobRegistered { blob } => {
-                let row = PerObjectPooledBlobInfoV1 {
-                    blob_id: blob.blob_id,
-                    registered_epoch: blob.epoch,
-                    certified_epoch: None,
-                    storage_pool_id: blob.storage_pool_id,
-                    event: event.id,
-                };
-                self.pooled.insert(blob.object_id, row);
-            }
-            EventKind::PooledBlobCertified { blob } => {
-                if let Some(row) = self.pooled.get_mut(&blob.object_id) {
-                    row.event = event.id;
-                    row.certified_epoch = Some(blob.epoch);
-                }
-            }
-            EventKind::PooledBlobDeleted { blob, .. } => {
-                self.pooled.remove(&blob.object_id);
-            }
-            EventKind::StoragePoolCreated {
-                storage_pool_id,
-                start_epoch,
-                end_epoch,
-            } => {
+            EventKind::Pool(
+                id,
+                StoragePoolOperand::Create {
+                    start_epoch,
+                    end_epoch,
+                },
+            ) => {
                 let row = StoragePoolInfoV1 {
                     start_epoch,
                     end_epoch,
                 };
-                self.pools.insert(storage_pool_id, row);
+                self.pools.insert(id, row);
             }
-            EventKind::StoragePoolExtended {
-                storage_pool_id,
-                end_epoch,
-            } => {
-                if let Some(row) = self.pools.get_mut(&storage_pool_id) {
+            EventKind::Pool(id, StoragePoolOperand::Extend { end_epoch }) => {
+                if let Some(row) = self.pools.get_mut(&id) {
                     row.end_epoch = row.end_epoch.max(end_epoch);
                 }
             }
-            EventKind::InvalidBlobId { blob_id, epoch } => {
+            EventKind::InvalidBlobId(blob_id, epoch) => {
                 let event_id = event.id;
                 let blob = InvalidBlob {
                     blob_id,
@@ -226,7 +195,7 @@ impl Oracle {
                 // A node keeps the first event.
                 self.invalid.entry(blob_id).or_insert(blob);
             }
-            EventKind::EpochChangeStart { epoch } => {
+            EventKind::EpochChangeStart(epoch) => {
                 let expected = self.begin_epoch(epoch, event)?;
                 self.boundaries.push(expected);
             }
@@ -237,10 +206,10 @@ impl Oracle {
     /// Drops the rows that expire when `epoch` starts, and returns the expected results at that boundary.
     fn begin_epoch(&mut self, epoch: Epoch, event: Event) -> Result<Expected, Finding> {
         self.pools.retain(|_, pool| pool.end_epoch > epoch);
-        self.objects.retain(|_, row| row.end_epoch > epoch);
-        let pools = &self.pools;
-        self.pooled
-            .retain(|_, row| pools.contains_key(&row.storage_pool_id));
+        self.objects.retain(|_, (blob, ..)| match blob.storage {
+            Storage::Own { end_epoch, .. } => end_epoch > epoch,
+            Storage::Pool(id) => self.pools.contains_key(&id),
+        });
         let rows = self.rows(epoch);
         let next_event_index = event.index + 1;
         let event_cursor = EventCursor {
@@ -262,10 +231,7 @@ impl Oracle {
         };
         let (mut registered, mut certified) = (BTreeSet::new(), BTreeSet::new());
         let mut without_object: BTreeSet<BlobId> = self.invalid.keys().copied().collect();
-        let (objects, pooled) = (self.objects.values(), self.pooled.values());
-        let objects = objects.map(|row| (row.blob_id, row.certified_epoch));
-        let pooled = pooled.map(|row| (row.blob_id, row.certified_epoch));
-        for (blob_id, certified_epoch) in objects.chain(pooled) {
+        for &(BlobObject { blob_id, .. }, certified_epoch, _) in self.objects.values() {
             without_object.remove(&blob_id);
             if !self.invalid.contains_key(&blob_id) {
                 registered.insert(blob_id);
@@ -286,17 +252,39 @@ impl Oracle {
     }
 
     fn rows(&self, epoch: Epoch) -> DecodedRows {
-        let objects = self.objects.iter();
-        let objects = objects.map(|(id, row)| (*id, PerObjectBlobInfo::V1(*row).encode()));
-        let pooled = self.pooled.iter();
-        let pooled = pooled.map(|(id, row)| (*id, PerObjectPooledBlobInfo::V1(*row).encode()));
+        let mut tables = PerTable::<Vec<_>>::default();
+        for (&id, &(blob, certified_epoch, event)) in &self.objects {
+            match blob.storage {
+                Storage::Own {
+                    end_epoch,
+                    deletable,
+                } => {
+                    let row = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
+                        blob_id: blob.blob_id,
+                        registered_epoch: blob.epoch,
+                        certified_epoch,
+                        end_epoch,
+                        deletable,
+                        event,
+                        deleted: false,
+                    });
+                    tables.per_object_blob_info.push((id, row.encode()));
+                }
+                Storage::Pool(storage_pool_id) => {
+                    let row = PerObjectPooledBlobInfo::V1(PerObjectPooledBlobInfoV1 {
+                        blob_id: blob.blob_id,
+                        registered_epoch: blob.epoch,
+                        certified_epoch,
+                        storage_pool_id,
+                        event,
+                    });
+                    tables.per_object_pooled_blob_info.push((id, row.encode()));
+                }
+            }
+        }
         let pools = self.pools.iter();
         let pools = pools.map(|(id, row)| (*id, StoragePoolInfo::V1(*row).encode()));
-        let tables = PerTable {
-            per_object_blob_info: objects.collect(),
-            per_object_pooled_blob_info: pooled.collect(),
-            storage_pool_info: pools.collect(),
-        };
+        tables.storage_pool_info.extend(pools);
         let (version, marks) = match self.activation_epoch.is_some_and(|first| first <= epoch) {
             true => (FormatVersion::V2, self.invalid.values().copied().collect()),
             false => (FormatVersion::V1, Vec::new()),

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 
 use clap::ValueEnum as _;
 use node_hook::{BlobInfoSnapshotConfig, Mode, Step};
-use rand::{Rng, SeedableRng as _};
+use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 use rocksdb::DBCompressionType;
 use snapshot_format::{Epoch, Framing};
@@ -100,23 +100,8 @@ pub enum Work {
     Background,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct PlannedFault {
-    pub(super) trigger: Trigger,
-    /// How many occurrences of the trigger pass before the fault is injected.
-    pub(super) after: u32,
-    pub(super) effect: Effect,
-}
-
-impl PlannedFault {
-    const fn new(trigger: Trigger, after: u32, effect: Effect) -> Self {
-        Self {
-            trigger,
-            after,
-            effect,
-        }
-    }
-}
+/// A trigger, how many of its occurrences pass before the fault is injected, and the fault.
+pub(super) type PlannedFault = (Trigger, u32, Effect);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Effect {
@@ -155,8 +140,7 @@ const AN_HOUR: NonZeroU64 = NonZeroU64::new(3600).expect("3600 is not 0");
 impl ClusterPlan {
     pub(super) fn new(cluster: &Cluster) -> Self {
         // The events take stream 0 of the random numbers.
-        let mut rng = ChaCha8Rng::seed_from_u64(cluster.seed);
-        rng.set_stream(1);
+        let mut rng = crate::random(cluster.seed, 1);
         let (most_epochs, most_nodes) = if cluster.restore { (6, 2) } else { (4, 4) };
         let mut or_drawn =
             |given: Option<usize>, most| given.unwrap_or_else(|| rng.random_range(2..=most));
@@ -187,7 +171,7 @@ impl ClusterPlan {
             node.config.blob_info_snapshot.enabled = true;
             node.config.blob_info_snapshot.mode = mode;
             for epoch in &mut node.epochs {
-                epoch.faults = vec![PlannedFault::new(trigger, 0, crash(rng))];
+                epoch.faults = vec![(trigger, 0, crash(rng))];
                 epoch.lags = false;
                 epoch.hold = None;
             }
@@ -304,21 +288,20 @@ fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> PlannedFault {
             let point = pick(rng, Point::value_variants());
             let after = match point {
                 Point::Event | Point::Applied | Point::Handled => {
-                    let events = u32::try_from(events).unwrap_or(u32::MAX);
-                    rng.random_range(0..events.max(1))
+                    rng.random_range(0..events.max(1) as u32)
                 }
                 _ => 0,
             };
-            PlannedFault::new(Trigger::Point(point), after, crash(rng))
+            (Trigger::Point(point), after, crash(rng))
         }
         // A crash somewhere in the hook's work, or an operation of it that fails.
         25..50 => {
             let after = rng.random_range(0..14);
-            PlannedFault::new(Trigger::Work(Work::Boundary), after, crash_or_failure(rng))
+            (Trigger::Work(Work::Boundary), after, crash_or_failure(rng))
         }
         50..75 => {
             let after = rng.random_range(0..background_steps);
-            PlannedFault::new(
+            (
                 Trigger::Work(Work::Background),
                 after,
                 crash_or_failure(rng),
@@ -327,7 +310,7 @@ fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> PlannedFault {
         // A crash or failure at a specific step, so that rare steps are covered too.
         75..85 => {
             let (step, effect) = (pick(rng, &Step::ALL), crash_or_failure(rng));
-            PlannedFault::new(Trigger::Step(step), rng.random_range(0..2), effect)
+            (Trigger::Step(step), rng.random_range(0..2), effect)
         }
         85..95 => {
             let effects = [
@@ -337,11 +320,11 @@ fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> PlannedFault {
                 Effect::Crash,
                 Effect::PowerLoss,
             ];
-            PlannedFault::new(Trigger::CreateCheckpoint, 0, pick(rng, &effects))
+            (Trigger::CreateCheckpoint, 0, pick(rng, &effects))
         }
         _ => {
             let effect = Effect::Fail(io::ErrorKind::Other);
-            PlannedFault::new(Trigger::LatestHandled, 0, effect)
+            (Trigger::LatestHandled, 0, effect)
         }
     }
 }
@@ -354,10 +337,10 @@ pub(super) fn fault_at_start(rng: &mut impl Rng) -> Option<PlannedFault> {
             0 => (Trigger::Point(Point::Opened), 0),
             _ => (step_of_start, rng.random_range(0..14)),
         };
-        Some(PlannedFault::new(trigger, after, crash(rng)))
+        Some((trigger, after, crash(rng)))
     } else if rng.random_range(0..8) == 0 {
         let after = rng.random_range(0..10);
-        Some(PlannedFault::new(step_of_start, after, failure(rng)))
+        Some((step_of_start, after, failure(rng)))
     } else {
         None
     }
@@ -386,6 +369,5 @@ fn crash(rng: &mut impl Rng) -> Effect {
 }
 
 fn pick<T: Copy>(rng: &mut impl Rng, choices: &[T]) -> T {
-    let index = rng.random_range(0..choices.len().max(1) as u64);
-    choices[usize::try_from(index).unwrap_or(0)]
+    choices[rng.random_range(0..choices.len() as u64) as usize]
 }

@@ -79,7 +79,7 @@ impl UnsyncedNames {
             Step::Remove => {
                 self.removed += 1;
                 let now = self.aside.join(self.removed.to_string());
-                link(&path, &now)?;
+                crate::copy(&path, &now, |_| true)?;
                 self.changes.push(Change { before: path, now });
             }
             Step::MakeDirectory if !exists(&path) => self.made = Some(path),
@@ -133,19 +133,6 @@ fn is_unfinished(path: &Path) -> bool {
 
 fn exists(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok()
-}
-
-/// Hard-links a file, or all files in a directory, to `to`.
-fn link(from: &Path, to: &Path) -> io::Result<()> {
-    if !fs::symlink_metadata(from)?.is_dir() {
-        return fs::hard_link(from, to);
-    }
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let name = entry?.file_name();
-        link(&from.join(&name), &to.join(&name))?;
-    }
-    Ok(())
 }
 
 /// Truncates the newest WAL of the database in `directory` to a random length.

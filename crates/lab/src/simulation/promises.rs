@@ -1,21 +1,21 @@
 //! The guarantees that the simulation checks for each node.
 
-use node_hook::{DIRECTORY, Framing, Mode, Outcome, SkipReason};
+use node_hook::{DIRECTORY, EpochBoundary, Framing, Mode, Outcome, SkipReason};
 use node_tables::NodeStatus;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 
 use super::artifacts::{self, Artifacts};
 use super::member::Member;
 use super::oracle::Oracle;
-use super::report::{Finding, Statistics};
-use crate::node::{Boundary, vote};
+use super::report::{CRASHES, FAULTS, Finding, Statistics};
+use crate::node::vote;
 
 impl Member<'_> {
     /// Checks that the hook's outcome is justified. `latest` is the latest event that was handled before the boundary.
     pub(super) fn judge(
         &self,
         outcome: Outcome,
-        boundary: &Boundary,
+        boundary: EpochBoundary,
         latest: Option<u64>,
     ) -> Result<(), Finding> {
         let index = boundary.event_index;
@@ -104,10 +104,10 @@ impl Member<'_> {
         let votes = self.chain.lock().votes.clone();
         let config = self.plan.config.blob_info_snapshot;
         let stats = &mut self.injector.lock().stats;
-        let has_crashed = stats.crashes != before.crashes;
+        let has_crashed = stats.sum(CRASHES) != before.sum(CRASHES);
         let must_vote = config.enabled
             && config.framing == Framing::Counted
-            && stats.faults == before.faults
+            && stats.sum(FAULTS) == before.sum(FAULTS)
             && (config.mode == Mode::Snapshot || config.mode == Mode::Live && !has_crashed);
         for expected in &oracle.boundaries {
             let (epoch, [_, counted]) = (expected.epoch, &expected.snapshots);
@@ -118,7 +118,7 @@ impl Member<'_> {
                 Some(_) if is_last => {
                     let crash = if has_crashed { ", after a crash" } else { "" };
                     let kind = format!("mode {}, version {}{crash}", config.mode, expected.version);
-                    *stats.votes.entry(kind).or_default() += 1;
+                    stats.add(&format!("correct votes: {kind}"), 1);
                 }
                 None if is_last && must_vote && self.excused != Some(epoch) => {
                     return Err(Finding::MissedVote);
@@ -136,7 +136,7 @@ impl Member<'_> {
             return Ok(());
         };
         let (tables, epoch) = (node.tables(), expected.epoch);
-        let (shards, synced) = (self.chain.shards(epoch), self.chain.synced());
+        let (shards, synced) = (self.chain.shards(epoch), self.chain.lock().synced);
         let due = match shards {
             [] => NodeStatus::Standby,
             _ => NodeStatus::Active,

@@ -9,8 +9,7 @@ use anyhow::ensure;
 use node_tables::{
     BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, PermanentBlobInfo, ValidBlobInfoV2,
 };
-use rand::{Rng as _, SeedableRng as _};
-use rand_chacha::ChaCha8Rng;
+use rand::Rng as _;
 use snapshot_file::Progress;
 use snapshot_format::{BlobId, Epoch, EventId, FormatVersion, InvalidBlobs};
 use snapshot_store::check::{CheckOptions, check_versioned};
@@ -50,15 +49,11 @@ pub(super) struct RestorePlan {
 impl RestorePlan {
     /// The plan of a seed, for a cluster that has more than one node and more than one epoch.
     pub(super) fn new(seed: u64, nodes: usize, epochs: usize) -> Option<Self> {
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        rng.set_stream(u64::MAX);
+        let mut rng = crate::random(seed, u64::MAX);
         if nodes < 2 || epochs < 2 {
             return None;
         }
-        let mut up_to = |from: usize, to: usize| {
-            let drawn = rng.random_range(from as u64..=to as u64);
-            usize::try_from(drawn).unwrap_or(to)
-        };
+        let mut up_to = |from: usize, to: usize| rng.random_range(from as u64..=to as u64) as usize;
         let starts = up_to(0, epochs - 2);
         let (before, after): (&[u16], &[u16]) = match up_to(0, 7) {
             0 => (&[], &[]),
@@ -101,11 +96,12 @@ impl RestorePlan {
         let file = database.with_extension("bin");
         fs::write(&file, &expected.snapshots[self.framing].encoded.sink)?;
         let (version, marks) = (expected.version, expected.invalid.blobs().len());
-        victim
-            .injector
-            .lock()
-            .stats
-            .restore(version, marks, expected.without_object.len());
+        let without = expected.without_object.len();
+        let mut state = victim.injector.lock();
+        state.stats.add(&format!("restores: version {version}"), 1);
+        state.stats.add("marks with an object", marks - without);
+        state.stats.add("marks without an object", without);
+        drop(state);
         if let Some(node) = victim.node.as_ref().filter(|_| version.has_marks()) {
             let (epoch, event) = (Epoch(1), expected.event.id);
             let mark = BlobInfo::V1(BlobInfoV1::Invalid { epoch, event }).encode();
@@ -119,7 +115,7 @@ impl RestorePlan {
         let open = || Tables::open(&database, Tuning::default());
         let old = match mutation.and_then(Mutation::row_left) {
             // Opening the database empties its logs, so this is done for a mutation only.
-            Some((family, key)) if self.replace_tables => open()?.get_other(family, key)?,
+            Some((family, key)) if self.replace_tables => open()?.get(family, key)?,
             _ => None,
         };
         let invalid = Some(&expected.invalid).filter(|_| !version.has_marks());
@@ -134,8 +130,8 @@ impl RestorePlan {
             mutation.damage(&open()?, expected, old)?;
         }
         for event in &oracle.events {
-            if let EventKind::InvalidBlobId { blob_id, .. } = event.kind {
-                victim.chain.invalidate(blob_id);
+            if let EventKind::InvalidBlobId(blob_id, _) = event.kind {
+                victim.chain.lock().invalid.insert(blob_id);
             }
         }
         if let Some(latest) = oracle.last_epoch() {
@@ -180,12 +176,7 @@ impl RestorePlan {
         check_versioned(&opened, &options, FormatVersion::V2, &progress, |it| {
             violations.push(it.to_string());
         })?;
-        let count = violations.len();
-        ensure!(
-            count == 0,
-            "{count} violations, the first: {}",
-            violations[0]
-        );
+        ensure!(violations.is_empty(), "violations: {violations:?}");
         Ok(())
     }
 }
@@ -196,7 +187,7 @@ pub(super) fn compare(
     complete: &Member<'_>,
     restored: &Member<'_>,
     epoch: Epoch,
-) -> Result<u64, Finding> {
+) -> Result<usize, Finding> {
     let (complete, restored) = (aggregates(complete)?, aggregates(restored)?);
     let ids: BTreeSet<&BlobId> = complete.keys().chain(restored.keys()).collect();
     for id in &ids {
@@ -207,7 +198,7 @@ pub(super) fn compare(
             )));
         }
     }
-    Ok(ids.len() as u64)
+    Ok(ids.len())
 }
 
 /// A node's aggregate row of each blob.

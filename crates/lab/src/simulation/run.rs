@@ -1,28 +1,29 @@
 //! Runs the clusters of many seeds, on all cores.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 
+use anyhow::{Result, ensure};
 use snapshot_file::space;
-use snapshot_format::Epoch;
 
 use super::cluster::simulate;
 use super::mutation::Mutation;
 use super::plan::Cluster;
-use super::report::{Failure, Finding, Statistics};
+use super::report::Statistics;
 
 /// The free space that the nodes need, in bytes. With less, the hook removes the old checkpoint before it takes a new one, and
 /// the simulation would report that as data loss.
 const ROOM: u64 = 2 << 30;
+
+/// Seeds after which a run says how far it is.
+const PROGRESS_EVERY: usize = 500;
 
 /// Which seeds to run, and how.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Run {
     /// Seeds to run
     #[arg(long = "seeds", default_value_t = 100, value_name = "N")]
-    pub count: u64,
+    pub count: usize,
     /// The first seed
     #[arg(long = "seed", default_value_t = 1, value_name = "S")]
     pub first: u64,
@@ -49,54 +50,27 @@ pub fn default_root() -> PathBuf {
     }
 }
 
-/// Runs seeds until the first failure, and calls `on_progress` with the number of completed seeds. If several threads fail,
-/// returns the failure with the lowest seed.
-pub fn run(run: &Run, on_progress: impl Fn(u64) + Sync) -> Result<Statistics, Box<Failure>> {
-    let failure = |seed, finding| Failure::new(seed, (0, Epoch(0)), finding);
-    require_room(&run.root).map_err(|finding| failure(run.first, finding))?;
-    let next = AtomicU64::new(0);
-    let result: Mutex<Result<_, Box<Failure>>> = Mutex::new(Ok(Statistics::default()));
-    let lock = || result.lock().unwrap_or_else(PoisonError::into_inner);
-    let work = || {
-        while lock().is_ok() {
-            let number = next.fetch_add(1, Ordering::AcqRel);
-            if number >= run.count {
-                break;
-            }
-            let cluster = Cluster {
-                restore: run.restore || run.mutation.is_some_and(Mutation::is_of_restore),
-                mutation: run.mutation,
-                ..Cluster::new(run.first.wrapping_add(number))
-            };
-            let done = tempfile::TempDir::with_prefix_in("simulation-", &run.root)
-                .map_err(|error| failure(cluster.seed, error.into()))
-                .and_then(|dir| simulate(&cluster, dir.path(), |_| {}));
-            match (&mut *lock(), done) {
-                (Ok(total), Ok(counts)) => {
-                    *total += &counts;
-                    on_progress(total.seeds);
-                }
-                (Err(first), Err(failure)) if first.seed < failure.seed => {}
-                (result, Err(failure)) => *result = Err(failure),
-                (Err(_), Ok(_)) => {}
-            }
+/// Runs seeds until the first [`Failure`](super::Failure). If several threads fail, returns the failure with the lowest seed.
+pub fn run(run: &Run) -> Result<Statistics> {
+    let (free, root) = (space::available(&run.root)?, run.root.display());
+    ensure!(
+        free >= ROOM,
+        "{root} has {free} bytes free, but {ROOM} are needed; name another --dir"
+    );
+    let counts = crate::in_parallel(run.threads, run.count, |_, number| {
+        let cluster = Cluster {
+            restore: run.restore || run.mutation.is_some_and(Mutation::is_of_restore),
+            mutation: run.mutation,
+            ..Cluster::new(run.first.wrapping_add(number as u64))
+        };
+        let dir = tempfile::TempDir::with_prefix_in("simulation-", &run.root)?;
+        let counts = simulate(&cluster, dir.path(), |_, _| {})?;
+        if (number + 1).is_multiple_of(PROGRESS_EVERY) {
+            eprintln!("{} of {} seeds", number + 1, run.count);
         }
-    };
-    thread::scope(|scope| {
-        for _ in 0..run.threads.max(1) {
-            scope.spawn(work);
-        }
-    });
-    result.into_inner().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn require_room(root: &Path) -> Result<(), Finding> {
-    let free = space::available(root)?;
-    if free >= ROOM {
-        return Ok(());
-    }
-    Err(Finding::internal(format!(
-        "{} has {free} bytes free, but {ROOM} are needed; name another --dir",
-        root.display()
-    )))
+        anyhow::Ok(counts)
+    })?;
+    let mut total = Statistics::default();
+    counts.iter().for_each(|counts| total.add_all(counts));
+    Ok(total)
 }

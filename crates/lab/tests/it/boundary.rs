@@ -22,7 +22,7 @@ fn after_each_boundary_nothing_has_ended_and_the_counts_are_right() {
                 continue;
             };
             assert!(!boundary.reprocessing);
-            assert!(assert_nothing_ended(node.tables(), boundary.epoch) > 0);
+            assert!(assert_nothing_ended(node.tables(), boundary.at.epoch) > 0);
             recounted.push(assert_aggregate_counts_the_objects(node.tables()));
             for (table, rows) in boundary.collected.iter() {
                 collected[table] += rows;
@@ -91,9 +91,9 @@ fn nodes_of_different_modes_that_follow_the_same_events_export_the_same_content_
         let mut boundary = None;
         for node in &mut nodes {
             let handled = runtime.block_on(node.handle(event)).expect("a valid event");
-            if let Handled::Boundary(at, _) = handled {
+            if let Handled::Boundary(reached, _) = handled {
                 runtime.block_on(node.snapshots().idle());
-                boundary = Some(at.epoch);
+                boundary = Some(reached.at.epoch);
             }
         }
         if let Some(epoch) = boundary {

@@ -6,14 +6,15 @@ use std::num::NonZeroUsize;
 use clap::ValueEnum as _;
 use lab::node::point::Point;
 use lab::simulation::{
-    Cluster, Finding, Mutation, Run, Statistics, Trigger, default_root, run, simulate,
+    CRASHES, Cluster, FAULTS, Failure, Finding, Mutation, Run, Statistics, Trigger, default_root,
+    run, simulate,
 };
 use node_hook::Step;
 
 /// Seeds that are run with every change.
-const SEEDS: u64 = 120;
+const SEEDS: usize = 120;
 
-fn seeds(first: u64, count: u64, mutation: Option<Mutation>) -> Run {
+fn seeds(first: u64, count: usize, mutation: Option<Mutation>) -> Run {
     Run {
         first,
         count,
@@ -26,13 +27,13 @@ fn seeds(first: u64, count: u64, mutation: Option<Mutation>) -> Run {
 
 #[test]
 fn no_seed_breaks_a_promise() {
-    let counts = run(&seeds(1, SEEDS, None), |_| {}).expect("no failure");
-    assert_eq!(counts.seeds, SEEDS);
+    let counts = run(&seeds(1, SEEDS, None)).expect("no failure");
+    assert_eq!(counts.sum("seeds"), SEEDS);
     // The checks prove something only if these cases occurred.
-    assert!(counts.boundaries_compared > SEEDS, "{counts:?}");
-    assert!(counts.artifacts_compared > 4 * SEEDS, "{counts:?}");
-    assert!(counts.crash_count() > SEEDS, "{counts:?}");
-    assert!(counts.fault_count() > SEEDS, "{counts:?}");
+    assert!(counts.sum("boundaries compared") > SEEDS, "{counts:?}");
+    assert!(counts.sum("artifacts compared") > 4 * SEEDS, "{counts:?}");
+    assert!(counts.sum(CRASHES) > SEEDS, "{counts:?}");
+    assert!(counts.sum(FAULTS) > SEEDS, "{counts:?}");
     for kind in [
         "snapshot, version 1",
         "snapshot, version 2",
@@ -41,7 +42,9 @@ fn no_seed_breaks_a_promise() {
         "snapshot, version 2, after a crash",
     ] {
         assert!(
-            counts.votes.contains_key(&format!("mode {kind}")),
+            counts
+                .0
+                .contains_key(&format!("correct votes: mode {kind}")),
             "{counts:?}"
         );
     }
@@ -52,7 +55,10 @@ fn no_seed_breaks_a_promise() {
         "skipped, as the feature is off",
         "failed in stage checkpoint",
     ] {
-        assert!(counts.outcomes.contains_key(outcome), "{counts:?}");
+        assert!(
+            counts.0.contains_key(&format!("outcomes: {outcome}")),
+            "{counts:?}"
+        );
     }
 }
 
@@ -62,13 +68,16 @@ fn a_node_restored_from_a_snapshot_is_like_one_that_saw_all_events() {
         restore: true,
         ..seeds(5000, 60, None)
     };
-    let counts = run(&restoring, |_| {}).expect("no failure");
-    let (before, after) = (counts.restores_before_switch, counts.restores_after_switch);
+    let counts = run(&restoring).expect("no failure");
+    let (before, after) = (
+        counts.sum("restores: version 1"),
+        counts.sum("restores: version 2"),
+    );
     assert_eq!(before + after, 60, "{counts:?}");
     assert!(before >= 15 && after >= 15, "{counts:?}");
-    assert!(counts.marks_with_object > 60, "{counts:?}");
-    assert!(counts.marks_without_object > 60, "{counts:?}");
-    assert!(counts.aggregate_rows_compared > 2000, "{counts:?}");
+    assert!(counts.sum("marks with an object") > 60, "{counts:?}");
+    assert!(counts.sum("marks without an object") > 60, "{counts:?}");
+    assert!(counts.sum("aggregate rows compared") > 2000, "{counts:?}");
 }
 
 #[test]
@@ -78,7 +87,7 @@ fn a_seed_is_the_same_whenever_it_is_repeated() {
             threads,
             ..seeds(77, 6, None)
         };
-        run(&run_of, |_| {}).expect("no failure")
+        run(&run_of).expect("no failure")
     };
     assert_eq!(counts(1), counts(4));
 }
@@ -92,14 +101,15 @@ fn crash_at(place: Trigger) -> Statistics {
         crash_at: Some(place),
         ..Cluster::new(5)
     };
-    simulate(&cluster, dir.path(), |_| {}).unwrap_or_else(|failure| panic!("{place:?}: {failure}"))
+    simulate(&cluster, dir.path(), |_, _| {})
+        .unwrap_or_else(|failure| panic!("{place:?}: {failure}"))
 }
 
 #[test]
 fn nodes_may_crash_at_every_point_of_their_work() {
     for &point in Point::value_variants() {
         let counts = crash_at(Trigger::Point(point));
-        let crashes = counts.crash_count();
+        let crashes = counts.sum(CRASHES);
         assert!(crashes >= 2, "{point:?}: {crashes} crashes");
     }
 }
@@ -109,14 +119,15 @@ fn nodes_may_crash_at_every_step_of_the_hook() {
     let mut where_else = BTreeSet::new();
     for step in Step::ALL {
         let counts = crash_at(Trigger::Step(step));
-        let crashes = counts.crash_count();
+        let crashes = counts.sum(CRASHES);
         if step == Step::SetAside {
             // Only the node writes to this directory, so the hook never finds foreign files in its way.
             assert_eq!(crashes, 0);
             continue;
         }
         assert!(crashes >= 2, "{step:?}: {crashes} crashes");
-        let kinds = counts.crashes.keys().map(|kind| {
+        let kinds = counts.0.keys().filter_map(|it| it.strip_prefix(CRASHES));
+        let kinds = kinds.map(|kind| {
             let (work, _) = kind.split_once(", ").expect("a place");
             work.to_owned()
         });
@@ -176,17 +187,19 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
 #[test]
 fn every_deliberate_mistake_is_found() {
     for &mutation in Mutation::value_variants() {
-        let failure = run(&seeds(1, 200, Some(mutation)), |_| {})
-            .expect_err(&format!("{mutation:?} is not found"));
+        let failure =
+            run(&seeds(1, 200, Some(mutation))).expect_err(&format!("{mutation:?} is not found"));
+        let failure: Failure = failure.downcast().expect("a violation");
         assert!(
             is_right(mutation, &failure.finding),
             "{mutation:?}: {failure}"
         );
 
         // The seed alone reproduces the failure.
-        let alone = run(&seeds(failure.seed, 1, Some(mutation)), |_| {});
+        let alone = run(&seeds(failure.seed, 1, Some(mutation)));
         let alone = alone.expect_err("found again");
+        let alone: Failure = alone.downcast().expect("a violation");
         assert_eq!((alone.node, alone.epoch), (failure.node, failure.epoch));
-        run(&seeds(failure.seed, 1, None), |_| {}).expect("without the mistake it is sound");
+        run(&seeds(failure.seed, 1, None)).expect("without the mistake it is sound");
     }
 }

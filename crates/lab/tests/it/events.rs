@@ -1,8 +1,10 @@
 //! Tests the rows that each kind of event leaves, which are written out by hand.
 
-use lab::node::event::{BlobObject, Event, EventKind, PooledBlobObject};
-use lab::node::tables::{Applied, Tables};
-use lab::node::{NodeError, gc};
+use lab::node::event::{BlobObject, Event, EventKind, Storage};
+use lab::node::gc;
+use lab::node::tables::Tables;
+use node_tables::merge::ChangeType::{Certify, Delete, Extend, Register};
+use node_tables::merge::StoragePoolOperand;
 use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily};
 use snapshot_format::{
     BlobId, Epoch, EventId, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1,
@@ -43,7 +45,7 @@ impl Replay {
             .tables
             .apply(&Event { index, id, kind })
             .expect("the event applies");
-        assert_eq!(applied, Applied::Now);
+        assert!(applied);
         id
     }
 
@@ -54,7 +56,10 @@ impl Replay {
         key: impl AsRef<[u8]>,
         decode: impl FnOnce(&[u8]) -> Result<T, ValueError>,
     ) -> Option<T> {
-        let value = self.tables.get(table, key.as_ref()).expect("readable");
+        let value = self
+            .tables
+            .get(table.name(), key.as_ref())
+            .expect("readable");
         value.map(|value| decode(&value).expect("BCS"))
     }
 
@@ -87,31 +92,31 @@ fn event_id(index: u64) -> EventId {
     }
 }
 
-fn blob(epoch: u32, end_epoch: u32) -> BlobObject {
+fn blob(epoch: u32, end_epoch: u32, deletable: bool) -> BlobObject {
     BlobObject {
         object_id: OBJECT,
         blob_id: BLOB,
         epoch: Epoch(epoch),
-        end_epoch: Epoch(end_epoch),
+        storage: Storage::Own {
+            end_epoch: Epoch(end_epoch),
+            deletable,
+        },
     }
 }
 
-fn pooled(epoch: u32) -> PooledBlobObject {
-    PooledBlobObject {
+fn pooled(epoch: u32) -> BlobObject {
+    BlobObject {
         object_id: OTHER_OBJECT,
         blob_id: BLOB,
         epoch: Epoch(epoch),
-        storage_pool_id: POOL,
+        storage: Storage::Pool(POOL),
     }
 }
 
 #[test]
 fn an_object_is_registered_certified_extended_and_deleted() {
     let mut replay = Replay::new();
-    let event = replay.apply_next(EventKind::BlobRegistered {
-        blob: blob(1, 5),
-        deletable: true,
-    });
+    let event = replay.apply_next(EventKind::Object(Register, blob(1, 5, true)));
     let registered = PerObjectBlobInfoV1 {
         blob_id: BLOB,
         registered_epoch: Epoch(1),
@@ -124,12 +129,7 @@ fn an_object_is_registered_certified_extended_and_deleted() {
     assert_eq!(replay.object(), Some(registered));
     assert_eq!(replay.tables.latest_handled_event_index(), Some(0));
 
-    let (deletable, is_extension) = (true, false);
-    let event = replay.apply_next(EventKind::BlobCertified {
-        blob: blob(2, 5),
-        deletable,
-        is_extension,
-    });
+    let event = replay.apply_next(EventKind::Object(Certify, blob(2, 5, true)));
     let certified = PerObjectBlobInfoV1 {
         certified_epoch: Some(Epoch(2)),
         event,
@@ -137,12 +137,7 @@ fn an_object_is_registered_certified_extended_and_deleted() {
     };
     assert_eq!(replay.object(), Some(certified));
 
-    let is_extension = true;
-    let event = replay.apply_next(EventKind::BlobCertified {
-        blob: blob(3, 9),
-        deletable,
-        is_extension,
-    });
+    let event = replay.apply_next(EventKind::Object(Extend, blob(3, 9, true)));
     assert_eq!(
         replay.object(),
         Some(PerObjectBlobInfoV1 {
@@ -160,10 +155,12 @@ fn an_object_is_registered_certified_extended_and_deleted() {
     );
     assert_eq!(row.initial_certified_epoch, Some(Epoch(2)));
 
-    replay.apply_next(EventKind::BlobDeleted {
-        blob: blob(3, 9),
-        was_certified: true,
-    });
+    replay.apply_next(EventKind::Object(
+        Delete {
+            was_certified: true,
+        },
+        blob(3, 9, true),
+    ));
     assert_eq!(replay.object(), None);
     let Some(BlobInfo::V1(BlobInfoV1::Valid(row))) = replay.aggregate() else {
         panic!("a valid row of version 1, not {:?}", replay.aggregate());
@@ -178,23 +175,27 @@ fn an_object_is_registered_certified_extended_and_deleted() {
 #[test]
 fn a_pool_and_its_object_live_and_end_together() {
     let mut replay = Replay::new();
-    replay.apply_next(EventKind::StoragePoolCreated {
-        storage_pool_id: POOL,
-        start_epoch: Epoch(1),
-        end_epoch: Epoch(3),
-    });
-    replay.apply_next(EventKind::StoragePoolExtended {
-        storage_pool_id: POOL,
-        end_epoch: Epoch(4),
-    });
+    replay.apply_next(EventKind::Pool(
+        POOL,
+        StoragePoolOperand::Create {
+            start_epoch: Epoch(1),
+            end_epoch: Epoch(3),
+        },
+    ));
+    replay.apply_next(EventKind::Pool(
+        POOL,
+        StoragePoolOperand::Extend {
+            end_epoch: Epoch(4),
+        },
+    ));
     let pool = StoragePoolInfoV1 {
         start_epoch: Epoch(1),
         end_epoch: Epoch(4),
     };
     assert_eq!(replay.pool(), Some(pool));
 
-    replay.apply_next(EventKind::PooledBlobRegistered { blob: pooled(1) });
-    let event = replay.apply_next(EventKind::PooledBlobCertified { blob: pooled(2) });
+    replay.apply_next(EventKind::Object(Register, pooled(1)));
+    let event = replay.apply_next(EventKind::Object(Certify, pooled(2)));
     let certified = PerObjectPooledBlobInfoV1 {
         blob_id: BLOB,
         registered_epoch: Epoch(1),
@@ -204,9 +205,9 @@ fn a_pool_and_its_object_live_and_end_together() {
     };
     assert_eq!(replay.pooled(), Some(certified));
 
-    let nothing = gc::phase_one(&replay.tables, Epoch(3)).expect("garbage collection");
+    let nothing = gc::phase_one(&replay.tables, Epoch(3), &|_| Ok(())).expect("garbage collection");
     assert_eq!(nothing, gc::Collected::default());
-    let all = gc::phase_one(&replay.tables, Epoch(4)).expect("garbage collection");
+    let all = gc::phase_one(&replay.tables, Epoch(4), &|_| Ok(())).expect("garbage collection");
     let expected = gc::Collected {
         per_object_pooled_blob_info: 1,
         storage_pool_info: 1,
@@ -229,16 +230,20 @@ fn a_pool_and_its_object_live_and_end_together() {
 #[test]
 fn a_pooled_object_is_deleted() {
     let mut replay = Replay::new();
-    replay.apply_next(EventKind::StoragePoolCreated {
-        storage_pool_id: POOL,
-        start_epoch: Epoch(1),
-        end_epoch: Epoch(3),
-    });
-    replay.apply_next(EventKind::PooledBlobRegistered { blob: pooled(1) });
-    replay.apply_next(EventKind::PooledBlobDeleted {
-        blob: pooled(1),
-        was_certified: false,
-    });
+    replay.apply_next(EventKind::Pool(
+        POOL,
+        StoragePoolOperand::Create {
+            start_epoch: Epoch(1),
+            end_epoch: Epoch(3),
+        },
+    ));
+    replay.apply_next(EventKind::Object(Register, pooled(1)));
+    replay.apply_next(EventKind::Object(
+        Delete {
+            was_certified: false,
+        },
+        pooled(1),
+    ));
     assert_eq!(replay.pooled(), None);
     assert!(replay.pool().is_some());
     let Some(BlobInfo::V2(BlobInfoV2::Valid(row))) = replay.aggregate() else {
@@ -250,15 +255,9 @@ fn a_pooled_object_is_deleted() {
 #[test]
 fn an_invalid_blob_keeps_its_objects_and_its_row() {
     let mut replay = Replay::new();
-    replay.apply_next(EventKind::BlobRegistered {
-        blob: blob(1, 2),
-        deletable: false,
-    });
+    replay.apply_next(EventKind::Object(Register, blob(1, 2, false)));
     let object = replay.object();
-    let event = replay.apply_next(EventKind::InvalidBlobId {
-        blob_id: BLOB,
-        epoch: Epoch(1),
-    });
+    let event = replay.apply_next(EventKind::InvalidBlobId(BLOB, Epoch(1)));
     assert_eq!(replay.object(), object);
     let invalid = BlobInfo::V1(BlobInfoV1::Invalid {
         epoch: Epoch(1),
@@ -266,7 +265,8 @@ fn an_invalid_blob_keeps_its_objects_and_its_row() {
     });
     assert_eq!(replay.aggregate(), Some(invalid));
 
-    let collected = gc::phase_one(&replay.tables, Epoch(2)).expect("garbage collection");
+    let collected =
+        gc::phase_one(&replay.tables, Epoch(2), &|_| Ok(())).expect("garbage collection");
     assert_eq!(collected.per_object_blob_info, 1);
     // The blob's data is deleted, and its row stays so that the blob is not fetched again.
     assert_eq!(gc::phase_two(&replay.tables).expect("phase 2"), 1);
@@ -276,7 +276,7 @@ fn an_invalid_blob_keeps_its_objects_and_its_row() {
 #[test]
 fn the_beginning_of_an_epoch_is_not_handled_by_the_tables() {
     let mut replay = Replay::new();
-    replay.apply_next(EventKind::EpochChangeStart { epoch: Epoch(2) });
+    replay.apply_next(EventKind::EpochChangeStart(Epoch(2)));
     assert_eq!(replay.tables.latest_handled_event_index(), None);
     assert_eq!(
         dump(&replay.tables, ColumnFamily::LatestHandledEventIndex).len(),
@@ -287,18 +287,13 @@ fn the_beginning_of_an_epoch_is_not_handled_by_the_tables() {
 #[test]
 fn an_impossible_event_makes_the_row_unreadable_and_names_it() {
     let mut replay = Replay::new();
-    let (deletable, is_extension) = (false, false);
-    replay.apply_next(EventKind::BlobCertified {
-        blob: blob(1, 5),
-        deletable,
-        is_extension,
-    });
+    replay.apply_next(EventKind::Object(Certify, blob(1, 5, false)));
     let error = replay
         .tables
         .scan(ColumnFamily::PerObjectBlobInfo, |_, _| Ok(()));
-    let Err(NodeError::Merge { failure }) = error else {
-        panic!("a merge failure, not {error:?}");
-    };
+    let failure = replay.tables.merge_failures().last().expect("a failure");
+    let error = error.expect_err("a merge failure");
+    assert_eq!(error.to_string(), format!("cannot merge row {failure}"));
     assert_eq!(failure.column_family, ColumnFamily::PerObjectBlobInfo);
     assert_eq!(failure.key, OBJECT.as_ref());
 }

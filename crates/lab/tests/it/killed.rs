@@ -98,7 +98,7 @@ impl KilledNode {
                 panic!("{error} in {line}");
             });
             if let Message::Boundary { epoch, outcome, .. } = &line {
-                assert!(!outcome.starts_with("failed"), "{line}");
+                assert!(!outcome.starts_with("failed"), "{line:?}");
                 self.begun = Epoch(*epoch);
                 if outcome == "taken" {
                     self.taken = Epoch(*epoch);

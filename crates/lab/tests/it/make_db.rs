@@ -26,11 +26,7 @@ fn make(path: &Path, plan: &DemoPlan) -> DemoDb {
 
 /// Opens a database whose files stay in their levels.
 fn uncompacted(path: &Path) -> Tables {
-    let tuning = Tuning {
-        auto_compaction: false,
-        ..Tuning::default()
-    };
-    Tables::open(path, tuning).expect("the tables open")
+    Tables::open(path, Tuning::uncompacted()).expect("the tables open")
 }
 
 /// The numbers of entries and of merge operands in a table's SST files. `level` is a suffix of RocksDB's property.

@@ -39,7 +39,7 @@ fn released_writer_switches_to_version_2_at_the_activation_epoch() {
     let mut node = ReferenceNode::open(dir.path(), config).expect("the node starts");
     let (mut versions, mut invalid, mut repeated) = (Vec::new(), HashSet::new(), 0);
     for event in stream.events() {
-        if let EventKind::InvalidBlobId { blob_id, .. } = event.kind {
+        if let EventKind::InvalidBlobId(blob_id, _) = event.kind {
             repeated += usize::from(!invalid.insert(blob_id));
         }
         if let Handled::Boundary(..) = node.handle_now(&event).expect("a valid event") {

@@ -1,8 +1,7 @@
 //! Tests crashes and replays: an event counts once, however often it is handled.
 
 use lab::node::event::Event;
-use lab::node::tables::Applied;
-use lab::node::{Handled, NodeConfig, NodeError, ReferenceNode};
+use lab::node::{Handled, NodeConfig, ReferenceNode};
 
 use crate::support::{
     aggregate, all_tables, dir, handle_all, node, snapshot_tables, stream, tables,
@@ -25,11 +24,11 @@ fn the_tables_themselves_skip_what_they_have() {
     let events = stream(2, 1, 300);
     let mut tables = tables(dir.path());
     for event in &events {
-        assert_eq!(tables.apply(event).expect("a valid event"), Applied::Now);
+        assert!(tables.apply(event).expect("a valid event"));
     }
     let before = all_tables(&tables);
     for event in &events[..300] {
-        assert_eq!(tables.apply(event).expect("a valid event"), Applied::Before);
+        assert!(!tables.apply(event).expect("a valid event"));
     }
     assert_eq!(all_tables(&tables), before);
 }
@@ -40,22 +39,10 @@ fn an_event_left_out_is_an_error() {
     let events = stream(2, 1, 20);
     let mut node = node(dir.path());
     handle_all(&mut node, &events[..10]);
-    let error = node.handle_now(&events[11]);
-    assert!(
-        matches!(
-            error,
-            Err(NodeError::Gap {
-                expected: 10,
-                got: 11
-            })
-        ),
-        "{error:?}"
-    );
-    let error = node.reach_boundary(&events[10]);
-    assert!(
-        matches!(error, Err(NodeError::NotABoundary { index: 10 })),
-        "{error:?}"
-    );
+    let error = node.handle_now(&events[11]).expect_err("a gap");
+    assert_eq!(error.to_string(), "event 11 does not follow: 10 is next");
+    let error = node.reach_boundary(&events[10]).expect_err("no boundary");
+    assert_eq!(error.to_string(), "event 10 is no EpochChangeStart");
     assert_eq!(handle_all(&mut node, &events[10..]), 0);
 }
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use lab::node::chain::Chain;
-use lab::node::point::{Point, Watch};
-use lab::node::{Instruments, NodeConfig, NodeError, ReferenceNode};
+use lab::node::point::{Point, Stopped};
+use lab::node::{Instruments, NodeConfig, ReferenceNode};
 use node_tables::NodeStatus::{
     self, Active, RecoverMetadata, RecoveryCatchUp, RecoveryInProgress, Standby,
 };
@@ -18,7 +18,7 @@ use crate::support::{self, dir, handle_all, stream};
 const EVENTS: usize = 150;
 
 /// Opens a node that fetches no data until the test asks for it.
-fn open(path: &Path, chain: &Arc<Chain>) -> Result<ReferenceNode, NodeError> {
+fn open(path: &Path, chain: &Arc<Chain>) -> anyhow::Result<ReferenceNode> {
     let config = NodeConfig {
         sync_delay: 10_000,
         ..NodeConfig::default()
@@ -47,7 +47,8 @@ fn life(shards: [&[u16]; 4], seen: u32) -> (NodeStatus, NodeStatus, Epoch) {
     handle_all(&mut node, &events[EVENTS..]);
     let before = status(&node);
     node.finish_jobs().expect("all blobs can be had");
-    (before, status(&node), chain.synced())
+    let synced = chain.lock().synced;
+    (before, status(&node), synced)
 }
 
 #[test]
@@ -98,25 +99,16 @@ fn a_node_without_storage_for_its_shard_attests_and_stops_at_each_start() {
         let mut node = open(dir.path(), &chain).expect("the node starts");
         let next = usize::try_from(node.next_event_index()).expect("small");
         handle_all(&mut node, &events[next..2 * EVENTS]);
-        assert_eq!((status(&node), chain.synced()), (Standby, Epoch(2)));
-        let stopped = node.finish_jobs();
-        assert!(
-            matches!(stopped, Err(NodeError::NoStorage { shard: 0 })),
-            "{stopped:?}"
-        );
+        assert_eq!((status(&node), chain.lock().synced), (Standby, Epoch(2)));
+        let stopped = node.finish_jobs().expect_err("no storage");
+        assert_eq!(stopped.to_string(), "no storage for shard 0");
     }
 }
 
 /// Stops a node in its first garbage collection.
-struct Stop;
-
-impl Watch for Stop {
-    fn at(&self, point: Point) -> Result<(), NodeError> {
-        match point {
-            Point::PoolsCollected => Err(NodeError::Stopped),
-            _ => Ok(()),
-        }
-    }
+fn stop(point: Point) -> anyhow::Result<()> {
+    anyhow::ensure!(point != Point::PoolsCollected, Stopped);
+    Ok(())
 }
 
 #[test]
@@ -124,15 +116,15 @@ fn a_collection_that_has_not_ended_begins_again_before_any_event() {
     let (stopped, whole) = (dir(), dir());
     let events = stream(3, 1, EVENTS);
     let instruments = Instruments {
-        watch: Some(Arc::new(Stop)),
+        watch: Some(Box::new(stop)),
         ..Instruments::default()
     };
     let node = ReferenceNode::open_with(stopped.path(), NodeConfig::default(), instruments);
     let mut node = node.expect("the node starts");
     handle_all(&mut node, &events[..EVENTS]);
     let before = node.tables().count_rows().expect("readable");
-    let stop = node.handle_now(&events[EVENTS]);
-    assert!(matches!(stop, Err(NodeError::Stopped)), "{stop:?}");
+    let stop = node.handle_now(&events[EVENTS]).expect_err("stopped");
+    assert!(stop.is::<Stopped>(), "{stop:?}");
     drop(node);
 
     let mut twin = support::node(whole.path());

@@ -28,7 +28,7 @@ pub(crate) fn dir() -> TempDir {
 
 /// The events of some whole epochs, each of which ends with the beginning of the next.
 pub(crate) fn stream(seed: u64, epochs: usize, events_per_epoch: usize) -> Vec<Event> {
-    let mut workload = Workload::new(seed, Mix::default());
+    let mut workload = Workload::new(seed, Mix::NETWORK);
     let mut events = Vec::new();
     for _ in 0..epochs {
         events.extend((0..events_per_epoch).map(|_| workload.next_event()));

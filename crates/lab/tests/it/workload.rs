@@ -2,10 +2,10 @@
 //! event legal.
 
 use std::collections::{HashMap, HashSet};
-use std::mem::{Discriminant, discriminant};
 
-use lab::node::event::{Event, EventKind};
+use lab::node::event::{Event, EventKind, Storage};
 use lab::workload::{FIRST_EPOCH, Mix, Workload};
+use node_tables::merge::{ChangeType, StoragePoolOperand};
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId};
 
 use crate::support::stream;
@@ -22,7 +22,6 @@ fn a_seed_decides_the_stream() {
 struct Chain {
     epoch: u32,
     objects: HashMap<ObjectId, Object>,
-    pooled: HashMap<ObjectId, Pooled>,
     pools: HashMap<ObjectId, Epoch>,
     invalid: HashSet<BlobId>,
     object_ids: HashSet<ObjectId>,
@@ -31,14 +30,7 @@ struct Chain {
 
 struct Object {
     blob_id: BlobId,
-    end_epoch: Epoch,
-    deletable: bool,
-    certified: bool,
-}
-
-struct Pooled {
-    blob_id: BlobId,
-    pool: ObjectId,
+    storage: Storage,
     certified: bool,
 }
 
@@ -53,101 +45,101 @@ impl Chain {
     fn admit(&mut self, event: &EventKind) -> Option<bool> {
         let now = Epoch(self.epoch);
         Some(match *event {
-            EventKind::BlobRegistered { blob, deletable } => {
+            EventKind::Object(ChangeType::Register, blob) => {
                 let object = Object {
                     blob_id: blob.blob_id,
-                    end_epoch: blob.end_epoch,
-                    deletable,
+                    storage: blob.storage,
                     certified: false,
                 };
                 self.objects.insert(blob.object_id, object);
                 self.object_ids.insert(blob.object_id)
                     && !self.invalid.contains(&blob.blob_id)
                     && blob.epoch == now
-                    && blob.end_epoch > now
+                    && is_alive(blob.storage, now, &self.pools)
             }
-            EventKind::BlobCertified {
-                blob,
-                deletable,
-                is_extension,
-            } => {
+            EventKind::Object(ChangeType::Certify, blob) => {
                 let object = self.objects.get_mut(&blob.object_id)?;
-                let before = (object.blob_id, object.deletable, object.certified);
-                let end_epoch = std::mem::replace(&mut object.end_epoch, blob.end_epoch);
-                object.certified = true;
-                before == (blob.blob_id, deletable, is_extension)
-                    && blob.epoch == now
-                    && (blob.end_epoch > end_epoch) == is_extension
-                    && blob.end_epoch >= end_epoch
-            }
-            EventKind::BlobDeleted {
-                blob,
-                was_certified,
-            } => {
-                let object = self.objects.remove(&blob.object_id)?;
-                (object.blob_id, object.end_epoch) == (blob.blob_id, blob.end_epoch)
-                    && (blob.epoch, object.certified) == (now, was_certified)
-                    && object.deletable
-            }
-            EventKind::InvalidBlobId { blob_id, epoch } => {
-                self.invalid.insert(blob_id) && epoch == now
-            }
-            EventKind::PooledBlobRegistered { blob } => {
-                let object = Pooled {
-                    blob_id: blob.blob_id,
-                    pool: blob.storage_pool_id,
-                    certified: false,
-                };
-                self.pooled.insert(blob.object_id, object);
-                self.object_ids.insert(blob.object_id)
-                    && self.pools.contains_key(&blob.storage_pool_id)
-                    && !self.invalid.contains(&blob.blob_id)
-            }
-            EventKind::PooledBlobCertified { blob } => {
-                let object = self.pooled.get_mut(&blob.object_id)?;
                 let was_certified = std::mem::replace(&mut object.certified, true);
-                (object.blob_id, object.pool) == (blob.blob_id, blob.storage_pool_id)
+                (object.blob_id, object.storage) == (blob.blob_id, blob.storage)
                     && (blob.epoch, was_certified) == (now, false)
             }
-            EventKind::PooledBlobDeleted {
-                blob,
-                was_certified,
-            } => {
-                let object = self.pooled.remove(&blob.object_id)?;
-                (object.blob_id, object.pool) == (blob.blob_id, blob.storage_pool_id)
+            EventKind::Object(ChangeType::Extend, blob) => {
+                let object = self.objects.get_mut(&blob.object_id)?;
+                let (old_end, was_deletable) =
+                    own(std::mem::replace(&mut object.storage, blob.storage))?;
+                let (end_epoch, deletable) = own(blob.storage)?;
+                (object.blob_id, was_deletable, object.certified) == (blob.blob_id, deletable, true)
+                    && blob.epoch == now
+                    && end_epoch > old_end
+            }
+            EventKind::Object(ChangeType::Delete { was_certified }, blob) => {
+                let object = self.objects.remove(&blob.object_id)?;
+                (object.blob_id, object.storage) == (blob.blob_id, blob.storage)
                     && (blob.epoch, object.certified) == (now, was_certified)
+                    && own(object.storage).is_none_or(|(_, deletable)| deletable)
             }
-            EventKind::StoragePoolCreated {
-                storage_pool_id,
-                start_epoch,
-                end_epoch,
-            } => {
-                self.pools.insert(storage_pool_id, end_epoch);
-                self.object_ids.insert(storage_pool_id) && start_epoch == now && end_epoch > now
+            EventKind::InvalidBlobId(blob_id, epoch) => {
+                self.invalid.insert(blob_id) && epoch == now
             }
-            EventKind::StoragePoolExtended {
-                storage_pool_id,
-                end_epoch,
-            } => end_epoch > self.pools.insert(storage_pool_id, end_epoch)?,
-            EventKind::EpochChangeStart { epoch } => {
+            EventKind::Pool(
+                id,
+                StoragePoolOperand::Create {
+                    start_epoch,
+                    end_epoch,
+                },
+            ) => {
+                self.pools.insert(id, end_epoch);
+                self.object_ids.insert(id) && start_epoch == now && end_epoch > now
+            }
+            EventKind::Pool(id, StoragePoolOperand::Extend { end_epoch }) => {
+                end_epoch > self.pools.insert(id, end_epoch)?
+            }
+            EventKind::EpochChangeStart(epoch) => {
                 self.epoch += 1;
                 self.pools.retain(|_, end| *end > epoch);
-                self.objects.retain(|_, object| object.end_epoch > epoch);
-                let pools = &self.pools;
-                self.pooled
-                    .retain(|_, object| pools.contains_key(&object.pool));
+                self.objects
+                    .retain(|_, object| is_alive(object.storage, epoch, &self.pools));
                 epoch == Epoch(self.epoch)
             }
         })
     }
 
     fn rows(&self) -> usize {
-        self.objects.len() + self.pooled.len() + self.pools.len()
+        self.objects.len() + self.pools.len()
+    }
+}
+
+/// The end of an object that owns its storage, and whether it is deletable.
+fn own(storage: Storage) -> Option<(Epoch, bool)> {
+    match storage {
+        Storage::Own {
+            end_epoch,
+            deletable,
+        } => Some((end_epoch, deletable)),
+        Storage::Pool(_) => None,
+    }
+}
+
+fn is_alive(storage: Storage, now: Epoch, pools: &HashMap<ObjectId, Epoch>) -> bool {
+    match storage {
+        Storage::Own { end_epoch, .. } => end_epoch > now,
+        Storage::Pool(id) => pools.contains_key(&id),
+    }
+}
+
+fn kind(event: &Event) -> String {
+    match event.kind {
+        EventKind::Object(change, blob) if own(blob.storage).is_some() => change.to_string(),
+        EventKind::Object(change, _) => format!("{change} pooled"),
+        EventKind::Pool(_, StoragePoolOperand::Create { .. }) => "create pool".to_owned(),
+        EventKind::Pool(..) => "extend pool".to_owned(),
+        EventKind::InvalidBlobId(..) => "invalidate".to_owned(),
+        EventKind::EpochChangeStart(_) => "begin epoch".to_owned(),
     }
 }
 
 /// Follows some epochs of a workload, and returns the kinds of events seen.
-fn follow(seed: u64, mix: Mix) -> HashSet<Discriminant<EventKind>> {
+fn follow(seed: u64, mix: Mix) -> HashSet<String> {
     let mut workload = Workload::new(seed, mix);
     let mut chain = Chain {
         epoch: FIRST_EPOCH.0,
@@ -156,7 +148,7 @@ fn follow(seed: u64, mix: Mix) -> HashSet<Discriminant<EventKind>> {
     let mut seen = HashSet::new();
     for round in 0..2000 {
         let begin = round % 250 == 249;
-        let survivors = workload.surviving_rows();
+        let survivors = workload.rows_after(1);
         let event = if begin {
             workload.begin_epoch()
         } else {
@@ -164,8 +156,12 @@ fn follow(seed: u64, mix: Mix) -> HashSet<Discriminant<EventKind>> {
         };
         assert_eq!(event.index, round);
         chain.follow(&event);
-        seen.insert(discriminant(&event.kind));
-        assert_eq!(workload.live_rows(), chain.rows() as u64, "after {event:?}");
+        seen.insert(kind(&event));
+        assert_eq!(
+            workload.rows_after(0),
+            chain.rows() as u64,
+            "after {event:?}"
+        );
         assert_eq!(workload.epoch(), Epoch(chain.epoch));
         if begin {
             assert_eq!(chain.rows() as u64, survivors, "after {event:?}");
@@ -177,8 +173,8 @@ fn follow(seed: u64, mix: Mix) -> HashSet<Discriminant<EventKind>> {
 #[test]
 fn every_event_is_legal() {
     for seed in 0..20 {
-        let seen = follow(seed, Mix::default());
-        assert_eq!(seen.len(), 10, "seed {seed} misses a kind of event");
+        let seen = follow(seed, Mix::NETWORK);
+        assert_eq!(seen.len(), 11, "seed {seed} misses a kind of event");
     }
 }
 
@@ -195,18 +191,18 @@ fn every_event_of_an_odd_mix_is_legal() {
         delete_pooled: 0,
         create_pool: 0,
         extend_pool: 0,
-        ..Mix::default()
+        ..Mix::NETWORK
     };
     let short = Mix {
         max_lifetime: 1,
         max_extension: 1,
-        ..Mix::default()
+        ..Mix::NETWORK
     };
     let churn = Mix {
         register: 10,
         delete: 900,
         delete_pooled: 900,
-        ..Mix::default()
+        ..Mix::NETWORK
     };
     let pooled = Mix {
         register_pooled: 5,
@@ -216,7 +212,7 @@ fn every_event_of_an_odd_mix_is_legal() {
     let shared = Mix {
         known_blob_percent: 100,
         invalidate: 50,
-        ..Mix::default()
+        ..Mix::NETWORK
     };
     for mix in [nothing, short, churn, pooled, shared] {
         assert!(follow(3, mix).len() > 1, "{mix:?}");

@@ -8,6 +8,7 @@ use lab::node::ReferenceNode;
 use lab::node::event::{BlobObject, Event, EventKind};
 use lab::node::gc::phase_one;
 use lab::node::tables::Tables;
+use node_tables::merge::ChangeType::{Certify, Extend, Register};
 use serde_json::Value;
 use snapshot_format::{Epoch, ObjectId};
 use snapshot_store::node::create_checkpoint;
@@ -39,8 +40,8 @@ fn sound(dir: &Path, events: &[Event]) -> (PathBuf, Epoch) {
     let mut node = node(dir, before);
     let boundary = node.reach_boundary(boundary).expect("a boundary");
     (
-        checkpoint(node.tables(), dir, boundary.epoch),
-        boundary.epoch,
+        checkpoint(node.tables(), dir, boundary.at.epoch),
+        boundary.at.epoch,
     )
 }
 
@@ -149,18 +150,14 @@ fn follow_without_first_events(tables: &mut Tables, events: &[Event]) {
     let extended: HashSet<ObjectId> = later.iter().filter_map(extended_object).collect();
     let mut certified = HashMap::new();
     for event in first {
-        if let EventKind::BlobCertified {
-            blob,
-            is_extension: false,
-            ..
-        } = event.kind
+        if let EventKind::Object(Certify, blob) = event.kind
             && extended.contains(&blob.object_id)
         {
             certified.insert(blob.object_id, blob.epoch);
         }
     }
     let unseen = |event: &&Event| match event.kind {
-        EventKind::BlobRegistered { blob, .. } | EventKind::BlobCertified { blob, .. } => {
+        EventKind::Object(Register | Certify | Extend, blob) => {
             !certified.contains_key(&blob.object_id)
         }
         _ => true,
@@ -168,22 +165,13 @@ fn follow_without_first_events(tables: &mut Tables, events: &[Event]) {
     let mut handled: Vec<Event> = first.iter().filter(unseen).copied().collect();
     for event in later {
         let first_seen = extended_object(event).and_then(|object| certified.remove(&object));
-        if let (
-            Some(epoch),
-            EventKind::BlobCertified {
-                blob, deletable, ..
-            },
-        ) = (first_seen, event.kind)
-        {
-            let blob = BlobObject { epoch, ..blob };
-            let is_extension = false;
-            let registered = EventKind::BlobRegistered { blob, deletable };
-            let certified = EventKind::BlobCertified {
-                blob,
-                deletable,
-                is_extension,
-            };
-            handled.extend([registered, certified].map(|kind| Event { kind, ..*event }));
+        if let (Some(epoch), EventKind::Object(_, blob)) = (first_seen, event.kind) {
+            let kind = |change| EventKind::Object(change, BlobObject { epoch, ..blob });
+            handled.extend(
+                [Register, Certify]
+                    .map(kind)
+                    .map(|kind| Event { kind, ..*event }),
+            );
         } else {
             handled.push(*event);
         }
@@ -192,8 +180,8 @@ fn follow_without_first_events(tables: &mut Tables, events: &[Event]) {
         tables
             .apply(&Event { index, ..event })
             .expect("a valid event");
-        if let EventKind::EpochChangeStart { epoch } = event.kind {
-            phase_one(tables, epoch).expect("garbage collection");
+        if let EventKind::EpochChangeStart(epoch) = event.kind {
+            phase_one(tables, epoch, &|_| Ok(())).expect("garbage collection");
         }
     }
 }
@@ -201,11 +189,7 @@ fn follow_without_first_events(tables: &mut Tables, events: &[Event]) {
 /// The object that the event extends.
 fn extended_object(event: &Event) -> Option<ObjectId> {
     match event.kind {
-        EventKind::BlobCertified {
-            blob,
-            is_extension: true,
-            ..
-        } => Some(blob.object_id),
+        EventKind::Object(Extend, blob) => Some(blob.object_id),
         _ => None,
     }
 }
@@ -234,7 +218,7 @@ fn a_node_that_lost_its_last_events_is_told() {
     let (a, epoch) = sound(one.path(), &events);
     let kept = &events[..events.len() - 1 - 300];
     let behind = node(other.path(), kept);
-    phase_one(behind.tables(), epoch).expect("garbage collection");
+    phase_one(behind.tables(), epoch, &|_| Ok(())).expect("garbage collection");
     let b = checkpoint(behind.tables(), other.path(), epoch);
     let summary = diff(&a, &b);
     let causes = summary["causes"].as_array().expect("causes");
