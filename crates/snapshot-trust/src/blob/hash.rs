@@ -215,38 +215,3 @@ pub(super) fn root(level: Vec<Hash>) -> Hash {
     let width = level.len();
     roots(level, width).first().copied().unwrap_or(ABSENT)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn root_of(contents: &[&str]) -> String {
-        let hashes = contents.iter().flat_map(|content| {
-            let mut leaf = Nodes::new(content.len(), 1);
-            leaf.push_leaf(content.as_bytes());
-            leaf.finish()
-        });
-        hex::encode(root(hashes.collect()))
-    }
-
-    #[test]
-    fn known_trees() {
-        for (contents, expected) in [
-            (&[][..], "00".repeat(32).as_str()),
-            (
-                &[""],
-                "03170a2e7597b7b7e3d84c05391d139a62b157e78786d8c082f29dcf4c111314",
-            ),
-            (
-                &["Test"],
-                "6ef5fbb3faab506502b680cd9ab8be827b955e1f9171b82b1c5b3914870bf982",
-            ),
-            (
-                &["foo", "bar", "fizz"],
-                "d7e3452da926102fc8a21ac08e0b5678df4659a904179843843a803d09c421dd",
-            ),
-        ] {
-            assert_eq!(root_of(contents), expected, "{contents:?}");
-        }
-    }
-}

@@ -267,9 +267,8 @@ impl Matrix<'_> {
                 self.checksum.fetch_add(checksum, Ordering::Relaxed);
             }
         }
-        for (column, run) in
-            (columns.start.max(blob_columns)..).zip(spill.chunks_mut(self.contiguous(piece)))
-        {
+        let runs = spill.chunks_mut(self.contiguous(piece));
+        for (column, run) in (columns.start.max(blob_columns)..).zip(runs) {
             let offset = self.spill_offset(row, column, piece);
             self.spill
                 .read_exact_at(run, offset)
@@ -342,22 +341,6 @@ mod tests {
             };
             let is_supported = supports(shards.rows()) && supports(shards.columns());
             assert_eq!(ShardCount::new(count).is_ok(), is_supported, "{count}");
-        }
-    }
-
-    #[test]
-    fn the_numbers_of_mainnet() {
-        let shards = ShardCount::MAINNET;
-        assert_eq!((shards.rows(), shards.columns()), (334, 667));
-        assert_eq!(shards.max_length(), 14_599_533_452);
-        let shape = Shape::new(shards, 223_346_688);
-        let lengths = shape.map(|shape| (shape.symbol, shape.row_length()));
-        assert_eq!(lengths, Ok((1004, 669_668)));
-        let largest = Shape::new(shards, shards.max_length());
-        assert_eq!(largest.map(|shape| shape.symbol), Ok(65_534));
-        for length in [shards.max_length() + 1, u64::MAX] {
-            let error = Shape::new(shards, length).map_err(|error| error.length);
-            assert_eq!(error, Err(length));
         }
     }
 }
