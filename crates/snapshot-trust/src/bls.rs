@@ -107,15 +107,13 @@ impl SecretKey {
             return Err(KeyFileError::Format);
         }
         let [scheme, number @ ..] = &*bytes;
-        let scheme = match scheme {
-            4 => None,
-            0 => Some("Ed25519"),
-            1 => Some("Secp256k1"),
-            2 => Some("Secp256r1"),
+        let other = |scheme| Err(KeyFileError::Scheme { scheme });
+        match scheme {
+            4 => {}
+            0 => return other("Ed25519"),
+            1 => return other("Secp256k1"),
+            2 => return other("Secp256r1"),
             _ => return Err(KeyFileError::Format),
-        };
-        if let Some(scheme) = scheme {
-            return Err(KeyFileError::Scheme { scheme });
         }
         let key = min_pk::SecretKey::from_bytes(number).map_err(|_| KeyFileError::Range)?;
         let public_key = PublicKey::new(key.sk_to_pk().compress());

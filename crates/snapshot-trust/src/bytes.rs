@@ -26,6 +26,12 @@ pub(crate) fn join<const LEN: usize>(fields: &[&[u8]]) -> [u8; LEN] {
         .expect("every caller states the length of its fields")
 }
 
+/// Hashes the joined `fields` with BLAKE2b-256, as Sui and Walrus do to derive IDs.
+pub(crate) fn hash(fields: &[&[u8]]) -> [u8; 32] {
+    let mut params = blake2b_simd::Params::new();
+    join(&[params.hash_length(32).hash(&fields.concat()).as_bytes()])
+}
+
 /// Declares a type of `$len` bytes that `$encode` prints and `$decode` parses.
 macro_rules! byte_string {
     ($(#[$doc:meta])* $name:ident, $len:literal, $encode:expr, $decode:expr, $expected:literal) => {

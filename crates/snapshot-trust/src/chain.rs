@@ -3,6 +3,7 @@
 use snapshot_format::{BlobId, Epoch, ObjectId};
 
 use crate::blob::ShardCount;
+use crate::bytes::hash;
 
 /// The module that defines the key of the snapshot state.
 pub const KEY_MODULE: &str = "system";
@@ -73,19 +74,8 @@ impl System {
     }
 
     fn field_id(&self, key: &[u8], type_tag: &[u8]) -> ObjectId {
-        let mut hasher = blake2b_simd::Params::new().hash_length(32).to_state();
-        for part in [
-            &[0xf0][..],
-            self.id.as_bytes(),
-            &(key.len() as u64).to_le_bytes(),
-            key,
-            type_tag,
-        ] {
-            hasher.update(part);
-        }
-        let mut id = [0; 32];
-        id.copy_from_slice(hasher.finalize().as_bytes());
-        ObjectId::new(id)
+        let (parent, length) = (self.id.as_bytes(), (key.len() as u64).to_le_bytes());
+        ObjectId::new(hash(&[&[0xf0], parent, &length, key, type_tag]))
     }
 }
 
@@ -219,10 +209,8 @@ impl<'a> BcsReader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], LayoutError> {
-        let (array, rest) = self
-            .rest
-            .split_first_chunk()
-            .ok_or(self.error("it ends early"))?;
+        let split = self.rest.split_first_chunk();
+        let (array, rest) = split.ok_or(self.error("it ends early"))?;
         self.rest = rest;
         Ok(*array)
     }

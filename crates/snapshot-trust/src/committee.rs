@@ -96,14 +96,9 @@ impl Committee {
             is_shared
         });
         #[cfg(feature = "bls")]
-        if let Some(member) = members
-            .iter()
-            .find(|member| member.public_key.validate().is_err())
-        {
-            return Err(CommitteeError::InvalidKey {
-                name: member.name.clone(),
-                public_key: member.public_key,
-            });
+        if let Some(member) = members.iter().find(|it| it.public_key.validate().is_err()) {
+            let (name, public_key) = (member.name.clone(), member.public_key);
+            return Err(CommitteeError::InvalidKey { name, public_key });
         }
         Ok(Self {
             network,

@@ -138,25 +138,20 @@ pub fn judge(
     let total = committee.n_shards();
     let needed = threshold.weight(total)?;
     let first = inputs.first().ok_or(JudgeError::NoInput)?.statement();
-    for (input, certificate) in inputs.iter().enumerate() {
+    let counted = count_signers(committee, inputs, |input, certificate| {
         let statement = certificate.statement();
         check_boundary(committee, input, statement.network, statement.epoch)?;
-    }
-    let signers = count_signers(committee, inputs, |certificate| {
-        let message = certificate.statement().to_bytes();
-        (message.to_vec(), certificate.signatures())
-    });
-    let mut sides: Vec<Support> = signers
-        .into_iter()
-        .map(|(certificate, signers)| Support {
-            statement: *certificate.statement(),
-            signed: signers.signed,
-            weight: signers.weight,
-            bad: signers.bad,
-            unknown: signers.unknown,
-            signatures: signers.signatures,
-        })
-        .collect();
+        Ok((statement.to_bytes(), certificate.signatures()))
+    })?;
+    let support = |(certificate, signers): (&Certificate, Signers)| Support {
+        statement: *certificate.statement(),
+        signed: signers.signed,
+        weight: signers.weight,
+        bad: signers.bad,
+        unknown: signers.unknown,
+        signatures: signers.signatures,
+    };
+    let mut sides = Vec::from_iter(counted.into_iter().map(support));
     // Contradictions come before every other error: a forger could otherwise hide one behind a harmless error.
     for framing in [Framing::Sealed, Framing::Counted] {
         let is_same = |side: &Support| side.statement.framing == framing;
@@ -201,28 +196,23 @@ pub fn judge_invalid_blobs(
 ) -> Result<InvalidBlobsTally, JudgeError> {
     let total = committee.n_shards();
     let needed = threshold.weight(total)?;
-    for (input, certificate) in inputs.iter().enumerate() {
+    let counted = count_signers(committee, inputs, |input, certificate| {
         let statement = certificate.statement();
         check_boundary(committee, input, statement.network, statement.epoch)?;
-    }
-    let signers = count_signers(committee, inputs, |certificate| {
-        let message = certificate.statement().to_bytes();
-        (message.to_vec(), certificate.signatures())
-    });
-    let mut tallies: Vec<InvalidBlobsTally> = signers
-        .into_iter()
-        .map(|(certificate, signers)| InvalidBlobsTally {
-            statement: *certificate.statement(),
-            missing: missing(committee, &signers.signed),
-            signed: signers.signed,
-            weight: signers.weight,
-            bad: signers.bad,
-            unknown: signers.unknown,
-            needed,
-            total,
-            signatures: signers.signatures,
-        })
-        .collect();
+        Ok((statement.to_bytes(), certificate.signatures()))
+    })?;
+    let tally = |(certificate, signers): (&InvalidBlobsCertificate, Signers)| InvalidBlobsTally {
+        statement: *certificate.statement(),
+        missing: missing(committee, &signers.signed),
+        signed: signers.signed,
+        weight: signers.weight,
+        bad: signers.bad,
+        unknown: signers.unknown,
+        needed,
+        total,
+        signatures: signers.signatures,
+    };
+    let mut tallies = Vec::from_iter(counted.into_iter().map(tally));
     if tallies.len() > 1 {
         return Err(JudgeError::InvalidBlobsAlarm(tallies));
     }
@@ -273,16 +263,16 @@ struct Signers {
 }
 
 /// Counts the signers of each different statement, the one with the most shards behind it first. `signed` gives the
-/// signed bytes and the signatures of a certificate. Each result comes with the first certificate that has its
-/// statement.
-fn count_signers<'a, C>(
+/// signed bytes and the signatures of the input with an index, or refuses it before any signature is checked. Each result
+/// comes with the first certificate that has its statement.
+fn count_signers<'a, C, const LEN: usize>(
     committee: &Committee,
     certificates: &'a [C],
-    signed: impl Fn(&'a C) -> (Vec<u8>, &'a [KeyedSignature]),
-) -> Vec<(&'a C, Signers)> {
+    signed: impl Fn(usize, &'a C) -> Result<([u8; LEN], &'a [KeyedSignature]), JudgeError>,
+) -> Result<Vec<(&'a C, Signers)>, JudgeError> {
     let mut statements = BTreeMap::new();
     for (input, certificate) in certificates.iter().enumerate() {
-        let (message, signatures) = signed(certificate);
+        let (message, signatures) = signed(input, certificate)?;
         let (_, inputs) = statements
             .entry(message)
             .or_insert_with(|| (certificate, BTreeMap::new()));
@@ -290,13 +280,12 @@ fn count_signers<'a, C>(
             inputs.entry(*signature).or_insert(input);
         }
     }
-    let counted = statements.into_iter().map(|(message, (first, inputs))| {
-        let signers = Signers::count(committee, &message, inputs);
-        (first, signers)
-    });
-    let mut counted: Vec<_> = counted.collect();
+    let mut counted = Vec::new();
+    for (message, (first, inputs)) in statements {
+        counted.push((first, Signers::count(committee, &message, inputs)));
+    }
     counted.sort_by_key(|(_, signers)| Reverse(signers.weight));
-    counted
+    Ok(counted)
 }
 
 impl Signers {

@@ -76,15 +76,10 @@ impl FromStr for Network {
     type Err = ParseIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        let named = Self::NAMED.iter().find(|(name, _)| *name == text);
-        match named {
+        const EXPECTED: &str = "a network: expected mainnet, testnet, or the ID of its system object, 0x and 64 hex digits";
+        match Self::NAMED.iter().find(|(name, _)| *name == text) {
             Some((_, network)) => Ok(*network),
-            None => text.parse().map(Self).map_err(|_| {
-                unexpected(
-                    text,
-                    "a network: expected mainnet, testnet, or the ID of its system object, 0x and 64 hex digits",
-                )
-            }),
+            None => text.parse().map(Self).or(Err(unexpected(text, EXPECTED))),
         }
     }
 }
@@ -124,14 +119,8 @@ impl EncodingType {
 /// The ID of a blob of `size` bytes whose encoding has the root `root_hash`.
 #[must_use]
 pub fn blob_id_of(encoding_type: EncodingType, size: u64, root_hash: &RootHash) -> BlobId {
-    let hash = blake2b_simd::Params::new()
-        .hash_length(BlobId::LEN)
-        .to_state()
-        .update(&[encoding_type.code()])
-        .update(&size.to_le_bytes())
-        .update(root_hash.as_bytes())
-        .finalize();
-    BlobId::new(bytes::join(&[hash.as_bytes()]))
+    let (code, size) = ([encoding_type.code()], size.to_le_bytes());
+    BlobId::new(bytes::hash(&[&code, &size, root_hash.as_bytes()]))
 }
 
 /// A statement that a storage node signs about a snapshot file.
@@ -201,30 +190,23 @@ impl Statement {
         if intent != INTENT {
             return Err(StatementError::Purpose { got: intent });
         }
-        let epoch = Epoch(u32::from_le_bytes(take(&mut rest)));
-        let network = Network::new(ObjectId::new(take(&mut rest)));
-        let framing = match take(&mut rest) {
-            [0] => Framing::Sealed,
-            [1] => Framing::Counted,
-            [got] => return Err(StatementError::Framing { got }),
-        };
-        let version = u32::from_le_bytes(take(&mut rest));
-        let size = u64::from_le_bytes(take(&mut rest));
-        let digest = Digest(u64::from_le_bytes(take(&mut rest)));
-        let encoding_type = match take(&mut rest) {
-            [1] => EncodingType::Rs2,
-            [got] => return Err(StatementError::EncodingType { got }),
-        };
-        let n_shards = u16::from_le_bytes(take(&mut rest));
+        // The fields are read in the order in which they stand here.
         let document = Document {
-            network,
-            epoch,
-            framing,
-            version,
-            size,
-            digest,
-            encoding_type,
-            n_shards,
+            epoch: Epoch(u32::from_le_bytes(take(&mut rest))),
+            network: Network::new(ObjectId::new(take(&mut rest))),
+            framing: match take(&mut rest) {
+                [0] => Framing::Sealed,
+                [1] => Framing::Counted,
+                [got] => return Err(StatementError::Framing { got }),
+            },
+            version: u32::from_le_bytes(take(&mut rest)),
+            size: u64::from_le_bytes(take(&mut rest)),
+            digest: Digest(u64::from_le_bytes(take(&mut rest))),
+            encoding_type: match take(&mut rest) {
+                [1] => EncodingType::Rs2,
+                [got] => return Err(StatementError::EncodingType { got }),
+            },
+            n_shards: u16::from_le_bytes(take(&mut rest)),
             root_hash: RootHash::new(take(&mut rest)),
             blob_id: BlobId::new(take(&mut rest)),
         };
