@@ -77,19 +77,17 @@ impl FromStr for Location {
             Some(address) => (true, address),
             None => (false, text),
         };
-        let parsed = Url::parse(address).map_err(|error| error.to_string());
-        let mut url = parsed
-            .and_then(|url| match url.fragment() {
-                Some(rest) if rest.contains('@') => Err("it has an unescaped #".to_owned()),
-                _ => Ok(url),
-            })
-            .map_err(|reason| {
-                let advice = match address.contains('@') {
-                    true => "; in user and password, write %23 for #, %2F for / and %3F for ?",
-                    false => "",
-                };
-                ParseLocationError(format!("invalid URL: {reason}{advice}"))
-            })?;
+        let invalid = |reason: &dyn fmt::Display| {
+            let advice = match address.contains('@') {
+                true => "; in user and password, write %23 for #, %2F for / and %3F for ?",
+                false => "",
+            };
+            ParseLocationError(format!("invalid URL: {reason}{advice}"))
+        };
+        let mut url = Url::parse(address).map_err(|error| invalid(&error))?;
+        if url.fragment().is_some_and(|rest| rest.contains('@')) {
+            return Err(invalid(&"it has an unescaped #"));
+        }
         if let Some(root) = store_of(url.path()).map(str::to_owned) {
             url.set_path(&root);
         } else if url.scheme().starts_with("http")
@@ -196,10 +194,8 @@ pub(crate) fn explain_missing_directory(path: &Path, source: io::Error) -> io::E
     }
     // Servers with a port of their own are seldom encrypted.
     let scheme = if has_port { "http" } else { "https" };
-    io::Error::new(
-        kind,
-        format!("no such directory; for a web server, use {scheme}://{text}"),
-    )
+    let advice = format!("no such directory; for a web server, use {scheme}://{text}");
+    io::Error::new(kind, advice)
 }
 
 #[cfg(test)]

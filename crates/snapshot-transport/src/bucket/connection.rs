@@ -109,10 +109,8 @@ impl Connection {
         // The region becomes a part of a host name.
         let is_label = |it: &&str| it.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
         let region = headers.get("x-amz-bucket-region").map(HeaderValue::to_str);
-        match (
-            status.as_u16(),
-            region.and_then(Result::ok).filter(is_label),
-        ) {
+        let region = region.and_then(Result::ok).filter(is_label);
+        match (status.as_u16(), region) {
             (407, _) => return Err(give_up(net::PROXY_PASSWORD)),
             (501, _) => return Err(HttpError::new(HttpErrorKind::Unknown, NotImplemented)),
             (301 | 307 | 400, Some(region)) => _ = observed.region.set(region.to_owned()),

@@ -1,8 +1,9 @@
 //! Credentials and settings of S3 as Amazon's own tools keep them: `~/.aws/credentials` and `~/.aws/config`.
 
 use std::collections::BTreeMap;
+use std::env;
+use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::path::PathBuf;
-use std::{env, io};
 
 use crate::net::read_text;
 
@@ -50,13 +51,10 @@ impl Profile {
                 PathBuf::from,
             );
             read_text(&path).unwrap_or_else(|error| {
-                if !matches!(
-                    error.kind(),
-                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
-                ) {
+                if !matches!(error.kind(), NotFound | NotADirectory) {
+                    let path = path.display();
                     unreadable.push(format!(
-                        "{} is ignored because it cannot be read: {error}",
-                        path.display()
+                        "{path} is ignored because it cannot be read: {error}"
                     ));
                 }
                 Vec::new()

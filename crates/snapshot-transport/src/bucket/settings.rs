@@ -216,13 +216,10 @@ pub fn ignored_settings(location: &Location) -> Vec<String> {
     for (name, instead) in IGNORED {
         let variable = format!("AWS_{}", name.to_ascii_uppercase());
         let (name, value) = match env::var(&variable) {
-            Ok(value) => (&*variable, value.to_ascii_lowercase()),
-            Err(_) => (
-                name,
-                profile.get(name).unwrap_or_default().to_ascii_lowercase(),
-            ),
+            Ok(value) => (&*variable, value),
+            Err(_) => (name, profile.get(name).unwrap_or_default().to_owned()),
         };
-        if !["", "false"].contains(&&*value) {
+        if !value.is_empty() && !value.eq_ignore_ascii_case("false") {
             warnings.push(format!("the AWS setting {name} is ignored: {instead}"));
         }
     }

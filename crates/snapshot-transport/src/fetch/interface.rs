@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
-use std::{fmt, io};
+use std::{io, iter};
 
 use snapshot_file::publish::{PublishError, PublishWarning};
 use snapshot_file::{ReadError, SnapshotSummary, with_causes};
@@ -175,7 +175,7 @@ pub struct FetchedInvalidBlobs {
 pub enum FetchError {
     #[error("no mirror was given")]
     NoSource,
-    #[error("no mirror has a matching snapshot{}", Listed(.sources))]
+    #[error("no mirror has a matching snapshot{}", listed(.sources))]
     Nothing { sources: Vec<SourceFailure> },
     #[error(
         "the chain has no unexpired certified snapshot for the requested epochs, or no mirror delivered it; an \
@@ -187,11 +187,11 @@ pub enum FetchError {
         "the committee of epoch {wanted} is required, but the newest one given is for epoch {given}"
     )]
     OtherCommittee { given: Epoch, wanted: Epoch },
-    #[error("no usable snapshot{}", Refusals(.0))]
+    #[error("no usable snapshot{}", refusals(.0))]
     Refused(Vec<(Epoch, Refusal)>),
     #[error("the snapshot is unusable: {0}")]
     Unfit(Refusal),
-    #[error("no mirror delivered blob {blob_id}{}", Listed(.sources))]
+    #[error("no mirror delivered blob {blob_id}{}", listed(.sources))]
     Sources {
         blob_id: BlobId,
         sources: Vec<SourceFailure>,
@@ -231,7 +231,7 @@ pub enum FetchError {
 pub enum Refusal {
     #[error("no committee was given for this epoch")]
     NoCommittee,
-    #[error("no valid certificate{}", Listed(.0))]
+    #[error("no valid certificate{}", listed(.0))]
     Certificate(Vec<SourceFailure>),
     /// The events between the snapshot and those that the node can get are gone.
     #[error(
@@ -241,7 +241,7 @@ pub enum Refusal {
     /// Sources have contradicting certificates that hold, or its header is not as its certificate says. The message says how.
     #[error("{0}")]
     Contradiction(String),
-    #[error("it could not be fetched{}", Listed(.0))]
+    #[error("it could not be fetched{}", listed(.0))]
     Sources(Vec<SourceFailure>),
 }
 
@@ -303,52 +303,38 @@ pub(super) fn are_permanent(sources: &[SourceFailure]) -> bool {
     !reasons.any(|reason| reason.is_transient() || matches!(reason, SourceError::Unreachable(_)))
 }
 
-/// Shows the failures of sources after a colon. Without failures, shows nothing.
-struct Listed<'a>(&'a [SourceFailure]);
-
-impl fmt::Display for Listed<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut separator = ": ";
-        for SourceFailure {
-            source_name,
-            reason,
-        } in self.0
-        {
-            // The reason may quote what the source sent, which must not add lines to the message.
-            let reason = with_causes(reason).replace('\n', "\\n");
-            write!(f, "{separator}{source_name}: {reason}")?;
-            separator = "; ";
-        }
-        Ok(())
-    }
+/// Lists `parts` after a colon. Without parts, the text is empty.
+fn after_colon(parts: impl Iterator<Item = String>) -> String {
+    let separators = iter::once(": ").chain(iter::repeat("; "));
+    let separated = |(separator, part)| format!("{separator}{part}");
+    separators.zip(parts).map(separated).collect()
 }
 
-/// Shows why epochs were refused, after a colon. A reason that several share is shown once, with `N` for their epoch.
-struct Refusals<'a>(&'a [(Epoch, Refusal)]);
+fn listed(sources: &[SourceFailure]) -> String {
+    after_colon(sources.iter().map(|failure| {
+        // The reason may quote what the source sent, which must not add lines to the message.
+        let reason = with_causes(&failure.reason).replace('\n', "\\n");
+        format!("{}: {reason}", failure.source_name)
+    }))
+}
 
-impl fmt::Display for Refusals<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut reasons: Vec<(String, Vec<&(Epoch, Refusal)>)> = Vec::new();
-        for refused in self.0 {
-            let (epoch, refusal) = refused;
-            let name = format!("{epoch}/snapshot_epoch_{epoch}");
-            let reason = refusal.to_string().replace(&name, "N/snapshot_epoch_N");
-            match reasons.iter_mut().find(|(other, _)| *other == reason) {
-                Some((_, same)) => same.push(refused),
-                None => reasons.push((reason, vec![refused])),
-            }
+/// Lists why epochs were refused. A reason that several share is shown once, with `N` for their epoch.
+fn refusals(refusals: &[(Epoch, Refusal)]) -> String {
+    let mut reasons: Vec<(String, Vec<&(Epoch, Refusal)>)> = Vec::new();
+    for refused in refusals {
+        let (epoch, refusal) = refused;
+        let name = format!("{epoch}/snapshot_epoch_{epoch}");
+        let reason = refusal.to_string().replace(&name, "N/snapshot_epoch_N");
+        match reasons.iter_mut().find(|(other, _)| *other == reason) {
+            Some((_, same)) => same.push(refused),
+            None => reasons.push((reason, vec![refused])),
         }
-        let mut separator = ": ";
-        for (reason, refused) in reasons {
-            if let [(epoch, refusal)] = refused[..] {
-                write!(f, "{separator}epoch {epoch}: {refusal}")?;
-            } else {
-                let epochs: Vec<String> =
-                    refused.iter().map(|(epoch, _)| epoch.to_string()).collect();
-                write!(f, "{separator}epochs {}: {reason}", epochs.join(", "))?;
-            }
-            separator = "; ";
-        }
-        Ok(())
     }
+    after_colon(reasons.iter().map(|(reason, refused)| match refused[..] {
+        [(epoch, refusal)] => format!("epoch {epoch}: {refusal}"),
+        _ => {
+            let epochs = Vec::from_iter(refused.iter().map(|(epoch, _)| epoch.to_string()));
+            format!("epochs {}: {reason}", epochs.join(", "))
+        }
+    }))
 }

@@ -39,6 +39,7 @@ pub(super) struct Mirrors<'a> {
     on_event: &'a dyn Fn(Event<'_>),
 }
 
+#[derive(Default)]
 pub(super) struct Mirror {
     name: String,
     remote: Option<Remote>,
@@ -69,10 +70,8 @@ impl<'a> Mirrors<'a> {
             Mirror {
                 name,
                 remote,
-                is_lost: Cell::new(false),
-                lacks_catalog: Cell::new(false),
-                is_cold: Cell::new(false),
                 failure: RefCell::new(failure),
+                ..Mirror::default()
             }
         });
         Self {

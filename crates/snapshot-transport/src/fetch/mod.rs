@@ -79,9 +79,8 @@ pub fn fetch_undecoded(
 ) -> Result<Found, FetchError> {
     let session = Session::new(options, progress, on_event)?;
     let found = |arrived: Arrived| Ok(arrived.found);
-    Ok(session
-        .with_best(|it| session.deliver(it, path, replace, found))?
-        .0)
+    let (found, _) = session.with_best(|it| session.deliver(it, path, replace, found))?;
+    Ok(found)
 }
 
 /// Does what [`fetch`] does before the bulk, without writing: finds a proven snapshot, and verifies its first row.
@@ -119,10 +118,8 @@ pub fn read_catalog(store: &Location, progress: &Progress) -> Result<Catalog, Fe
     options.is_believed = store.is_authenticated();
     let session = Session::new(&options, progress, &|_| {})?;
     let mut sources = session.mirrors.failures();
-    match session
-        .wait(session.mirrors.catalogs(|_| true, pending()))?
-        .remove(&0)
-    {
+    let mut catalogs = session.wait(session.mirrors.catalogs(|_| true, pending()))?;
+    match catalogs.remove(&0) {
         Some(Ok(catalog)) => return Ok(catalog),
         Some(Err(error)) => sources.push(session.mirrors.named(0, error)),
         // An unreachable store is given up instead of answering.
@@ -184,10 +181,7 @@ pub fn fetch_invalid_blobs(
     if expected.is_some() || lists.iter().any(is_proven) {
         lists.retain(is_proven);
     }
-    let Some(first) = lists.first() else {
-        return Ok(None);
-    };
-    if lists.iter().any(|other| other.list != first.list) {
+    if lists.windows(2).any(|pair| pair[0].list != pair[1].list) {
         return Err(FetchError::InvalidBlobs { epoch });
     }
     Ok(lists.pop())
@@ -204,10 +198,7 @@ impl Session<'_> {
             Some(metadata) if self.serves_ranges(candidate)? => {
                 self.arrive_by_rows(candidate, metadata, part)
             }
-            _ => {
-                let known = metadata.map(BlobMetadata::length);
-                self.arrive_as_whole(candidate, known, part)
-            }
+            _ => self.arrive_as_whole(candidate, metadata.map(BlobMetadata::length), part),
         }
     }
 

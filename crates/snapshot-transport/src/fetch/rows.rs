@@ -7,7 +7,7 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::pin::pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Scope};
 use std::time::Duration;
 
@@ -102,7 +102,7 @@ impl Session<'_> {
         thread::scope(|scope| {
             let rows = RowVerifier::new(metadata);
             let (mut first, threads) = (pieces(&rows), Semaphore::new(threads(&rows)));
-            verifiers.put_back(rows, Vec::new());
+            verifiers.idle().push((rows, Vec::new()));
             let others = first.split_off(first.len().min(1));
             let starts = first.iter().chain(&others).map(|piece| piece.bytes.start);
             let source = || Source {
@@ -156,11 +156,8 @@ fn pieces(rows: &RowVerifier) -> Vec<Piece> {
     let mut pieces: Vec<Piece> = Vec::new();
     for row in 0..rows.rows() {
         let bytes = rows.range(row).unwrap_or_default();
-        let enough = if pieces.len() == 1 {
-            HEADER_LENGTH
-        } else {
-            PIECE
-        };
+        let is_first = pieces.len() == 1;
+        let enough = if is_first { HEADER_LENGTH } else { PIECE };
         match pieces.last_mut() {
             Some(piece) if piece.bytes.end - piece.bytes.start < enough => {
                 piece.rows.end = row + 1;
@@ -332,18 +329,16 @@ impl Download<'_, '_> {
 
     /// Ends when a source was given up, or is slow while there is a faster one.
     async fn too_slow(&self, index: usize) {
-        let Source {
-            received, is_slow, ..
-        } = &self.sources[index];
+        let source = &self.sources[index];
         let (options, mirrors) = (self.session.options, &self.session.mirrors);
         let least = options.min_speed.saturating_mul(SPEED_WINDOW.as_secs());
         loop {
-            let before = received.get();
+            let before = source.received.get();
             sleep(SPEED_WINDOW).await;
-            if received.get() - before < least {
-                is_slow.set(true);
+            if source.received.get() - before < least {
+                source.is_slow.set(true);
             }
-            let is_dispensable = is_slow.get() && self.has_faster(index);
+            let is_dispensable = source.is_slow.get() && self.has_faster(index);
             if is_dispensable || mirrors.get(index).is_none() {
                 return;
             }
@@ -369,46 +364,31 @@ struct Verifiers<'a> {
 }
 
 impl Verifiers<'_> {
+    fn idle(&self) -> MutexGuard<'_, Vec<(RowVerifier, Vec<u8>)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn verify(&self, part: &Part, rows: Range<usize>) -> Verdict {
-        let idle = self
-            .idle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .pop();
+        let idle = self.idle().pop();
         let (mut verifier, mut buffer) =
             idle.unwrap_or_else(|| (RowVerifier::new(self.metadata), Vec::new()));
-        let verdict = verify(&mut verifier, &mut buffer, part, rows);
-        self.put_back(verifier, buffer);
-        verdict
-    }
-
-    fn put_back(&self, verifier: RowVerifier, buffer: Vec<u8>) {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.push((verifier, buffer));
-    }
-}
-
-fn verify(
-    verifier: &mut RowVerifier,
-    buffer: &mut Vec<u8>,
-    part: &Part,
-    rows: Range<usize>,
-) -> Verdict {
-    let mut checksums = Checksums::default();
-    for row in rows {
-        let Range { start, end } = verifier.range(row).unwrap_or_default();
-        buffer.resize((end - start) as usize, 0);
-        let read = part.file.read_exact_at(buffer, start);
-        read.map_err(failed("read back the unfinished file of", &part.path))?;
-        if let Err(error) = verifier.verify(row, buffer) {
-            return Ok(Err(error));
+        let mut checksums = Checksums::default();
+        for row in rows {
+            let Range { start, end } = verifier.range(row).unwrap_or_default();
+            buffer.resize((end - start) as usize, 0);
+            let read = part.file.read_exact_at(&mut buffer, start);
+            read.map_err(failed("read back the unfinished file of", &part.path))?;
+            if let Err(error) = verifier.verify(row, &buffer) {
+                return Ok(Err(error));
+            }
+            if end <= part.leftover {
+                // A disk error may have kept the earlier run's bytes from the disk, although they can be read from memory. Bytes
+                // that are written again are synced with the file.
+                part.write(&buffer, start)?;
+            }
+            checksums.add(start, &buffer);
         }
-        if end <= part.leftover {
-            // A disk error may have kept the earlier run's bytes from the disk, although they can be read from memory. Bytes
-            // that are written again are synced with the file.
-            part.write(buffer, start)?;
-        }
-        checksums.add(start, buffer);
+        self.idle().push((verifier, buffer));
+        Ok(Ok(checksums))
     }
-    Ok(Ok(checksums))
 }

@@ -33,11 +33,7 @@ pub(super) struct Candidate {
 }
 
 /// An epoch whose snapshot may do, and the committee whose signatures prove it.
-#[derive(Clone, Copy)]
-pub(super) struct Choice<'a> {
-    pub(super) epoch: Epoch,
-    committee: Option<&'a Committee>,
-}
+type Choice<'a> = (Epoch, Option<&'a Committee>);
 
 impl Mirrors<'_> {
     /// The catalogs of all sources that answer before `stop` ends. After one that is `enough`, the others have little left.
@@ -144,11 +140,9 @@ impl Mirrors<'_> {
             snapshot: blob_name(blob_id),
             ..Files::of(Epoch(0))
         };
+        let name = &files.snapshot;
         let ask = async |index, remote: &Remote| match is_asked(remote) {
-            true => (self
-                .request(index, remote, &files.snapshot, Some(0..1))
-                .await)
-                .map(|_| true),
+            true => (self.request(index, remote, name, Some(0..1)).await).map(|_| true),
             false => Ok(false),
         };
         let answers = self.ask(ask, |has_blob| *has_blob).await;
@@ -171,21 +165,20 @@ impl Mirrors<'_> {
             }
         }
         epochs.retain(|epoch, _| self.options.accepts(*epoch));
-        let choices = epochs.into_iter().rev();
-        let choices = choices.map(|(epoch, committee)| Choice { epoch, committee });
         // A catalog may list any number of epochs.
         let mut unknown = 0;
-        let is_reported = |choice: &Choice<'_>| {
-            unknown += u32::from(choice.committee.is_none());
-            choice.committee.is_some() || unknown <= MAX_UNKNOWN
+        let is_reported = |(_, committee): &Choice<'_>| {
+            unknown += u32::from(committee.is_none());
+            committee.is_some() || unknown <= MAX_UNKNOWN
         };
-        choices.filter(is_reported).collect()
+        epochs.into_iter().rev().filter(is_reported).collect()
     }
 
     /// Finds a valid certificate of an epoch's snapshot. Valid certificates that contradict each other are refused.
     pub(super) async fn prove(
         &self,
-        Choice { epoch, committee }: Choice<'_>,
+        epoch: Epoch,
+        committee: Option<&Committee>,
         threshold: Threshold,
     ) -> Result<Candidate, Refusal> {
         let committee = committee.ok_or(Refusal::NoCommittee)?;
@@ -280,7 +273,7 @@ impl Candidate {
     ) -> Result<(), FetchError> {
         let refuse = |refusal| Err(FetchError::Unfit(refusal));
         let got = header.epoch();
-        let certified = self.certified.map(|(epoch, _)| epoch);
+        let (certified, framing) = self.certified.unzip();
         let is_wanted = certified.or(options.epoch).is_none_or(|epoch| epoch == got)
             && options.min_epoch.is_none_or(|least| least <= got);
         if !is_wanted {
@@ -288,10 +281,7 @@ impl Candidate {
             return refuse(Refusal::Contradiction(reason));
         }
         let got = header.framing();
-        if self
-            .certified
-            .is_some_and(|(_, framing)| framing.is_some_and(|framing| framing != got))
-        {
+        if framing.flatten().is_some_and(|framing| framing != got) {
             let reason = format!("its framing is {got}, which does not match its certificate");
             return refuse(Refusal::Contradiction(reason));
         }

@@ -65,10 +65,8 @@ pub(super) struct Place<'a> {
 impl Place<'_> {
     /// Asks for the blob, or a part of it.
     pub(super) async fn get(&self, range: Option<Range<u64>>) -> Result<Body, SourceError> {
-        (self
-            .mirrors
-            .request(self.source, self.remote, &self.name, range))
-        .await
+        let (mirrors, name) = (self.mirrors, &self.name);
+        mirrors.request(self.source, self.remote, name, range).await
     }
 
     /// Fetches the bytes from `position` to `end` of a blob of `size` bytes into the unfinished file. `position` moves on as
@@ -162,45 +160,33 @@ impl<'a> Session<'a> {
     ) -> Result<T, FetchError> {
         self.enter("asking", 0);
         self.require_source()?;
-        let (committees, threshold) = match &self.options.proof {
-            Proof::BlobId { blob_id, shards } if self.options.certified.is_empty() => {
-                let located = self.wait(self.mirrors.locate(*blob_id, *shards))?;
-                return deliver(&located?);
+        let (options, mirrors) = (self.options, &self.mirrors);
+        match &options.proof {
+            Proof::BlobId { blob_id, shards } if options.certified.is_empty() => {
+                deliver(&self.wait(mirrors.locate(*blob_id, *shards))??)
             }
             Proof::BlobId { shards, .. } => {
-                let accepted = self
-                    .options
-                    .certified
-                    .iter()
-                    .rev()
-                    .filter(|(epoch, _)| self.options.accepts(*epoch));
-                return self.first_delivered(
-                    accepted.take(MAX_CERTIFIED).copied(),
-                    |epoch, blob_id| {
-                        deliver(
-                            &self
-                                .wait(self.mirrors.locate_certified(epoch, blob_id, *shards))??,
-                        )
-                    },
-                );
+                let newest_first = options.certified.iter().copied().rev();
+                let accepted = newest_first.filter(|(epoch, _)| options.accepts(*epoch));
+                self.first_delivered(accepted.take(MAX_CERTIFIED), |epoch, blob_id| {
+                    deliver(&self.wait(mirrors.locate_certified(epoch, blob_id, *shards))??)
+                })
             }
             Proof::Certificate {
                 committees,
                 threshold,
-            } => (committees, *threshold),
-        };
-        let choices = self.wait(self.mirrors.choices(committees))?;
-        self.require_source()?;
-        if choices.is_empty() {
-            return Err(self.nothing_to_choose(committees));
+            } => {
+                let choices = self.wait(mirrors.choices(committees))?;
+                self.require_source()?;
+                if choices.is_empty() {
+                    return Err(self.nothing_to_choose(committees));
+                }
+                self.first_delivered(choices.into_iter(), |epoch, committee| {
+                    let proven = self.wait(mirrors.prove(epoch, committee, *threshold))?;
+                    deliver(&proven.map_err(FetchError::Unfit)?)
+                })
+            }
         }
-        self.first_delivered(
-            choices.into_iter().map(|choice| (choice.epoch, choice)),
-            |_, choice| {
-                let proven = self.wait(self.mirrors.prove(choice, threshold))?;
-                deliver(&proven.map_err(FetchError::Unfit)?)
-            },
-        )
     }
 
     /// Tries `choices` in order, and reports each epoch whose snapshot is unusable.
@@ -283,10 +269,8 @@ impl<'a> Session<'a> {
             }
             let name = &candidate.files(index)?.metadata;
             let bytes = remote.read(name, MAX_METADATA).await?;
-            let metadata = BlobMetadata::from_bytes(&bytes, candidate.blob_id);
-            metadata
-                .map(Some)
-                .map_err(|error| SourceError::Wrong(error.to_string()))
+            let metadata = BlobMetadata::from_bytes(&bytes, candidate.blob_id).map(Some);
+            metadata.map_err(|error| SourceError::Wrong(error.to_string()))
         };
         let mut metadata = None;
         for (index, answer) in self.wait(self.mirrors.ask(ask, Option::is_some))? {

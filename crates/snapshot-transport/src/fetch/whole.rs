@@ -240,7 +240,7 @@ impl Session<'_> {
         part: &Part,
         ranges: &Ranges,
     ) -> Result<Result<(), SourceError>, FetchError> {
-        let (place, mirrors) = (&offer.place, &self.mirrors);
+        let (place, size, mirrors) = (&offer.place, offer.size, &self.mirrors);
         let mut backoff = mirrors.backoff();
         let next = || match ranges.is_streamed {
             true => ranges.waiting.borrow_mut().pop_last(),
@@ -248,9 +248,7 @@ impl Session<'_> {
         };
         while let Some((start, end)) = next() {
             let (position, count) = (Cell::new(start), |bytes| self.progress.advance(bytes));
-            let received = place
-                .receive(part, &position, end, offer.size, count)
-                .await?;
+            let received = place.receive(part, &position, end, size, count).await?;
             if position.get() > start {
                 backoff.reset();
             }

@@ -84,11 +84,9 @@ impl Body {
         let asked = self.asked.clone();
         match self.stream.next().await {
             Some(Ok(mut bytes)) => {
-                let skipped = bytes
-                    .len()
-                    .min(usize::try_from(*before).unwrap_or(usize::MAX));
-                drop(bytes.split_to(skipped));
-                *before -= skipped as u64;
+                let skipped = (*before).min(bytes.len() as u64);
+                drop(bytes.split_to(skipped as usize));
+                *before -= skipped;
                 // The source may send the rest of the file, too, which is never read.
                 bytes.truncate(usize::try_from(missing).unwrap_or(usize::MAX));
                 range.start += bytes.len() as u64;
@@ -150,21 +148,13 @@ impl Encoding {
         // 8, as in no data without the header.
         let number = first.as_ref().and_then(|it| it.as_ref().ok()?.first());
         let has_header = number.is_some_and(|it| it % 16 == 8);
-        let encoded = stream::iter(first).chain(encoded).boxed();
+        let (encoded, out) = (stream::iter(first).chain(encoded).boxed(), Vec::new());
         match self {
-            Self::Gzip => decoded(
-                encoded,
-                MultiGzDecoder::new(Vec::new()),
-                MultiGzDecoder::get_mut,
-            ),
+            Self::Gzip => decoded(encoded, MultiGzDecoder::new(out), MultiGzDecoder::get_mut),
             Self::Deflate if has_header => {
-                decoded(encoded, ZlibDecoder::new(Vec::new()), ZlibDecoder::get_mut)
+                decoded(encoded, ZlibDecoder::new(out), ZlibDecoder::get_mut)
             }
-            Self::Deflate => decoded(
-                encoded,
-                DeflateDecoder::new(Vec::new()),
-                DeflateDecoder::get_mut,
-            ),
+            Self::Deflate => decoded(encoded, DeflateDecoder::new(out), DeflateDecoder::get_mut),
         }
     }
 }
@@ -215,14 +205,10 @@ pub(crate) fn words(beginning: &[u8]) -> Option<String> {
         words.push(' ');
         let lower = tag.to_ascii_lowercase();
         // Scripts and styles are no text of the page.
-        let end = ["script", "style"]
-            .into_iter()
-            .find(|name| lower.starts_with(name));
-        let end = end.map_or(Some(0), |name| lower.find(&format!("</{name}")));
-        rest = end
-            .and_then(|end| tag.get(end..))
-            .and_then(|tag| tag.split_once('>'))
-            .map_or("", |(_, rest)| rest);
+        let code = ["script", "style"].iter().find(|it| lower.starts_with(*it));
+        let end = code.map_or(Some(0), |name| lower.find(&format!("</{name}")));
+        let closed = end.and_then(|end| tag.get(end..)?.split_once('>'));
+        rest = closed.map_or("", |(_, rest)| rest);
     }
     words.push_str(rest);
     Some(quoted(&words))

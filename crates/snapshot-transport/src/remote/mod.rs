@@ -62,12 +62,8 @@ impl Remote {
             Location::Http(url) => Self::Http(Http::new(location, url, is_believed)?),
             Location::Walrus(url) => Self::Walrus(Http::new(location, url, is_believed)?),
             Location::Bucket(url) => {
-                let bucket = Bucket::open(url, 0);
-                Self::Bucket(
-                    bucket
-                        .map_err(|error| SourceError::Open(error.into()))?
-                        .into(),
-                )
+                let bucket = Bucket::open(url, 0).map_err(|error| SourceError::Open(error.into()));
+                Self::Bucket(Box::new(bucket?))
             }
         })
     }

@@ -116,16 +116,14 @@ impl<'a> BucketStore<'a> {
             };
             io::Error::new(kind, self.bucket.explain(&error))
         };
-        let answer = self
-            .runtime
-            .block_on(net::wait(self.bucket.call(request), check));
-        answer
-            .and_then(|it| it.map_err(explain))
-            .map_err(|source| StoreError::Io {
-                action,
-                name: format!("{}/{name}", self.address),
-                source,
-            })
+        let answer = net::wait(self.bucket.call(request), check);
+        let answer = self.runtime.block_on(answer);
+        let answer = answer.and_then(|it| it.map_err(explain));
+        answer.map_err(|source| StoreError::Io {
+            action,
+            name: format!("{}/{name}", self.address),
+            source,
+        })
     }
 
     /// As [`Self::run`], where the file may be missing.
@@ -296,11 +294,8 @@ impl Store for BucketStore<'_> {
             if catalog == before {
                 return Ok(());
             }
-            rejections = if rejected.as_ref() == Some(&version) {
-                rejections + 1
-            } else {
-                0
-            };
+            let is_unchanged = rejected.as_ref() == Some(&version);
+            rejections = if is_unchanged { rejections + 1 } else { 0 };
             if rejections == MAX_REJECTIONS {
                 what = "cannot be replaced because the store rejects conditional writes: set AWS_CONDITIONAL_PUT=disabled, and \
                         publish from one machine at a time";
@@ -308,11 +303,8 @@ impl Store for BucketStore<'_> {
             }
             rejected = Some(version.clone());
             // Some stores, such as those on Ceph, send an ETag with quotes and match it only without them, or the reverse.
-            if let Some(tag) = version
-                .as_mut()
-                .and_then(|it| it.e_tag.as_mut())
-                .filter(|_| rejections % 2 == 1)
-            {
+            let tag = version.as_mut().and_then(|it| it.e_tag.as_mut());
+            if let Some(tag) = tag.filter(|_| rejections % 2 == 1) {
                 let bare = tag.trim_start_matches("W/").trim_matches('"');
                 *tag = if bare == tag {
                     format!("\"{bare}\"")

@@ -198,11 +198,8 @@ impl<'a> Listing<'a> {
 
     /// The epochs that have a directory.
     pub(crate) fn epochs(&self) -> BTreeSet<Epoch> {
-        let directories = self
-            .lengths
-            .keys()
-            .filter_map(|name| name.split('/').next());
-        directories.filter_map(|name| name.parse().ok()).collect()
+        let epoch = |name: &String| name.split('/').next()?.parse().ok();
+        self.lengths.keys().filter_map(epoch).collect()
     }
 
     /// The epochs that have the files of a snapshot and its certificate. Their content is not read.
@@ -226,14 +223,12 @@ impl<'a> Listing<'a> {
     /// Finds the complete snapshots and lists of invalid blobs that `catalog` lacks, by reading their metadata. Also returns
     /// the epochs that cannot be read, which must not hide the others.
     pub(crate) fn unlisted(&self, catalog: &Catalog) -> (Catalog, BTreeMap<Epoch, StoreError>) {
-        let mut unlisted = Catalog::default();
-        let failure = |epoch| {
-            Some((
-                epoch,
-                self.add_unlisted(epoch, catalog, &mut unlisted).err()?,
-            ))
-        };
-        let unreadable = self.epochs().into_iter().filter_map(failure).collect();
+        let (mut unlisted, mut unreadable) = (Catalog::default(), BTreeMap::new());
+        for epoch in self.epochs() {
+            if let Err(error) = self.add_unlisted(epoch, catalog, &mut unlisted) {
+                unreadable.insert(epoch, error);
+            }
+        }
         (unlisted, unreadable)
     }
 

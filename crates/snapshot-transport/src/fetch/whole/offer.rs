@@ -48,11 +48,8 @@ impl Session<'_> {
         needs_all: bool,
     ) -> Option<Offer<'a>> {
         let ask = async |source| {
-            (
-                source,
-                self.ask_for_offer(candidate, source, known, needs_all)
-                    .await,
-            )
+            let offer = self.ask_for_offer(candidate, source, known, needs_all);
+            (source, offer.await)
         };
         let (mut answers, mut silent) = (FuturesUnordered::new(), Vec::new());
         loop {
@@ -194,8 +191,6 @@ async fn decode(
 }
 
 fn no_snapshot(error: &ReadError) -> SourceError {
-    SourceError::Wrong(format!(
-        "it did not send a snapshot: {}",
-        with_causes(error)
-    ))
+    let cause = with_causes(error);
+    SourceError::Wrong(format!("it did not send a snapshot: {cause}"))
 }
