@@ -37,10 +37,7 @@ const THREAD_LIMIT: usize = BUFFER_BUDGET / BLOCK_BYTES / BLOCKS_PER_RANGE / RAN
 /// An estimate of the size of an entry, in bytes. It is rather too high, so that the blocks of a range fit its channel.
 const ENTRY_BYTES: usize = 160;
 
-struct ScanJob {
-    table: Table,
-    range: KeyRange,
-}
+type ScanJob = (Table, KeyRange);
 
 /// The blocks of a range, or why it cannot be read.
 type Blocks = Receiver<Result<EntryBlock, CreateError>>;
@@ -99,7 +96,7 @@ impl<'a> Rows<'a> {
     ) -> Result<T, CreateError> {
         let jobs = framing.tables().into_iter().flat_map(|table| {
             let ranges = self.ranges[table].iter().cloned();
-            ranges.map(move |range| ScanJob { table, range })
+            ranges.map(move |range| (table, range))
         });
         // The consumer has one more channel, which it empties.
         let (sender, channels) = mpsc::sync_channel(self.threads * RANGES_PER_THREAD - 1);
@@ -138,10 +135,7 @@ impl<'a> Rows<'a> {
             let workers = limits::spawn_up_to(scope, self.threads, work)?;
             let consumed: Result<(), CreateError> = consume_all(channels);
             has_failed.store(consumed.is_err(), Ordering::Relaxed);
-            let ended: Vec<_> = workers
-                .into_iter()
-                .map(thread::ScopedJoinHandle::join)
-                .collect();
+            let ended = Vec::from_iter(workers.into_iter().map(thread::ScopedJoinHandle::join));
             consumed?;
             // A thread that panicked left out rows of its range.
             let ended: Result<Vec<_>, _> = ended.into_iter().collect();
@@ -155,7 +149,7 @@ impl Shared<'_> {
     /// Scans ranges until there are no more, or the consumer has ended.
     fn work(&self) {
         while let Some((job, channel)) = self.take_job() {
-            if let Err(error) = self.scan(&job, &channel) {
+            if let Err(error) = self.scan(job, &channel) {
                 // Nobody receives it if the consumer has ended.
                 let _ = channel.send(Err(error));
             }
@@ -178,13 +172,13 @@ impl Shared<'_> {
     /// Scans a range and sends its rows in blocks. Returns early if the consumer has ended.
     fn scan(
         &self,
-        job: &ScanJob,
+        (table, range): ScanJob,
         channel: &SyncSender<Result<EntryBlock, CreateError>>,
     ) -> Result<(), CreateError> {
         let view = self.rows.view;
         let scan_error = |source| CreateError::scan(view, source);
-        let mut scan = view.scan(job.table, &job.range).map_err(scan_error)?;
-        let (mut block, mut last_sent) = (self.empty_block(job.table), None);
+        let mut scan = view.scan(table, &range).map_err(scan_error)?;
+        let (mut block, mut last_sent) = (self.empty_block(table), None);
         while let Some((key, value)) = scan
             .next()
             .map_err(|error| scan_error(error.after(block.last_key().or(last_sent))))?
@@ -193,7 +187,7 @@ impl Shared<'_> {
             pushed.map_err(|source| CreateError::entry(view, source))?;
             if block.as_bytes().len() >= BLOCK_BYTES {
                 last_sent = block.last_key();
-                let full = mem::replace(&mut block, self.empty_block(job.table));
+                let full = mem::replace(&mut block, self.empty_block(table));
                 if channel.send(Ok(full)).is_err() {
                     return Ok(());
                 }

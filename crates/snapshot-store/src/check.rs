@@ -217,15 +217,11 @@ impl<'a> Checker<'a> {
                 Err(error) => self.found(family, key, Problem::Value(error)),
             }
         }
-        let (family, key) = (
-            ColumnFamily::LatestHandledEventIndex,
-            LATEST_HANDLED_EVENT_INDEX_KEY,
-        );
+        let family = ColumnFamily::LatestHandledEventIndex;
+        let key = LATEST_HANDLED_EVENT_INDEX_KEY;
         if let Some(value) = self.single(family, key)? {
-            match <[u8; 8]>::try_from(value.as_slice()) {
-                Ok(bytes) => {
-                    self.report.latest_handled_event_index = Some(u64::from_le_bytes(bytes));
-                }
+            match value.as_slice().try_into().map(u64::from_le_bytes) {
+                Ok(index) => self.report.latest_handled_event_index = Some(index),
                 Err(_) => self.found(family, key, Problem::IndexLength { got: value.len() }),
             }
         }
@@ -236,15 +232,13 @@ impl<'a> Checker<'a> {
 
     /// The value of `key`, the only one that the table should have.
     fn single(&mut self, family: ColumnFamily, key: &[u8]) -> Result<Option<Vec<u8>>, Cause> {
-        let database = self.database;
-        let mut scan = RangeScan::new(database, family, &KeyRange::default())?;
+        let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
         let mut value = None;
         while let Some((found, row)) = scan.next()? {
             if found == key {
                 value = Some(row.to_vec());
             } else {
-                let found = found.to_vec();
-                self.found(family, &found, Problem::UnknownKey);
+                self.found(family, found, Problem::UnknownKey);
             }
         }
         Ok(value)
@@ -415,10 +409,9 @@ impl Checker<'_> {
         while pools.len() < REMEMBERED_POOLS / 2
             && let Some((key, value)) = scan.next()?
         {
-            pools.extend(
-                key.try_into()
-                    .map(|id| (ObjectId::new(id), Some(end_epoch(value)))),
-            );
+            if let Ok(id) = key.try_into() {
+                pools.insert(ObjectId::new(id), Some(end_epoch(value)));
+            }
         }
         Ok(pools)
     }

@@ -60,9 +60,9 @@ const DIRECT_READ_BYTES: usize = 512 << 10;
 
 /// A node's database, opened read-only. Its rows do not change while it is open.
 pub struct Database {
-    db: ReadOnlyDb,
+    pub(crate) db: ReadOnlyDb,
     path: PathBuf,
-    failures: MergeFailures,
+    pub(crate) failures: MergeFailures,
     warnings: Vec<OpenWarning>,
     /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the kernel.
     pub(crate) read_ahead: usize,
@@ -118,7 +118,7 @@ impl Database {
             // A node that starts changes its files, which can look like damage.
             let is_changed = Stamp::take(path).is_ok_and(|now| now != stamp);
             match is_changed && !options.allow_live {
-                true => changed(path),
+                true => OpenError::Changed { path: path.into() },
                 false => error,
             }
         })
@@ -212,18 +212,6 @@ impl Database {
     pub fn warnings(&self) -> &[OpenWarning] {
         &self.warnings
     }
-
-    pub(crate) fn rocksdb(&self) -> &Db {
-        &self.db
-    }
-
-    pub(crate) const fn merge_failures(&self) -> &MergeFailures {
-        &self.failures
-    }
-
-    pub(crate) fn handle(&self, family: ColumnFamily) -> Option<&rocksdb::ColumnFamily> {
-        self.db.cf_handle(family.name())
-    }
 }
 
 /// Refuses a directory that is no database, is in use, or is damaged. Returns the tolerated damage to the logs, and
@@ -236,10 +224,8 @@ pub(crate) fn examine(
     require_database(path)?;
     if let LockState::Held { pid } = lock::holder(path)? {
         if !options.allow_live {
-            return Err(OpenError::InUse {
-                path: path.to_path_buf(),
-                pid,
-            });
+            let path = path.to_path_buf();
+            return Err(OpenError::InUse { path, pid });
         }
         warnings.push(OpenWarning::Live { pid });
     }
@@ -357,16 +343,10 @@ fn require_unchanged(
         _ => None,
     };
     if !options.allow_live {
-        return Err(changed(path));
+        return Err(OpenError::Changed { path: path.into() });
     }
     warnings.insert(0, OpenWarning::Live { pid });
     Ok(())
-}
-
-fn changed(path: &Path) -> OpenError {
-    OpenError::Changed {
-        path: path.to_path_buf(),
-    }
 }
 
 /// The number of files that a process has open at most besides table files, and besides those of worker threads.

@@ -40,11 +40,8 @@ pub fn bulk_load(
     let report = Plan::new(source, dir, &RestoreOptions::default())?.load(progress)?;
     let of = |value: fn(&FamilySummary) -> u64| {
         PerTable::from_fn(|table| {
-            let families = report.families.iter();
-            families
-                .filter(|it| it.name == table.name())
-                .map(value)
-                .sum()
+            let families = report.families.iter().filter(|it| it.name == table.name());
+            families.map(value).sum()
         })
     };
     Ok(LoadSummary {

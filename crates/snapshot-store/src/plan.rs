@@ -102,16 +102,17 @@ mod tests {
         }
     }
 
+    fn starts(ranges: &[KeyRange]) -> Vec<u128> {
+        let starts = ranges.iter().filter_map(|range| range.lower);
+        starts.map(u128::from_be_bytes).collect()
+    }
+
     #[test]
     fn even_keys_are_cut_evenly() {
         let ranges = cut(&[Extent::anywhere(1_000_000)], 30_000);
         assert_covers(&ranges);
         assert_eq!(ranges.len(), 34);
-        let starts: Vec<u128> = ranges
-            .iter()
-            .filter_map(|range| range.lower)
-            .map(u128::from_be_bytes)
-            .collect();
+        let starts = starts(&ranges);
         let even = u128::MAX / 34;
         for pair in starts.windows(2) {
             assert!(
@@ -126,13 +127,9 @@ mod tests {
         let crowd = Extent::new(&[0x7f; 32], &[0x7f, 0x7f, 0x80], 1_000_000);
         let ranges = cut(&[crowd], 40_000);
         assert_covers(&ranges);
-        let inside = |range: &&KeyRange| {
-            range
-                .lower
-                .is_some_and(|lower| lower.starts_with(&[0x7f, 0x7f]))
-        };
+        let inside = starts(&ranges).into_iter().filter(|it| it >> 112 == 0x7f7f);
         assert_eq!(ranges.len(), 25, "{ranges:?}");
-        assert_eq!(ranges.iter().filter(inside).count(), 24, "{ranges:?}");
+        assert_eq!(inside.count(), 24, "{ranges:?}");
     }
 
     #[test]

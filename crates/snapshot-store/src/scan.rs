@@ -121,13 +121,11 @@ impl<'a> RangeScan<'a> {
         table: ColumnFamily,
         range: &KeyRange,
     ) -> Result<Self, ScanError> {
-        let handle = database.handle(table);
-        let handle = handle.ok_or(ScanError::NotOpened { table })?;
+        let family = family(&*database.db, table)?;
         let mut options = range.read_options();
         options.set_readahead_size(database.read_ahead);
-        let iterator = database.rocksdb().raw_iterator_cf_opt(handle, options);
-        let failures = Some(database.merge_failures());
-        Ok(Self::over(iterator, table, failures))
+        let iterator = database.db.raw_iterator_cf_opt(family, options);
+        Ok(Self::over(iterator, table, Some(&database.failures)))
     }
 }
 
@@ -168,14 +166,11 @@ impl<D: DBAccess> RowCursor for RangeScan<'_, D> {
             }
             return Err(ScanError::Skipped { table, operand });
         }
-        match self.iterator.item() {
-            Some(row) => Ok(Some(row)),
-            None => {
-                let status = self.iterator.status();
-                let failed = |source| unreadable(self.failures, table, source);
-                status.map(|()| None).map_err(failed)
-            }
+        if let Some(row) = self.iterator.item() {
+            return Ok(Some(row));
         }
+        let failed = |source| unreadable(self.failures, table, source);
+        self.iterator.status().map(|()| None).map_err(failed)
     }
 }
 
@@ -184,10 +179,13 @@ pub(crate) fn get(
     table: ColumnFamily,
     key: &[u8],
 ) -> Result<Option<Vec<u8>>, ScanError> {
-    let handle = database.handle(table);
-    let handle = handle.ok_or(ScanError::NotOpened { table })?;
-    let value = database.rocksdb().get_cf(handle, key);
-    value.map_err(|source| unreadable(Some(database.merge_failures()), table, source))
+    let value = database.db.get_cf(family(&*database.db, table)?, key);
+    value.map_err(|source| unreadable(Some(&database.failures), table, source))
+}
+
+fn family<D: NodeDatabase>(database: &D, table: ColumnFamily) -> Result<D::Family<'_>, ScanError> {
+    let family = database.family(table.name());
+    family.ok_or(ScanError::NotOpened { table })
 }
 
 /// Converts RocksDB's error, which is often about a row that could not be merged.
@@ -256,11 +254,11 @@ impl TableView for Database {
     }
 
     fn extents(&self) -> Result<PerTable<Vec<Extent>>, ScanError> {
-        extents(self.rocksdb())
+        extents(&*self.db)
     }
 
     fn estimated_counts(&self) -> PerTable<u64> {
-        property(self.rocksdb(), "rocksdb.estimate-num-keys")
+        property(&*self.db, "rocksdb.estimate-num-keys")
     }
 }
 
@@ -281,17 +279,12 @@ impl<'a, D: NodeDatabase> LiveView<'a, D> {
         is_held.then_some(Self { database, snapshot })
     }
 
-    fn family(&self, table: ColumnFamily) -> Result<D::Family<'a>, ScanError> {
-        let family = self.database.family(table.name());
-        family.ok_or(ScanError::NotOpened { table })
-    }
-
     fn rows<'s>(
         &'s self,
         table: ColumnFamily,
         range: &KeyRange,
     ) -> Result<Box<dyn RowCursor + 's>, ScanError> {
-        let (family, options) = (self.family(table)?, range.read_options());
+        let (family, options) = (family(self.database, table)?, range.read_options());
         let iterator = self.snapshot.raw_iterator_cf_opt(&family, options);
         Ok(Box::new(RangeScan::over(iterator, table, None)))
     }
@@ -301,7 +294,7 @@ impl<'a, D: NodeDatabase> LiveView<'a, D> {
         table: ColumnFamily,
         key: &[u8],
     ) -> Result<Option<Vec<u8>>, ScanError> {
-        let value = self.snapshot.get_cf(&self.family(table)?, key);
+        let value = self.snapshot.get_cf(&family(self.database, table)?, key);
         value.map_err(|source| ScanError::from_rocksdb(table, source))
     }
 }

@@ -81,16 +81,8 @@ pub fn create(
     options: &CreateOptions,
     progress: &Progress,
 ) -> Result<SnapshotSummary, CreateError> {
-    Ok(create_versioned(
-        view,
-        header,
-        FormatVersion::V1,
-        out,
-        None,
-        options,
-        progress,
-    )?
-    .base)
+    let version = FormatVersion::V1;
+    Ok(create_versioned(view, header, version, out, None, options, progress)?.base)
 }
 
 /// As [`create`], for a stream that ends in a file. After `out` is flushed, `file` must have exactly the bytes written to `out`.
@@ -108,16 +100,8 @@ pub fn create_in(
     options: &CreateOptions,
     progress: &Progress,
 ) -> Result<SnapshotSummary, CreateError> {
-    Ok(create_versioned(
-        view,
-        header,
-        FormatVersion::V1,
-        out,
-        Some(file),
-        options,
-        progress,
-    )?
-    .base)
+    let (version, file) = (FormatVersion::V1, Some(file));
+    Ok(create_versioned(view, header, version, out, file, options, progress)?.base)
 }
 
 /// Writes a snapshot of `version`: as [`create_in`] if there is a `file`, and as [`create`] otherwise. For version 2,

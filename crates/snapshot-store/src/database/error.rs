@@ -252,10 +252,7 @@ fn listed(files: &[PathBuf]) -> String {
     const NAMES: usize = 3;
 
     let names = files.iter().take(NAMES).filter_map(|file| file.file_name());
-    let mut text = names
-        .map(|name| name.to_string_lossy())
-        .collect::<Vec<_>>()
-        .join(", ");
+    let mut text = Vec::from_iter(names.map(|name| name.to_string_lossy())).join(", ");
     if files.len() > NAMES {
         text.push_str(&format!(" and {} more", files.len() - NAMES));
     }
