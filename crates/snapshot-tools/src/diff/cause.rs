@@ -11,6 +11,7 @@ use snapshot_format::{Epoch, ObjectId, PerTable, Table};
 
 use super::class::Succession;
 use super::collector::{DiffSummary, KeyRun, VersionedSummary};
+use super::history::Ages;
 use crate::fields::FieldName;
 use crate::header::HeaderField;
 use crate::side::{Side, Sides};
@@ -384,11 +385,8 @@ impl VersionedSummary {
 
     /// The causes if the snapshots have different epochs.
     fn between_epochs(&self, succession: &Succession) -> Vec<Cause> {
-        let (rows, irregular, kept) = (
-            self.differences(),
-            self.base.irregular.rows(),
-            self.base.kept(),
-        );
+        let found = &self.base.irregular;
+        let (rows, irregular, kept) = (self.differences(), found.rows(), self.base.kept());
         if irregular >= FEW_ROWS && irregular > kept {
             return vec![Cause::Unrelated {
                 rows,
@@ -398,7 +396,6 @@ impl VersionedSummary {
         }
         let rows = rows - irregular - self.history.irregular_marks();
         let mut causes = vec![Cause::DifferentEpochs { rows }];
-        let found = &self.base.irregular;
         let (lost, backdated, rewritten) = (&found.lost, &found.backdated, &found.rewritten);
         causes.extend(lost.first.map(|(table, key)| Cause::LostRows {
             side: succession.earlier.other(),
@@ -499,16 +496,10 @@ impl VersionedSummary {
         let epoch = self.history.first_pool_epoch(side)?;
         let are_old =
             |epochs: Option<EpochRange>| epochs.is_some_and(|it| it.min < epoch && it.max <= epoch);
-        let if_old = |epochs, rows| if are_old(epochs) { rows } else { 0 };
-        let (of_pools, of_pooled) = (
-            self.history.pools.missing[side],
-            self.history.pooled.missing[side],
-        );
-        let (pools, inside) = (
-            if_old(of_pools, missing.storage_pool_info),
-            if_old(of_pools, *in_pools),
-        );
-        let pooled = if_old(of_pooled, missing.per_object_pooled_blob_info);
+        let if_old = |ages: &Ages, rows| if are_old(ages.missing[side]) { rows } else { 0 };
+        let pools = if_old(&self.history.pools, missing.storage_pool_info);
+        let inside = if_old(&self.history.pools, *in_pools);
+        let pooled = if_old(&self.history.pooled, missing.per_object_pooled_blob_info);
         let rows = pools + inside + pooled;
         (rows >= FEW_ROWS).then(|| {
             missing.storage_pool_info -= pools;

@@ -322,14 +322,13 @@ impl Succession {
     /// Whether an event between the snapshots changes the field in this way.
     fn is_regular(&self, change: &FieldChange) -> bool {
         let later = self.earlier.other();
+        let is_further = further(change) == Some(later);
         match (change.field, change.values[later]) {
             (FieldName::Event, _) => !is_damaged_event(change),
-            (FieldName::CertifiedEpoch, FieldValue::Epoch(certified))
-                if certified < Some(self.from) =>
-            {
-                false
+            (FieldName::CertifiedEpoch, FieldValue::Epoch(at)) => {
+                is_further && at >= Some(self.from)
             }
-            _ => further(change) == Some(later),
+            _ => is_further,
         }
     }
 }

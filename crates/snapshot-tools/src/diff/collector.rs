@@ -360,20 +360,18 @@ impl Collector {
 
     pub(super) fn differs(&mut self, difference: &Difference) {
         let of_table = self.summary.table(difference.table);
-        match difference.only() {
-            Some((side, _)) => {
-                of_table.rows[side] += 1;
-                of_table.only[side] += 1;
-            }
-            None => of_table.differ += 1,
-        }
         for change in &difference.fields {
             *of_table.fields.entry(change.field).or_default() += 1;
         }
-        if let Some((side, row)) = difference.only()
-            && let Some(ages) = self.summary.history.ages(difference.table)
-        {
-            widen(&mut ages.present[side], Some(row.values().begun()));
+        match difference.only() {
+            Some((side, row)) => {
+                of_table.rows[side] += 1;
+                of_table.only[side] += 1;
+                if let Some(ages) = self.summary.history.ages(difference.table) {
+                    widen(&mut ages.present[side], Some(row.values().begun()));
+                }
+            }
+            None => of_table.differ += 1,
         }
         match difference.of_objects() {
             Some(difference) => self.object_differs(&difference),
@@ -389,9 +387,15 @@ impl Collector {
         match (difference.only(), difference.rows.a, difference.rows.b) {
             (Some((side, Row::Mark(mark))), ..) => match base.epoch {
                 Some(epoch) if mark.epoch >= epoch => base.patterns.later[side] += 1,
-                _ => history.mark_missing(side.other(), mark),
+                _ => {
+                    history.missing_marks[side.other()] += 1;
+                    widen(&mut history.marks.missing[side.other()], Some(mark.epoch));
+                }
             },
-            (_, Some(Row::Mark(a)), Some(Row::Mark(b))) => history.mark_changed(&a, &b),
+            (_, Some(Row::Mark(a)), Some(Row::Mark(b))) => match class::marked_later(&a, &b) {
+                Some(side) => history.marked_later[side] += 1,
+                None => history.marked_differently += 1,
+            },
             _ => {}
         }
     }

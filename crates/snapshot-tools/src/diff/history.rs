@@ -1,11 +1,10 @@
 //! Collects the signs that a node missed the start of the network's history or the end of a table, and counts the marks
 //! that differ, in constant memory. `cause` draws the conclusions.
 
-use snapshot_format::{Epoch, InvalidBlob, Table};
+use snapshot_format::{Epoch, Table};
 
-use super::class;
 use crate::side::{Side, Sides};
-use crate::statistics::{EpochRange, widen};
+use crate::statistics::EpochRange;
 use crate::table::AnyTable;
 
 /// The ages of the rows that each side has and is missing.
@@ -38,20 +37,6 @@ impl History {
             AnyTable::Objects(Table::PerObjectPooledBlobInfo) => Some(&mut self.pooled),
             AnyTable::Objects(Table::StoragePoolInfo) => Some(&mut self.pools),
             AnyTable::Marks => Some(&mut self.marks),
-        }
-    }
-
-    /// Counts a mark that is missing on `side`.
-    pub(super) fn mark_missing(&mut self, side: Side, mark: &InvalidBlob) {
-        self.missing_marks[side] += 1;
-        widen(&mut self.marks.missing[side], Some(mark.epoch));
-    }
-
-    /// Counts a blob whose marks differ.
-    pub(super) fn mark_changed(&mut self, a: &InvalidBlob, b: &InvalidBlob) {
-        match class::marked_later(a, b) {
-            Some(side) => self.marked_later[side] += 1,
-            None => self.marked_differently += 1,
         }
     }
 

@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use hex::FromHex;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use snapshot_format::{BlobId, ObjectId};
@@ -175,10 +176,8 @@ impl Serialize for RangeDigest {
 impl<'de> Deserialize<'de> for RangeDigest {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let mut bytes = [0; 32];
-        hex::decode_to_slice(&text, &mut bytes)
-            .map_err(|_| D::Error::custom("a range digest must have 64 hex digits"))?;
-        Ok(Self(bytes))
+        let digest = FromHex::from_hex(text).map(Self);
+        digest.map_err(|_| D::Error::custom("a range digest must have 64 hex digits"))
     }
 }
 
@@ -374,10 +373,8 @@ fn sub_ranges(counts: &[u64], digests: &str) -> Option<Vec<SubRange>> {
 
 fn row_print(text: &str, parse_key: fn(&str) -> Option<ObjectId>) -> Option<RowPrint> {
     let (key, digits) = text.split_once(' ')?;
-    let mut digest = [0; 8];
-    hex::decode_to_slice(digits, &mut digest).ok()?;
     Some(RowPrint {
         key: parse_key(key)?,
-        digest: ShortDigest(digest),
+        digest: ShortDigest(FromHex::from_hex(digits).ok()?),
     })
 }

@@ -113,12 +113,8 @@ pub fn divergence_versioned(overviews: &[&VersionedOverview]) -> (Divergence, Op
 
 /// `marks` has the ranges of each snapshot's marks, or is empty.
 fn divergence_with(overviews: &[&Overview], marks: &[&KeyRanges]) -> Divergence {
-    let mut groups = by_key(0..overviews.len(), |index| {
-        (
-            overviews.get(*index).map(|it| &it.ranges),
-            marks.get(*index),
-        )
-    });
+    let ranges = |index: usize| overviews.get(index).map(|it| &it.ranges);
+    let mut groups = by_key(0..overviews.len(), |&at| (ranges(at), marks.get(at)));
     largest_first(&mut groups);
     Divergence {
         differing: PerTable::from_fn(|table| {

@@ -79,19 +79,16 @@ impl PoolTally {
         largest.truncate(MAX_LARGEST);
         let mut missing = used.filter(|pool| pool.end_epoch.is_none());
         let without_pool = missing.clone().map(|pool| pool.blobs).sum();
-        let mut pools = Pools {
+        // A dropped pool may have had objects, or may exist although it is not found.
+        let is_known = !self.is_incomplete;
+        Pools {
             pools: self.pools,
             largest,
-            blobs_without_pool: Some(without_pool),
-            first_missing: missing.next().map(|pool| pool.pool),
-            empty: Some(empty as u64),
+            blobs_without_pool: is_known.then_some(without_pool),
+            first_missing: missing.next().filter(|_| is_known).map(|pool| pool.pool),
+            empty: is_known.then_some(empty as u64),
             error: self.error,
-        };
-        if self.is_incomplete {
-            // A dropped pool may have had objects, or may exist although it is not found.
-            (pools.blobs_without_pool, pools.first_missing, pools.empty) = (None, None, None);
         }
-        pools
     }
 
     fn pool(&mut self, pool: ObjectId) -> &mut PoolUse {

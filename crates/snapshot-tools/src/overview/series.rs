@@ -21,15 +21,12 @@ pub fn growth(series: &[&Overview]) -> Vec<Check> {
             continue;
         };
         let mut missing = from.0 + 1..to.0;
-        match (missing.next(), missing.next_back()) {
-            (Some(first), Some(last)) => checks.push(doubt(format_args!(
+        checks.extend(missing.next().map(|first| match missing.next_back() {
+            Some(last) => doubt(format_args!(
                 "there are no snapshots of epochs {first} to {last}"
-            ))),
-            (Some(only), None) => {
-                checks.push(doubt(format_args!("there is no snapshot of epoch {only}")));
-            }
-            _ => {}
-        }
+            )),
+            None => doubt(format_args!("there is no snapshot of epoch {first}")),
+        }));
         // If epochs are missing in between, the factor applies once for each of them too, but at most 16 times.
         let factor = FACTOR.pow((to.0 - from.0).min(16));
         for table in Table::ALL {
