@@ -132,10 +132,7 @@ impl SnapshotHookBuilder<'_> {
     /// Fails if the settings prevent a voting node from voting correctly. If the hook is enabled, it also fails if the
     /// storage path is not a writable directory, the store does not support the mode, or blob IDs cannot be computed.
     pub fn check(&self) -> Result<(), BuildError> {
-        self.misconfigurations()
-            .into_iter()
-            .next()
-            .map_or(Ok(()), Err)
+        self.misconfigurations().into_iter().try_for_each(Err)
     }
 
     fn misconfigurations(&self) -> Vec<BuildError> {

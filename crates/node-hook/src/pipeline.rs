@@ -136,10 +136,8 @@ impl Pipeline {
             if !claim.is_open() {
                 return Err(HookError::Abandoned);
             }
-            Ok(Self::skip_replay(
-                job.boundary.event_index,
-                latest_handled?,
-            )?)
+            Self::skip_replay(job.boundary.event_index, latest_handled?)?;
+            Ok(())
         });
         if decision != Outcome::Taken {
             return decision;
@@ -168,17 +166,11 @@ impl Pipeline {
         job: &BoundaryJob,
         claim: &Claim,
     ) -> Result<()> {
-        let Self {
-            artifacts,
-            scheduler,
-            ..
-        } = self;
+        let (artifacts, scheduler) = (&self.artifacts, &self.scheduler);
         let (epoch, started) = (job.boundary.epoch, Instant::now());
         let _urgent = scheduler.urgent();
-        let guard = self
-            .locks
-            .for_boundary(epoch)
-            .map_err(HookError::StillRunning)?;
+        let guard = self.locks.for_boundary(epoch);
+        let guard = guard.map_err(HookError::StillRunning)?;
         let existing = artifacts.existing_checkpoint(&job.boundary);
         let existing = self.unless_corrupt(Stage::Checkpoint, checkpoint_name(epoch), existing)?;
         let is_mode_snapshot = self.config.mode == Mode::Snapshot;
@@ -277,14 +269,11 @@ impl Pipeline {
 
     /// Writes the snapshot, unless a valid one exists.
     fn serialize(&self, job: &BoundaryJob, rows: Rows<'_>, token: &Token) -> Result<SnapshotFile> {
+        let name = snapshot_name(job.boundary.epoch);
         let existing = || {
             self.report_other_writer();
             let existing = self.artifacts.existing_snapshot(&job.boundary, token);
-            self.unless_corrupt(
-                Stage::Serialize,
-                snapshot_name(job.boundary.epoch),
-                existing,
-            )
+            self.unless_corrupt(Stage::Serialize, name, existing)
         };
         if let Some(snapshot) = existing()? {
             return Ok(snapshot);

@@ -33,13 +33,11 @@ impl Report {
         if matches!(error, HookError::Stopped) {
             return info!("stopped; the next start goes on with the snapshot");
         }
-        self.metrics.errors[stage as usize].inc();
-        self.metrics
-            .hook_errors
-            .with_label_values(&[stage.name()])
-            .inc();
+        let metrics = &self.metrics;
+        metrics.errors[stage as usize].inc();
+        metrics.hook_errors.with_label_values(&[stage.name()]).inc();
         if stage == Stage::BlobId {
-            self.metrics.encode_errors.inc();
+            metrics.encode_errors.inc();
         }
         let error = with_causes(error);
         error!(error, stage = stage.name(), "blob info snapshot failed");
@@ -74,17 +72,12 @@ impl Report {
             metrics.serialize_duration.set(took.as_secs_f64());
         }
         metrics.size.set(snapshot.size as f64);
-        let entries = |table, count: u64| {
-            metrics
-                .entries
-                .with_label_values(&[table])
-                .set(count as f64);
-        };
+        let entries = |table| metrics.entries.with_label_values(&[table]);
         for (table, count) in snapshot.counts.iter() {
-            entries(table.name(), *count);
+            entries(table.name()).set(*count as f64);
         }
         if snapshot.version.has_marks() {
-            entries(InvalidBlob::TABLE, snapshot.marks);
+            entries(InvalidBlob::TABLE).set(snapshot.marks as f64);
         } else {
             // This fails unless the previous snapshot had version 2.
             let _ = metrics.entries.remove_label_values(&[InvalidBlob::TABLE]);
@@ -123,12 +116,8 @@ impl Report {
         info!(%epoch, %blob_id, file = %file.display(), ?took, "blob ID");
         // After a change of `framing`, the previous file's blob ID would differ from that of other nodes.
         if snapshot.header.framing() == self.config.framing {
-            let first = blob_id
-                .as_bytes()
-                .first_chunk()
-                .copied()
-                .unwrap_or_default();
-            set_latest(&self.metrics.blob_id, epoch, i64::from_be_bytes(first));
+            let (words, _) = blob_id.as_bytes().as_chunks();
+            set_latest(&self.metrics.blob_id, epoch, i64::from_be_bytes(words[0]));
             self.metrics.encode_duration.set(took.as_secs_f64());
         }
     }

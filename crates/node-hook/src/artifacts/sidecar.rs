@@ -86,11 +86,8 @@ impl Artifacts {
         self.remove_matching(|name| {
             let list = self.path.join(name);
             let snapshot = Path::new(name).with_extension("bin");
-            let epoch = snapshot
-                .to_str()
-                .and_then(ArtifactName::parse)
-                .map(|name| name.epoch);
-            epoch.is_some_and(|epoch| self.list_path(epoch) == list)
+            let parsed = snapshot.to_str().and_then(ArtifactName::parse);
+            parsed.is_some_and(|name| self.list_path(name.epoch) == list)
                 && matches!(existing_file(&self.path.join(snapshot)), Ok(None))
                 && matches!(existing_file(&list), Ok(Some(_)))
         })
