@@ -188,14 +188,12 @@ fn open(input: Input) -> Result<OpenedInput> {
         return Ok(OpenedInput::Snapshot(input));
     }
     let (name, path) = (input.source.name(), input.source.path().to_path_buf());
+    let unusable = |error: crate::error::Cause| {
+        (CliError::new("fingerprint", error).context(&name)).expecting(&path, FileKind::Fingerprint)
+    };
     let text = input.text(MAX_DOCUMENT, FileKind::Fingerprint);
-    let fingerprint = text
-        .map_err(Box::from)
-        .and_then(|text| VersionedFingerprint::parse(&text).map_err(Box::from))
-        .map_err(|error: crate::error::Cause| {
-            (CliError::new("fingerprint", error).context(name))
-                .expecting(&path, FileKind::Fingerprint)
-        })?;
+    let text = text.map_err(|error| unusable(error.into()))?;
+    let fingerprint = VersionedFingerprint::parse(&text).map_err(|error| unusable(error.into()))?;
     Ok(OpenedInput::Fingerprint(Box::new(fingerprint)))
 }
 

@@ -99,6 +99,8 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
     out.json_result(&json!({ "output": output, "format": format.name(), "rows": rows }))
 }
 
+const BUFFER: usize = 64 * 1024;
+
 /// Writes the selected rows, and returns the sink and the number of rows.
 fn write<W: Write + Send>(
     args: &DumpArgs,
@@ -116,23 +118,63 @@ fn write<W: Write + Send>(
             CliError::new("output", error).context(format_args!("cannot write rows to {output}"))
         }
     };
-    let mut writer = Writer::new(format, sink).map_err(failed)?;
-    let mut written = 0;
-    let mut rows = FallibleCallback::of_items(|item| match Row::of(&item) {
-        Some(row) if admits(&row) => {
-            written += 1;
-            writer.row(&row)
+    // One row is written at a time, so that memory does not grow with rows.
+    let mut export = |write_row: &mut dyn FnMut(&Row) -> io::Result<()>| -> Result<u64> {
+        let mut written = 0;
+        let mut rows = FallibleCallback::of_items(|item| match Row::of(&item) {
+            Some(row) if admits(&row) => {
+                written += 1;
+                write_row(&row)
+            }
+            _ => Ok(()),
+        });
+        // The input is read to its end even if the output fails: an invalid input is the more important error.
+        let summary = input.scan(Hashing::File, out, |item| rows.item(item))?;
+        require_tables(&args.filter.tables, summary.version, &args.source)?;
+        rows.finish().map_err(failed)?;
+        if !args.chunk {
+            warn_of_chunk(&summary.header, &args.source.name(), out);
         }
-        _ => Ok(()),
-    });
-    // The input is read to its end even if the output fails: an invalid input is the more important error.
-    let summary = input.scan(Hashing::File, out, |item| rows.item(item))?;
-    require_tables(&args.filter.tables, summary.version, &args.source)?;
-    rows.finish().map_err(failed)?;
-    if !args.chunk {
-        warn_of_chunk(&summary.header, &args.source.name(), out);
+        Ok(written)
+    };
+    match format {
+        Format::Jsonl | Format::Csv => {
+            let mut sink = BufWriter::with_capacity(BUFFER, sink);
+            if format == Format::Csv {
+                writeln!(sink, "{}", NAMES.map(|(name, _)| name).join(",")).map_err(failed)?;
+            }
+            let written = export(&mut |row| write_line(&mut sink, format, row))?;
+            let sink = sink.into_inner().map_err(|it| failed(it.into_error()))?;
+            Ok((sink, written))
+        }
+        #[cfg(feature = "parquet")]
+        Format::Parquet => {
+            let mut writer = ParquetWriter::new(sink).map_err(failed)?;
+            let written = export(&mut |row| writer.row(row))?;
+            Ok((writer.finish().map_err(failed)?, written))
+        }
+        #[cfg(not(feature = "parquet"))]
+        Format::Parquet => Err(failed(io::Error::other(
+            "this build of blob-snapshot does not support Parquet; install a complete build with \
+             `cargo install --path crates/snapshot-cli`",
+        ))),
     }
-    Ok((writer.finish().map_err(failed)?, written))
+}
+
+fn write_line(sink: &mut impl Write, format: Format, row: &Row) -> io::Result<()> {
+    if format == Format::Csv {
+        // No value needs quotes: names, hex, base64, base58, numbers. A blob ID that begins with a hyphen would be a
+        // formula in a spreadsheet; an apostrophe has it stay text.
+        sink.write_all(row.table().name().as_bytes())?;
+        for cell in row.cells() {
+            let cell = cell.to_string();
+            let mark = if cell.starts_with('-') { "'" } else { "" };
+            write!(sink, ",{mark}{cell}")?;
+        }
+    } else {
+        serde_json::to_writer(&mut *sink, row)?;
+    }
+    sink.write_all(b"\n")
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -185,66 +227,6 @@ impl Format {
             Self::Jsonl => "jsonl",
             Self::Csv => "csv",
             Self::Parquet => "parquet",
-        }
-    }
-}
-
-const BUFFER: usize = 64 * 1024;
-
-/// Writes one row at a time, so that memory does not grow with rows.
-enum Writer<W: Write + Send> {
-    Text(Format, BufWriter<W>),
-    #[cfg(feature = "parquet")]
-    Parquet(Box<ParquetWriter<W>>),
-}
-
-impl<W: Write + Send> Writer<W> {
-    fn new(format: Format, sink: W) -> io::Result<Self> {
-        match format {
-            Format::Jsonl | Format::Csv => {
-                let mut sink = BufWriter::with_capacity(BUFFER, sink);
-                if format == Format::Csv {
-                    writeln!(sink, "{}", NAMES.map(|(name, _)| name).join(","))?;
-                }
-                Ok(Self::Text(format, sink))
-            }
-            #[cfg(feature = "parquet")]
-            Format::Parquet => Ok(Self::Parquet(Box::new(ParquetWriter::new(sink)?))),
-            #[cfg(not(feature = "parquet"))]
-            Format::Parquet => Err(io::Error::other(
-                "this build of blob-snapshot does not support Parquet; install a complete build with \
-                 `cargo install --path crates/snapshot-cli`",
-            )),
-        }
-    }
-
-    fn row(&mut self, row: &Row) -> io::Result<()> {
-        match self {
-            Self::Text(Format::Csv, sink) => {
-                // No value needs quotes: names, hex, base64, base58, numbers. A blob ID that begins with a hyphen would be a
-                // formula in a spreadsheet; an apostrophe has it stay text.
-                sink.write_all(row.table().name().as_bytes())?;
-                for cell in row.cells() {
-                    let cell = cell.to_string();
-                    let mark = if cell.starts_with('-') { "'" } else { "" };
-                    write!(sink, ",{mark}{cell}")?;
-                }
-                sink.write_all(b"\n")
-            }
-            Self::Text(_, sink) => {
-                serde_json::to_writer(&mut *sink, row)?;
-                sink.write_all(b"\n")
-            }
-            #[cfg(feature = "parquet")]
-            Self::Parquet(writer) => writer.row(row),
-        }
-    }
-
-    fn finish(self) -> io::Result<W> {
-        match self {
-            Self::Text(_, sink) => sink.into_inner().map_err(io::IntoInnerError::into_error),
-            #[cfg(feature = "parquet")]
-            Self::Parquet(writer) => writer.finish(),
         }
     }
 }

@@ -90,6 +90,12 @@ pub(super) struct SuspiciousRows {
     pub(super) first: Vec<Difference>,
 }
 
+/// The paths of two inputs, given by their indices.
+pub(super) fn paths(pair: Sides<usize>, inputs: &[InputFindings]) -> Sides<&str> {
+    let [a, b] = [pair.a, pair.b].map(|index| &*inputs[index].path);
+    Sides { a, b }
+}
+
 fn as_reports<S: Serializer>(rows: &[Difference], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(rows.iter().map(RowReport::new))
 }

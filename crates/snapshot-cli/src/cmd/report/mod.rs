@@ -19,7 +19,7 @@ use snapshot_tools::overview::checks::{Level, checks_versioned};
 use snapshot_tools::side::Sides;
 use snapshot_trust::ShardCount;
 
-use self::findings::{Findings, InputFindings, PairComparison, SuspiciousRows};
+use self::findings::{Findings, InputFindings, PairComparison, SuspiciousRows, paths};
 use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
@@ -198,27 +198,19 @@ fn compare(
         diff_rows(Sides { a, b }, progress, |event| {
             match event {
                 DiffEvent::Headers(_, collector) => succession = collector.succession(),
-                DiffEvent::Row(row) => {
-                    // Between two epochs, most rows change regularly.
-                    if succession.is_none_or(|it| !it.explains(row)) {
-                        suspicious.add(row);
-                    }
-                }
+                // Between two epochs, most rows change regularly.
+                DiffEvent::Row(row) if succession.is_some_and(|it| it.explains(row)) => {}
+                DiffEvent::Row(row) => suspicious.add(row),
                 DiffEvent::Unreadable(_) => {}
             }
             Ok(())
         })
     })?;
-    let path = |index: usize| found[index].path.as_str();
-    let names = Sides {
-        a: path(pair.a),
-        b: path(pair.b),
-    };
     Ok(PairComparison {
         of: pair,
         differences: compared.differences.differences(),
         tables: compared.differences.tables(),
-        causes: compared.causes(&names, others),
+        causes: compared.causes(&paths(pair, found), others),
         suspicious,
     })
 }

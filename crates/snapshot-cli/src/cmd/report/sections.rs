@@ -12,7 +12,9 @@ use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::table::AnyTable;
 
 use super::charts::{COLORS, Cell, Column, column_chart, key_map, legend, shown};
-use super::findings::{EpochComparison, EpochSeries, Findings, InputFindings, PairComparison};
+use super::findings::{
+    EpochComparison, EpochSeries, Findings, InputFindings, PairComparison, paths,
+};
 use crate::cmd::diff::differences;
 use crate::output::{Plain, bytes, grouped, grouped_rows, joined, quoted};
 
@@ -239,7 +241,7 @@ pub(super) fn comparison(compared: &EpochComparison, findings: &Findings) -> Mar
         }
         (groups(compared, &inputs))
         @for pair in &compared.differences {
-            @let names = names(pair, findings);
+            @let names = paths(pair.of, &findings.inputs);
             h3 { (Plain(names.b)) " compared with " (Plain(names.a)) }
             (causes(pair))
             (rows(pair, names))
@@ -262,13 +264,6 @@ pub(super) fn comparison(compared: &EpochComparison, findings: &Findings) -> Mar
 fn members<'a>(indices: &[usize], findings: &'a Findings) -> Vec<&'a InputFindings> {
     let members = indices.iter().map(|index| &findings.inputs[*index]);
     members.collect()
-}
-
-fn names<'a>(pair: &PairComparison, findings: &'a Findings) -> Sides<&'a str> {
-    Sides {
-        a: &findings.inputs[pair.of.a].path,
-        b: &findings.inputs[pair.of.b].path,
-    }
 }
 
 /// The groups of snapshots with the same rows. They are colored only if there is a majority.
@@ -426,7 +421,7 @@ pub(super) fn series(series: &EpochSeries, findings: &Findings) -> Markup {
         h2 { "Changes between epochs" }
         @for pair in series.steps.iter().filter(is_related) {
             @if !pair.suspicious.first.is_empty() {
-                @let names = names(pair, findings);
+                @let names = paths(pair.of, &findings.inputs);
                 h3 { "From " (Plain(names.a)) " to " (Plain(names.b)) }
                 (rows(pair, names))
             }
