@@ -38,35 +38,22 @@ pub(crate) enum Action {
     Wait,
 }
 
-/// The actions of the concurrent node, and when they start.
-pub(crate) struct Scenario {
-    pub(crate) name: &'static str,
-    /// Whether the node starts before the reader and runs up to its first [`Wait`]. Its other actions run between two of the
-    /// reader's operations.
-    is_first: bool,
-    actions: &'static [Action],
-}
+/// A name, whether the node is first, and its actions. A node that is first starts before the reader and runs up to its first
+/// [`Wait`]. All other actions run between two of the reader's operations.
+pub(crate) type Scenario = (&'static str, bool, &'static [Action]);
 
 /// A node whose last action is [`Wait`] keeps running until the reader has exited.
-pub(crate) const SCENARIOS: &[Scenario] = &[
-    scenario("starts-and-stops", false, &[]),
-    scenario("starts-writes-and-stops", false, &[Write]),
-    scenario("starts-flushes-and-stops", false, &[Write, Flush]),
-    scenario("starts", false, &[Wait]),
-    scenario("starts-and-writes", false, &[Write, Wait]),
-    scenario("starts-and-flushes", false, &[Write, Flush, Wait]),
-    scenario("stops", true, &[Wait]),
-    scenario("writes-and-stops", true, &[Wait, Write]),
-    scenario("flushes", true, &[Wait, Write, Flush, Wait]),
+pub(crate) const SCENARIOS: [Scenario; 9] = [
+    ("starts-and-stops", false, &[]),
+    ("starts-writes-and-stops", false, &[Write]),
+    ("starts-flushes-and-stops", false, &[Write, Flush]),
+    ("starts", false, &[Wait]),
+    ("starts-and-writes", false, &[Write, Wait]),
+    ("starts-and-flushes", false, &[Write, Flush, Wait]),
+    ("stops", true, &[Wait]),
+    ("writes-and-stops", true, &[Wait, Write]),
+    ("flushes", true, &[Wait, Write, Flush, Wait]),
 ];
-
-const fn scenario(name: &'static str, is_first: bool, actions: &'static [Action]) -> Scenario {
-    Scenario {
-        name,
-        is_first,
-        actions,
-    }
-}
 
 /// The result of a reader: its exit code, its standard output and its output file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,12 +102,12 @@ pub(crate) fn case(
     worker: &Worker<'_>,
     reader: &Command,
     answers: &Answers,
-    scenario: &Scenario,
+    (_, is_first, actions): Scenario,
     at: usize,
 ) -> Result<Option<(Run, Violations)>> {
     worker.begin(reader)?;
-    let start = || Node::start(worker, scenario.actions);
-    let mut running = scenario.is_first.then(start).transpose()?;
+    let start = || Node::start(worker, actions);
+    let mut running = is_first.then(start).transpose()?;
     let mut meanwhile = || {
         match &mut running {
             Some(node) => node.go_on()?,
@@ -134,7 +121,7 @@ pub(crate) fn case(
         node.finish()?;
     }
     let is_refused = ran.ended == Exit::Code(3);
-    if ran.hit.is_none() && !(scenario.is_first && is_refused) {
+    if ran.hit.is_none() && !(is_first && is_refused) {
         return Ok(None);
     }
     let mut broken = Violations::new();
