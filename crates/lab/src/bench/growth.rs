@@ -3,10 +3,10 @@
 use anyhow::Result;
 use snapshot_format::{FormatVersion, Framing};
 
-use crate::bench::Bench;
 use crate::bench::measure::{Samples, in_rounds, percentile};
 use crate::bench::report::{Row, Unit};
-use crate::bench::tasks::{self, Task};
+use crate::bench::tasks::{self, OUTPUT, Task};
+use crate::bench::{Bench, measure, new_database};
 use crate::node::bench_db::EPOCH;
 
 /// The sizes, as multiples of `--rows`.
@@ -23,25 +23,24 @@ impl Bench {
         for size in SIZES {
             let rows = (self.rows as f64 * size) as u64;
             eprintln!("creating a database of {rows} rows");
-            let db = self.new_database(&format!("growth-{rows}"), rows)?;
-            let file = db.with_extension("bin");
-            tasks::create_snapshot(&db, Framing::Sealed, FormatVersion::V1, &file)?;
+            let db = new_database(&format!("./growth-{rows}"), rows)?;
+            let file = format!("{db}.bin");
+            tasks::create_snapshot(db.as_ref(), Framing::Sealed, FormatVersion::V1, &file)?;
             inputs.push((db, file));
         }
-        let (epoch, output) = (format!("--epoch={EPOCH}"), self.output());
         let mut table = Vec::new();
         for name in ["create", "digest", "verify", "diff", "restore", "check"] {
             let samples = in_rounds(SIZES.len(), self.runs, |side| {
                 let (db, file) = &inputs[side];
-                let (input, task) = match name {
-                    "create" => (db, self.create_command(db, 1)),
-                    "digest" => (db, Task::program(&[&name, db, &epoch])),
-                    "verify" => (file, Task::program(&[&name, file])),
-                    "diff" => (file, Task::program(&[&name, file, file])),
-                    "restore" => (file, Task::program(&[&name, file, &"--db", &output])),
-                    _ => (db, Task::program(&[&name, db, &"--scratch-dir", &self.dir])),
+                let (input, line) = match name {
+                    "create" => return measure(db, &Task::create_command(db, 1)),
+                    "digest" => (db, format!("{db} --epoch={EPOCH}")),
+                    "verify" => (file, file.clone()),
+                    "diff" => (file, format!("{file} {file}")),
+                    "restore" => (file, format!("{file} --db {OUTPUT}")),
+                    _ => (db, format!("{db} --scratch-dir .")),
                 };
-                self.measure(input, &task)
+                measure(input, &Task::Program(format!("{name} {line}")))
             })?;
             table.extend(rows(name, &samples));
         }

@@ -20,7 +20,7 @@ pub(super) struct FullNode {
 
 impl FullNode {
     /// Starts a full node for the chain that the JSON file `description` describes.
-    pub(super) fn start(description: &Path) -> Result<Self> {
+    pub(super) fn start(description: &str) -> Result<Self> {
         let mut process = Command::new("python3")
             .args(["-c", include_str!("../../../../tools/stand_in.py")])
             .arg(description)

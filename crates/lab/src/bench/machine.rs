@@ -80,9 +80,9 @@ pub fn require_disk(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Waits for all writes to the file system of `dir`, so that they do not slow down the next measurement.
-pub(super) fn sync(dir: &Path) -> Result<()> {
-    Ok(rustix::fs::syncfs(fs::File::open(dir)?)?)
+/// Waits for all writes to the file system of the current directory, so that they do not slow down the next measurement.
+pub(super) fn sync() -> Result<()> {
+    Ok(rustix::fs::syncfs(fs::File::open(".")?)?)
 }
 
 /// Reads a file or directory into the page cache. Some virtual machines evict pages after a few idle seconds.

@@ -1,6 +1,7 @@
 //! The benchmark: its options, its steps, and the databases and files that they share (`docs/performance.md`).
 //!
-//! A missed target is a line in the table, never an error.
+//! A missed target is a line in the table, never an error. All paths are relative to the current directory, which is a
+//! scratch directory, so they have no spaces and fit into a command line.
 
 pub mod baseline;
 mod files;
@@ -14,7 +15,8 @@ pub mod report;
 pub mod tasks;
 pub mod upstream;
 
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Result;
@@ -24,7 +26,7 @@ use snapshot_format::{FormatVersion, Framing};
 use crate::bench::machine::Machine;
 use crate::bench::measure::{Samples, Usage, in_rounds};
 use crate::bench::report::Report;
-use crate::bench::tasks::Task;
+use crate::bench::tasks::{OUTPUT, Task};
 use crate::node::bench_db::{BenchPlan, make_bench_db};
 use crate::remove;
 
@@ -78,15 +80,11 @@ pub struct Bench {
     /// Also measure the cost per row at 0.5, 1, 2.5, 5 and 10 times --rows
     #[arg(long)]
     growth: bool,
-    /// The directory for databases and snapshots.
-    #[arg(skip)]
-    dir: PathBuf,
 }
 
 impl Bench {
-    /// Runs the selected steps in `dir`, and reports progress on standard error.
-    pub fn run(mut self, dir: &Path) -> Result<Report> {
-        self.dir = dir.to_path_buf();
+    /// Runs the selected steps, and reports progress on standard error.
+    pub fn run(&self) -> Result<Report> {
         let start = Instant::now();
         let noise = machine::watch();
         let mut table = Vec::new();
@@ -135,80 +133,62 @@ impl Bench {
     }
 
     /// Measures the tasks in alternation. All of them read `input`.
-    fn compare<const N: usize>(&self, input: &Path, tasks: [Task; N]) -> Result<[Samples; N]> {
-        self.compare_in(self.runs, input, tasks)
+    fn compare<const N: usize>(&self, input: &str, tasks: &[Task; N]) -> Result<[Samples; N]> {
+        self.compare_briefly(self.runs, input, tasks)
     }
 
     /// As [`Self::compare`], but with at most `rounds` rounds in the default run, to save time.
     fn compare_briefly<const N: usize>(
         &self,
         rounds: u16,
-        input: &Path,
-        tasks: [Task; N],
+        input: &str,
+        tasks: &[Task; N],
     ) -> Result<[Samples; N]> {
-        let rounds = if self.is_thorough() {
-            self.runs
-        } else {
-            self.runs.min(rounds)
-        };
-        self.compare_in(rounds, input, tasks)
-    }
-
-    fn compare_in<const N: usize>(
-        &self,
-        rounds: u16,
-        input: &Path,
-        tasks: [Task; N],
-    ) -> Result<[Samples; N]> {
-        let samples = in_rounds(N, rounds, move |side| self.measure(input, &tasks[side]))?;
+        let most = if self.is_thorough() { u16::MAX } else { rounds };
+        let samples = in_rounds(N, self.runs.min(most), |side| measure(input, &tasks[side]))?;
         Ok(std::array::from_fn(|side| samples[side].clone()))
     }
 
-    /// Runs a task once, with `input` in the page cache, no [output](Self::output) yet, and no pending writes.
-    fn measure(&self, input: &Path, task: &Task) -> Result<Usage> {
-        remove(&self.output())?;
-        machine::sync(&self.dir)?;
-        machine::warm(input)?;
-        task.run_in_child()
-    }
-
-    /// The path to which tasks write their file or directory.
-    fn output(&self) -> PathBuf {
-        self.dir.join("output")
-    }
-
-    /// Creates a database in the directory `name`, which replaces an earlier one.
-    fn new_database(&self, name: &str, rows: u64) -> Result<PathBuf> {
-        let dir = self.dir.join(name);
-        remove(&dir)?;
-        Ok(make_bench_db(&dir, &BenchPlan::new(rows.max(1), 5))?.database)
-    }
-
     /// The compacted database with `--rows` rows, which steps share and do not modify.
-    fn database(&self) -> Result<PathBuf> {
-        let path = self.dir.join("database");
-        if !path.exists() {
-            std::fs::rename(self.new_database("scratch", self.rows)?, &path)?;
+    fn database(&self) -> Result<&'static str> {
+        let path = "./database";
+        if !fs::exists(path)? {
+            fs::rename(new_database("./scratch", self.rows)?, path)?;
         }
         Ok(path)
     }
 
     /// A snapshot of that database, created on first use.
-    fn snapshot(&self, framing: Framing, version: FormatVersion) -> Result<PathBuf> {
-        let path = self.dir.join(format!("{framing:?}-{version:?}.bin"));
-        if !path.exists() {
-            tasks::create_snapshot(&self.database()?, framing, version, &path)?;
+    fn snapshot(&self, framing: Framing, version: FormatVersion) -> Result<String> {
+        let path = format!("./{framing:?}-{version:?}.bin");
+        if !fs::exists(&path)? {
+            tasks::create_snapshot(self.database()?.as_ref(), framing, version, &path)?;
         }
         Ok(path)
     }
 
     /// The snapshot in the format that the baseline reads.
-    fn sealed_snapshot(&self) -> Result<PathBuf> {
+    fn sealed_snapshot(&self) -> Result<String> {
         self.snapshot(Framing::Sealed, FormatVersion::V1)
     }
 
     /// The snapshot in the format that nodes certify.
-    fn node_snapshot(&self) -> Result<PathBuf> {
+    fn node_snapshot(&self) -> Result<String> {
         self.snapshot(Framing::Counted, FormatVersion::V2)
     }
+}
+
+/// Runs a task once, with `input` in the page cache, no [`OUTPUT`] yet, and no pending writes.
+fn measure(input: &str, task: &Task) -> Result<Usage> {
+    remove(Path::new(OUTPUT))?;
+    machine::sync()?;
+    machine::warm(input.as_ref())?;
+    task.run_in_child()
+}
+
+/// Creates a database in the directory `dir`, which replaces an earlier one.
+fn new_database(dir: &str, rows: u64) -> Result<String> {
+    remove(dir.as_ref())?;
+    let made = make_bench_db(dir.as_ref(), &BenchPlan::new(rows.max(1), 5))?;
+    Ok(made.database.display().to_string())
 }

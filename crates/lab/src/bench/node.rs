@@ -1,7 +1,7 @@
 //! Measures how long the hook pauses a node's event processing at an epoch boundary, with and without a writing client.
 
 use std::num::NonZeroU64;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
@@ -22,7 +22,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::bench::measure::{Usage, in_rounds, median, percentile, time};
 use crate::bench::report::Row;
 use crate::bench::report::Unit::{Millis, Times};
-use crate::bench::{Bench, machine, remove, tasks};
+use crate::bench::{Bench, machine, new_database, remove, tasks};
 use crate::node::families::{Tuning, of_shard};
 use crate::node::tables::Tables;
 
@@ -51,12 +51,14 @@ const SLIVERS: u64 = 256;
 const LEAD: Duration = Duration::from_secs(10);
 const LEAD_PER_ROW: Duration = Duration::from_micros(5);
 
+/// The directory for checkpoints and for the files of hooks.
+const STORAGE: &str = "./storage";
+
 type DbRow = (Box<[u8]>, Box<[u8]>);
 
 /// A node: its tables, and what the hook needs.
 struct BenchNode {
     tables: Tables,
-    dir: PathBuf,
     runtime: Runtime,
     epoch: AtomicU32,
     /// Rows that the node writes again as they are, so that the tables stay the same.
@@ -65,23 +67,21 @@ struct BenchNode {
 
 impl BenchNode {
     /// A node with `rows` rows. Compactions would disturb one side of a comparison or the other, so most nodes have none.
-    fn new(bench: &Bench, rows: u64, auto_compaction: bool) -> Result<Self> {
+    fn new(rows: u64, auto_compaction: bool) -> Result<Self> {
         let tuning = Tuning {
             auto_compaction,
             ..Tuning::default()
         };
-        let database = bench.new_database("scratch", rows)?;
-        let tables = Tables::open_with(&database, tuning, (0..SHARDS).collect())?;
+        let database = new_database("./scratch", rows)?;
+        let tables = Tables::open_with(database.as_ref(), tuning, (0..SHARDS).collect())?;
         let objects = tables.family(ColumnFamily::PerObjectBlobInfo.name())?;
         let rows = tables.database().iterator_cf(&objects, IteratorMode::Start);
         let rows = rows.take(ROWS).collect::<Result<_, _>>()?;
         drop(objects);
-        let dir = bench.dir.join("storage");
-        remove(&dir)?;
-        fs::create_dir(&dir)?;
+        remove(STORAGE.as_ref())?;
+        fs::create_dir(STORAGE)?;
         Ok(Self {
             tables,
-            dir,
             runtime: Builder::new_current_thread().enable_time().build()?,
             epoch: AtomicU32::new(0),
             rows,
@@ -90,7 +90,7 @@ impl BenchNode {
 
     /// The hook in one mode, with a storage directory for it.
     fn hook(&self, mode: Mode) -> Result<SnapshotHook> {
-        let storage = self.dir.join(format!("{mode:?}"));
+        let storage = Path::new(STORAGE).join(format!("{mode:?}"));
         fs::create_dir_all(&storage)?;
         let config = BlobInfoSnapshotConfig {
             enabled: true,
@@ -151,11 +151,11 @@ impl BenchNode {
 
     /// The time of a durable checkpoint alone.
     fn checkpoint(&self) -> Result<Usage> {
-        let path = self.dir.join("checkpoint");
+        let path = Path::new(STORAGE).join("checkpoint");
         let took = time(|| {
             self.tables.database().create_checkpoint(&path)?;
             // RocksDB syncs the checkpoint, but not the directory that has its name.
-            Ok(sync_dir(&self.dir)?)
+            Ok(sync_dir(STORAGE.as_ref())?)
         })?;
         remove(&path)?;
         Ok(took)
@@ -172,7 +172,7 @@ impl BenchNode {
                 // Waits for that flush.
                 self.tables.flush((0..SHARDS).flat_map(of_shard))?;
             }
-            machine::sync(&self.dir)?;
+            machine::sync()?;
             millis.push(self.checkpoint()?.seconds * 1e3);
         }
         Ok(median(millis))
@@ -234,10 +234,10 @@ impl Bench {
     pub(super) fn pause(&self) -> Result<Vec<Row>> {
         let mut table = Vec::new();
         for rows in [self.rows / 200, self.rows / 20, self.rows / 2] {
-            let node = BenchNode::new(self, rows, false)?;
+            let node = BenchNode::new(rows, false)?;
             let hooks = [node.hook(Mode::Checkpoint)?, node.hook(Mode::Snapshot)?];
             let samples = in_rounds(hooks.len() + 1, self.runs, |side| {
-                machine::sync(&self.dir)?;
+                machine::sync()?;
                 // Fills the memtables and the WAL, as at the end of an epoch.
                 node.rows.iter().try_for_each(|row| node.write(row))?;
                 let Some(hook) = hooks.get(side) else {
@@ -258,7 +258,7 @@ impl Bench {
 
     /// The pause in mode `live` of a node with full memtables, against checkpoints.
     pub(super) fn live(&self) -> Result<Vec<Row>> {
-        let node = BenchNode::new(self, self.rows / 10, false)?;
+        let node = BenchNode::new(self.rows / 10, false)?;
         let bytes = self.rows as usize * UNFLUSHED_PER_ROW;
         node.fill_shards(bytes)?;
         let hook = node.hook(Mode::Live)?;
@@ -270,19 +270,16 @@ impl Bench {
         node.checkpoint()?;
         let checkpoint = node.checkpoint_of_full(bytes, false)?;
         let [typical, slow] = [0.5, 0.99].map(|share| percentile(pauses.clone(), share));
+        let share = typical / checkpoint;
         let memtables = format!("{} memtables of {} kB", SHARDS * 5, bytes / 1000);
         let mut table = vec![
             Row::new("pause in mode live, median", typical, Millis)
                 .details(memtables)
                 .targets(1.0, 0.2),
             Row::new("pause in mode live, 99th percentile", slow, Millis).targets(25.0, 5.0),
-            Row::new(
-                "pause in mode live vs a checkpoint",
-                typical / checkpoint,
-                Times,
-            )
-            .details(format!("checkpoint: {checkpoint:.0} ms"))
-            .targets(0.001, 0.0001),
+            Row::new("pause in mode live vs a checkpoint", share, Times)
+                .details(format!("checkpoint: {checkpoint:.0} ms"))
+                .targets(0.001, 0.0001),
         ];
         if self.is_thorough() {
             let prepared = node.checkpoint_of_full(bytes, true)?;
@@ -306,7 +303,7 @@ impl Bench {
             let mut slowest_write: f64 = 0.0;
             for _ in 0..CHECKPOINTS {
                 // The client writes gigabytes, so each boundary gets a new node, which replaces the previous one.
-                let node = BenchNode::new(self, self.rows / 10, true)?;
+                let node = BenchNode::new(self.rows / 10, true)?;
                 let hook = node.hook(mode)?;
                 let (pause, write) =
                     node.boundary_at_full_rate(&hook, self.rows, lead, prepared)?;

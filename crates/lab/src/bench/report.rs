@@ -23,7 +23,6 @@ pub enum Unit {
     Millis,
     Micros,
     Mib,
-    Kib,
 }
 
 impl Unit {
@@ -41,7 +40,6 @@ impl Unit {
             Self::Millis => " ms",
             Self::Micros => " us",
             Self::Mib => " MiB",
-            Self::Kib => " KiB",
         };
         format!("{}{suffix}", (value * scale).round() / scale)
     }

@@ -2,7 +2,6 @@
 //!
 //! A task opens its database or prepares its input before its clock starts, unless it runs `blob-snapshot`.
 
-use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::hint::black_box;
 use std::io::{Read as _, Write as _};
@@ -10,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, thread};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use nix::sys::resource::{UsageWho, getrusage};
 use node_tables::ColumnFamily;
 use rocksdb::ReadOptions;
@@ -24,7 +23,7 @@ use snapshot_format::{
 use snapshot_store::load::bulk_load;
 use snapshot_store::restore::{RestoreOptions, restore};
 use snapshot_store::{CreateOptions, Database, OpenOptions, create_file_versioned, options};
-use snapshot_trust::{BlobMetadata, ShardCount};
+use snapshot_trust::ShardCount;
 use test_support::plain_blob_id;
 
 use crate::bench::measure::{Usage, time};
@@ -39,104 +38,96 @@ pub(super) const EVENT: EventId = EventId {
 
 pub(super) const MIB: f64 = (1 << 20) as f64;
 
-/// A task with two paths reads the first one and creates the second one.
+/// The path to which tasks write their file or directory.
+pub(super) const OUTPUT: &str = "./output";
+
+/// The database that [`Task::Restore`] creates.
+pub(super) const RESTORED: &str = "./restored";
+
+/// A task reads its path, and most tasks create [`OUTPUT`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Task {
     Nothing,
     Open(PathBuf),
-    Create(PathBuf, PathBuf),
-    BaselineCreate(PathBuf, PathBuf),
+    Create(PathBuf),
+    BaselineCreate(PathBuf),
     ScanAggregate(PathBuf),
     /// Writes and syncs a file of the same size.
-    Write(PathBuf, PathBuf),
+    Write(PathBuf),
     Verify(PathBuf),
     /// Restores the three tables of a snapshot.
-    Load(PathBuf, PathBuf),
-    BaselineLoad(PathBuf, PathBuf),
+    Load(PathBuf),
+    BaselineLoad(PathBuf),
     /// Restores all tables, and reads them back.
-    Restore(PathBuf, PathBuf),
-    UpstreamLoad(PathBuf, PathBuf, BlobId),
+    Restore(PathBuf),
+    UpstreamLoad(PathBuf, BlobId),
     PlainBlobId(PathBuf),
-    Program(Program),
+    /// Runs `blob-snapshot` with these arguments.
+    Program(String),
+    /// Runs `blob-snapshot status` with these arguments.
+    Status(String),
+    /// Replaces the tables in a clone of a database with those of a snapshot.
+    Replace(PathBuf, String),
 }
 
-/// A run of `blob-snapshot --json`, which must succeed.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Program {
-    args: Vec<OsString>,
-    /// A database that the program modifies, and the path to which it is cloned first.
-    pub(super) clone: Option<(PathBuf, PathBuf)>,
-    /// Text in the output that shows that the program did the intended work.
-    pub(super) expected_output: String,
-}
-
-impl Program {
-    pub(super) fn new(args: &[&dyn AsRef<OsStr>]) -> Self {
-        Self {
-            args: args.iter().map(|arg| arg.as_ref().into()).collect(),
-            ..Self::default()
-        }
-    }
-
-    fn run(&self) -> Result<Usage> {
-        if let Some((from, to)) = &self.clone {
-            crate::copy(from, to, crate::is_immutable)?;
-            machine::sync(to)?;
-        }
-        let mut command = Command::new(env::current_exe()?.with_file_name("blob-snapshot"));
-        command.arg("--json").args(&self.args);
-        let read_before = read_mib()?;
-        let usage = time(|| {
-            let output = command
-                .output()
-                .with_context(|| format!("cannot run {command:?}"))?;
-            ensure!(
-                output.status.success()
-                    && String::from_utf8_lossy(&output.stdout).contains(&self.expected_output),
-                "unexpected result of {command:?}: {output:?}"
-            );
-            Ok(())
-        })?;
-        Ok(Usage {
-            peak_mib: getrusage(UsageWho::RUSAGE_CHILDREN)?.max_rss() as f64 / 1024.0,
-            read_mib: read_mib()? - read_before,
-            ..usage
-        })
-    }
+/// Runs `blob-snapshot --json`, which must succeed. `expected` is text in the output that shows that it did the intended work.
+fn program(line: &str, expected: &str) -> Result<Usage> {
+    let mut command = Command::new(env::current_exe()?.with_file_name("blob-snapshot"));
+    command.arg("--json").args(line.split(' '));
+    let read_before = read_mib()?;
+    let usage = time(|| {
+        let output = crate::output(&mut command)?;
+        ensure!(output.contains(expected), "{line} printed {output}");
+        Ok(())
+    })?;
+    Ok(Usage {
+        peak_mib: getrusage(UsageWho::RUSAGE_CHILDREN)?.max_rss() as f64 / 1024.0,
+        read_mib: read_mib()? - read_before,
+        ..usage
+    })
 }
 
 impl Task {
-    pub(super) fn program(args: &[&dyn AsRef<OsStr>]) -> Self {
-        Self::Program(Program::new(args))
+    /// The command `create`, which unlike [`Task::Create`] also opens the database and reads the file back.
+    pub(super) fn create_command(db: &str, version: u8) -> Self {
+        let options = format!("--epoch={EPOCH} --format-version={version}");
+        Self::Program(format!("create {db} {options} -o {OUTPUT}"))
     }
 
     pub(super) fn run_in_child(&self) -> Result<Usage> {
         let mut child = Command::new(env::current_exe()?);
-        child.arg("child").arg(serde_json::to_string(self)?);
+        child.arg("--child").arg(serde_json::to_string(self)?);
         Ok(serde_json::from_str(&crate::output(&mut child)?)?)
     }
 
     fn run(&self) -> Result<Usage> {
-        let progress = Progress::new();
+        let (progress, to) = (Progress::new(), Path::new(OUTPUT));
         let usage = match self {
-            Self::Program(program) => return program.run(),
+            Self::Program(line) => return program(line, ""),
+            Self::Status(line) => return program(&format!("status {line}"), r#""agrees""#),
+            Self::Replace(db, file) => {
+                crate::copy(db, to, crate::is_immutable)?;
+                machine::sync()?;
+                let line = format!("restore {file} --replace-tables --db {OUTPUT}");
+                return program(&line, r#""replace""#);
+            }
             Self::Nothing => time(|| Ok(())),
             Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
-            Self::Create(db, to) => create_snapshot(db, Framing::Sealed, FormatVersion::V1, to),
-            Self::BaselineCreate(db, to) => {
+            Self::Create(db) => create_snapshot(db, Framing::Sealed, FormatVersion::V1, OUTPUT),
+            Self::BaselineCreate(db) => {
                 let db = baseline::open(db)?;
                 time(|| baseline::create(&db, &SealedHeader::offline(EPOCH), to))
             }
             Self::ScanAggregate(db) => scan(db, ColumnFamily::AggregateBlobInfo),
-            Self::Write(from, to) => write_and_sync(from, to),
+            Self::Write(from) => write_and_sync(from, to),
             Self::Verify(file) => time(|| Ok(verify_file_versioned(file, &progress)?)),
-            Self::Load(file, db) => time(|| Ok(bulk_load(file, db, &progress)?)),
-            Self::BaselineLoad(file, db) => time(|| baseline::load(file, db)),
-            Self::Restore(file, db) => {
-                let files = [file.clone()];
+            Self::Load(file) => time(|| Ok(bulk_load(file, to, &progress)?)),
+            Self::BaselineLoad(file) => time(|| baseline::load(file, to)),
+            Self::Restore(file) => {
+                let (files, db) = ([file.clone()], Path::new(RESTORED));
                 time(|| Ok(restore(&files, db, &RestoreOptions::default(), &progress)?))
             }
-            Self::UpstreamLoad(file, db, blob_id) => time(|| upstream::load(file, blob_id, db)),
+            Self::UpstreamLoad(file, blob_id) => time(|| upstream::load(file, blob_id, to)),
             Self::PlainBlobId(file) => {
                 let shards = ShardCount::MAINNET.get().into();
                 time(|| Ok(plain_blob_id::blob_id(&fs::read(file)?, shards)))
@@ -161,7 +152,7 @@ pub(super) fn create_snapshot(
     db: &Path,
     framing: Framing,
     version: FormatVersion,
-    to: &Path,
+    to: &str,
 ) -> Result<Usage> {
     let header = match framing {
         Framing::Sealed => Header::Sealed(SealedHeader::offline(EPOCH)),
@@ -173,22 +164,17 @@ pub(super) fn create_snapshot(
         }),
     };
     let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
-    families.extend(
-        version
-            .has_marks()
-            .then_some(ColumnFamily::AggregateBlobInfo),
-    );
+    if version.has_marks() {
+        families.push(ColumnFamily::AggregateBlobInfo);
+    }
     let db = Database::open_column_families(db, &families, &OpenOptions::default())?;
     let options = CreateOptions {
         replace: Replace::Allow,
         ..CreateOptions::default()
     };
-    let progress = Progress::new();
-    time(|| {
-        Ok(create_file_versioned(
-            &db, &header, version, to, &options, &progress,
-        )?)
-    })
+    let (to, progress) = (Path::new(to), Progress::new());
+    let create = || create_file_versioned(&db, &header, version, to, &options, &progress);
+    time(|| Ok(create()?))
 }
 
 /// The least work that reads a column family: one thread that touches each key and value.
@@ -221,16 +207,9 @@ fn write_and_sync(from: &Path, to: &Path) -> Result<Usage> {
     })
 }
 
-/// Encodes a file for Mainnet's number of shards.
-pub(super) fn blob_metadata(blob: &Path) -> Result<BlobMetadata> {
-    let scratch = blob.parent().context("the file has no directory")?;
-    let file = File::open(blob)?;
-    let threads = thread::available_parallelism()?;
-    Ok(encode_blob(
-        &file,
-        ShardCount::MAINNET,
-        scratch,
-        threads,
-        &Progress::new(),
-    )?)
+/// The blob ID of a file for Mainnet's number of shards.
+pub(super) fn blob_id(blob: &str) -> Result<BlobId> {
+    let (file, threads) = (File::open(blob)?, thread::available_parallelism()?);
+    let (scratch, progress) = (Path::new("."), Progress::new());
+    Ok(encode_blob(&file, ShardCount::MAINNET, scratch, threads, &progress)?.blob_id())
 }

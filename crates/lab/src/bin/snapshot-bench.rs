@@ -8,16 +8,12 @@ use std::process::ExitCode;
 use std::{env, fs};
 
 use anyhow::{Context as _, Result};
-use clap::{Parser, Subcommand};
+use clap::Parser;
 use lab::bench::{Bench, machine};
 
 /// Measures the commands and the hook, and compares them with their targets (docs/performance.md)
 #[derive(Debug, Parser)]
-#[command(
-    name = "snapshot-bench",
-    version,
-    args_conflicts_with_subcommands = true
-)]
+#[command(name = "snapshot-bench", version)]
 struct Args {
     #[command(flatten)]
     bench: Bench,
@@ -27,15 +23,9 @@ struct Args {
     /// Also write the table as JSON to this file
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    #[command(subcommand)]
-    command: Option<Command>,
-}
-
-#[derive(Debug, Subcommand)]
-enum Command {
     /// Run one task in this process, and print its time and memory as JSON
-    #[command(hide = true)]
-    Child { task: String },
+    #[arg(long, hide = true)]
+    child: Option<String>,
 }
 
 fn main() -> ExitCode {
@@ -44,7 +34,7 @@ fn main() -> ExitCode {
 
 fn run(args: Args) -> Result<()> {
     let mut out = std::io::stdout().lock();
-    if let Some(Command::Child { task }) = args.command {
+    if let Some(task) = args.child {
         let usage = lab::bench::tasks::run(&task)?;
         return Ok(serde_json::to_writer(out, &usage)?);
     }
@@ -55,9 +45,11 @@ fn run(args: Args) -> Result<()> {
         .prefix("snapshot-bench-")
         .tempdir_in(&parent)
         .with_context(|| format!("cannot create a directory in {}", parent.display()))?;
-    let report = args.bench.run(dir.path())?;
+    let json = args.json.map(std::path::absolute).transpose()?;
+    env::set_current_dir(dir.path())?;
+    let report = args.bench.run()?;
     write!(out, "{report}")?;
-    if let Some(path) = args.json {
+    if let Some(path) = json {
         fs::write(&path, serde_json::to_string_pretty(&report)? + "\n")
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
