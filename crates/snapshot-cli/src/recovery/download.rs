@@ -138,7 +138,7 @@ impl Download {
     /// Removes the download after a recovery, unless that ended with an `error` after which the same command resumes.
     pub(super) fn clean_up(&self, error: Option<&CliError>, reporter: Reporter<'_>) {
         let is_final = |error: &CliError| match error.cause::<RestoreError>() {
-            Some(cause) => cause.is_verdict(),
+            Some(cause) => cause.is_verdict() || matches!(cause, RestoreError::Refused { .. }),
             None => error.kind == "restore" || error.kind == "unexpected",
         };
         if error.is_none_or(is_final) {

@@ -68,10 +68,12 @@ const NEW: Situation = Situation {
     ..REPAIR
 };
 
+const CORRUPT_LOG: &str = "head -c 40000 /dev/zero | tr '\\0' X >> $(ls db/*.log | tail -n 1)";
+
 const ADD_LIST: &str = "next: add the list of invalid blobs";
 
 #[rustfmt::skip]
-const SITUATIONS: [Situation; 17] = [
+const SITUATIONS: [Situation; 19] = [
     Situation { absent: &["warning"], ..REPAIR },
     Situation { database: "other", exits: [3, 3], stderr: &["another network", "--allow-other-blobs"], shows_in_header: false, ..REPAIR },
     Situation { database: "other", options: " --replace-tables --allow-other-blobs", stderr: &["another network"], next: "next: confirm that", shows_in_header: false, ..REPAIR },
@@ -80,6 +82,8 @@ const SITUATIONS: [Situation; 17] = [
     Situation { epochs: [6, 100, 59], exits: [0, 1], stderr: &["epoch 6", "epoch 59", "no longer stored"], next: "next: restore a current snapshot", ..REPAIR },
     Situation { epochs: [6, 100, 58], stderr: &["from epoch 6, but the chain is in epoch 58"], ..REPAIR },
     Situation { database: "unfinished", stderr: &["from epoch 6, but the node was in epoch 7"], ..REPAIR },
+    Situation { prepare: CORRUPT_LOG, exits: [3, 3], stderr: &["--wal-recovery"], ..REPAIR },
+    Situation { prepare: CORRUPT_LOG, options: " --replace-tables --wal-recovery point-in-time", stderr: &[".log"], ..REPAIR },
     Situation { database: "behind", absent: &["warning"], ..REPAIR },
     Situation { snapshot: V1, stderr: &["may never become active"], next: ADD_LIST, ..NEW },
     Situation { snapshot: V1, absent: &["warning"], ..REPAIR },
