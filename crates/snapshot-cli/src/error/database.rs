@@ -217,8 +217,8 @@ fn advice_on_finding(finding: &Finding) -> Advice {
 }
 
 fn advice_on_replacing(error: &OpenError) -> Advice {
-    const LOST: &str =
-        "if there is no other copy, no node can open this database: restore to a new directory";
+    const LOST: &str = "if there is no other copy, no node can open this database: move its files aside (docs/recovery.md, \
+        \"A lost database\"), or restore to a new directory";
     let further = match error {
         // RocksDB opens a blob file when one of its values is read.
         OpenError::MissingFile { file, .. } | OpenError::WrongSize { file, .. }

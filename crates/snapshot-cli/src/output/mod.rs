@@ -355,8 +355,9 @@ fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
 /// Where temporary files go if no other directory takes them: where a command writes its result.
 pub(crate) static OUTPUT_DISK: OnceLock<PathBuf> = OnceLock::new();
 
+/// An error with its causes. The indented lines of a list, such as one for each full node, are joined.
 pub(crate) fn one_line(error: &(dyn Error + 'static)) -> String {
-    Escaped(with_causes(error)).to_string()
+    Escaped(with_causes(error).replace("\n  ", " ")).to_string()
 }
 
 /// The texts of `items`, with `separator` between them.

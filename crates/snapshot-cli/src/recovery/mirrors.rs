@@ -199,7 +199,13 @@ impl Mirrors {
                 format!("no mirror has the expected {list}"),
             )),
             None if self.has_peers() => {
-                Ok(Err(format!("no majority of the peers has the same {list}")))
+                let offering = self.peers.listing(|it| it.invalid_blobs(epoch).is_some());
+                Ok(Err(match Escaped(joined(&offering, ", ")) {
+                    _ if offering.is_empty() => format!("no peer has a {list}"),
+                    some => format!(
+                        "no majority of the peers has the same {list} (only these have one: {some})"
+                    ),
+                }))
             }
             None => Ok(Err(format!("no mirror has the {list}"))),
         }

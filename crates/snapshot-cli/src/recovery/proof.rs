@@ -140,13 +140,24 @@ impl Peers {
             let has = catalog.as_ref().map_or_else(Clone::clone, newest);
             format!("\n  - {}: {has}", Escaped(peer))
         };
+        if self.0.is_empty() {
+            return CliError::usage(
+                "no other operator's store was named: pass one with --peer, or pass this node's own store with --from and \
+                 a blob ID that you trust with --expect-blob-id",
+            );
+        }
+        let advice = match self.0.iter().any(|(_, catalog)| catalog.is_err()) {
+            true => "a peer that cannot be read counts against every snapshot",
+            false => "the peers disagree, or have not published yet",
+        };
         let message = format!(
             "no requested epoch has a snapshot that more than half of the peers list:{}",
             joined(self.0.iter().map(describe), "")
         );
-        CliError::new("transport", message).exiting(Exit::CheckFailed).advise(
-            "a peer that cannot be read counts against every snapshot: retry later, or name other operators that you trust with --peer",
-        )
+        let error = CliError::new("transport", message).exiting(Exit::CheckFailed);
+        error.advise(format!(
+            "{advice}: retry later, or name other operators that you trust with --peer"
+        ))
     }
 }
 

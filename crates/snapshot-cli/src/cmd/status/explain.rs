@@ -25,7 +25,7 @@ const SAME_ROWS: &str = "the three tables are equal, and only the framings or fo
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
 const REPAIR_IF_ROWS: &str = "the rows were not compared. If both snapshots have the same format version, \
      run these commands to repair the node and keep its slivers:";
-const NO_MAJORITY: &str = "either side may be wrong: add more operators with --peer, over https://, or compare \
+const NO_MAJORITY: &str = "either side may be wrong: add more operators with --peer (an http:// peer cannot justify a repair), or compare \
                            fingerprints with them (docs/divergence.md, \"Find the wrong node\")";
 
 #[derive(Default, Serialize)]
@@ -65,6 +65,17 @@ impl Explanation {
             out.warn(
                 "the repair command hides the secret part of a URL: replace *** before you run it",
             );
+        }
+        #[cfg(feature = "database")]
+        if let Some(db) = check.args.db().ok().and_then(|it| it.canonicalize().ok())
+            && let kept = snapshot_store::restore::kept(&db)
+            && kept.exists()
+            && !it.repair.is_empty()
+        {
+            out.warn(format_args!(
+                "delete or rename {} before the repair: an earlier --keep-old left it",
+                Escaped(kept.display())
+            ));
         }
         it
     }

@@ -66,8 +66,7 @@ impl Report {
         };
         errors.extend(nothing_to_compare(verdict));
         let problem = |error: CliError| {
-            // An error of the chain has one line for each full node.
-            let problem = one_line(&error).replace("\\n  ", " ");
+            let problem = one_line(&error);
             match status {
                 Status::Unchecked => out.error(&error.exiting(Exit::Unusable)),
                 _ => out.warn_with_hint(&problem, &error),
@@ -122,7 +121,7 @@ impl Report {
 pub(super) fn nothing_to_compare(verdict: &Verdict) -> Option<CliError> {
     let message = format!("there is nothing to compare with: {}", verdict.reason);
     let error = CliError::new("trust", message)
-        .advise("add --peer or --reference, to compare with other operators");
+        .advise("add --peer or --reference; a peer counts once it has published this epoch");
     (verdict.status == Status::Unchecked && !verdict.reason.is_empty()).then_some(error)
 }
 

@@ -114,7 +114,7 @@ fn peers_without_a_majority_prove_nothing() {
     for peers in ["b liar", "b liar ./liar/ link", "liar gone gone-2"] {
         bootstrap(dir.path(), peers, "").refused(1, &["more than half", "- liar: "]);
     }
-    bootstrap(dir.path(), "b c", " --epoch 5").refused(1, &["in epoch 6"]);
+    bootstrap(dir.path(), "b c", " --epoch 5").refused(1, &["in epoch 6", "not published yet"]);
     // One spelling of a URL is as good as another. Nothing listens on this port.
     let spellings = "b http://localhost:9/a http://user:pw@127.0.0.1:9//%61/?x=1";
     let stderr = bootstrap(dir.path(), spellings, "")
@@ -126,7 +126,7 @@ fn peers_without_a_majority_prove_nothing() {
     assert!(
         outcome
             .stderr
-            .contains("no majority of the peers has the same list"),
+            .contains("has the same list of invalid blobs for epoch 6 (only these have one: b)"),
         "{outcome:?}"
     );
     assert!(outcome.text().contains("next: add the list"), "{outcome:?}");

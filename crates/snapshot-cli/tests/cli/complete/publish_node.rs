@@ -322,12 +322,9 @@ fn publish_config_uses_the_shards_of_the_network() {
     // The number is known for a public network, but not for a private one.
     chain.describe(json!({"epoch": 12, "fail": 7}));
     node.writes(&right(12));
-    assert!(
-        node.run(PUBLISH)
-            .exits(0)
-            .stderr
-            .contains("assuming 1000 shards")
-    );
+    let warning = node.run(PUBLISH).exits(0).stderr;
+    assert!(warning.contains("assuming 1000 shards"), "{warning}");
+    assert!(!warning.contains("\\n"), "{warning}");
     network(&format!("0x{}", "5a".repeat(32)));
     node.run(PUBLISH).exits(0);
     node.writes(&right(13));

@@ -43,6 +43,13 @@ fn status_follows_the_majority_of_peers() {
         "sudo -u walrus blob-snapshot status --config node.yaml --peer liar --peer b --peer c --state state",
     ];
     assert_eq!(report["repair"], json!(repair));
+
+    // The repair would stop the node, and then be refused.
+    assert!(!text(&report["warnings"]).contains("db.old"), "{report}");
+    fs::create_dir(node.dir().join("db.old")).expect("created");
+    let report = node.is("differs", "--peer b --peer c");
+    let is_warned = text(&report["warnings"]).contains("db.old before the repair");
+    assert_eq!(is_warned, cfg!(feature = "database"), "{report}");
 }
 
 #[test]
@@ -232,4 +239,6 @@ fn status_does_not_count_the_store_of_its_own_node() {
         let report = node.is("unchecked", &format!("--peer {peer}"));
         assert!(text(&report["warnings"]).contains("own store"), "{report}");
     }
+    node.run("bootstrap --db db --replace-tables --peer own")
+        .refused(2, &["no other operator's store", "--from"]);
 }
