@@ -26,6 +26,9 @@ pub struct RestoreRecord {
     pub time: SystemTime,
     /// The chain's epoch at that time, if it was known.
     pub chain_epoch: Option<Epoch>,
+    /// Whether marks of invalid blobs may be missing, because neither the snapshot, a list nor the database had them all.
+    #[serde(default)]
+    pub lacks_marks: bool,
 }
 
 impl RestoreRecord {
@@ -44,6 +47,7 @@ impl RestoreRecord {
             content,
             time: SystemTime::now(),
             chain_epoch,
+            lacks_marks: false,
         }
     }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueHint};
 use node_tables::{ColumnFamily, NodeStatus};
 use snapshot_file::lock::{self, LockState};
-use snapshot_file::{Hashing, SnapshotReader, Unit};
+use snapshot_file::{Hashing, RestoreRecord, SnapshotReader, Unit};
 use snapshot_format::{BlobId, Epoch, Event, Header, InvalidBlobs, Table};
 use snapshot_store::{
     Database, InvalidBlobsScanError, TableView, all_invalid_blobs, collection_epoch, invalid_blobs,
@@ -96,14 +96,19 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     out.json_result(&DocumentReport { content, output })
 }
 
-/// The gap of a node whose marks of invalid blobs are incomplete for every epoch.
-const NO_HISTORY: &str = "has not caught up, and never saw the network's oldest events";
+const CATCHING_UP: &str = "has not caught up after a restore or an outage";
 
 /// The reason why the node that uses `path` may not know all invalid blobs.
 fn gap(path: &Path) -> Result<Option<&'static str>> {
+    let record = RestoreRecord::read(path).unwrap_or_default();
     Ok(match retry_while_running(path, || node_status(path))? {
-        Some(NodeStatus::RecoveryCatchUp) => Some("has not caught up after a restore or an outage"),
-        Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) => Some(NO_HISTORY),
+        Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) => {
+            Some("has not caught up, and never saw the network's oldest events")
+        }
+        _ if record.is_some_and(|it| it.lacks_marks) => {
+            Some("was restored without a complete list of invalid blobs")
+        }
+        Some(NodeStatus::RecoveryCatchUp) => Some(CATCHING_UP),
         _ => None,
     })
 }
@@ -113,9 +118,15 @@ fn gap(path: &Path) -> Result<Option<&'static str>> {
 pub(super) fn list_of_node(path: &Path, header: Header, out: &mut Output) -> Result<InvalidBlobs> {
     require_reached(path, header)?;
     let (_, list) = read_marks(path, header.epoch(), &OpenArgs::default(), out)?;
-    if gap(path)? == Some(NO_HISTORY) {
-        let message = format!("the node that uses {} {NO_HISTORY}", path.display());
-        return Err(CliError::new("database", message));
+    // A node that is catching up has still seen all events before its own snapshot.
+    if let Some(gap) = gap(path)?.filter(|it| *it != CATCHING_UP) {
+        let error = CliError::new(
+            "database",
+            format!("the node that uses {} {gap}", path.display()),
+        );
+        return Err(error.advise(
+            "repair it from peers that have the list (docs/recovery.md, \"Wrong tables\")",
+        ));
     }
     Ok(list)
 }

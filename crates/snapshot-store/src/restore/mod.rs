@@ -136,6 +136,7 @@ impl Destination {
             target: Target::examine(options, &mut preflight)?,
             list: None,
             chain_epoch: None,
+            lacks_marks: false,
             preflight,
         }))
     }
@@ -171,7 +172,9 @@ impl Destination {
         if target.restored_at(preflight.resume).is_none() {
             preflight.findings.append(&mut preflight.work_findings);
         }
+        run.lacks_marks = !source.version().has_marks();
         if let Some(previous) = &target.previous {
+            run.lacks_marks &= !previous.has_all_marks(preflight.resume);
             target.sample = BlobSample::of(previous, epoch);
             preflight.warnings.extend(previous.goes_back(epoch));
         }
@@ -192,6 +195,7 @@ struct Run {
     target: Target,
     list: Option<InvalidBlobs>,
     chain_epoch: Option<Epoch>,
+    lacks_marks: bool,
     preflight: Preflight,
 }
 
@@ -231,6 +235,7 @@ impl Plan {
         if blobs.is_complete() {
             let size = marks_size(Framing::Counted, blobs.blobs().len() as u64);
             self.run.preflight.check_size(0, size);
+            self.run.lacks_marks = false;
         }
         let (list, snapshot) = (blobs.epoch(), self.source.header().epoch());
         if list != snapshot {
@@ -622,12 +627,11 @@ impl Built {
         let action = verified.preflight().action;
         let rename_stale = || stale::rename(&target.path, &verified.preflight().warnings);
         let record = || {
-            let (snapshot, chain_epoch) = (&verified.snapshot, verified.run.chain_epoch);
-            Some(RestoreRecord::now(
-                snapshot.header.epoch(),
-                snapshot.content?,
-                chain_epoch,
-            ))
+            let (snapshot, run) = (&verified.snapshot, &verified.run);
+            let mut record =
+                RestoreRecord::now(snapshot.header.epoch(), snapshot.content?, run.chain_epoch);
+            record.lacks_marks = run.lacks_marks;
+            Some(record)
         };
         let report = match self.work {
             Work::Unneeded => {

@@ -95,8 +95,8 @@ pub(super) fn rename(target: &Path, warnings: &[RestoreWarning]) -> Result<(), R
     Ok(())
 }
 
-/// Writes the `record` of a restore that finds its tables in place, if the node has stale files or no record. Results that
-/// were derived from those files are void.
+/// Writes the `record` of a restore that finds its tables in place, if the node has stale files, no record, or a record of
+/// missing marks. Results that were derived from those files are void.
 pub(super) fn record(
     target: &Path,
     warnings: &[RestoreWarning],
@@ -104,7 +104,8 @@ pub(super) fn record(
 ) -> Result<(), RestoreError> {
     let path = target.join(RestoreRecord::FILE);
     let has_stale = (warnings.iter()).any(|it| matches!(it, RestoreWarning::StaleArtifact { .. }));
-    if let Some(record) = record.filter(|_| has_stale || !path.exists()) {
+    let old = RestoreRecord::read(target).unwrap_or_default();
+    if let Some(record) = record.filter(|_| has_stale || old.is_none_or(|it| it.lacks_marks)) {
         let mut file = AtomicFile::create(&path, Replace::Allow)?;
         file.append(&record.encode().map_err(cannot("write", &path))?)?;
         file.commit()?;

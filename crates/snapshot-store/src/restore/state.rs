@@ -114,8 +114,8 @@ pub(super) struct Previous {
     /// Whether `aggregate_blob_info` may lack rows: it cannot be opened, or a restore of an early version was
     /// interrupted.
     is_incomplete: bool,
-    /// The epoch of the snapshot that the database was last restored from.
-    restored_epoch: Option<Epoch>,
+    /// The last restore of the database.
+    restored: Option<RestoreRecord>,
 }
 
 impl Previous {
@@ -161,13 +161,12 @@ impl Previous {
                 .iter()
                 .map(|(name, it)| unread(name, with_causes(it))),
         );
-        let restored = RestoreRecord::read(path).unwrap_or_default();
         let names = manifest.families.into_values().map(|family| family.name);
         Ok(Self {
             db,
             shards: names.filter(|name| is_shard_status(name)).collect(),
             is_incomplete,
-            restored_epoch: restored.map(|it| it.epoch),
+            restored: RestoreRecord::read(path).unwrap_or_default(),
         })
     }
 
@@ -207,17 +206,23 @@ impl Previous {
     pub(super) fn kept_marks(&self, resume: Option<StoredEventCursor>) -> KeptMarks {
         let is_mark = |(_, row): (_, Box<[u8]>)| known(&row).invalid.is_some();
         if self.is_incomplete || !self.rows(AGGREGATE).any(is_mark) {
-            return KeptMarks::None;
+            KeptMarks::None
+        } else if self.has_all_marks(resume) {
+            KeptMarks::Current
+        } else {
+            KeptMarks::Older
         }
+    }
+
+    /// Whether the node has seen every blob that was found invalid before `resume`. There may be none.
+    pub(super) fn has_all_marks(&self, resume: Option<StoredEventCursor>) -> bool {
         let cursor = self.get(ColumnFamily::EventCursor.name(), EVENT_CURSOR_KEY);
         let family = ColumnFamily::LatestHandledEventIndex.name();
         let next = next_index(cursor, self.get(family, LATEST_HANDLED_EVENT_INDEX_KEY));
         // A restore moves the cursor to the snapshot's, whichever marks the database has.
         let least = resume.map(|it| it.next_event_index() + u64::from(self.is_catching_up()));
-        match next.zip(least) {
-            Some((next, least)) if next >= least => KeptMarks::Current,
-            _ => KeptMarks::Older,
-        }
+        let has_gap = self.is_incomplete || self.restored.is_some_and(|it| it.lacks_marks);
+        !has_gap && next.zip(least).is_some_and(|(next, least)| next >= least)
     }
 
     /// Whether the node has the status that a restore writes.
@@ -244,7 +249,8 @@ impl Previous {
     /// Warns if the database was in a later epoch than the snapshot.
     pub(super) fn goes_back(&self, snapshot: Epoch) -> Option<RestoreWarning> {
         let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY);
-        let database = (started.as_deref().and_then(started_epoch)).max(self.restored_epoch)?;
+        let database =
+            (started.as_deref().and_then(started_epoch)).max(self.restored.map(|it| it.epoch))?;
         (database > snapshot).then_some(RestoreWarning::GoesBack { database, snapshot })
     }
 

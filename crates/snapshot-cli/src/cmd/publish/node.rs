@@ -19,7 +19,7 @@ use crate::error::{CliError, Result};
 use crate::input::artifacts::restore_record;
 use crate::input::{ChainArgs, Source, mismatch, node_id, read_chain, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
-use crate::output::{Escaped, Output, joined, one_line};
+use crate::output::{Escaped, Output, joined, one_line, require_outside};
 
 pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result<()> {
     if args.to.iter().any(|it| matches!(it, Location::Walrus(_))) {
@@ -29,6 +29,11 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     }
     let chain = ChainArgs::of_config(config);
     let db = chain.config()?.expect("it is given").storage_path()?;
+    for location in &args.to {
+        if let Location::Directory(store) = location {
+            require_outside(store, store, "--to")?;
+        }
+    }
     clean_up_on_signals();
     let (mut node, mut locations) = (Node::read(db, args, &chain)?, Vec::new());
     for location in &args.to {

@@ -184,7 +184,12 @@ fn a_database_that_was_restored_and_never_started_gives_its_list_with_a_warning(
     let warning = "has not caught up after a restore";
     let healthy = command(dir, "invalid-blobs healthy --snapshot snapshot.bin -o list").exits(0);
     assert!(!healthy.stderr.contains(warning), "{}", healthy.stderr);
-    command(dir, "restore snapshot.bin --db new").exits(0);
+    command(
+        dir,
+        "invalid-blobs healthy --all --snapshot snapshot.bin -o all",
+    )
+    .exits(0);
+    command(dir, "restore snapshot.bin --db new --invalid-blobs all").exits(0);
     for how in ["--snapshot snapshot.bin", "--epoch 6"] {
         let outcome = command(dir, &format!("invalid-blobs new {how} -o list -f")).exits(0);
         assert!(outcome.stderr.contains(warning), "{}", outcome.stderr);

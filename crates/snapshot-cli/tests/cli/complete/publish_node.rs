@@ -210,6 +210,34 @@ fn publish_config_sends_no_list_of_a_node_that_missed_old_events() {
 }
 
 #[test]
+fn publish_config_sends_no_list_of_a_node_that_was_restored_without_one() {
+    let node = Node::new();
+    let list = node.run("invalid-blobs db --all --epoch 11 -o list --json");
+    let digest = list.exits(0).json()["digest"].to_string();
+    fs::remove_dir_all(node.path("db")).expect("removed");
+    node.restores(&right(11), "");
+    node.writes(&right(11));
+    node.run(PUBLISH).refused(3, &["without a complete list"]);
+    assert_eq!(node.listed("invalid_blobs"), [0; 0]);
+    let stderr = node
+        .run("invalid-blobs db --all --epoch 11 -o other")
+        .stderr;
+    assert!(stderr.contains("without a complete list"), "{stderr}");
+
+    let digest = digest.trim_matches('"');
+    let options = format!(" --replace-tables --invalid-blobs list --expect-invalid-blobs {digest}");
+    node.restores(&right(11), &options);
+    node.publishes(&right(12));
+    assert_eq!(node.listed("invalid_blobs"), [12]);
+}
+
+#[test]
+fn publish_config_rejects_a_store_inside_the_database() {
+    let outcome = Node::new().run("publish --config node.yaml --to db");
+    outcome.refused(2, &["inside the database", "--to"]);
+}
+
+#[test]
 fn publish_config_follows_a_boundary_during_the_run() {
     let node = Node::new();
     node.writes(&right(11));
@@ -289,7 +317,10 @@ fn publish_config_keeps_the_confirmed_snapshots_after_a_lost_disk() {
     fs::remove_dir_all(node.path("db")).expect("removed");
     node.run(PUBLISH)
         .refused(3, &["blob_info_snapshots", "mounted"]);
-    node.restores(&right(11), "");
+    node.restores(
+        &right(11),
+        " --invalid-blobs store/11/snapshot_epoch_11.invalid-blobs",
+    );
     node.run(PUBLISH).exits(0);
     assert_eq!(node.listed("snapshots"), [10, 11]);
 
