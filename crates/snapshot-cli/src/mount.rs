@@ -35,7 +35,7 @@ pub(crate) fn advice(point: &Path) -> String {
 }
 
 /// `path` without symlinks, as far as it exists.
-fn resolved(path: &Path) -> PathBuf {
+pub(crate) fn resolved(path: &Path) -> PathBuf {
     let path = path::absolute(path).unwrap_or_default();
     let resolve = |above: &Path| {
         let below = path.strip_prefix(above).ok()?;

@@ -191,6 +191,12 @@ impl Catalog {
         self.nodes.get(node)
     }
 
+    /// The file that a node published as the snapshot of `epoch`.
+    #[must_use]
+    pub fn origin(&self, epoch: Epoch) -> Option<&Origin> {
+        self.nodes.values().find_map(|origins| origins.get(&epoch))
+    }
+
     /// Records that `node` publishes to this store, and returns its snapshots.
     pub fn add_node(&mut self, node: &str) -> &mut BTreeMap<Epoch, Origin> {
         self.nodes.entry(node.to_owned()).or_default()

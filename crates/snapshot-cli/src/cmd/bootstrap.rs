@@ -73,8 +73,9 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     );
     let mirrors = fetching.mirrors(args.recovery.first_available_event, Some(db), out)?;
     let origin = Origin::Mirrors(&mirrors);
-    let request =
+    let mut request =
         (args.recovery).request(db, origin, args.expect_invalid_blobs, fetching.signers());
+    request.is_chain_unread = mirrors.chain().is_none() && fetching.chain.chain()?.is_some();
     let outcome = out.reporting(|reporter| recovery::run(&request, reporter))?;
     let Some(found) = &outcome.found else {
         unreachable!("a recovery from mirrors fails if it finds no snapshot")

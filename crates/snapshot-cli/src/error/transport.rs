@@ -174,7 +174,9 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> Str
     } else if has_reason(|it| matches!(it, SourceError::NoStore(_))) {
         "check the mirror URLs: each must be the directory or bucket with catalog.json; prefix an aggregator with walrus+"
     } else if let FetchError::Refused(refusals) = error {
-        if (refusals.iter()).all(|(_, refusal)| matches!(refusal, Refusal::NoCommittee)) {
+        if !proof.starts_with("--certificate") {
+            "no mirror has this snapshot: retry later, or add a mirror with --from"
+        } else if (refusals.iter()).all(|(_, refusal)| matches!(refusal, Refusal::NoCommittee)) {
             "pass a --committee for each epoch that may be used"
         } else {
             "the mirrors have no certificate for these epochs: use other mirrors with --from, or pass --expect-blob-id with a \

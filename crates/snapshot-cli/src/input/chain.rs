@@ -178,8 +178,7 @@ impl ChainArgs {
         out: &mut Output,
     ) -> Result<(ChainState, SnapshotState)> {
         let chain = self.or_default_config().trusted_chain(out)?;
-        let mut chain = chain.ok_or_else(no_network)?;
-        chain.deadline = deadline;
+        let chain = chain.ok_or_else(no_network)?.until(deadline);
         let mut state = read_chain(&chain, out)?;
         let cause = match state.snapshots.take() {
             Some(snapshots) if !snapshots.certified.is_empty() => {
@@ -189,7 +188,7 @@ impl ChainArgs {
             None => "its contract does not certify snapshots",
         };
         Err(CliError::new("chain", format!("there is no certified snapshot on {}: {cause}", chain.network)).advise(
-            Advice::with("peer", "name other operators' stores with --peer, without --certified (docs/recovery.md)").and(
+            Advice::with("peer", "use other operators' stores as the only proof, with --peer (docs/recovery.md)").and(
                 "pass a blob ID from operators you trust with --expect-blob-id; for a certificate, pass --committee",
             ),
         ))

@@ -64,7 +64,7 @@ pub(crate) use self::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
 };
 #[cfg(feature = "transport")]
-pub(crate) use self::node_id::{is_own_store, node_id};
+pub(crate) use self::node_id::node_id;
 pub(crate) use self::row_diff::{
     CauseReport, Causes, DiffEvent, Others, diff_rows, not_comparable, open_each,
 };

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use snapshot_transport::Catalog;
+use crate::mount::resolved;
 
 /// The ID of the node with the database `db` on this host. It survives a repair and a new disk. It is public, so it is a hash.
 pub(crate) fn node_id(db: &Path) -> String {
@@ -14,14 +14,8 @@ pub(crate) fn node_id(db: &Path) -> String {
         // Hosts that were cloned from one image may share it.
         id => [id, read("/proc/sys/kernel/hostname".as_ref())].concat(),
     };
-    let db = db.canonicalize().unwrap_or_else(|_| db.to_owned());
     let mut hasher = blake3::Hasher::new_derive_key("walrus blob info snapshots: node ID 1");
     hasher.update(&host);
-    hasher.update(db.as_os_str().as_encoded_bytes());
+    hasher.update(resolved(db).as_os_str().as_encoded_bytes());
     hasher.finalize().to_hex()[..32].to_owned()
-}
-
-/// Whether the node with the database `db` publishes to the store with this catalog.
-pub(crate) fn is_own_store(db: &Path, catalog: &Catalog) -> bool {
-    catalog.origins(&node_id(db)).is_some()
 }

@@ -1,6 +1,6 @@
 //! The stores of other operators, whose catalogs count as their word.
 
-use std::path::{self, PathBuf};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{panic, thread};
 
@@ -9,8 +9,10 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_file::{Cancelled, Progress};
 use snapshot_transport::{Catalog, FetchError, Location, read_catalog};
 
+use super::node_id;
 use crate::error::{Cause, Result};
 use crate::interrupt;
+use crate::mount::resolved;
 
 /// How long peers may take to send their catalogs.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -25,10 +27,7 @@ enum Identity {
 impl Identity {
     fn of(location: &Location) -> Self {
         let url = match location {
-            Location::Directory(path) => {
-                let resolved = path.canonicalize().or_else(|_| path::absolute(path));
-                return Self::Directory(resolved.unwrap_or_else(|_| path.clone()));
-            }
+            Location::Directory(path) => return Self::Directory(resolved(path)),
             Location::Http(url) | Location::Bucket(url) | Location::Walrus(url) => url,
         };
         let host = url.host_str().unwrap_or_default().to_ascii_lowercase();
@@ -63,8 +62,52 @@ pub(crate) fn distinct(peers: &[Location], mut warn: impl FnMut(String)) -> Vec<
     distinct
 }
 
-/// Reads the catalogs of all `peers` in parallel, within `limit`. Each result is that peer's catalog, or why there is none.
-pub(crate) fn read_catalogs(peers: &[Location], limit: Duration) -> Vec<Result<Catalog, Cause>> {
+/// Asks the `named` peers within `limit`, and returns each node's store with its catalog, or why there is none. The node with
+/// the database `db` is left out.
+pub(crate) fn ask(
+    named: &[Location],
+    db: Option<&Path>,
+    limit: Duration,
+    mut warn: impl FnMut(String),
+) -> Vec<(Location, Result<Catalog, Cause>)> {
+    // Two stores that list the same file of one node, with its time to the microsecond, have that node's word only. A store
+    // that copies this from another can displace it only by making the same claims.
+    let newest_word = |catalog: &Catalog| {
+        let entry = *catalog.entries().next_back()?;
+        Some((
+            entry,
+            *catalog.origin(entry.epoch)?,
+            catalog.invalid_blobs(entry.epoch),
+        ))
+    };
+    let (own, named) = (db.map(node_id), distinct(named, &mut warn));
+    let (catalogs, mut words, mut all) = (read_catalogs(&named, limit), Vec::new(), Vec::new());
+    for (peer, catalog) in named.into_iter().zip(catalogs) {
+        let (read, word) = (
+            catalog.as_ref().ok(),
+            catalog.as_ref().ok().and_then(newest_word),
+        );
+        if read
+            .zip(own.as_ref())
+            .is_some_and(|(it, own)| it.origins(own).is_some())
+        {
+            warn(format!(
+                "{peer} is this node's own store, so it is not a peer"
+            ));
+        } else if word.is_some() && words.contains(&word) {
+            warn(format!(
+                "the peer {peer} has the same node's snapshot as an earlier peer, and they count as one node"
+            ));
+        } else {
+            words.push(word);
+            all.push((peer, catalog));
+        }
+    }
+    all
+}
+
+/// Reads the catalogs of all `peers` in parallel.
+fn read_catalogs(peers: &[Location], limit: Duration) -> Vec<Result<Catalog, Cause>> {
     let start = Instant::now();
     let read = |peer: &Location| {
         let is_late = move || start.elapsed() >= limit;

@@ -17,8 +17,8 @@ use crate::args::{ByteSize, threads};
 use crate::decimal;
 use crate::error::{CliError, Result};
 use crate::input::{
-    ChainArgs, Signers, is_own_store, parse_expected_blob_id, peers, read_chain, read_committee,
-    shards, warn_of_low_threshold,
+    ChainArgs, Signers, parse_expected_blob_id, peers, read_chain, read_committee, shards,
+    warn_of_low_threshold,
 };
 use crate::output::{Escaped, Meter, Output, one_line, quoted};
 use crate::recovery::{Authority, Mirrors, Peers, Reporter};
@@ -187,9 +187,9 @@ impl FetchingArgs {
             Meter::Bar => out.meter(),
             asked => asked,
         };
+        let own = db.or_else(|| self.chain.config().ok()??.storage_path().ok());
         out.reporting(|reporter| {
-            let is_own = |catalog: &_| db.is_some_and(|db| is_own_store(db, catalog));
-            let peers = Peers::ask(&self.peer, state.as_ref(), limit, is_own, reporter);
+            let peers = Peers::ask(&self.peer, state.as_ref(), limit, own, reporter);
             let reporter = Reporter { meter, ..reporter };
             let chain = (state, aggregator);
             Mirrors::new((options, start), authority, chain, peers, reporter)
@@ -239,10 +239,7 @@ impl FetchingArgs {
     /// Reads the chain, if the options name one, for a run that has another proof and so can do without it.
     fn read_chain_if_possible(&self, deadline: Instant, out: &mut Output) -> Option<ChainState> {
         let chain = self.chain.trusted_chain(out).transpose()?;
-        let state = chain.and_then(|mut chain| {
-            chain.deadline = Some(deadline);
-            read_chain(&chain, out)
-        });
+        let state = chain.and_then(|chain| read_chain(&chain.until(Some(deadline)), out));
         let warn = |error: &CliError| {
             let cause = one_line(error);
             out.warn(format_args!(

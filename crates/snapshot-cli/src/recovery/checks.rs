@@ -19,6 +19,8 @@ const EVENT_EPOCHS: u32 = 53;
 
 const AGGREGATE: &str = "aggregate_blob_info";
 
+const EXPIRED: &str = "the snapshot has none of the node's sampled blobs, which is normal only if the node was stopped until they expired";
+
 type Report = Versioned<RestoreReport>;
 
 pub(super) struct Warning {
@@ -96,18 +98,24 @@ pub(super) fn rejections(
             contradictions(report)
         )));
     }
-    for warning in &report.warnings {
-        if let RestoreWarning::OtherBlobs { known, found } = *warning
-            && !request.allow_other_blobs
-        {
-            let message = format!(
-                "nothing was installed: {}",
+    for warning in report
+        .warnings
+        .iter()
+        .filter(|_| !request.allow_other_blobs)
+    {
+        let problem = match *warning {
+            RestoreWarning::OtherBlobs { known, found } => {
                 other_blobs(&report.target, known, found)
-            );
-            rejections.push(CliError::new("restore", message).advise(
-                "check that the snapshot and the database belong to the same network; if they do, pass --allow-other-blobs",
-            ));
-        }
+            }
+            // A network with much higher epochs looks the same. Only the chain can show that the epoch is the node's.
+            RestoreWarning::ExpiredBlobs if request.is_chain_unread => {
+                format!("{EXPIRED}, and the chain cannot be read to confirm its epoch")
+            }
+            _ => continue,
+        };
+        rejections.push(CliError::new("restore", format!("nothing was installed: {problem}")).advise(
+            "check that the snapshot and the database belong to the same network; if they do, pass --allow-other-blobs",
+        ));
     }
     rejections
 }
@@ -286,10 +294,7 @@ fn of_database(request: &Request<'_>, db: &Path, warnings: &[RestoreWarning]) ->
         RestoreWarning::OtherBlobs { known, found } if request.allow_other_blobs => Some(
             Warning::needing(other_blobs(db, *known, *found), CONFIRM.to_owned()),
         ),
-        RestoreWarning::ExpiredBlobs => Some(Warning::needing(
-            "the snapshot has none of the node's sampled blobs, which is normal only if the node was stopped until they expired",
-            CONFIRM.to_owned(),
-        )),
+        RestoreWarning::ExpiredBlobs => Some(Warning::needing(EXPIRED, CONFIRM.to_owned())),
         RestoreWarning::StaleArtifact { path, renamed } => {
             stale.push((path.clone(), renamed.clone()));
             None

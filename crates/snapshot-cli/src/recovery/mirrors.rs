@@ -66,7 +66,8 @@ impl Mirrors {
             Authority::Peers => "--expect-blob-id=BLOB_ID".to_owned(),
         };
         let mut others = options.sources.len();
-        let is_on_walrus = proof::choose(&mut options, authority, chain.as_ref(), &peers)?;
+        let is_on_walrus =
+            proof::choose(&mut options, authority, chain.as_ref(), &peers, reporter)?;
         if let Some(aggregator) =
             aggregator.filter(|_| others == 0 && (is_on_walrus || options.sources.is_empty()))
         {
@@ -105,7 +106,7 @@ impl Mirrors {
         self.peers.count() > 0
     }
 
-    pub(super) const fn chain(&self) -> Option<&ChainState> {
+    pub(crate) const fn chain(&self) -> Option<&ChainState> {
         self.chain.as_ref()
     }
 
@@ -147,6 +148,13 @@ impl Mirrors {
     pub(crate) fn warn_of_peers(&self, found: &Found, reporter: Reporter<'_>) {
         let epoch = found.header.epoch();
         self.peers.warn_of_dissent(epoch, found.blob_id, reporter);
+        let snapshots = self.chain.as_ref().and_then(|it| it.snapshots.as_ref());
+        let certified = snapshots.and_then(|it| Some(it.certified_in(epoch)?.blob_id));
+        if let Some(certified) = certified.filter(|it| *it != found.blob_id) {
+            reporter.warn(format_args!(
+                "the chain has certified another snapshot for epoch {epoch}, with blob ID {certified}: use --certified as the proof"
+            ));
+        }
         let gives_list = !found.version.has_marks() && self.agreed_list(epoch).is_some();
         if self.peers.count() == 1 && (gives_list || self.proof_of(found) == Proof::Peers) {
             reporter.warn(

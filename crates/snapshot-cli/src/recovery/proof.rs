@@ -1,6 +1,7 @@
 //! Decides which snapshots a download may take, on the word of the chain or of a majority of peers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
@@ -28,26 +29,16 @@ pub(crate) enum Authority {
 pub(crate) struct Peers(Vec<(Location, Result<Catalog, String>)>);
 
 impl Peers {
-    /// Asks the `named` peers for their catalogs, within `limit`. Entries beyond the `chain`'s epoch are ignored, and so is
-    /// a store that `is_own` recognizes.
+    /// Asks the `named` peers for their catalogs, as [`peers::ask`] does. Entries beyond the `chain`'s epoch are ignored.
     pub(crate) fn ask(
         named: &[Location],
         chain: Option<&ChainState>,
         limit: Duration,
-        is_own: impl Fn(&Catalog) -> bool,
+        db: Option<&Path>,
         reporter: Reporter<'_>,
     ) -> Self {
-        let named = peers::distinct(named, |warning| reporter.warn(Escaped(warning)));
-        let catalogs = peers::read_catalogs(&named, limit);
         let mut all = Self::default();
-        for (peer, mut catalog) in named.into_iter().zip(catalogs) {
-            if catalog.as_ref().is_ok_and(&is_own) {
-                reporter.warn(format_args!(
-                    "{} is this node's own store, and does not count as a peer",
-                    Escaped(&peer)
-                ));
-                continue;
-            }
+        for (peer, mut catalog) in peers::ask(named, db, limit, |it| reporter.warn(Escaped(it))) {
             if let (Ok(catalog), Some(chain)) = (&mut catalog, chain) {
                 let epochs = catalog.entries().map(|entry| entry.epoch);
                 let later: Vec<Epoch> = epochs.filter(|epoch| *epoch > chain.epoch).collect();
@@ -168,6 +159,7 @@ pub(super) fn choose(
     authority: Authority,
     chain: Option<&ChainState>,
     peers: &Peers,
+    reporter: Reporter<'_>,
 ) -> Result<bool> {
     if let Authority::Given(proof) = authority {
         options.proof = proof;
@@ -200,15 +192,16 @@ pub(super) fn choose(
     let is_wanted =
         |epoch| options.epoch.is_none_or(|it| it == epoch) && options.min_epoch <= Some(epoch);
     choices.retain(|epoch, _| is_wanted(*epoch));
-    // Peers with lists have format version 1. An epoch that none of them has yet would be restored without its list.
-    if let Some(listed) = choices
-        .keys()
-        .copied()
-        .rfind(|epoch| peers.list(*epoch).is_some())
+    // Peers publish some time after the chain has certified. Until then, only the epoch before has a list of invalid blobs.
+    if let [.., before, newest] = Vec::from_iter(choices.keys().copied())[..]
+        && (options.fallback && certified.contains(&before) && before.0 + 1 == newest.0)
+        && peers.list(before).is_some()
+        && peers.listing(|it| it.get(newest).is_some()).is_empty()
     {
-        choices.retain(|epoch, _| {
-            *epoch <= listed || !peers.listing(|it| it.get(*epoch).is_some()).is_empty()
-        });
+        reporter.warn(format_args!(
+            "no peer has epoch {newest} yet, so the certified epoch {before} is used, for which they have the list of invalid blobs"
+        ));
+        choices.remove(&newest);
     }
     let Some(&(blob_id, shards)) = choices.values().next_back() else {
         return Err(match by_peers {

@@ -18,6 +18,8 @@ pub(crate) struct Request<'a> {
     pub(crate) list: ListRequest<'a>,
     pub(crate) options: RestoreOptions,
     pub(crate) allow_other_blobs: bool,
+    /// Whether the options name a chain that could not be read.
+    pub(crate) is_chain_unread: bool,
     pub(crate) dry_run: bool,
     /// The command line without the options for a list and for an existing database, which advice adds.
     pub(crate) again: String,

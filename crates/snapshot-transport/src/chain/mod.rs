@@ -50,8 +50,7 @@ pub struct Chain {
     pub network: Network,
     /// The time limit of each call, including its retries.
     pub timeout: Duration,
-    /// When reading must have ended.
-    pub deadline: Option<Instant>,
+    deadline: Option<Instant>,
     endpoints: Vec<Url>,
     headers: HeaderMap,
 }
@@ -121,6 +120,12 @@ impl Chain {
                 .collect::<Result<_, _>>()?,
             headers: HeaderMap::new(),
         })
+    }
+
+    /// Sets the time at which reading must have ended.
+    #[must_use]
+    pub fn until(self, deadline: Option<Instant>) -> Self {
+        Self { deadline, ..self }
     }
 
     /// Adds a header, written as `NAME: VALUE`. Only the first endpoint gets it, because a token belongs to one provider, and

@@ -50,8 +50,13 @@ impl Http {
         base: &Url,
         is_believed: bool,
     ) -> Result<Self, SourceError> {
+        let mut options = net::options();
+        if is_believed && base.scheme() == "http" && is_authenticated(base) {
+            // The answer is believed because it never leaves this machine.
+            options = options.no_proxy();
+        }
         Ok(Self {
-            client: net::client(net::options()).map_err(|error| SourceError::Open(error.into()))?,
+            client: net::client(options).map_err(|error| SourceError::Open(error.into()))?,
             base: base.clone(),
             plain: location.to_string().replacen("https://", "http://", 1),
             is_believed,

@@ -137,7 +137,7 @@ fn chain_does_not_pause_beyond_its_deadline() {
     let (url, requests) = server(503, &[("retry-after", "7200")], 0);
     let mut chain = testnet(&[url]);
     chain.timeout = Duration::MAX;
-    chain.deadline = Some(Instant::now() + Duration::from_secs(3600));
+    chain = chain.until(Some(Instant::now() + Duration::from_secs(3600)));
     assert!(error_of(&chain).contains("HTTP status 503"));
     assert_eq!(requests.try_iter().count(), 1);
 }

@@ -85,6 +85,7 @@ impl RecoveryArgs {
         Request {
             db,
             origin,
+            is_chain_unread: false,
             list: ListRequest {
                 file: self.list.invalid_blobs.as_deref(),
                 certificate: self.list_certificate().map(|path| (path, signers)),

@@ -7,17 +7,20 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::facts::{Id, Rows, Source};
+use super::facts::{Claim, Id, Rows, Source};
 use super::gather::Check;
 use super::other::Other;
 use super::record::Diff;
-use super::verdict::{Status, Verdict};
+use super::verdict::{Status, Verdict, is_trusted};
 use crate::input::{HEADER_VARIABLE, location_options, peers};
 use crate::output::{Escaped, Output};
 
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The textfile of `blob-snapshot-status.service`.
 const SERVICE_TEXTFILE: &str = "/var/lib/blob-snapshot/blob-snapshot.prom";
+
+/// The words of a repair that the operator must replace.
+const GAPS: [&str; 3] = ["***", " URL ", " MIRROR"];
 
 const NO_SNAPSHOT: &str =
     "a running node writes one at the next epoch boundary, unless it is catching up";
@@ -61,10 +64,11 @@ impl Explanation {
             Some(_) => REPAIR,
             None => REPAIR_IF_ROWS,
         });
-        if it.repair.iter().any(|command| command.contains("***")) {
-            out.warn(
-                "the repair command hides the secret part of a URL: replace *** before you run it",
-            );
+        if let Some(gap) = GAPS.iter().find(|gap| it.repair.concat().contains(*gap)) {
+            out.warn(format_args!(
+                "the repair command hides a secret, or lacks a URL: replace {} before you run it",
+                gap.trim()
+            ));
         }
         #[cfg(feature = "database")]
         if let Some(db) = check.args.db().ok().and_then(|it| it.canonicalize().ok())
@@ -95,7 +99,13 @@ fn repair(check: &Check<'_>, other: &Other) -> Vec<String> {
     } else if mirrors.is_empty() && check.aggregator().is_none() {
         mirrors += " --from MIRROR";
     }
-    let proof = if other.certified { " --certified" } else { "" };
+    // `bootstrap` takes the newest epoch on which these peers agree, where the other peers may outvote them.
+    let is_doubtful = |it: &Claim| it.epoch > other.epoch && !is_trusted(&check.facts, it);
+    let proof = match other.certified {
+        true => " --certified".to_owned(),
+        false if claims.iter().any(is_doubtful) => format!(" --epoch {}", other.epoch),
+        false => String::new(),
+    };
     let keep = env::var_os(HEADER_VARIABLE).map(|_| format!(" --preserve-env={HEADER_VARIABLE}"));
     let (keep, chain) = (keep.unwrap_or_default(), args.chain.as_options());
     let (db, same) = (args.db_option(), args.as_options());

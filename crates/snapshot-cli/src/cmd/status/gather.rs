@@ -62,8 +62,8 @@ impl<'a> Check<'a> {
                 self.update(epoch, out)?;
             }
             if !self.args.as_watch {
-                self.look_at_others(epoch, out);
                 self.recall(epoch);
+                self.look_at_others(epoch, out);
             }
             let claims = self.facts.claims.iter_mut();
             for claim in claims.filter(|it| it.epoch == epoch) {
@@ -115,9 +115,14 @@ impl<'a> Check<'a> {
         let in_reference = |it: &Claim| matches!(it.source, Source::Reference(_));
         let was_read = (facts.claims.iter()).any(|it| in_reference(it) && !it.is_recalled);
         let is_gone = facts.is_reference_unread && !was_read;
+        // An emptied file, and a full node that has not seen the certification yet, answer without an error.
+        let is_empty = self.args.reference.is_some() && !was_read;
+        let lags = facts.chain.is_some() && !facts.is_certified(epoch);
         for mut old in kept.claims.drain(..) {
-            old.is_recalled =
-                self.sources.failed.contains(&old.source) || is_gone && in_reference(&old);
+            let is_silent = is_empty && in_reference(&old) || lags && old.source == Source::Chain;
+            old.is_recalled = self.sources.failed.contains(&old.source)
+                || is_gone && in_reference(&old)
+                || is_silent && kept.record.rows_of(old.id) == Rows::Different;
             facts.claims.extend(old.is_recalled.then_some(old));
         }
         kept.claims = Vec::from_iter(facts.claims.iter().filter(|it| it.epoch == epoch).cloned());
@@ -140,6 +145,7 @@ impl<'a> Check<'a> {
             epoch,
             id,
             certified,
+            version: (id.blob()).and_then(|it| self.sources.versions.get(&it.0).copied()),
             mirrors,
         }
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use snapshot_file::publish::Replace;
-use snapshot_format::{BlobId, Epoch, Framing};
+use snapshot_format::{BlobId, Epoch, FormatVersion, Framing};
 use snapshot_tools::side::Sides;
 use snapshot_transport::{FetchOptions, Location, Proof, fetch, find};
 use snapshot_trust::ShardCount;
@@ -26,6 +26,8 @@ pub(super) struct Other {
     pub(super) epoch: Epoch,
     pub(super) id: Id,
     pub(super) certified: bool,
+    /// The format version that a peer's catalog states.
+    pub(super) version: Option<FormatVersion>,
     pub(super) mirrors: Vec<Location>,
 }
 
@@ -42,12 +44,14 @@ impl Other {
     /// Another blob ID shows that the rows differ only in the framing that nodes write, and in the same format version.
     /// That is assumed if the header does not arrive by `deadline`.
     pub(super) fn read_header(&self, node: &mut Node, deadline: Instant) -> Option<()> {
-        let (blob_id, options) = self.options(deadline.checked_duration_since(Instant::now())?)?;
+        let (blob_id, options) =
+            self.options(deadline.saturating_duration_since(Instant::now()))?;
         let own = &mut node.kept.get_mut(&self.epoch)?.record;
         if own.rows_of(self.id) == Rows::Different && !own.others.contains_key(&blob_id) {
-            let found = find(&options, &cancellable_progress(), &|_| {}).ok()?;
-            let is_alike =
-                found.header.framing() == Framing::Counted && found.version == own.version;
+            let is_alike = self.version.is_none_or(|it| it == own.version) && {
+                let found = find(&options, &cancellable_progress(), &|_| {}).ok()?;
+                found.header.framing() == Framing::Counted && found.version == own.version
+            };
             let rows = if is_alike {
                 Rows::Different
             } else {

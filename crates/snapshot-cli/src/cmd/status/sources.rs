@@ -1,14 +1,16 @@
 //! The snapshots that other nodes have, according to the chain, the peers' catalogs and the reference file.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use snapshot_format::{BlobId, FormatVersion};
 use snapshot_transport::{Catalog, Chain, ChainState, Location};
 use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
 use super::facts::{ChainFacts, Claim, Facts, Id, Source, Vote, Weight};
 use crate::error::{Cause, CliError, Result};
-use crate::input::{is_own_store, peers, read_chain, reference};
+use crate::input::{peers, read_chain, reference};
 use crate::output::Output;
 
 #[derive(Default)]
@@ -19,6 +21,8 @@ pub(super) struct Sources {
     /// The chain and the peers that did not.
     pub(super) failed: Vec<Source>,
     pub(super) errors: Vec<CliError>,
+    /// The format versions that the peers' catalogs state.
+    pub(super) versions: BTreeMap<BlobId, FormatVersion>,
 }
 
 impl Sources {
@@ -37,21 +41,15 @@ impl Sources {
             }
             all.chain = Some(chain);
         }
-        let named = peers::distinct(&args.peer, |warning| out.warn(warning));
-        let catalogs = peers::read_catalogs(&named, peers::TIME_LIMIT);
-        for (peer, catalog) in named.iter().zip(catalogs) {
-            if catalog.as_ref().is_ok_and(|it| is_own_store(db, it)) {
-                out.warn(format_args!(
-                    "{peer} is this node's own store, so it is not a peer"
-                ));
-                continue;
-            }
+        for (peer, catalog) in
+            peers::ask(&args.peer, Some(db), peers::TIME_LIMIT, |it| out.warn(it))
+        {
             if !peer.is_authenticated() {
                 out.warn(format_args!("anyone on the network path can forge the answer of the peer {peer}: use https://"));
             }
             let source = Source::Peer(peer.to_string());
-            match catalog.and_then(|catalog| add_peer(&source, &catalog, facts)) {
-                Ok(()) => all.peers.push(peer.clone()),
+            match catalog.and_then(|catalog| all.add_peer(&source, &catalog, facts)) {
+                Ok(()) => all.peers.push(peer),
                 Err(cause) => {
                     let context = format!("cannot use the peer {peer}");
                     all.fail(source, CliError::new("transport", cause).context(context));
@@ -62,6 +60,37 @@ impl Sources {
             all.read_reference(path, args.as_watch, facts, out);
         }
         Ok(all)
+    }
+
+    fn add_peer(
+        &mut self,
+        source: &Source,
+        catalog: &Catalog,
+        facts: &mut Facts,
+    ) -> Result<(), Cause> {
+        let newest = catalog.entries().next_back();
+        let newest = newest.ok_or("it has no snapshot")?.epoch;
+        if facts.chain.as_ref().is_some_and(|it| it.epoch < newest) {
+            return Err(format!("it has epoch {newest}, which the chain has not reached").into());
+        }
+        for count in catalog.entries().map(|entry| entry.n_shards) {
+            // The node's blob ID must be computed for this number, which can take hours.
+            if ShardCount::new(count)?.get() > shards(facts).max(ShardCount::MAINNET.get()) {
+                return Err(
+                    format!("it has {count} shards, which is more than the network has").into(),
+                );
+            }
+        }
+        for entry in catalog.entries() {
+            let id = Id::Blob(entry.blob_id, entry.n_shards);
+            (facts.claims).push(Claim::new(entry.epoch, id, source.clone()));
+            (self.versions).extend(
+                catalog
+                    .origin(entry.epoch)
+                    .map(|it| (entry.blob_id, it.version)),
+            );
+        }
+        Ok(())
     }
 
     fn fail(&mut self, source: Source, error: CliError) {
@@ -132,18 +161,4 @@ fn add_chain(chain: &Chain, state: &ChainState, facts: &mut Facts) {
             weights: tally.weights.iter().map(weight).collect(),
         }),
     });
-}
-
-fn add_peer(source: &Source, catalog: &Catalog, facts: &mut Facts) -> Result<(), Cause> {
-    let newest = catalog.entries().next_back();
-    let newest = newest.ok_or("it has no snapshot")?.epoch;
-    if facts.chain.as_ref().is_some_and(|it| it.epoch < newest) {
-        return Err(format!("it has epoch {newest}, which the chain has not reached").into());
-    }
-    (catalog.entries()).try_for_each(|entry| ShardCount::new(entry.n_shards).map(drop))?;
-    for entry in catalog.entries() {
-        let id = Id::Blob(entry.blob_id, entry.n_shards);
-        (facts.claims).push(Claim::new(entry.epoch, id, source.clone()));
-    }
-    Ok(())
 }

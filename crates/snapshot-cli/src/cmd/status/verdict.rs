@@ -96,7 +96,7 @@ pub(super) fn is_equal(facts: &Facts, epoch: Epoch) -> Option<bool> {
 }
 
 /// Whether `claim` is the chain's, or shared by at least two peers that are more than half of the peers with its epoch.
-fn is_trusted(facts: &Facts, claim: &Claim) -> bool {
+pub(super) fn is_trusted(facts: &Facts, claim: &Claim) -> bool {
     let mut peers = facts.deciding(claim.epoch);
     peers.retain(|it| is_peer(it));
     let sharing = peers.iter().filter(|it| it.id == claim.id).count();

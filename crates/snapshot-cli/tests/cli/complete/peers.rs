@@ -6,7 +6,8 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::common::{Outcome, TempDir, command, fixture, temp_dir};
+use crate::common::{Outcome, TempDir, blob_snapshot, command, fixture, run, temp_dir};
+use crate::scripted::{Scripted, file};
 use crate::stand_in::StandIn;
 
 const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
@@ -194,6 +195,20 @@ fn peers_supply_only_the_list_for_a_certified_epoch() {
         (&json["blob_id"], &json["restore"]["proven_by"]),
         (&json!(blob_id("good.bin")), &json!("chain"))
     );
+    let json = bootstrap(path, "b", &format!("{options} --no-fallback")).json();
+    assert_eq!(json["blob_id"], blob_id("later.bin"));
+    // A peer's older epoch that the chain has not certified does not win against the chain.
+    chain.describe(json!({ "epoch": 7, "shards": [10], "certified": [entry(7, "later.bin")] }));
+    let json = bootstrap(path, "liar", &options).json();
+    assert_eq!(json["blob_id"], blob_id("later.bin"));
+
+    chain.describe(json!({ "epoch": 6, "shards": [10], "certified": [entry(6, "good.bin")] }));
+    let given = format!(
+        "{options} --n-shards 10 --expect-blob-id={}",
+        blob_id("wrong.bin")
+    );
+    let stderr = bootstrap(path, "liar", &given).exits(0).stderr;
+    assert!(stderr.contains("certified another snapshot"), "{stderr}");
 
     chain.describe(json!({ "fail": 3 }));
     let outcome = assert_complete(path, bootstrap(path, "b c", &options));
@@ -217,4 +232,57 @@ fn fetch_from_peers_writes_snapshot_and_verified_list() {
             fs::read(dir.path().join(original)).ok()
         );
     }
+}
+
+#[test]
+fn peers_count_once_for_each_node_and_never_for_the_own_node() {
+    let dir = &stores();
+    let path = dir.path();
+    let snapshots = path.join("healthy/blob_info_snapshots");
+    fs::create_dir_all(&snapshots).expect("created");
+    fs::copy(
+        path.join("wrong.bin"),
+        snapshots.join("snapshot_epoch_6.bin"),
+    )
+    .expect("copied");
+    let config = format!("storage_path: {}/healthy/\n", path.display());
+    fs::write(path.join("node.yaml"), config).expect("written");
+    for store in ["one", "two"] {
+        fs::create_dir(path.join(store)).expect("created");
+        command(
+            path,
+            &format!("publish --config node.yaml --n-shards 10 --to {store}"),
+        )
+        .exits(0);
+    }
+    bootstrap(path, "one two b", "").refused(1, &["two has the same node's snapshot"]);
+
+    fs::remove_dir_all(path.join("healthy")).expect("removed");
+    for name in ["bootstrap", "fetch -o new.bin"] {
+        command(path, &format!("{name} --config node.yaml --peer one")).refused(2, &["own store"]);
+    }
+}
+
+#[test]
+fn peers_on_loopback_are_not_asked_through_a_proxy() {
+    let dir = &stores();
+    let [peer, proxy] = ["b", "liar"].map(|store| {
+        let store = dir.path().join(store);
+        Scripted::start(move |request| {
+            let name = request.path.rsplit("/store/").next().unwrap_or_default();
+            file(request, &store.join(name.trim_start_matches("store/")))
+        })
+    });
+    let mut fetch = blob_snapshot();
+    fetch.args([
+        "fetch",
+        "-o",
+        "new.bin",
+        "--from=b",
+        "--peer",
+        &format!("{}/store", peer.url().trim_end_matches('/')),
+    ]);
+    run(fetch.env("http_proxy", proxy.url()).current_dir(dir.path())).exits(0);
+    let [fetched, good] = ["new.bin", "good.bin"].map(|name| fs::read(dir.path().join(name)).ok());
+    assert!(fetched == good);
 }

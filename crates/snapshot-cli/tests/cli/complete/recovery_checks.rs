@@ -233,6 +233,12 @@ fn recovery_accepts_a_node_whose_blobs_have_all_expired() {
         outcome.stderr.contains("stopped until they expired"),
         "{outcome:?}"
     );
+
+    // Without the chain, this cannot be told from a network with higher epochs.
+    let site = Site::new(&situation);
+    let line = "bootstrap --db db --replace-tables --peer mirror --sui-rpc http://127.0.0.1:9 --timeout 15";
+    site.run("", line)
+        .refused(3, &["confirm its epoch", "--allow-other-blobs"]);
 }
 
 #[test]

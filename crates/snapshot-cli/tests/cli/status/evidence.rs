@@ -50,6 +50,24 @@ fn status_follows_the_majority_of_peers() {
     let report = node.is("differs", "--peer b --peer c");
     let is_warned = text(&report["warnings"]).contains("db.old before the repair");
     assert_eq!(is_warned, cfg!(feature = "database"), "{report}");
+
+    // In a later epoch, the peers of the repair may be the minority.
+    for peer in ["b", "c"] {
+        node.run(&format!("publish 12.bin --to {peer}")).exits(0);
+    }
+    let report = node.is("differs", "--peer b --peer c");
+    assert!(!text(&report["repair"]).contains("--epoch"), "{report}");
+    let mut later = fs::read(node.dir().join("wrong.bin")).expect("a snapshot");
+    later[9] = 12;
+    fs::write(node.dir().join("wrong-12.bin"), later).expect("written");
+    for peer in ["d", "e"] {
+        node.publish("wrong-12.bin", peer);
+    }
+    let report = node.is("differs", "--peer b --peer c --peer d --peer e");
+    assert!(
+        text(&report["repair"]).contains("--epoch 11 --peer b --peer c"),
+        "{report}"
+    );
 }
 
 #[test]
@@ -100,9 +118,14 @@ fn status_keeps_differs_while_a_source_fails() {
     node.is("differs", "--reference reference");
     fs::remove_file(node.dir().join("reference")).expect("removed");
     node.is("differs", "--reference reference");
+    node.write("reference", "");
+    node.is("differs", "--reference reference --peer liar");
 
     let (servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
     let options = format!("{chain} --peer liar");
+    node.is("differs", &options);
+    // A full node that lags behind has not seen the certification.
+    servers.describe(node.chain(11, &[(10, "10.bin")]));
     node.is("differs", &options);
     servers.describe(json!({ "epoch": 11, "certified": [], "fail": 3 }));
     node.is("differs", &options);
@@ -229,7 +252,9 @@ fn status_forgets_the_tables_that_a_restore_has_replaced() {
 #[test]
 fn status_does_not_count_the_store_of_its_own_node() {
     let node = Node::new();
-    node.run("restore 11.bin --db db").exits(0);
+    let v2 = crate::common::fixture("counted-v2.bin");
+    node.run(&format!("restore {} --db db", v2.display()))
+        .exits(0);
     node.has(11, "11.bin");
     fs::create_dir(node.dir().join("own")).expect("created");
     node.run("publish --config node.yaml --to own").exits(0);
@@ -241,4 +266,44 @@ fn status_does_not_count_the_store_of_its_own_node() {
     }
     node.run("bootstrap --db db --replace-tables --peer own")
         .refused(2, &["no other operator's store", "--from"]);
+}
+
+#[test]
+fn status_ignores_a_peer_with_more_shards_than_the_network() {
+    let node = Node::new();
+    node.publish("11.bin", "b");
+    node.publish("wrong.bin", "huge");
+    let catalog = node.read("huge/catalog.json");
+    node.write(
+        "huge/catalog.json",
+        catalog.replace("\"n_shards\": 1000", "\"n_shards\": 20000"),
+    );
+    let report = node.is("agrees", "--peer huge --peer b");
+    assert!(
+        text(&report["problems"]).contains("20000 shards"),
+        "{report}"
+    );
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn status_does_not_differ_by_a_format_version_that_the_catalog_states() {
+    let (node, peer) = (Node::new(), Node::new());
+    let v2 = fs::read(crate::common::fixture("counted-v2.bin")).expect("a fixture");
+    fs::write(peer.dir().join("v2.bin"), v2).expect("written");
+    peer.has(11, "v2.bin");
+    let store = node.dir().join("store");
+    fs::create_dir(&store).expect("created");
+    peer.run(&format!(
+        "publish --config node.yaml --to {}",
+        store.display()
+    ))
+    .exits(0);
+    // The header never arrives.
+    fs::remove_dir_all(store.join("11")).expect("removed");
+    let report = node.is("unchecked", "--peer store --no-diff");
+    assert!(
+        text(&report["problems"]).contains("format versions"),
+        "{report}"
+    );
 }

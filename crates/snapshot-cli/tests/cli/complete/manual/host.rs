@@ -112,7 +112,8 @@ impl Host {
     pub(super) fn become_like_mainnet(&self) {
         self.stop_certifying();
         self.succeeds(
-            r#"cp "$V1" db/blob_info_snapshots/snapshot_epoch_11.bin
+            r#"rm -rf "$HOME/.local/state/blob-snapshot"
+            cp "$V1" db/blob_info_snapshots/snapshot_epoch_11.bin
             blob-snapshot invalid-blobs db --all --snapshot "$V1" -o "$ROOT/list"
             blob-snapshot publish "$V1" --invalid-blobs "$ROOT/list" --to "$ROOT/node-b" --to "$ROOT/node-c""#,
         );
