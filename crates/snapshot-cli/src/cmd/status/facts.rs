@@ -77,7 +77,7 @@ pub(super) enum Id {
 }
 
 /// How the rows of another snapshot compare with the node's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rows {
     Equal,
     Different,

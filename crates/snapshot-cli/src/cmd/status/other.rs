@@ -47,17 +47,12 @@ impl Other {
         let (blob_id, options) =
             self.options(deadline.saturating_duration_since(Instant::now()))?;
         let own = &mut node.kept.get_mut(&self.epoch)?.record;
-        if own.rows_of(self.id) == Rows::Different && !own.others.contains_key(&blob_id) {
+        if own.rows_of(self.id) == Rows::Different && !own.alike.contains_key(&blob_id) {
             let is_alike = self.version.is_none_or(|it| it == own.version) && {
                 let found = find(&options, &cancellable_progress(), &|_| {}).ok()?;
                 found.header.framing() == Framing::Counted && found.version == own.version
             };
-            let rows = if is_alike {
-                Rows::Different
-            } else {
-                Rows::Unknown
-            };
-            own.others.insert(blob_id, rows);
+            own.alike.insert(blob_id, is_alike);
         }
         Some(())
     }

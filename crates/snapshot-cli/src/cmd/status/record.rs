@@ -26,9 +26,9 @@ pub(super) struct DigestRecord {
     /// Whether the event cursor is known, without which there is no counted framing.
     has_cursor: bool,
     pub(super) diffs: Vec<Diff>,
-    /// What the headers of other snapshots allow to conclude from their blob IDs.
+    /// Whether other snapshots have the counted framing and this format version, so that their blob IDs can be compared.
     #[serde(default)]
-    pub(super) others: BTreeMap<BlobId, Rows>,
+    pub(super) alike: BTreeMap<BlobId, bool>,
 }
 
 /// The result of comparing the node's snapshot, A, with a download, B.
@@ -61,7 +61,7 @@ impl DigestRecord {
             blob_ids: read.blob_ids,
             has_cursor: read.summary.header.event_cursor().event_id.is_some(),
             diffs: Vec::new(),
-            others: BTreeMap::new(),
+            alike: BTreeMap::new(),
         })
     }
 
@@ -88,9 +88,9 @@ impl DigestRecord {
             (Id::File(digest), _) => self.digests.contains(&digest),
             (_, Some(diff)) => diff.same || diff.differences == 0 && diff.version != self.version,
             (Id::Blob(id, shards), None) => {
-                match (self.blob_ids.get(&shards), self.others.get(&id)) {
+                match (self.blob_ids.get(&shards), self.alike.get(&id)) {
                     (Some(own), _) if own.contains(&id) => true,
-                    (Some(_), None | Some(Rows::Different)) if self.has_cursor => false,
+                    (Some(_), None | Some(true)) if self.has_cursor => false,
                     _ => return Rows::Unknown,
                 }
             }

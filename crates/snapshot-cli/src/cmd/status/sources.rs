@@ -73,22 +73,18 @@ impl Sources {
         if facts.chain.as_ref().is_some_and(|it| it.epoch < newest) {
             return Err(format!("it has epoch {newest}, which the chain has not reached").into());
         }
-        for count in catalog.entries().map(|entry| entry.n_shards) {
-            // The node's blob ID must be computed for this number, which can take hours.
-            if ShardCount::new(count)?.get() > shards(facts).max(ShardCount::MAINNET.get()) {
-                return Err(
-                    format!("it has {count} shards, which is more than the network has").into(),
-                );
+        // The node's blob ID must be computed for each number, which takes hours for a large one.
+        let limit = shards(facts).max(ShardCount::MAINNET.get());
+        for entry in catalog.entries() {
+            if ShardCount::new(entry.n_shards)?.get() > limit {
+                return Err(format!("it has more than {limit} shards").into());
             }
         }
         for entry in catalog.entries() {
             let id = Id::Blob(entry.blob_id, entry.n_shards);
             (facts.claims).push(Claim::new(entry.epoch, id, source.clone()));
-            (self.versions).extend(
-                catalog
-                    .origin(entry.epoch)
-                    .map(|it| (entry.blob_id, it.version)),
-            );
+            let origin = catalog.origin(entry.epoch);
+            (self.versions).extend(origin.map(|it| (entry.blob_id, it.version)));
         }
         Ok(())
     }

@@ -280,7 +280,7 @@ fn status_ignores_a_peer_with_more_shards_than_the_network() {
     );
     let report = node.is("agrees", "--peer huge --peer b");
     assert!(
-        text(&report["problems"]).contains("20000 shards"),
+        text(&report["problems"]).contains("than 1000 shards"),
         "{report}"
     );
 }
