@@ -18,6 +18,12 @@ impl CliError {
     pub(crate) fn store(location: &Location, error: StoreError) -> Self {
         let advice = match (&error, location) {
             (StoreError::Write(error), _) => advice_on_publishing(error),
+            // The library explains a path that looks like a URL with an error of its own.
+            (StoreError::Io { source, .. }, Location::Directory(dir))
+                if source.raw_os_error().is_some() && matches!(dir.try_exists(), Ok(false)) =>
+            {
+                "check the path and that its disk is mounted, or create the directory".into()
+            }
             (StoreError::Io { name, source, .. }, Location::Directory(_)) => {
                 advice_on_access(name.as_ref(), source.kind()).into()
             }

@@ -238,6 +238,12 @@ fn publish_config_rejects_a_store_inside_the_database() {
 }
 
 #[test]
+fn publish_config_says_what_to_do_about_a_missing_store() {
+    let outcome = Node::new().run("publish --config node.yaml --to new");
+    outcome.refused(3, &["create the directory"]);
+}
+
+#[test]
 fn publish_config_follows_a_boundary_during_the_run() {
     let node = Node::new();
     node.writes(&right(11));
