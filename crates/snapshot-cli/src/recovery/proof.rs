@@ -145,7 +145,9 @@ impl Peers {
             "no requested epoch has a snapshot that more than half of the peers list:{}",
             joined(self.0.iter().map(describe), "")
         );
-        let error = CliError::new("transport", message).exiting(Exit::CheckFailed);
+        // If no peer has answered, nothing was checked.
+        let exit = Exit::of_error(self.catalogs().next().is_some());
+        let error = CliError::new("transport", message).exiting(exit);
         error.advise(format!(
             "{advice}: retry later, or name other operators that you trust with --peer"
         ))

@@ -115,6 +115,7 @@ fn peers_without_a_majority_prove_nothing() {
     for peers in ["b liar", "b liar ./liar/ link", "liar gone gone-2"] {
         bootstrap(dir.path(), peers, "").refused(1, &["more than half", "- liar: "]);
     }
+    bootstrap(dir.path(), "gone gone-2", "").refused(3, &["retry later"]);
     bootstrap(dir.path(), "b c", " --epoch 5").refused(1, &["in epoch 6", "not published yet"]);
     // One spelling of a URL is as good as another. Nothing listens on this port.
     let spellings = "b http://localhost:9/a http://user:pw@127.0.0.1:9//%61/?x=1";
