@@ -86,7 +86,7 @@ const POOLED: usize = 2;
 /// Something that can happen next; `None` if it is impossible at the moment.
 type Operation = fn(&mut Workload) -> Option<EventKind>;
 
-/// A stream of events without end.
+/// An endless stream of events.
 ///
 /// The caller decides when an epoch ends: [`next_event`](Self::next_event) stays within the epoch,
 /// [`begin_epoch`](Self::begin_epoch) begins the next one.
@@ -98,7 +98,7 @@ pub struct Workload {
     /// The live objects, in the lists that [`OWNED`] and [`POOLED`] describe.
     objects: [Vec<BlobObject>; 4],
     live_pools: Vec<ObjectId>,
-    /// The end of each pool, and how many rows end with it: its own and those of its objects.
+    /// Each pool's end epoch, and the number of rows that expire then: the pool's row and its objects' rows.
     pools: HashMap<ObjectId, (Epoch, i64)>,
     /// How many rows end with each epoch.
     ending: BTreeMap<Epoch, i64>,

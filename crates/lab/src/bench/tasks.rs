@@ -66,7 +66,7 @@ pub(super) enum Task {
     Program(String),
     /// Runs `blob-snapshot status` with these arguments.
     Status(String),
-    /// Replaces the tables in a clone of a database with those of a snapshot.
+    /// Clones a database, and replaces the clone's tables with a snapshot's tables.
     Replace(PathBuf, String),
 }
 

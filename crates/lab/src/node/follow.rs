@@ -1,6 +1,6 @@
 //! Runs a node as a process that follows a seeded stream of events, and can kill itself with SIGKILL at a chosen place.
 //!
-//! It prints a line of JSON for each step.
+//! The process prints one line of JSON for each step.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

@@ -122,7 +122,7 @@ impl Tables {
         self.put(SNAPSHOT_PUBLICATION, b"", &value)
     }
 
-    /// The column families with data of blobs, except those of shards that have moved, which keep their slivers.
+    /// The column families that hold blob data. Shards that have moved are excluded, because they keep their slivers.
     fn data_families(&self) -> Result<Vec<String>> {
         let mut families = vec![METADATA.to_owned()];
         for &shard in &self.shards {
