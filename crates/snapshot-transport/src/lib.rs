@@ -23,6 +23,7 @@ pub use chain::{Chain, ChainError, ChainFault, ChainState};
 pub use fetch::{
     Event, FetchError, FetchOptions, Fetched, FetchedInvalidBlobs, Found, Prefix, PrefixReader,
     Proof, Refusal, SourceFailure, fetch, fetch_invalid_blobs, fetch_undecoded, find, read_catalog,
+    read_catalog_and_location,
 };
 pub use location::{Location, ParseLocationError};
 pub use prune::{PIN, Pruned, prune, prune_all_possible};

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::future::Future;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Read as _;
+use std::net::ToSocketAddrs as _;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -17,6 +18,7 @@ use std::{env, io};
 use bytes::Bytes;
 use chrono::DateTime;
 use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, ClientBuilder};
@@ -109,6 +111,22 @@ pub(crate) fn options() -> ClientBuilder {
         .connect_timeout(CONNECT_TIMEOUT)
         .redirect(Policy::none())
         .referer(false)
+}
+
+/// Resolves host names on the thread of the event loop, for a job that has only one request.
+///
+/// The default resolver spawns a thread, for which glibc reserves 64 MiB of address space. Blocking
+/// costs nothing here, because an event loop waits for that thread before it ends.
+pub(crate) struct BlockingResolver;
+
+impl Resolve for BlockingResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            // The client replaces the port.
+            let addresses: Addrs = Box::new((name.as_str(), 0).to_socket_addrs()?);
+            Ok(addresses)
+        })
+    }
 }
 
 /// Builds a client. On a machine without CA certificates, encrypted connections fail and others work.

@@ -11,7 +11,7 @@ use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use super::prefix::Prefix;
 use crate::location::Location;
-use crate::remote::SourceError;
+use crate::remote::{Role, SourceError};
 
 /// What to fetch, from where, and how.
 #[derive(Clone, Debug)]
@@ -48,8 +48,8 @@ pub struct FetchOptions {
     /// Whether the complete download keeps the name `<path>.part`, for a caller that reads it through [`Event::Found`] and
     /// then removes it. No file at `path` is created or replaced.
     pub keep_partial: bool,
-    /// Whether an answer is believed because of its channel, so that no redirect may weaken the channel.
-    pub(super) is_believed: bool,
+    /// What the sources are asked for.
+    pub(super) role: Role,
 }
 
 /// What shows that a snapshot is the right one.
@@ -97,7 +97,7 @@ impl FetchOptions {
             timeout: None,
             extra_space: |_| 0,
             keep_partial: false,
-            is_believed: false,
+            role: Role::Mirror,
         }
     }
 }

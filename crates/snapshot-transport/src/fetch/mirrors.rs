@@ -56,7 +56,7 @@ impl<'a> Mirrors<'a> {
     pub(super) fn open(options: &'a FetchOptions, on_event: &'a dyn Fn(Event<'_>)) -> Self {
         let mirrors = options.sources.iter().map(|location| {
             let name = location.to_string();
-            let (remote, failure) = match Remote::open(location, options.is_believed) {
+            let (remote, failure) = match Remote::open(location, options.role) {
                 Ok(remote) => (Some(remote), None),
                 Err(reason) => {
                     let failure = SourceFailure {

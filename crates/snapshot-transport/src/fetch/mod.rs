@@ -34,7 +34,7 @@ use self::select::Candidate;
 use self::session::{Arrived, Session};
 use crate::catalog::{Catalog, Files, MAX_CERTIFICATE, MAX_LIST};
 use crate::location::Location;
-use crate::remote::{Remote, SourceError};
+use crate::remote::{Remote, Role, SourceError};
 
 /// Fetches the snapshot that `options` ask for to the file at `path`, and returns when it is there, whole and durable.
 ///
@@ -108,6 +108,22 @@ pub fn find(
 ///
 /// If the store cannot be reached, or has no valid catalog.
 pub fn read_catalog(store: &Location, progress: &Progress) -> Result<Catalog, FetchError> {
+    let (catalog, _) = read_catalog_and_location(store, progress)?;
+    Ok(catalog)
+}
+
+/// As [`read_catalog`], and also returns the store that answered after HTTP redirects. Without a
+/// redirect, that is `store`.
+///
+/// Reading a directory or a web server spawns no thread.
+///
+/// # Errors
+///
+/// As [`read_catalog`].
+pub fn read_catalog_and_location(
+    store: &Location,
+    progress: &Progress,
+) -> Result<(Catalog, Location), FetchError> {
     // No snapshot is fetched, so the proof is not used.
     let proof = Proof::BlobId {
         blob_id: BlobId::ZERO,
@@ -115,12 +131,16 @@ pub fn read_catalog(store: &Location, progress: &Progress) -> Result<Catalog, Fe
     };
     let mut options = FetchOptions::new(vec![store.clone()], proof);
     options.retries = 1;
-    options.is_believed = store.is_authenticated();
+    options.role = Role::Peer;
     let session = Session::new(&options, progress, &|_| {})?;
+
     let mut sources = session.mirrors.failures();
     let mut catalogs = session.wait(session.mirrors.catalogs(|_| true, pending()))?;
     match catalogs.remove(&0) {
-        Some(Ok(catalog)) => return Ok(catalog),
+        Some(Ok(catalog)) => {
+            let redirected = session.mirrors.get(0).and_then(Remote::redirected_to);
+            return Ok((catalog, redirected.unwrap_or_else(|| store.clone())));
+        }
         Some(Err(error)) => sources.push(session.mirrors.named(0, error)),
         // An unreachable store is given up instead of answering.
         None => sources.extend(session.mirrors.failures()),

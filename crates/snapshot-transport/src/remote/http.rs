@@ -1,6 +1,6 @@
 //! Reads from a web server or an aggregator of Walrus, and copes with what proxies and caches do to answers.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use url::{Position, Url};
 
 use super::answer::{Encoding, Part, Stream};
 use super::error::{Asked, SourceError};
-use super::is_blob;
+use super::{Role, is_blob};
+use crate::catalog::CATALOG;
 use crate::location::{Location, is_authenticated};
 use crate::net::{self, Obstacle, retry_after};
 use crate::secrets::Secrets;
@@ -36,7 +37,10 @@ pub(crate) struct Http {
     base: Url,
     /// The address with `http://`, for the advice to servers without encryption.
     plain: String,
+    /// Whether an answer is believed because of its channel, which no redirect may then weaken.
     is_believed: bool,
+    /// The URL that last sent the catalog, if a redirect led there.
+    redirected_catalog: RefCell<Option<Url>>,
     /// The longest range that is requested, in bytes. It shrinks to fit an aggregator's `--max-blob-size`.
     max_range: Cell<u64>,
     /// The blob that an aggregator last sent. Requests for another blob take turns, because each would fill a cold cache.
@@ -45,13 +49,13 @@ pub(crate) struct Http {
 
 impl Http {
     /// Makes a client for the files under `base`, the address in `location`.
-    pub(super) fn new(
-        location: &Location,
-        base: &Url,
-        is_believed: bool,
-    ) -> Result<Self, SourceError> {
+    pub(super) fn new(location: &Location, base: &Url, role: Role) -> Result<Self, SourceError> {
+        let is_believed = role == Role::Peer && is_authenticated(base);
         let mut options = net::options();
-        if is_believed && base.scheme() == "http" && is_authenticated(base) {
+        if role == Role::Peer {
+            options = options.dns_resolver(net::BlockingResolver);
+        }
+        if is_believed && base.scheme() == "http" {
             // The answer is believed because it never leaves this machine.
             options = options.no_proxy();
         }
@@ -60,9 +64,22 @@ impl Http {
             base: base.clone(),
             plain: location.to_string().replacen("https://", "http://", 1),
             is_believed,
+            redirected_catalog: RefCell::default(),
             max_range: Cell::new(u64::MAX),
             warm: Mutex::default(),
         })
+    }
+
+    /// The URL of the store that last sent the catalog, if a redirect led there.
+    pub(super) fn redirected_to(&self) -> Option<Url> {
+        let mut url = self.redirected_catalog.borrow().clone()?;
+        // A file with another name stands for its store, because one directory may have several.
+        let file = url.path().trim_end_matches('/');
+        let store = file.strip_suffix(&format!("/{CATALOG}")).unwrap_or(file);
+        let path = format!("{store}/");
+        url.set_path(&path);
+        url.set_fragment(None);
+        Some(url)
     }
 
     /// Asks for a file, or a part of it. The answer may have only the start of the part.
@@ -149,7 +166,7 @@ impl Http {
             true => AGGREGATOR_START,
             false => net::SILENCE,
         };
-        for _ in 0..MAX_REDIRECTS {
+        for redirects in 0..MAX_REDIRECTS {
             let mut request = self
                 .client
                 .get(url.clone())
@@ -168,6 +185,10 @@ impl Http {
                 }
             })?;
             let Some(next) = self.redirect(&url, &response) else {
+                if asked.name == CATALOG {
+                    let redirected = (redirects > 0).then_some(url);
+                    self.redirected_catalog.replace(redirected);
+                }
                 return Ok(response);
             };
             if self.reveals_secret(&next) {

@@ -41,6 +41,15 @@ pub(crate) fn is_blob(name: &str) -> bool {
     name.starts_with(BLOBS)
 }
 
+/// What a source is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Files that are verified afterwards. Several mirrors share one thread.
+    Mirror,
+    /// Only its catalog, which nothing verifies. Each peer is read on a thread of the caller.
+    Peer,
+}
+
 pub(crate) enum Remote {
     Directory(PathBuf),
     Http(Http),
@@ -49,8 +58,8 @@ pub(crate) enum Remote {
 }
 
 impl Remote {
-    /// Opens a source, without a request to it. If it `is_believed`, redirects must lead to authenticated URLs.
-    pub(crate) fn open(location: &Location, is_believed: bool) -> Result<Self, SourceError> {
+    /// Opens a source, without a request to it.
+    pub(crate) fn open(location: &Location, role: Role) -> Result<Self, SourceError> {
         Ok(match location {
             Location::Directory(path) => {
                 // Reported at once: an address without `http://` is taken for a directory.
@@ -59,8 +68,8 @@ impl Remote {
                 })?;
                 Self::Directory(path.clone())
             }
-            Location::Http(url) => Self::Http(Http::new(location, url, is_believed)?),
-            Location::Walrus(url) => Self::Walrus(Http::new(location, url, is_believed)?),
+            Location::Http(url) => Self::Http(Http::new(location, url, role)?),
+            Location::Walrus(url) => Self::Walrus(Http::new(location, url, role)?),
             Location::Bucket(url) => {
                 let bucket = Bucket::open(url, 0).map_err(|error| SourceError::Open(error.into()));
                 Self::Bucket(Box::new(bucket?))
@@ -79,6 +88,14 @@ impl Remote {
     /// Whether this source has only blobs: no catalog, metadata or certificates.
     pub(crate) const fn has_only_blobs(&self) -> bool {
         matches!(self, Self::Walrus(_))
+    }
+
+    /// The store that last sent the catalog, if a redirect led there.
+    pub(crate) fn redirected_to(&self) -> Option<Location> {
+        match self {
+            Self::Http(http) => http.redirected_to().map(Location::Http),
+            _ => None,
+        }
     }
 
     /// Reads a whole file of at most `limit` bytes.

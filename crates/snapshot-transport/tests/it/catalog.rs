@@ -3,7 +3,9 @@
 use serde::Deserialize;
 use snapshot_file::Progress;
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
-use snapshot_transport::{Catalog, CatalogEntry, MAX_CATALOG, read_catalog};
+use snapshot_transport::{
+    Catalog, CatalogEntry, Location, MAX_CATALOG, read_catalog, read_catalog_and_location,
+};
 use test_support::scripted::{Answer, Scripted, with_header};
 
 const FORMAT: &str = "blob-snapshot-catalog-1";
@@ -87,4 +89,28 @@ fn read_catalog_follows_no_redirect_to_a_forgeable_url() {
         "{error}"
     );
     read(store.url()).expect("followed");
+}
+
+#[test]
+fn read_catalog_and_location_names_the_store_that_answered() {
+    let server = Scripted::start(|request| match request.path.as_str() {
+        "twice/catalog.json" => with_header(301, "Location: /moved/catalog.json"),
+        "moved/catalog.json" => with_header(302, "Location: /store/catalog.json"),
+        "renamed/catalog.json" => with_header(302, "Location: /all/b.json"),
+        _ => Answer(200, String::new(), Catalog::default().to_json()),
+    });
+    // A host name, unlike an address, goes through the resolver.
+    let root = server.url().replace("127.0.0.1", "localhost");
+    let location = |path: &str| -> Location { format!("{root}/{path}").parse().expect("a URL") };
+
+    for (asked, expected) in [
+        ("store", "store"),
+        ("moved", "store"),
+        ("twice", "store"),
+        ("renamed", "all/b.json"),
+    ] {
+        let read = read_catalog_and_location(&location(asked), &Progress::new());
+        let (_, answered) = read.expect("a catalog");
+        assert_eq!(answered, location(expected), "{asked}");
+    }
 }
