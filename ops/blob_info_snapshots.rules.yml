@@ -29,7 +29,12 @@ groups:
       - record: blob_info_snapshot:certify_error_total
         expr: blob_info_snapshot_certify_error_total or walrus_blob_info_snapshot_certify_error_total
       - record: blob_info_snapshot:uncertified_total
-        expr: blob_info_snapshot_uncertified_total or walrus_blob_info_snapshot_uncertified_total
+        # The name that Walrus released is unconfirmed, so both candidates are accepted.
+        expr: |
+          blob_info_snapshot_uncertified_total
+            or walrus_blob_info_snapshot_uncertified_total
+            or blob_info_snapshot_uncertified_cleanup_total
+            or walrus_blob_info_snapshot_uncertified_cleanup_total
       - record: blob_info_snapshot:encode_error_total
         expr: blob_info_snapshot_encode_error_total or walrus_blob_info_snapshot_encode_error_total
 
@@ -257,6 +262,16 @@ groups:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot cannot be checked"
           description: "There is nothing to compare with, or an input is unreadable. `journalctl -u blob-snapshot-status` shows the cause."
           runbook_url: docs/operations.md#blobsnapshotstatusunchecked
+
+      - alert: BlobSnapshotNotRecoverable
+        # A run that is under way or has failed writes no gauge. The 2-hour range bridges that.
+        expr: last_over_time(blob_snapshot_recoverable[2h]) == 0
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }} could not recover from its peers after a lost disk"
+          description: "For a day, no recent snapshot has had a majority of the peers. `journalctl -u blob-snapshot-status` names those that are unreachable or have stopped publishing."
+          runbook_url: docs/operations.md#blobsnapshotnotrecoverable
 
       - alert: BlobSnapshotStatusNotRun
         # The 7-day range also catches a textfile that has disappeared.

@@ -42,3 +42,18 @@ tests:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 25h
         exp_samples: [{ labels: '{alertname="BlobSnapshotStatusPending",node="waits"}', value: 1 }]
+
+  - name: a node that could not recover for a day is an alert, also if a run wrote no gauge
+    interval: 1h
+    input_series:
+      - { series: 'blob_snapshot_recoverable{instance="a",node="x"}', values: '0x10 stale 0x20' }
+      - { series: 'blob_snapshot_recoverable{instance="a",node="ready"}', values: '1x32' }
+      - { series: 'blob_snapshot_recoverable{instance="healed"}', values: '0x20 1 0x10' }
+      - { series: 'blob_snapshot_recoverable{instance="no peers now"}', values: '0x10 stale' }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 23h
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples: [{ labels: '{alertname="BlobSnapshotNotRecoverable",node="x"}', value: 1 }]
