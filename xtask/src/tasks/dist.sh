@@ -2,21 +2,29 @@
 # Sourced by dist_hosts.sh. Three operators follow the manual, on a network that certifies nothing and writes format version 1.
 : "${here:?}" "${scratch:?}"
 repository=$here/../../..
-declare -A address=([a]=127.0.0.1 [b]=127.0.0.2 [c]=127.0.0.3)
 hosts=(a b c)
+declare -A ipv4=([a]=192.0.2.1 [b]=192.0.2.2 [c]=192.0.2.3)
+declare -A ipv6=([a]=2001:db8::1 [b]=2001:db8::2 [c]=2001:db8::3)
+# Host b has an aggregator behind nginx, and adds its store to that site.
+aggregator=https://aggregator.example.com
+store_of_b=$aggregator/blob-snapshots
 
 step() { echo "[$SECONDS s] $1"; }
 
 quietly() { on "$@" > "$scratch/log" 2>&1 || fail "host $1: $2: $(cat "$scratch/log")"; }
 
-# Prints the command blocks below the heading $2 of the page $1.
+# Prints the blocks below the heading $2 of the page $1 that are in the language $3, or commands.
 commands() {
-    awk -v heading="$2" '/^ *```/ { inside = $1 == "```sh"; next } !inside && /^#+ / { below = substr($0, index($0, " ") + 1) == heading }
+    awk -v heading="$2" -v fence="\`\`\`${3:-sh}" '/^ *```/ { inside = $1 == fence; next }
+        !inside && /^#+ / { below = substr($0, index($0, " ") + 1) == heading }
         inside && below { sub(/^   /, ""); print }' "$repository/docs/$1" | grep .
 }
 
-# Adapts the manual's commands, which name the peers of host a, to the host $1.
-as_host() { sed "s/node-$1\.example/node-a.example/g"; }
+# Adapts the manual's commands, which are written for host a, to the host $1.
+as_host() {
+    sed "s/node-a\.example/SELF/g; s/node-$1\.example/node-a.example/g; s/SELF/node-$1.example/g
+        s|https://node-b\.example\.com|$store_of_b|g"
+}
 
 show_journals() {
     for host in "${hosts[@]}"; do
@@ -28,15 +36,16 @@ trap '[ $? = 0 ] || show_journals' EXIT
 
 # The official installation of a node, in which reference-node follows the chain's events up to the current epoch.
 install_node() {
-    local root=$scratch/$1/root host
+    local root=$scratch/$1/root host names
+    echo '127.0.0.1 localhost' > "$root/etc/hosts"
     for host in "${hosts[@]}"; do
-        echo "${address[$host]} node-$host node-$host.example.com"
-    done > "$root/etc/hosts"
-    echo '127.0.0.1 localhost' >> "$root/etc/hosts"
-    echo 'APT::Get::Assume-Yes "true";' > "$root/etc/apt/apt.conf.d/yes"
+        names="node-$host node-$host.example.com"
+        [ "$host" != b ] || names+=" aggregator.example.com"
+        printf '%s %s\n' "${ipv4[$host]}" "$names" "${ipv6[$host]}" "$names" >> "$root/etc/hosts"
+    done
+    echo 'APT { Get::Assume-Yes "true"; Install-Recommends "false"; };' \
+        > "$root/etc/apt/apt.conf.d/test"
     mkdir -p "$root"/opt/walrus/{db,config}
-    printf 'storage_path: /opt/walrus/db\nsui:\n  rpc: %s\n  system_object: %s\n' "$full_node" \
-        0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af > "$root/opt/walrus/config/walrus-node.yaml"
     cat > "$root/etc/systemd/system/walrus-node.service" << 'END'
 [Service]
 Type=oneshot
@@ -50,13 +59,39 @@ END
     printf '[Timer]\nOnUnitInactiveSec=3s\nAccuracySec=1s\nRandomizedDelaySec=0\n' > "$root/etc/systemd/system/blob-snapshot-.timer.d/test.conf"
     # Other jobs on this machine must not starve the services.
     printf '[Unit]\nStartLimitIntervalSec=0\n[Service]\nNice=0\nIOSchedulingClass=best-effort\n' > "$root/etc/systemd/system/blob-snapshot-.service.d/test.conf"
-    # The hosts share their ports, so each listens on its own address, and only host a has Prometheus.
-    echo "ARGS=--web.listen-address=${address[$1]}:9100" > "$root/etc/default/prometheus-node-exporter"
-    sed -i "$(own_address "$1")" "$root/etc/nginx/sites-available/default"
     sed -i 's/15s/1s/; s/5s/1s/' "$root/etc/prometheus/prometheus.yml"
     [ "$1" = a ] || rm "$root/etc/systemd/system/multi-user.target.wants/prometheus.service"
 }
-own_address() { echo "/listen \[/d; s/listen /&${address[$1]}:/"; }
+
+# Starts a full node on the loopback of the host $1, and names it in the node's configuration.
+start_full_node() {
+    local full_node
+    # The stand-in ends with its standard input.
+    read -r full_node _ < <(sleep infinity | in_network_of "$1" \
+        python3 -B "$repository/tools/stand_in.py" "$scratch/chain.json")
+    cat > "$scratch/$1/root/opt/walrus/config/walrus-node.yaml" << END
+storage_path: /opt/walrus/db
+public_host: node-$1.example.com
+public_port: 9185
+sui:
+  rpc: $full_node
+  system_object: 0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af
+END
+}
+
+# Gives the host $1 a certificate named $2 for the domain $3, which all hosts trust.
+certify() {
+    local directory=/etc/letsencrypt/live/$2 host
+    on "$1" "mkdir -p -m 700 $directory; cd $directory
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=$3 \
+            -addext subjectAltName=DNS:$3 -addext basicConstraints=CA:FALSE \
+            -keyout privkey.pem -out fullchain.pem 2> /dev/null"
+    for host in "${hosts[@]}"; do
+        on "$1" "cat $directory/fullchain.pem" \
+            >> "$scratch/$host/root/etc/ssl/certs/ca-certificates.crt"
+    done
+}
+
 new_disk() { on "$1" 'mount -t tmpfs -o uid=walrus,gid=walrus,mode=755 none /opt/walrus/db'; }
 
 epoch=1
@@ -71,11 +106,12 @@ pass_boundary() {
     done
 }
 
-get() { curl --silent --fail --noproxy '*' --cacert "$scratch/shared/fullchain.pem" --resolve "node-a.example.com:443:${address[a]}" "$@"; }
+# Runs curl on the host $1.
+get() { on "$1" "curl --silent --fail $(printf '%q ' "${@:2}")"; }
 
 # Succeeds if node_exporter on the host $1 reports that the current epoch agrees, and that the last publication succeeded.
 agrees() {
-    get "http://${address[$1]}:9100/metrics" | grep ^blob_snapshot | tee "$scratch/metrics"
+    get "$1" http://localhost:9100/metrics | grep ^blob_snapshot | tee "$scratch/metrics"
     grep -qx 'blob_snapshot_status{status="agrees"} 1' "$scratch/metrics" &&
         grep -qx "blob_snapshot_node_epoch $epoch" "$scratch/metrics" &&
         grep -qx 'blob_snapshot_publish_success{unit="blob-snapshot-publish"} 1' "$scratch/metrics"
@@ -95,62 +131,31 @@ all_agree() {
 
 # Succeeds if Prometheus has exactly the alerts $2 in the state $1.
 has_alerts() {
-    get http://127.0.0.1:9090/api/v1/alerts | tee "$scratch/alerts"
+    get a http://127.0.0.1:9090/api/v1/alerts | tee "$scratch/alerts"
     [ "$(jq --raw-output ".data.alerts[] | select(.state | test(\"$1\")).labels.alertname" "$scratch/alerts")" = "$2" ] &&
         jq --exit-status '.status == "success"' "$scratch/alerts"
 }
 
 step "three hosts boot"
 echo '{"epoch": 1, "certified": null}' > "$scratch/chain.json"
-# The stand-in ends with its standard input.
-read -r full_node _ < <(sleep infinity | python3 -B "$repository/tools/stand_in.py" "$scratch/chain.json")
 for host in "${hosts[@]}"; do
     create "$host"
     install_node "$host"
     boot "$host"
+    connect "$host" "${ipv4[$host]}" "${ipv6[$host]}"
+    start_full_node "$host"
 done
-# shellcheck disable=SC2016 # The host expands it.
 for host in "${hosts[@]}"; do
-    wait_for "host $host to boot" on "$host" 'systemctl is-active nginx prometheus-node-exporter multi-user.target | uniq | xargs | grep -x active'
-    on "$host" 'useradd --system walrus
-        test -e privkey.pem || openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=test \
-            -addext "subjectAltName=$(echo DNS:node-{a,b,c}.example.com | tr " " ,)" -addext basicConstraints=CA:FALSE \
-            -keyout privkey.pem -out fullchain.pem 2> /dev/null
-        install -D -m 600 -t /etc/letsencrypt/live/walrus-storage-node privkey.pem fullchain.pem
-        cat fullchain.pem >> /etc/ssl/certs/ca-certificates.crt'
+    wait_for "host $host to boot" on "$host" 'systemctl is-active multi-user.target'
+    on "$host" 'useradd --system walrus'
     new_disk "$host"
 done
-
-step "each operator sets up"
 pass_boundary
-mapfile -t setup < <(commands publishing.md "Set up")
-[ ${#setup[@]} -le 6 ] || fail "the setup has ${#setup[@]} commands, and may have six"
-# shellcheck disable=SC2016 # The host expands it.
-for host in "${hosts[@]}"; do
-    quietly "$host" "${setup[0]}"
-    on "$host" 'for timer in /usr/lib/systemd/system/blob-snapshot-*.timer; do
-        test "$(systemctl is-enabled "${timer##*/}") $(systemctl is-active "${timer##*/}")" = "disabled inactive"; done'
-    sed -i "$(own_address "$host")" "$scratch/$host/root/usr/share/blob-snapshot/nginx.conf"
-    quietly "$host" "$(printf '%s\n' "${setup[@]:1}" | as_host "$host")"
-done
-wait_for Prometheus get http://127.0.0.1:9090/-/ready
-quietly a "$(commands operations.md Monitoring)"
-on a 'systemd-analyze verify --man=no /usr/lib/systemd/system/blob-snapshot-*
-    gzip --test /usr/share/man/man1/blob-snapshot{,-publish}.1.gz
-    /etc/letsencrypt/renewal-hooks/deploy/nginx'
-all_agree
 
-step "nginx serves the store, read-only, and nothing else"
-store=$scratch/a/root/var/lib/blob-snapshot-store
-get "https://node-a.example.com/$epoch/snapshot_epoch_$epoch.bin" | cmp - "$store/$epoch/snapshot_epoch_$epoch.bin"
-touch "$store/notes"
-ln -s /etc/passwd "$store/$epoch/snapshot_epoch_$epoch.link"
-for path in "" "$epoch/" notes "$epoch/snapshot_epoch_$epoch.link"; do
-    if get "https://node-a.example.com/$path"; then fail "nginx serves /$path"; fi
-done
-if get --request DELETE https://node-a.example.com/catalog.json; then fail "nginx accepts DELETE"; fi
-if get "http://${address[a]}:80/"; then fail "nginx takes port 80 from certbot"; fi
-rm "$store/notes" "$store/$epoch"/*.link
+# shellcheck source=xtask/src/tasks/dist_set_up.sh
+. "$here/dist_set_up.sh"
+
+step "the node's own store is not a peer"
 on a 'sudo -u walrus blob-snapshot status --peer https://node-a.example.com || echo "exit code $?"' > "$scratch/log" 2>&1
 [ "$(grep -c "own store\|^exit code 3$" "$scratch/log")" -ge 2 ] || fail "the node's own store counts as a peer: $(cat "$scratch/log")"
 
@@ -170,6 +175,7 @@ on a 'chmod 644 /var/lib/blob-snapshot-store/catalog.json'
 wait_for "no alert" has_alerts 'firing|pending' ""
 
 step "the tables of host a become wrong"
+store=$scratch/a/root/var/lib/blob-snapshot-store
 on a "cp /var/lib/blob-snapshot-store/$epoch/*.{bin,invalid-blobs} ."
 # Copies 20 rows to new object IDs. No event touches those, and some of them outlive the next boundary.
 python3 - "$scratch/shared/snapshot_epoch_$epoch.bin" << 'END'
@@ -228,5 +234,9 @@ quietly c 'echo BLOB_SNAPSHOT_DIR=/opt/walrus/db/blob_info_snapshots > /etc/blob
     systemctl daemon-reload
     dpkg --purge blob-snapshot'
 left=$(on c 'find /etc /usr /var/lib -name "*blob-snapshot*" -prune; systemctl list-units --state=active --no-legend "blob-snapshot*"')
-[ "$left" = /var/lib/blob-snapshot-store ] || fail "only the store may remain: $left"
+# The operator created the first two files.
+[ "$(sort <<< "$left")" = "/etc/letsencrypt/renewal-hooks/deploy/blob-snapshot
+/etc/nginx/sites-enabled/blob-snapshot.conf
+/var/lib/blob-snapshot-store" ] || fail "only the store and its site may remain: $left"
+on c 'nginx -t -q'
 step "passed"

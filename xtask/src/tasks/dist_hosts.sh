@@ -4,10 +4,14 @@
 #   dist_hosts.sh --probe    fails with the reason if this machine cannot do that
 #   dist_hosts.sh TARGET     takes the package and reference-node from cargo's target directory, and caches the Debian there
 #
-# The hosts share one network namespace that has only loopback. Their files are in memory, and vanish with the namespaces.
+# Each host has a network namespace, and a bridge connects them to nothing but each other. Their
+# files are in memory, and vanish with the namespaces.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
-debian=(--variant=minbase "--include=ca-certificates,dbus,nginx,procps,prometheus,prometheus-node-exporter,sudo,systemd-sysv" bookworm)
+installed=ca-certificates,curl,dbus,iproute2,procps,prometheus,sudo,systemd-sysv
+# The manual installs these packages, so they are only in apt's cache when a host boots.
+cached=nginx,nginx-common,prometheus-node-exporter
+debian=(--variant=minbase "--include=$installed,$cached" bookworm)
 
 fail() {
     echo "error: $1" >&2
@@ -17,13 +21,16 @@ fail() {
 # Tries each kernel feature that the hosts need.
 probe() {
     [ "$(id -u)" = 0 ] || fail "booting a Debian needs root"
-    hash curl jq nsenter pgrep python3 setpriv || fail "install the missing programs"
+    hash ip jq nsenter pgrep python3 setpriv || fail "install the missing programs"
     local isolated=(unshare --pid --fork --mount-proc --net --uts --ipc --cgroup)
     "${isolated[@]}" true || fail "this machine forbids namespaces: run a container with --privileged"
     "${isolated[@]}" sh -ec 'mount -t cgroup2 none /mnt; cd /mnt; mktemp -d -p . | xargs rmdir' ||
         fail "this machine forbids creating a cgroup of version 2: run a container with --privileged"
     "${isolated[@]}" sh -ec 'mount -t tmpfs none /mnt; cd /mnt; mkdir a b c d; mount -t overlay none -o lowerdir=a,upperdir=b,workdir=c d' ||
         fail "this machine cannot mount an overlay file system"
+    unshare --net sh -ec 'ip link add type bridge; ip link add type veth
+        ip address add fd00::1/64 dev bridge0' ||
+        fail "this machine's kernel lacks bridges, veth devices or IPv6"
 }
 
 make_debian() {
@@ -36,7 +43,11 @@ make_debian() {
         unshare --mount debootstrap "${debian[@]}" "$cache/root" > "$cache/log" 2>&1 && break
         [ $attempt = first ] || fail "debootstrap failed: $(tail -n 5 "$cache/log")"
     done
-    rm "$cache"/root/var/cache/apt/archives/*.deb
+    unshare --mount --pid --fork --net chroot "$cache/root" \
+        sh -c "dpkg --purge ${cached//,/ }" >> "$cache/log" 2>&1 ||
+        fail "cannot purge $cached: $(tail -n 5 "$cache/log")"
+    find "$cache/root/var/cache/apt/archives" -regextype egrep -name '*.deb' \
+        ! -regex ".*/(${cached//,/|})_.*" -delete
     echo "${debian[*]}" > "$cache/complete"
 }
 
@@ -77,17 +88,29 @@ boot() {
     mkdir "$cgroup/$1"
     (
         echo "$BASHPID" > "$cgroup/$1/cgroup.procs"
-        exec unshare --pid --fork --mount --uts --ipc --cgroup "$here/dist_hosts.sh" --host "$1"
+        exec unshare --pid --fork --mount --net --uts --ipc --cgroup "$here/dist_hosts.sh" --host "$1"
     ) < /dev/null &
     # Before systemd runs, the process still sees this machine's files.
     wait_for "systemd on host $1" pgrep --parent $! --exact systemd
     init[$1]=$(pgrep --parent $!)
 }
 
+# Connects the host $1 to the bridge, with the addresses $2 (IPv4) and $3 (IPv6).
+connect() {
+    ip link add "to-$1" master hosts up type veth peer name eth0 netns "${init[$1]}"
+    on "$1" "ip link set lo up
+        ip link set eth0 up
+        ip address add $2/24 dev eth0
+        ip address add $3/64 dev eth0 nodad"
+}
+
 # Runs the shell command $2 as root of the host $1, in its directory /test, which all hosts share.
 on() {
     nsenter --all --target "${init[$1]}" env -i PATH=/usr/sbin:/usr/bin LC_ALL=C bash -euo pipefail -c "cd /test; $2" < /dev/null
 }
+
+# Runs a program of this machine in the network namespace of the host $1.
+in_network_of() { nsenter --net --target "${init[$1]}" "${@:2}"; }
 
 # Repeats a command until it succeeds. The limit is generous, because it only ends a test that has failed.
 wait_for() {
@@ -106,7 +129,7 @@ case $1 in
     --host) become_host "$2" ;;
     # This is process 1 of its namespace, so all hosts end with it.
     --network)
-        python3 -c 'import fcntl, socket, struct; fcntl.ioctl(socket.socket(), 0x8914, struct.pack("16sH22x", b"lo", 1))' # up
+        ip link add hosts up type bridge
         # shellcheck source=xtask/src/tasks/dist.sh
         . "$here/dist.sh"
         ;;

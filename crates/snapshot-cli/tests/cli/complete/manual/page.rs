@@ -7,7 +7,7 @@ use super::host::{Host, Layout};
 use super::repository;
 
 /// Fenced blocks in these languages contain no commands.
-const NOT_COMMANDS: [&str; 3] = ["text", "yaml", "json"];
+const NOT_COMMANDS: [&str; 4] = ["text", "yaml", "json", "nginx"];
 
 /// A line of console output that stands for any number of lines.
 const OMITTED: &str = "...";

@@ -65,7 +65,8 @@ fn manual_operations() {
         host.succeeds("test -x /usr/local/bin/blob-snapshot");
 
         page.run(host, "Check your node", 0);
-        page.run(host, "Monitoring", 0);
+        page.skip("Monitoring", 0, "apt install", DIST);
+        page.run(host, "Monitoring", 1);
         host.succeeds(
             r#"grep -x 'blob_snapshot_status{status="agrees"} 1' $ROOT/var/lib/blob-snapshot/blob-snapshot.prom"#,
         );
@@ -73,7 +74,7 @@ fn manual_operations() {
         host.succeeds(
             r"printf 'rule_files:\n  # - a\nscrape_configs:\n  - job_name: node\n' > /etc/prometheus/prometheus.yml",
         );
-        page.run(host, "Monitoring", 1);
+        page.run(host, "Monitoring", 2);
         host.succeeds("cd /etc/prometheus; test -s $(grep -o 'blob_info.*' prometheus.yml)");
 
         host.become_like_mainnet();
@@ -83,6 +84,15 @@ fn manual_operations() {
             "grep -A1 '^epoch,' $REPOSITORY/docs/operations.md > reference
             blob-snapshot status --reference reference | grep agrees",
         );
+        page.skip(
+            "Without peers",
+            0,
+            "journalctl",
+            "needs a Walrus node's log",
+        );
+        host.succeeds("rm reference");
+        let verdict = page.run(host, "Without peers", 1);
+        assert!(verdict.contains("agrees"), "{verdict}");
 
         checkpoint(&host.home());
         page.run(host, "Create a snapshot", 0);
@@ -195,7 +205,9 @@ fn without_the_chain(page: &mut Page, host: &Host) {
 fn manual_publishing() {
     play("docs/publishing.md", |page, layout| {
         let host = &Host::new(layout);
-        page.skip("Set up", 0, "apt install", DIST);
+        page.skip("A host without a web server", 0, "apt install", DIST);
+        page.skip("A host with an nginx site", 0, "apt install", DIST);
+        page.skip("Start the timers", 0, "systemctl enable", DIST);
         host.succeeds("mkdir /srv/snapshots");
         for snapshot in ["$V1", "$V2"] {
             host.succeeds(&format!(

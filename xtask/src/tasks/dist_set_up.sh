@@ -1,0 +1,151 @@
+#!/bin/bash
+# Sourced by dist.sh. The operators follow "Set up" and "Monitoring", which must not harm their
+# hosts. Hosts a and c have no web server, and host b has an aggregator behind nginx.
+: "${scratch:?}" "${epoch:?}" "${aggregator:?}" "${store_of_b:?}" "${hosts[*]:?}"
+
+new_server=$(commands publishing.md "A host without a web server")
+existing_site=$(commands publishing.md "A host with an nginx site")
+location=$(commands publishing.md "A host with an nginx site" nginx)
+start=$(commands publishing.md "Start the timers")
+monitoring=$(commands operations.md Monitoring)
+
+# Prints what a set-up could change on the host $1: files in /etc, packages and listening ports.
+state_of() {
+    on "$1" 'find /etc -type l -printf "%p %l\n" -o -type f -exec md5sum {} + | sort
+        dpkg --get-selections
+        ss -Hltn | tr -s " " | cut -d " " -f 4 | sort'
+}
+
+# Checks that the set-up of a web server fails on the host $1 with the words $2, and does nothing.
+is_refused() {
+    local before
+    before=$(state_of "$1")
+    if on "$1" "set +euo pipefail; $new_server" > "$scratch/log" 2>&1; then
+        fail "host $1: the set-up succeeds, but should say: $2"
+    fi
+    grep -q "$2" "$scratch/log" || fail "host $1: expected '$2': $(cat "$scratch/log")"
+    diff <(echo "$before") <(state_of "$1") || fail "host $1: a refused set-up changed the host"
+}
+
+listens() { on "$1" "ss -Hltn 'sport = $2' | grep ."; }
+
+leaves_port_80_free() {
+    if listens "$1" 80; then fail "host $1: nginx takes port 80 from certbot"; fi
+}
+
+aggregator_answers() {
+    for version in --ipv4 --ipv6; do
+        for path in v1/api catalog.json; do
+            [ "$(get a $version "$aggregator/$path")" = aggregator ] ||
+                fail "the aggregator does not answer /$path with $version"
+        done
+    done
+}
+
+# Checks that the URL $2 serves the store of the host $1, read-only, and nothing else.
+serves_only_the_store() {
+    local store=$scratch/$1/root/var/lib/blob-snapshot-store
+    local name=$epoch/snapshot_epoch_$epoch version path
+    for version in --ipv4 --ipv6; do
+        get c $version "$2/$name.bin" | cmp - "$store/$name.bin"
+    done
+    for path in catalog.json "$name.bin"; do
+        [ "$(get c --head "$2/$path" | grep -i ^cache-control)" = $'Cache-Control: no-cache\r' ] ||
+            fail "a cache may keep $2/$path"
+    done
+
+    touch "$store/notes"
+    ln -s /etc/passwd "$store/$name.link"
+    for path in "" "$epoch/" notes "$name.link"; do
+        if get c "$2/$path"; then fail "nginx serves $2/$path"; fi
+    done
+    if get c --request DELETE "$2/catalog.json"; then fail "nginx accepts DELETE"; fi
+    rm "$store/notes" "$store/$name.link"
+}
+
+step "a set-up that cannot work changes nothing"
+is_refused c "certificate is not in"
+for host in "${hosts[@]}"; do
+    certify "$host" walrus-storage-node "node-$host.example.com"
+done
+for port in 80 443; do
+    quietly c "systemd-run --unit=other --socket-property=ListenStream=$port --collect sleep 1d"
+    is_refused c "port 80 or 443 is in use"
+    on c 'systemctl stop other.socket'
+done
+
+step "a set-up that fails halfway leaves port 80 free"
+key=/etc/letsencrypt/live/walrus-storage-node/privkey.pem
+on c "cp $key /root/key; echo corrupt > $key"
+if on c "set +euo pipefail; $new_server" > "$scratch/log" 2>&1; then
+    fail "the set-up succeeds with a corrupt key"
+fi
+grep -q "nginx.service failed" "$scratch/log" || fail "another step failed: $(cat "$scratch/log")"
+leaves_port_80_free c
+on c "cp /root/key $key"
+
+step "hosts a and c set up a web server"
+for host in a c; do
+    quietly "$host" "$new_server"
+    on "$host" /etc/letsencrypt/renewal-hooks/deploy/blob-snapshot
+    leaves_port_80_free "$host"
+done
+
+step "host b adds the store to its aggregator's site"
+certify b aggregator aggregator.example.com
+site=$scratch/b/root/etc/nginx/sites-available/default
+quietly b 'apt-get install nginx'
+cat > "$site" << 'END'
+server {
+    listen 443 ssl;
+    listen [::]:443 ssl;
+    server_name aggregator.example.com;
+    ssl_certificate /etc/letsencrypt/live/aggregator/fullchain.pem;
+    ssl_certificate_key /etc/letsencrypt/live/aggregator/privkey.pem;
+    expires 1h;
+    location / { return 200 aggregator; }
+    location ~ \.json$ { return 200 aggregator; }
+}
+END
+on b 'systemctl stop nginx'
+is_refused b "already has a site"
+on b 'systemctl start nginx'
+is_refused b "port 80 or 443 is in use"
+aggregator_answers
+sed -i '$d' "$site"
+printf '%s\n}\n' "$location" >> "$site"
+quietly b "$existing_site"
+leaves_port_80_free b
+
+step "each operator starts the timers"
+for host in "${hosts[@]}"; do
+    # shellcheck disable=SC2016 # The host expands it.
+    on "$host" 'for timer in /usr/lib/systemd/system/blob-snapshot-*.timer; do
+        test "$(systemctl is-enabled "${timer##*/}") $(systemctl is-active "${timer##*/}")" \
+            = "disabled inactive"; done'
+    quietly "$host" "$(as_host "$host" <<< "$start")"
+    grep -q blob-snapshot-catalog "$scratch/log" || fail "the last command shows no catalog"
+done
+# The subshell, whose lines are indented, is pasted as one command.
+count=$(printf '%s\n' "$new_server" "$start" | grep -vc '^[ )]')
+[ "$count" -le 6 ] || fail "the setup has $count commands, and may have six"
+
+step "each operator monitors the node"
+wait_for Prometheus get a http://127.0.0.1:9090/-/ready
+quietly a "$monitoring"
+for host in b c; do
+    quietly "$host" "$(sed '/^fi$/q' <<< "$monitoring")"
+done
+on a 'systemd-analyze verify --man=no /usr/lib/systemd/system/blob-snapshot-*
+    gzip --test /usr/share/man/man1/blob-snapshot{,-publish}.1.gz'
+all_agree
+for version in --ipv4 --ipv6; do
+    if get c $version http://node-a.example.com:9100/metrics > /dev/null; then
+        fail "node_exporter answers other hosts"
+    fi
+done
+
+step "nginx serves the stores, and the aggregator as before"
+serves_only_the_store a https://node-a.example.com
+serves_only_the_store b "$store_of_b"
+aggregator_answers
