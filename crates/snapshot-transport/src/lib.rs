@@ -16,6 +16,7 @@ mod publisher;
 mod remote;
 mod secrets;
 mod store;
+mod tls;
 
 pub use bucket::ignored_settings;
 pub use catalog::{CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATALOG, Origin};

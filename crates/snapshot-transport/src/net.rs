@@ -22,17 +22,18 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, ClientBuilder};
-use rustls::{CertificateError, Error as TlsError};
 use snapshot_file::{Progress, Stage, Unit};
 use snapshot_trust::plain_text;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
+use crate::tls;
+
 /// Time between two checks whether a job was cancelled.
 const TICK: Duration = Duration::from_millis(100);
 
 /// The variable that names a file with the certificates of authorities, in place of those of the machine.
-const AUTHORITIES: &str = "SSL_CERT_FILE";
+pub(crate) const AUTHORITIES: &str = "SSL_CERT_FILE";
 
 /// Limit on a file of settings or CA certificates, in bytes. Debian's bundle has 220 KiB.
 const MAX_TEXT: u64 = 16 << 20;
@@ -97,7 +98,7 @@ pub(crate) fn read_text(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Whether this machine has no CA certificates, like a container without the package `ca-certificates`. A client that looks
 /// for them cannot be built there, not even for unencrypted connections.
-fn lacks_authorities() -> bool {
+pub(crate) fn lacks_authorities() -> bool {
     static LACKS: OnceLock<bool> = OnceLock::new();
     provide_cryptography();
     *LACKS.get_or_init(|| Client::builder().build().is_err())
@@ -163,7 +164,7 @@ impl Obstacle {
         while let Some(error) = next {
             let io = error.downcast_ref::<io::Error>();
             let message = match error.downcast_ref() {
-                Some(error) => explain_tls(error, host, plain),
+                Some(error) => tls::explain(error, host, plain),
                 None if error.to_string().ends_with("proxy authorization required") => {
                     Some(PROXY_PASSWORD.to_owned())
                 }
@@ -183,20 +184,6 @@ impl Obstacle {
             };
         }
         None
-    }
-}
-
-fn explain_tls(error: &TlsError, host: &str, plain: &str) -> Option<String> {
-    match error {
-        // A CA that was recreated under its old name has another key.
-        TlsError::InvalidCertificate(
-            CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => Some(unknown_authority(host)),
-        TlsError::InvalidCertificate(reason) => Some(format!(
-            "the TLS certificate of {host} is not valid: {reason}; check the host name in the URL, and this machine's clock"
-        )),
-        TlsError::InvalidMessage(_) => Some(not_encrypted(host, plain)),
-        _ => None,
     }
 }
 
@@ -244,33 +231,11 @@ fn explain_connection(error: &io::Error, host: &str, plain: &str) -> Option<Stri
             "connection refused by {host}: check the host and port in the URL, and that the server is running"
         ))
     } else if message == "tls handshake eof" {
-        Some(not_encrypted(host, plain))
+        Some(tls::not_encrypted(host, plain))
     } else if message.ends_with(UNKNOWN_HOST) {
         Some(format!("cannot resolve {host}: check the URL"))
     } else {
         None
-    }
-}
-
-fn not_encrypted(host: &str, plain: &str) -> String {
-    format!("{host} does not support TLS: if it serves plain HTTP, use {plain}")
-}
-
-/// Why the CA that signed the certificate of `host` is unknown.
-fn unknown_authority(host: &str) -> String {
-    let named = env::var_os(AUTHORITIES).filter(|path| !path.is_empty());
-    match named.as_ref().map(|path| (path.display(), read_text(path.as_ref()))) {
-        Some((path, Err(error))) => format!(
-            "cannot read {path}, which {AUTHORITIES} names: {error}; correct it, or run `unset {AUTHORITIES}` to use the \
-             system's CA certificates"
-        ),
-        None if lacks_authorities() => "this machine has no CA certificates, which https:// needs: install them, on Debian with \
-             `apt-get install ca-certificates`"
-            .to_owned(),
-        _ => format!(
-            "the TLS certificate of {host} was issued by an unknown CA: if you trust that CA, set {AUTHORITIES} to a PEM file \
-             with its certificate"
-        ),
     }
 }
 

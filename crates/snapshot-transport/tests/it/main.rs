@@ -17,6 +17,7 @@ mod ranges;
 mod resume;
 mod select;
 mod snapshots;
+mod tls;
 
 use std::cell::RefCell;
 use std::path::Path;

@@ -5,7 +5,7 @@ mod common;
 mod directories;
 mod failing;
 mod identity;
-mod program;
+pub(crate) mod program;
 mod proxy;
 mod prune;
 pub(crate) mod servers;

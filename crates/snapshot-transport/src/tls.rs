@@ -1,0 +1,122 @@
+//! Explains why a TLS handshake failed, and who can fix it.
+
+use std::env;
+
+use rustls::{AlertDescription, CertificateError, Error};
+
+use crate::net::{AUTHORITIES, lacks_authorities, read_text};
+
+/// The message about `error`, if a retry would not help. `plain` is the URL with `http://`.
+pub(crate) fn explain(error: &Error, host: &str, plain: &str) -> Option<String> {
+    match error {
+        Error::InvalidCertificate(reason) => Some(explain_certificate(reason, host)),
+        Error::InvalidMessage(_) => Some(not_encrypted(host, plain)),
+        Error::AlertReceived(AlertDescription::UnrecognisedName) => Some(format!(
+            "{host} has no TLS certificate for this host name: check the URL; if it is right, the \
+             server's operator must add the name"
+        )),
+        Error::PeerIncompatible(_)
+        | Error::AlertReceived(
+            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion,
+        ) => Some(format!(
+            "{host} rejected the TLS handshake: the server's operator must offer TLS 1.2 or 1.3 \
+             for this host name, with a current cipher and without a client certificate"
+        )),
+        _ => None,
+    }
+}
+
+pub(crate) fn not_encrypted(host: &str, plain: &str) -> String {
+    format!("{host} does not support TLS: if it serves plain HTTP, use {plain}")
+}
+
+fn explain_certificate(reason: &CertificateError, host: &str) -> String {
+    let problem = match reason {
+        // A CA that was recreated under its old name has another key.
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            if let Some(local_problem) = problem_with_authorities() {
+                return local_problem;
+            }
+            unknown_issuer()
+        }
+        CertificateError::ExpiredContext { time, not_after } => {
+            let days = time.as_secs().saturating_sub(not_after.as_secs()) / (24 * 60 * 60);
+            let when = match days {
+                0 | 1 => "recently".to_owned(),
+                _ => format!("{days} days ago"),
+            };
+            format!("expired {when}: {RENEW}")
+        }
+        CertificateError::Expired => format!("has expired: {RENEW}"),
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            "is not valid yet: correct this machine's clock; if that is right, the server's \
+             operator must replace the certificate"
+                .to_owned()
+        }
+        CertificateError::NotValidForNameContext { presented, .. } => other_name(presented),
+        CertificateError::NotValidForName => other_name(&[]),
+        CertificateError::Other(other) => match other.0.downcast_ref() {
+            Some(webpki::Error::CaUsedAsEndEntity) => format!(
+                "is self-signed as a CA certificate (CA:TRUE), which a server must not use: the \
+                 server's operator must get one from a public CA, or create one with CA:FALSE, \
+                 which you then add to {AUTHORITIES}"
+            ),
+            Some(webpki::Error::UnsupportedCertVersion) => {
+                format!("has the obsolete X.509 version 1, which lists no host names: {REPLACE}")
+            }
+            _ => format!("is not valid for a server ({}): {REPLACE}", other.0),
+        },
+        _ => format!("is not valid ({reason}): {REPLACE}"),
+    };
+    format!("the TLS certificate of {host} {problem}")
+}
+
+const RENEW: &str = "the server's operator must renew it and reload the server, unless this machine's clock is wrong";
+
+const REPLACE: &str = "the server's operator must replace it";
+
+/// The verifier reports all three causes alike: it found no path to a trusted CA.
+fn unknown_issuer() -> String {
+    format!(
+        "comes with an incomplete chain, is self-signed, or was issued by an unknown CA: the \
+         server's operator must send a public CA's certificate with its intermediate certificates \
+         (fullchain.pem, not cert.pem); to trust a private CA or a self-signed certificate \
+         instead, set {AUTHORITIES} to a PEM file with it"
+    )
+}
+
+/// `presented` has the certificate's names as the verifier prints them: `DnsName("a.example")`.
+fn other_name(presented: &[String]) -> String {
+    /// A certificate of a CDN has hundreds of names.
+    const MAX_NAMES: usize = 3;
+
+    let names: Vec<&str> = presented
+        .iter()
+        .filter_map(|name| name.split(['(', ')']).nth(1))
+        .map(|name| name.trim_matches('"'))
+        .take(MAX_NAMES)
+        .collect();
+    if names.is_empty() {
+        return format!("lists no host name in subjectAltName: {REPLACE}");
+    }
+    format!(
+        "is for another host name ({}): correct the URL; if it is right, the server's operator \
+         must get a certificate for this name",
+        names.join(", ").escape_debug()
+    )
+}
+
+/// Why this machine can trust no server at all, if that is so.
+fn problem_with_authorities() -> Option<String> {
+    let Some(path) = env::var_os(AUTHORITIES).filter(|path| !path.is_empty()) else {
+        let advice = "this machine has no CA certificates, which https:// needs: install them, on \
+                      Debian with `apt-get install ca-certificates`";
+        return lacks_authorities().then(|| advice.to_owned());
+    };
+    let error = read_text(path.as_ref()).err()?;
+    Some(format!(
+        "cannot read {}, which {AUTHORITIES} names: {error}; correct it, or run \
+         `unset {AUTHORITIES}` to use the system's CA certificates",
+        path.display()
+    ))
+}
