@@ -37,6 +37,8 @@ pub(super) struct Mirrors<'a> {
     pub(super) mirrors: Vec<Mirror>,
     pub(super) options: &'a FetchOptions,
     on_event: &'a dyn Fn(Event<'_>),
+    /// Whether mirrors that were reported as lost are being asked again, bypassing caches.
+    is_retrying: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -48,6 +50,8 @@ pub(super) struct Mirror {
     pub(super) lacks_catalog: Cell<bool>,
     /// Whether it is an aggregator that took longer than [`PATIENCE`], so that its cache may still be filling.
     pub(super) is_cold: Cell<bool>,
+    /// Whether it sent another file than expected, which may be a cache's old copy.
+    is_suspected_stale: Cell<bool>,
     /// Why it was given up, until [`Mirrors::failures`] takes this.
     failure: RefCell<Option<SourceFailure>>,
 }
@@ -78,6 +82,7 @@ impl<'a> Mirrors<'a> {
             mirrors: mirrors.collect(),
             options,
             on_event,
+            is_retrying: Cell::new(false),
         }
     }
 
@@ -97,13 +102,52 @@ impl<'a> Mirrors<'a> {
 
     /// Gives a source up, and reports that. Does nothing if it was given up already.
     pub(super) fn lose(&self, index: usize, reason: SourceError) {
-        if self.get(index).is_some() {
-            let failure = self.named(index, reason);
-            (self.on_event)(Event::Lost(&failure));
-            let mirror = &self.mirrors[index];
-            mirror.is_lost.set(true);
-            mirror.failure.replace(Some(failure));
+        if self.get(index).is_none() {
+            return;
         }
+        if reason.may_be_earlier_file() {
+            self.suspect_cache(index);
+        }
+
+        let failure = self.named(index, reason);
+        if !self.is_retrying.get() {
+            (self.on_event)(Event::Lost(&failure));
+        }
+        let mirror = &self.mirrors[index];
+        mirror.is_lost.set(true);
+        mirror.failure.replace(Some(failure));
+    }
+
+    /// Notes that a source sent another file than expected.
+    pub(super) fn suspect_cache(&self, index: usize) {
+        let may_be_stale = self.get(index).is_some_and(Remote::may_be_stale);
+        self.mirrors[index].is_suspected_stale.set(may_be_stale);
+    }
+
+    /// Readmits the sources whose cache is suspected, and calls `retry`, whose requests bypass
+    /// their caches. Returns `None` if no cache is suspected.
+    pub(super) fn retry_past_caches<T>(&self, retry: impl FnOnce() -> T) -> Option<T> {
+        let mut suspects = Vec::new();
+        for mirror in &self.mirrors {
+            if mirror.is_suspected_stale.take() {
+                mirror.is_lost.set(false);
+                suspects.extend(&mirror.remote);
+            }
+        }
+        if suspects.is_empty() {
+            return None;
+        }
+
+        let set_retrying = |is_retrying| {
+            self.is_retrying.set(is_retrying);
+            for remote in &suspects {
+                remote.bypass_caches(is_retrying);
+            }
+        };
+        set_retrying(true);
+        let result = retry();
+        set_retrying(false);
+        Some(result)
     }
 
     /// Lets all sources be asked for another snapshot. One whose file of this snapshot is damaged may have others that are
@@ -111,6 +155,7 @@ impl<'a> Mirrors<'a> {
     pub(super) fn readmit_all(&self) {
         for mirror in &self.mirrors {
             mirror.is_lost.set(false);
+            mirror.is_suspected_stale.set(false);
         }
     }
 

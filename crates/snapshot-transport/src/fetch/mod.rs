@@ -43,7 +43,8 @@ use crate::remote::{Remote, Role, SourceError};
 ///
 /// `progress` advances in bytes that are verified, and can cancel the fetch. `on_event` is called from the calling thread.
 /// [`Event::Found`] comes before the bulk is fetched, with a [`Prefix`] by which the snapshot can be read while it arrives.
-/// It comes again if that snapshot is damaged at every source, and an older one is taken. Memory always stays below 64 MiB.
+/// It comes again if that snapshot is damaged at every source, and an older one is taken, or if the fetch is repeated
+/// to bypass a cache. Memory always stays below 64 MiB.
 ///
 /// # Errors
 ///
@@ -191,12 +192,29 @@ pub fn fetch_invalid_blobs(
         None => found.signed.is_some(),
     };
     let is_enough = |found: &Option<_>| found.as_ref().is_some_and(is_proven);
-    let mut lists = Vec::new();
-    for (index, answer) in session.wait(session.mirrors.ask(ask, is_enough))? {
-        match answer {
-            Ok(found) => lists.extend(found),
-            Err(error) => session.mirrors.lose(index, error),
+    let ask_all = || -> Result<Vec<FetchedInvalidBlobs>, FetchError> {
+        let mut lists = Vec::new();
+        for (index, answer) in session.wait(session.mirrors.ask(&ask, is_enough))? {
+            match answer {
+                Ok(Some(list)) => {
+                    if !is_proven(&list) {
+                        session.mirrors.suspect_cache(index);
+                    }
+                    lists.push(list);
+                }
+                Ok(None) => {}
+                Err(error) => session.mirrors.lose(index, error),
+            }
         }
+        Ok(lists)
+    };
+
+    let mut lists = ask_all()?;
+    if expected.is_some()
+        && !lists.iter().any(is_proven)
+        && let Some(fresh) = session.mirrors.retry_past_caches(ask_all)
+    {
+        lists = fresh?;
     }
     if expected.is_some() || lists.iter().any(is_proven) {
         lists.retain(is_proven);

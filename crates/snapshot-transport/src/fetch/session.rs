@@ -161,6 +161,7 @@ impl<'a> Session<'a> {
         self.enter("asking", 0);
         self.require_source()?;
         let (options, mirrors) = (self.options, &self.mirrors);
+        let deliver = |candidate: &Candidate| self.despite_caches(|| deliver(candidate));
         match &options.proof {
             Proof::BlobId { blob_id, shards } if options.certified.is_empty() => {
                 deliver(&self.wait(mirrors.locate(*blob_id, *shards))??)
@@ -186,6 +187,29 @@ impl<'a> Session<'a> {
                     deliver(&proven.map_err(FetchError::Unfit)?)
                 })
             }
+        }
+    }
+
+    /// Calls `deliver`, and calls it again if it may have failed because of a cache: after a
+    /// repair, a store has another snapshot under the same name.
+    fn despite_caches<T>(
+        &self,
+        deliver: impl Fn() -> Result<T, FetchError>,
+    ) -> Result<T, FetchError> {
+        let blames_sources = |result: &Result<T, FetchError>| {
+            matches!(
+                result,
+                Err(FetchError::Sources { .. } | FetchError::Unfit(Refusal::Sources(_)))
+            )
+        };
+        let first = deliver();
+        if !blames_sources(&first) {
+            return first;
+        }
+        match self.mirrors.retry_past_caches(deliver) {
+            Some(second) if !blames_sources(&second) => second,
+            // Only the first error has the failures of all sources.
+            _ => first,
         }
     }
 

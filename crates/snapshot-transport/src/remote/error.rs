@@ -127,6 +127,15 @@ impl SourceError {
         )
     }
 
+    /// Whether the source may have sent an earlier file of the same name.
+    pub(crate) const fn may_be_earlier_file(&self) -> bool {
+        self.is_wrong()
+            || matches!(
+                self,
+                Self::Partial { .. } | Self::Answer { .. } | Self::Status { status: 416, .. }
+            )
+    }
+
     /// Whether the same request may succeed later.
     #[must_use]
     pub const fn is_transient(&self) -> bool {

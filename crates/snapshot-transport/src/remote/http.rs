@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use url::{Position, Url};
 
 use super::answer::{Encoding, Part, Stream};
+use super::cache::{self, Freshness};
 use super::error::{Asked, SourceError};
 use super::{Role, is_blob};
 use crate::catalog::CATALOG;
@@ -31,12 +32,18 @@ const MIN_RANGE: u64 = 1 << 10;
 
 const MAX_REDIRECTS: usize = 10;
 
+/// A peer's catalog that a cache has held for longer is rejected. Peers publish every hour.
+const MAX_CATALOG_AGE: Duration = Duration::from_secs(60 * 60);
+
 /// The client for the files under one address.
 pub(crate) struct Http {
     client: Client,
     base: Url,
     /// The address with `http://`, for the advice to servers without encryption.
     plain: String,
+    role: Role,
+    /// Which copies of a snapshot are accepted.
+    freshness: Cell<Freshness>,
     /// Whether an answer is believed because of its channel, which no redirect may then weaken.
     is_believed: bool,
     /// The URL that last sent the catalog, if a redirect led there.
@@ -63,6 +70,8 @@ impl Http {
             client: net::client(options).map_err(|error| SourceError::Open(error.into()))?,
             base: base.clone(),
             plain: location.to_string().replacen("https://", "http://", 1),
+            role,
+            freshness: Cell::default(),
             is_believed,
             redirected_catalog: RefCell::default(),
             max_range: Cell::new(u64::MAX),
@@ -79,16 +88,29 @@ impl Http {
         let path = format!("{store}/");
         url.set_path(&path);
         url.set_fragment(None);
+        cache::unmark_url(&mut url);
         Some(url)
+    }
+
+    /// Makes the following requests bypass caches, or use them again.
+    pub(super) fn bypass_caches(&self, bypasses: bool) {
+        self.freshness.set(if bypasses {
+            Freshness::bypassing()
+        } else {
+            Freshness::Cached
+        });
     }
 
     /// Asks for a file, or a part of it. The answer may have only the start of the part.
     pub(super) async fn get(&self, asked: &Asked) -> Result<(Part, Stream), SourceError> {
         let wanted = asked.bytes.as_ref();
         let is_beginning = wanted.is_some_and(|range| range.start == 0);
-        let mut response = match is_blob(&asked.name) {
-            true => self.send_to_aggregator(asked).await?,
-            false => self.send(asked, wanted).await?,
+        let mut response = if is_blob(&asked.name) {
+            self.send_to_aggregator(asked).await?
+        } else if asked.name == CATALOG {
+            self.send_for_catalog(asked).await?
+        } else {
+            self.send(asked, wanted).await?
         };
         // Some servers refuse a range that ends behind the end of the file. Such a file is short, so all of it is asked for.
         if is_beginning && response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
@@ -126,6 +148,28 @@ impl Http {
         Ok((part, stream))
     }
 
+    /// Asks for the catalog, and asks again if a cache answers with an old copy.
+    async fn send_for_catalog(&self, asked: &Asked) -> Result<Response, SourceError> {
+        let mut response = self.send(asked, None).await?;
+        if !cache::age(&response).is_zero()
+            && let Ok(fresh) = self.send_as(Freshness::bypassing(), asked, None).await
+            && fresh.status().is_success()
+        {
+            response = fresh;
+        }
+
+        // A mirror's catalog is only a hint, but a peer's is its vote.
+        let age = cache::age(&response);
+        if self.role == Role::Peer && age > MAX_CATALOG_AGE {
+            return Err(asked.answered(format!(
+                "a copy that a cache has held for {} minutes: the store's operator must exclude \
+                 this file from the cache",
+                age.as_secs() / 60
+            )));
+        }
+        Ok(response)
+    }
+
     /// Asks for a blob, and for ever shorter ranges while the aggregator answers that they are too large.
     async fn send_to_aggregator(&self, asked: &Asked) -> Result<Response, SourceError> {
         let mut turn = Some(self.warm.lock().await).filter(|warm| **warm != asked.name);
@@ -158,10 +202,26 @@ impl Http {
         asked: &Asked,
         wanted: Option<&Range<u64>>,
     ) -> Result<Response, SourceError> {
+        // The other files of a store are small, and some of them cannot be verified.
+        let is_snapshot = is_blob(&asked.name) || asked.name.ends_with(".bin");
+        let freshness = match self.freshness.get() {
+            Freshness::Cached if !is_snapshot => Freshness::Revalidated,
+            freshness => freshness,
+        };
+        self.send_as(freshness, asked, wanted).await
+    }
+
+    async fn send_as(
+        &self,
+        freshness: Freshness,
+        asked: &Asked,
+        wanted: Option<&Range<u64>>,
+    ) -> Result<Response, SourceError> {
         let url = self.base.join(&asked.name);
         let mut url = url.map_err(|error| SourceError::Open(error.into()))?;
         // The query can be a secret that gives access to all files under the address.
         url.set_query(self.base.query());
+        freshness.mark_url(&mut url);
         let patience = match is_blob(&asked.name) {
             true => AGGREGATOR_START,
             false => net::SILENCE,
@@ -171,6 +231,7 @@ impl Http {
                 .client
                 .get(url.clone())
                 .header(ACCEPT_ENCODING, "identity");
+            request = freshness.mark_request(request);
             if let Some(Range { start, end }) = wanted {
                 // Aggregators refuse a range without an end.
                 request = request.header(RANGE, format!("bytes={start}-{}", end.saturating_sub(1)));

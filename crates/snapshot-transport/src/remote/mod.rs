@@ -1,6 +1,7 @@
 //! Reads a file or a range of it from any kind of [`Location`], as a stream. Retries and proofs are the caller's part.
 
 mod answer;
+mod cache;
 mod error;
 mod http;
 
@@ -88,6 +89,19 @@ impl Remote {
     /// Whether this source has only blobs: no catalog, metadata or certificates.
     pub(crate) const fn has_only_blobs(&self) -> bool {
         matches!(self, Self::Walrus(_))
+    }
+
+    /// Whether a cache may answer with a file that has been replaced. An aggregator's blobs never
+    /// change.
+    pub(crate) const fn may_be_stale(&self) -> bool {
+        matches!(self, Self::Http(_))
+    }
+
+    /// Makes the following requests bypass caches, or use them again.
+    pub(crate) fn bypass_caches(&self, bypasses: bool) {
+        if let Self::Http(http) = self {
+            http.bypass_caches(bypasses);
+        }
     }
 
     /// The store that last sent the catalog, if a redirect led there.

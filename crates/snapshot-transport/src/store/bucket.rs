@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use object_store::{
     Attribute, Attributes, Error, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt as _,
-    PutMode, PutMultipartOptions, UpdateVersion,
+    PutMode, PutMultipartOptions, PutOptions, UpdateVersion,
 };
 use snapshot_file::Progress;
 use snapshot_format::Epoch;
@@ -181,14 +181,19 @@ impl<'a> BucketStore<'a> {
             Some(it) if it.e_tag.is_none() && it.version.is_none() => PutMode::Overwrite,
             Some(version) => PutMode::Update(version),
         };
+        let plain = PutOptions::from(uncached());
+        let conditional = PutOptions {
+            mode,
+            ..plain.clone()
+        };
         self.run("write", CATALOG, async |store| {
-            match store.put_opts(&path, json.clone().into(), mode.clone().into()).await {
+            match store.put_opts(&path, json.clone().into(), conditional.clone()).await {
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
                 Err(error) if is_unsupported(&error) => {
                     if !matches!(error, Error::NotImplemented { .. }) {
                         self.note("the store does not support conditional writes, so publish from one machine at a time");
                     }
-                    store.put(&path, json.clone().into()).await.map(|_| true)
+                    store.put_opts(&path, json.clone().into(), plain.clone()).await.map(|_| true)
                 }
                 written => written.map(|_| true),
             }
@@ -231,7 +236,7 @@ impl Store for BucketStore<'_> {
 
     fn send(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<(), StoreError> {
         let path = self.bucket.path(name);
-        let mut attributes = Attributes::new();
+        let mut attributes = uncached();
         attributes.insert(BLOB_ID, snapshot.blob_id.to_string().into());
         let options = PutMultipartOptions::from(attributes);
         let mut upload = self.run("start to upload", name, async |store| {
@@ -252,7 +257,9 @@ impl Store for BucketStore<'_> {
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let (path, payload) = (self.bucket.path(name), Bytes::copy_from_slice(bytes));
         self.run("write", name, async |store| {
-            store.put(&path, payload.clone().into()).await
+            store
+                .put_opts(&path, payload.clone().into(), uncached().into())
+                .await
         })?;
         Ok(())
     }
@@ -323,6 +330,12 @@ impl Store for BucketStore<'_> {
             what: what.to_owned(),
         })
     }
+}
+
+/// The attributes that make a cache check each copy with the bucket. The catalog changes in every
+/// epoch, and a repair replaces the other files under the same name.
+fn uncached() -> Attributes {
+    Attributes::from_iter([(Attribute::CacheControl, "no-cache")])
 }
 
 /// Sends a snapshot, several parts at once. The file appears in the store when the upload is completed.

@@ -25,7 +25,7 @@ use crate::snapshots::{EVENT, header, made};
 /// The epoch of the snapshot in `snapshots`.
 const EPOCH: Epoch = Epoch(9);
 
-fn list(byte: u8) -> InvalidBlobs {
+pub(crate) fn list(byte: u8) -> InvalidBlobs {
     let blob = InvalidBlob {
         blob_id: BlobId::new([byte; 32]),
         epoch: Epoch(1),

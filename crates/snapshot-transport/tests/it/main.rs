@@ -5,6 +5,7 @@
 
 mod aggregators;
 mod answers;
+mod caches;
 mod catalog;
 mod chain;
 mod damaged;

@@ -7,7 +7,7 @@ use std::{fs, io};
 use snapshot_format::Epoch;
 use tempfile::TempDir;
 
-use super::common::{Read, Sample, assert_complete, get, request};
+use super::common::{Read, Sample, assert_complete, exchange, get, request};
 use super::program::{fetching, publishing, sent};
 use super::proxy::Proxy;
 use super::servers::{Server, moto, rclone};
@@ -68,6 +68,27 @@ fn a_snapshot_is_sent_once_to_each_s3() {
         assert_eq!(publish(), 3);
         assert_eq!(assert_complete(&bucket.read, &[&sample]), [Epoch(7)]);
         assert_eq!(publish(), 0);
+    }
+}
+
+#[test]
+fn publish_to_s3_tells_caches_to_revalidate() {
+    let Some(bucket) = in_memory() else {
+        return;
+    };
+    let dir = tempfile::tempdir().expect("a directory");
+    let sample = Sample::new(dir.path(), 1000, 1);
+    let address = &bucket.server.address;
+    sent(&mut publishing(&sample.path, 7, TO, address));
+
+    for name in [
+        "catalog.json",
+        "7/snapshot_epoch_7.bin",
+        "7/snapshot_epoch_7.meta",
+    ] {
+        let (head, _) = exchange("GET", address, &format!("/snapshots/mainnet/{name}"));
+        let head = head.to_lowercase();
+        assert!(head.contains("cache-control: no-cache"), "{name}: {head}");
     }
 }
 

@@ -99,6 +99,16 @@ pub(crate) fn assert_complete(
 
 /// Sends a request, and returns the status and body of the answer.
 pub(crate) fn request(method: &str, address: &str, path: &str) -> (u16, Vec<u8>) {
+    let (head, body) = exchange(method, address, path);
+    let status = head
+        .split(' ')
+        .nth(1)
+        .and_then(|status| status.parse().ok());
+    (status.expect("a status"), body)
+}
+
+/// As [`request`], with the status line and headers in place of the status.
+pub(crate) fn exchange(method: &str, address: &str, path: &str) -> (String, Vec<u8>) {
     let mut connection = TcpStream::connect(address).expect("the server listens");
     // moto demands credentials, and accepts any.
     let head = format!(
@@ -113,12 +123,7 @@ pub(crate) fn request(method: &str, address: &str, path: &str) -> (u16, Vec<u8>)
         .position(|four| four == b"\r\n\r\n")
         .expect("a head");
     let body = answer.split_off(end + 4);
-    let head = String::from_utf8_lossy(&answer);
-    let status = head
-        .split(' ')
-        .nth(1)
-        .and_then(|status| status.parse().ok());
-    (status.expect("a status"), body)
+    (String::from_utf8_lossy(&answer).into_owned(), body)
 }
 
 /// Reads a file from a server, if that has it.
