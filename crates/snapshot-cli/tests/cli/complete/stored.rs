@@ -285,3 +285,126 @@ fn stored_status_state_remembers_a_snapshot_that_differs() {
     assert_eq!(status("status/state").exits(1).json()["status"], "differs");
     assert_eq!(status("new").exits(0).json()["status"], "pending");
 }
+
+/// What release 0.3.0 stored on one host. Its ID for a node hashes the machine ID, the host name
+/// and the path of the database, so these tests recreate all three in namespaces.
+#[cfg(feature = "transport")]
+mod release_0_3 {
+    use std::process::Command;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::common::{Outcome, cleaned, unpack};
+    use crate::stand_in::StandIn;
+
+    const RELEASE: &str = "d740708f";
+    const HOST_NAME: &str = "node-a";
+    const BLOB_ID: &str = "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U";
+
+    /// The recorded files, and the node's database; `None` if namespaces are not available.
+    fn host() -> Option<TempDir> {
+        let probe = Command::new("unshare").args(["-rmu", "true"]).status();
+        if !probe.is_ok_and(|status| status.success()) {
+            test_support::skip("this test needs user namespaces");
+            return None;
+        }
+
+        let dir = stored_by(RELEASE);
+        let db = dir.path().join("db");
+        fs::rename(unpack("db_boundary_unflushed", dir.path()), &db).expect("moved");
+        let snapshots = db.join("blob_info_snapshots");
+        fs::create_dir(&snapshots).expect("created");
+        let snapshot = snapshots.join("snapshot_epoch_11.bin");
+        fs::copy(dir.path().join("counted.bin"), snapshot).expect("copied");
+        Some(dir)
+    }
+
+    /// Runs the binary with `dir` at `/mnt`, and with the recorded machine ID.
+    fn run_on(host_name: &str, dir: &TempDir, line: &str) -> Outcome {
+        let script = r#"hostname "$0"; mount --bind . /mnt; mount --bind host/etc /etc; "$@""#;
+        let mut command = cleaned(Command::new("unshare"));
+        command.args(["-rmu", "sh", "-ec", script, host_name]);
+        command.arg(env!("CARGO_BIN_EXE_blob-snapshot"));
+        run(command.args(line.split(' ')).current_dir(dir))
+    }
+
+    #[test]
+    fn stored_store_is_a_peer_with_its_list() {
+        let dir = stored_by(RELEASE);
+        command(dir.path(), "bootstrap --peer store --db new").exits(0);
+        let v2 = fixture("counted-v2.bin");
+        let compare = format!("digest new {} --format-version 2", v2.display());
+        command(dir.path(), &compare).exits(0);
+    }
+
+    #[test]
+    fn stored_store_is_not_a_peer_of_the_node_that_wrote_it() {
+        let Some(dir) = host() else { return };
+        let status = "status --config host/node.yaml --peer store --json --state";
+
+        let own = run_on(HOST_NAME, &dir, &format!("{status} own")).exits(3);
+        assert!(own.stderr.contains("own store"), "{own:?}");
+        assert_eq!(own.json()["status"], "unchecked");
+
+        let other = run_on("node-b", &dir, &format!("{status} other")).exits(0);
+        assert_eq!(other.json()["status"], "agrees");
+    }
+
+    #[test]
+    fn stored_store_withdraws_its_snapshot_after_a_repair() {
+        let Some(dir) = host() else { return };
+        let catalog = || fs::read_to_string(dir.path().join("store/catalog.json")).expect("read");
+        assert!(catalog().contains(BLOB_ID));
+
+        let other = "status/state/other_snapshot.bin";
+        let restore = format!(
+            "restore {other} --expect-content {} --db /mnt/db --replace-tables \
+             --invalid-blobs store/11/snapshot_epoch_11.invalid-blobs --unproven-invalid-blobs",
+            digest(&dir.path().join(other))
+        );
+        run_on(HOST_NAME, &dir, &restore).exits(0);
+        let publish = "publish --config host/node.yaml --to store --n-shards 10";
+        run_on(HOST_NAME, &dir, publish).exits(0);
+        assert!(!catalog().contains(BLOB_ID), "{}", catalog());
+    }
+
+    #[test]
+    fn stored_status_state_remembers_a_peer_that_now_fails() {
+        let Some(dir) = host() else { return };
+        // The node has moved on, so only the state knows about epoch 11.
+        let snapshots = dir.path().join("db/blob_info_snapshots");
+        let mut later = fs::read(snapshots.join("snapshot_epoch_11.bin")).expect("copied");
+        later[9] = 12;
+        fs::write(snapshots.join("snapshot_epoch_12.bin"), later).expect("written");
+        fs::remove_file(snapshots.join("snapshot_epoch_11.bin")).expect("removed");
+
+        let status = "status --config host/node.yaml --peer peer --json --state";
+        let remembered = run_on(HOST_NAME, &dir, &format!("{status} status/state")).exits(1);
+        assert_eq!(remembered.json()["status"], "differs");
+        let fresh = run_on(HOST_NAME, &dir, &format!("{status} new")).exits(3);
+        assert_eq!(fresh.json()["status"], "unchecked");
+    }
+
+    #[test]
+    fn stored_restore_record_makes_the_node_pending() {
+        let dir = stored_by(RELEASE);
+        let db = dir.path().join("restored/db");
+        let record = snapshot_file::RestoreRecord::read(&db).expect("valid");
+        let record = record.expect("recorded");
+        assert_eq!(record.content.to_string(), content_digest());
+        assert!(record.lacks_marks);
+
+        // Without a chain, the verdict would depend on the age of the record.
+        let chain = StandIn::start(dir.path(), json!({ "epoch": 11, "shards": [10] }));
+        let config = format!(
+            "storage_path: {}\nsui:\n  rpc: {}\n  system_object: {}\n",
+            db.display(),
+            chain.url,
+            snapshot_trust::Network::TESTNET.system_object()
+        );
+        fs::write(dir.path().join("node.yaml"), config).expect("written");
+        let status = command(dir.path(), "status --config node.yaml --state state --json");
+        assert_eq!(status.exits(0).json()["status"], "pending");
+    }
+}
