@@ -27,6 +27,8 @@ mod outlets;
 #[cfg(feature = "transport")]
 mod publish;
 #[cfg(feature = "transport")]
+mod random_texts;
+#[cfg(feature = "transport")]
 mod remote_stores;
 mod replace;
 mod report;
