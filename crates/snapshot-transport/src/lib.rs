@@ -14,6 +14,7 @@ mod prune;
 mod publish;
 mod publisher;
 mod remote;
+mod scrub;
 mod secrets;
 mod store;
 mod tls;
@@ -33,5 +34,6 @@ pub use publish::{
 };
 pub use publisher::{PublisherError, Stored, store_blob};
 pub use remote::{Asked, SourceError};
+pub use scrub::verify_daily;
 pub use store::{BucketStore, DirectoryStore, Snapshot, Store, StoreError};
 pub use url::Url;

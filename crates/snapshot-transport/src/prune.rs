@@ -249,7 +249,11 @@ fn replaces(newer: &Certificate, older: &Certificate) -> bool {
 }
 
 /// Whether the snapshot of an epoch has the bytes of `blob_id`, by its metadata.
-fn is_sound(listing: &Listing<'_>, epoch: Epoch, blob_id: BlobId) -> Result<bool, StoreError> {
+pub(crate) fn is_sound(
+    listing: &Listing<'_>,
+    epoch: Epoch,
+    blob_id: BlobId,
+) -> Result<bool, StoreError> {
     let is_whole = |it: &BlobMetadata| {
         it.blob_id() == blob_id && listing.has_full_length(&entry(epoch, it, None))
     };

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fmt, io};
 
 use bytes::Bytes;
@@ -218,6 +218,12 @@ impl Store for BucketStore<'_> {
             store.get_range(&path, range.clone()).await
         })?;
         Ok(part.into())
+    }
+
+    fn modified(&self, name: &str) -> Result<Option<SystemTime>, StoreError> {
+        let path = self.bucket.path(name);
+        let object = self.find("stat", name, async |store| store.head(&path).await)?;
+        Ok(object.map(|object| object.last_modified.into()))
     }
 
     fn holds(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<bool, StoreError> {

@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fmt, thread};
 
 use bytes::Bytes;
@@ -188,6 +188,20 @@ impl Store for DirectoryStore<'_> {
             Ok(bytes)
         };
         self.done("read", name, read())
+    }
+
+    fn modified(&self, name: &str) -> Result<Option<SystemTime>, StoreError> {
+        let modified = fs::metadata(self.root.join(name)).and_then(|file| file.modified());
+        self.done("stat", name, unless_missing(modified))
+    }
+
+    fn changed(&self, name: &str) -> Result<Option<SystemTime>, StoreError> {
+        let file = unless_missing(fs::metadata(self.root.join(name)));
+        Ok(self.done("stat", name, file)?.and_then(|file| {
+            let seconds = file.ctime().try_into().ok()?;
+            let nanoseconds = file.ctime_nsec().try_into().ok()?;
+            SystemTime::UNIX_EPOCH.checked_add(Duration::new(seconds, nanoseconds))
+        }))
     }
 
     fn holds(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<bool, StoreError> {

@@ -9,6 +9,7 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::time::SystemTime;
 
 use snapshot_file::publish::PublishError;
 use snapshot_file::with_causes;
@@ -47,6 +48,16 @@ pub trait Store: Display {
         let beginning = self.read(name, range.end as usize)?.unwrap_or_default();
         let part = beginning.get(range.start as usize..);
         Ok(part.unwrap_or_default().to_vec())
+    }
+
+    /// When a file was last written. `None` if it is missing, or the store keeps no times.
+    fn modified(&self, _name: &str) -> Result<Option<SystemTime>, StoreError> {
+        Ok(None)
+    }
+
+    /// As [`Self::modified`], but a time that the writer cannot set, if the store keeps one.
+    fn changed(&self, name: &str) -> Result<Option<SystemTime>, StoreError> {
+        self.modified(name)
     }
 
     /// Whether a file is this snapshot, as far as can be told without a download.

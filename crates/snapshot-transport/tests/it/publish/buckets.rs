@@ -1,5 +1,6 @@
 //! Tests publishing to the S3 servers of rclone and moto.
 
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, io};
@@ -26,7 +27,14 @@ const SIZE: usize = 20 << 20;
 pub(super) struct Bucket {
     pub(super) server: Server,
     read: Box<Read>,
-    _dir: TempDir,
+    dir: TempDir,
+}
+
+impl Bucket {
+    /// The directory with the buckets of [`on_disk`].
+    pub(super) fn directory(&self) -> &Path {
+        self.dir.path()
+    }
 }
 
 /// An S3 server by `rclone`. With a key, it accepts no other one.
@@ -42,7 +50,7 @@ pub(super) fn on_disk(key: Option<&str>) -> Option<Bucket> {
     Some(Bucket {
         server,
         read: Box::new(read),
-        _dir: dir,
+        dir,
     })
 }
 
@@ -55,7 +63,7 @@ fn in_memory() -> Option<Bucket> {
     Some(Bucket {
         server,
         read: Box::new(read),
-        _dir: tempfile::tempdir().expect("a directory"),
+        dir: tempfile::tempdir().expect("a directory"),
     })
 }
 

@@ -8,5 +8,6 @@ mod identity;
 pub(crate) mod program;
 mod proxy;
 mod prune;
+mod scrub;
 pub(crate) mod servers;
 mod walrus;

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use snapshot_file::Progress;
-use snapshot_transport::{BucketStore, Location, publish};
+use snapshot_format::Epoch;
+use snapshot_transport::{BucketStore, Location, publish, verify_daily};
 
 use super::common::{NEW, Sample};
 use super::walrus::send_file;
@@ -31,6 +32,13 @@ pub(crate) fn publishing(file: &Path, epoch: u32, to: &str, endpoint: &str) -> C
 pub(crate) fn fetching(from: &str, path: &Path, endpoint: &str) -> Command {
     let mut command = with_bucket("fetches_what_the_environment_says", endpoint);
     command.env(FROM, from).env(FETCH, path);
+    command
+}
+
+/// Verifies the snapshot of `epoch` in a bucket of the S3 at `endpoint`, if that is due.
+pub(crate) fn verifying(epoch: u32, bucket: &str, endpoint: &str) -> Command {
+    let mut command = with_bucket("verifies_what_the_environment_says", endpoint);
+    command.env(TO, bucket).env(EPOCH, epoch.to_string());
     command
 }
 
@@ -89,4 +97,17 @@ fn fetches_what_the_environment_says() {
     let (fetched, lost) = fetch_to(&options(&[from], made().pinned()), path.as_ref());
     fetched.expect("fetched");
     assert!(lost.is_empty(), "{lost:?}");
+}
+
+/// This tests nothing by itself: it is what [`verifying`] runs.
+#[test]
+fn verifies_what_the_environment_says() {
+    let (Ok(bucket), Ok(epoch)) = (env::var(TO), env::var(EPOCH)) else {
+        return;
+    };
+    let progress = Progress::new();
+    let store = BucketStore::open(&bucket.parse().expect("a URL"), &progress, &|_| {});
+    let epoch = Epoch(epoch.parse().expect("a number"));
+    let is_intact = verify_daily(&store.expect("settings"), epoch, false).expect("read");
+    println!("intact={is_intact}");
 }
