@@ -29,6 +29,10 @@ pub struct RestoreRecord {
     /// Whether marks of invalid blobs may be missing, because neither the snapshot, a list nor the database had them all.
     #[serde(default)]
     pub lacks_marks: bool,
+    /// Whether the restore left the node without a snapshot of `epoch`. The node may write one when
+    /// it replays that boundary.
+    #[serde(default)]
+    pub awaits_snapshot: bool,
 }
 
 impl RestoreRecord {
@@ -39,6 +43,11 @@ impl RestoreRecord {
     #[doc(hidden)]
     pub const WORKING: &str = ".blob-snapshot-restore";
 
+    /// The file in the working directory that lists the node's snapshots which the restore renames.
+    /// Each line has a file name, a tab and the new name.
+    #[doc(hidden)]
+    pub const RENAMES: &str = "renames";
+
     /// The record of a restore that happens now.
     #[must_use]
     pub fn now(epoch: Epoch, content: ContentDigest, chain_epoch: Option<Epoch>) -> Self {
@@ -48,13 +57,25 @@ impl RestoreRecord {
             time: SystemTime::now(),
             chain_epoch,
             lacks_marks: false,
+            awaits_snapshot: false,
         }
     }
 
     /// Whether a snapshot of `epoch` that was `written` at that time comes from the tables before the restore.
+    ///
+    /// The result is only as reliable as the clock. [`Self::precedes`] needs no clock.
     #[must_use]
     pub fn voids(&self, epoch: Epoch, written: SystemTime) -> bool {
         epoch < self.epoch || written < self.time
+    }
+
+    /// Whether the node wrote its snapshot of `epoch` after the restore.
+    ///
+    /// A restore renames the node's snapshots of its own epoch and of later ones, except for a file
+    /// that equals the restored snapshot. So the epoch alone gives the answer.
+    #[must_use]
+    pub fn precedes(&self, epoch: Epoch) -> bool {
+        epoch > self.epoch || (epoch == self.epoch && self.awaits_snapshot)
     }
 
     /// Reads the record of the database in the directory `db`; `None` if there is none.
@@ -74,6 +95,24 @@ impl RestoreRecord {
         let working = db.join(Self::WORKING);
         let has = |name| if_exists(fs::metadata(working.join(name))).map(|it| it.is_some());
         Ok((has(Self::FILE)? && !has("CURRENT")?).then(|| working.join(Self::FILE)))
+    }
+
+    /// The old and the new names of the snapshots that a restore of `db` has begun to rename, if it
+    /// has not switched the tables. Those snapshots still describe the database.
+    #[doc(hidden)]
+    pub fn premature_renames(db: &Path) -> io::Result<Vec<(String, String)>> {
+        let working = db.join(Self::WORKING);
+        if if_exists(fs::metadata(working.join("CURRENT")))?.is_none() {
+            return Ok(Vec::new());
+        }
+
+        let text = if_exists(fs::read_to_string(working.join(Self::RENAMES)))?.unwrap_or_default();
+        let renames = text
+            .lines()
+            .filter_map(|line| line.split_once('\t'))
+            .filter(|(old, new)| !old.contains('/') && !new.contains('/'))
+            .map(|(old, new)| (old.to_owned(), new.to_owned()));
+        Ok(renames.collect())
     }
 
     /// The content of the file.

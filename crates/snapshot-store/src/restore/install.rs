@@ -15,7 +15,7 @@ use rocksdb_logs::{Family, Manifest};
 use super::error::{RestoreError, cannot};
 use super::logs;
 use super::options::RestoreOptions;
-use super::report::Action;
+use super::report::{Action, RestoreWarning};
 use super::sst::SstFile;
 use super::staging::Staging;
 use super::state::{self, BYTEWISE};
@@ -82,21 +82,20 @@ impl<'a> WorkingCopy<'a> {
         )?)
     }
 
-    /// Moves the new files into the database, calls `before_switch`, and renames `CURRENT`. Returns whether all files got
-    /// the right owner.
+    /// Moves the new files into the database, and renames the stale files in `warnings` and then
+    /// `CURRENT`. Returns whether all files got the right owner.
     pub(super) fn switch(
         self,
         mut staging: Staging,
         record: Option<RestoreRecord>,
-        before_switch: impl FnOnce() -> Result<(), RestoreError>,
+        warnings: &[RestoreWarning],
         progress: &Progress,
     ) -> Result<bool, RestoreError> {
         let names = made_files(&self.manifest);
         let has_owner =
             publish::move_files(&self.path, self.target, &names, staging.owner, progress)
                 .map_err(cannot("move files into", self.target))?;
-        before_switch()?;
-        staging.switch(&manifest_name(&self.manifest), record)?;
+        staging.switch(&manifest_name(&self.manifest), record, warnings)?;
         staging.finish()?;
         Ok(has_owner)
     }

@@ -20,6 +20,7 @@ mod error;
 mod install;
 mod legacy;
 mod logs;
+mod missing_marks;
 mod options;
 mod preflight;
 mod read_back;
@@ -39,7 +40,7 @@ use std::path::{Path, PathBuf};
 #[doc(hidden)]
 pub use node_tables::{BlobObject, Doubts, PermanentObject, Tally, TooManyObjects};
 use snapshot_file::{Hashing, Progress, RestoreRecord, SnapshotSummary, lock};
-use snapshot_format::{Epoch, Framing, InvalidBlobs, Versioned, marks_size};
+use snapshot_format::{Epoch, Framing, InvalidBlob, InvalidBlobs, Versioned, marks_size};
 
 use self::aggregate::Rebuilt;
 pub use self::aggregate::{AggregateSummary, BlobCounts};
@@ -48,6 +49,7 @@ pub use self::condition::{Condition, condition};
 use self::error::cannot;
 pub use self::error::{Finding, Obstacle, RestoreError};
 use self::install::WorkingCopy;
+pub use self::missing_marks::lacks_marks;
 pub use self::options::{CursorError, MAX_THREADS, OtherFamilies, RestoreOptions, ToldCursor};
 pub use self::preflight::{Preflight, needed_space};
 pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
@@ -220,6 +222,14 @@ impl Plan {
         previous.map_or(KeptMarks::None, |it| {
             it.kept_marks(self.run.preflight.resume)
         })
+    }
+
+    /// The marks that the target has now, as far as they can be read, ordered by blob ID. This
+    /// scans `aggregate_blob_info`.
+    #[must_use]
+    pub fn previous_marks(&self) -> Vec<InvalidBlob> {
+        let previous = self.run.target.previous.as_ref();
+        previous.map(Previous::marks).unwrap_or_default()
     }
 
     /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps requesting the slivers
@@ -429,6 +439,31 @@ impl Verified {
         self.report_of(Action::Nothing, has_owner)
     }
 
+    /// The record of this restore, if it happens now.
+    fn record(&self) -> Option<RestoreRecord> {
+        let preflight = &self.run.preflight;
+        let epoch = self.snapshot.header.epoch();
+        let keeps_snapshot = stale::keeps_snapshot(&preflight.target, epoch, &preflight.warnings);
+
+        let mut record = RestoreRecord::now(epoch, self.snapshot.content?, self.run.chain_epoch);
+        record.lacks_marks = self.run.lacks_marks;
+        record.awaits_snapshot = !keeps_snapshot;
+        Some(record)
+    }
+
+    /// Notes whether the installed tables lack marks, in a place that survives the node's backup.
+    fn note_missing_marks(&self) -> Result<(), RestoreError> {
+        let preflight = &self.run.preflight;
+        // Without an event cursor, no node runs on the tables.
+        let lacks_marks = self.run.lacks_marks && preflight.resume.is_some();
+        missing_marks::note(&preflight.target, lacks_marks).map_err(|source| {
+            RestoreError::Unfinished {
+                path: preflight.target.clone(),
+                source: Box::new(source),
+            }
+        })
+    }
+
     /// The report of a restore that did `action`. `has_owner` says whether all files could be given their owner.
     fn report_of(&self, action: Action, has_owner: bool) -> RestoreReport {
         let preflight = &self.run.preflight;
@@ -625,19 +660,13 @@ impl Built {
         let verified = &self.verified;
         let target = &verified.run.target;
         let action = verified.preflight().action;
-        let rename_stale = || stale::rename(&target.path, &verified.preflight().warnings);
-        let record = || {
-            let (snapshot, run) = (&verified.snapshot, &verified.run);
-            let mut record =
-                RestoreRecord::now(snapshot.header.epoch(), snapshot.content?, run.chain_epoch);
-            record.lacks_marks = run.lacks_marks;
-            Some(record)
-        };
+        let warnings = &verified.preflight().warnings;
         let report = match self.work {
             Work::Unneeded => {
                 if approve(verified, None)? && target.may_change(action) {
-                    stale::record(&target.path, &verified.preflight().warnings, record())?;
-                    rename_stale()?;
+                    stale::record(&target.path, warnings, verified.record())?;
+                    stale::rename(&target.path, warnings)?;
+                    verified.note_missing_marks()?;
                 }
                 verified.report()
             }
@@ -657,8 +686,10 @@ impl Built {
                         return Ok(verified.report());
                     }
                 }
-                // Stale files go first, so that a node never finds them next to the new tables.
-                let has_owner = copy.switch(staging, record(), rename_stale, progress)?;
+                let has_owner = copy.switch(staging, verified.record(), warnings, progress)?;
+                if self.scope == Scope::AllTables {
+                    verified.note_missing_marks()?;
+                }
                 RestoreReport {
                     families: report::families(&rebuilt.files),
                     aggregate: rebuilt.summary,

@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 use rocksdb_logs::{Manifest, TableFiles};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
+use super::report::RestoreWarning;
+use super::stale;
 use super::state::is_replaced;
 use crate::database::OpenError;
 use crate::database::WORKING as NAME;
@@ -207,11 +209,12 @@ impl Staging {
     }
 
     /// Switches the database to `manifest`, which is durable in its directory together with all files that it names. The
-    /// same rename makes `record` valid.
+    /// same rename makes `record` valid. The stale files in `warnings` are renamed first.
     pub(super) fn switch(
         &mut self,
         manifest: &str,
         record: Option<RestoreRecord>,
+        warnings: &[RestoreWarning],
     ) -> Result<(), RestoreError> {
         if !self.lock.is_held(&self.target) {
             return Err(Obstacle::Started.at(&self.target).into());
@@ -232,6 +235,16 @@ impl Staging {
             let written = record.encode().and_then(|it| write(&path, &it));
             written.map_err(cannot("write", &path))?;
         }
+
+        // Stale files go first, so that a node never finds them next to the new tables. The journal
+        // lets `clear` undo this if the switch does not happen.
+        let journal = stale::journal(warnings);
+        if !journal.is_empty() {
+            let path = self.path.join(RestoreRecord::RENAMES);
+            write(&path, journal.as_bytes()).map_err(cannot("write", &path))?;
+        }
+        stale::rename(&self.target, warnings)?;
+
         fs::rename(&next, &current).map_err(cannot("replace", &current))?;
         self.is_switched = true;
         filesystem::sync_dir(&self.target).map_err(|source| RestoreError::NotDurable {
@@ -297,6 +310,7 @@ pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
     if !is_left(target).map_err(&read)? {
         return Ok(());
     }
+    stale::undo_renames(target)?;
     let marker = if_exists(fs::read_to_string(path.join(MARKER))).map_err(&read)?;
     let marker = marker.unwrap_or_default();
     // Without `CURRENT` there is no database, so no file is needed.

@@ -10,6 +10,7 @@ use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, IteratorMode, Options};
 use rocksdb_logs::Manifest;
 use snapshot_format::{BlobId, Epoch, InvalidBlob, Versioned};
 
+use super::missing_marks::lacks_marks;
 use super::report::{COMPARING, RestoreWarning};
 use crate::check::{CheckOptions, check_versioned};
 use crate::database::{
@@ -116,6 +117,8 @@ pub(super) struct Previous {
     is_incomplete: bool,
     /// The last restore of the database.
     restored: Option<RestoreRecord>,
+    /// Whether that restore had no complete list of invalid blobs.
+    lacks_marks: bool,
 }
 
 impl Previous {
@@ -167,6 +170,7 @@ impl Previous {
             shards: names.filter(|name| is_shard_status(name)).collect(),
             is_incomplete,
             restored: RestoreRecord::read(path).unwrap_or_default(),
+            lacks_marks: lacks_marks(path),
         })
     }
 
@@ -202,6 +206,19 @@ impl Previous {
         rows.into_iter().flatten().map_while(Result::ok)
     }
 
+    /// All marks, up to the first row that cannot be read.
+    pub(super) fn marks(&self) -> Vec<InvalidBlob> {
+        let mark_of = |(key, row): (Box<[u8]>, Box<[u8]>)| {
+            let (epoch, event_id) = known(&row).invalid?;
+            Some(InvalidBlob {
+                blob_id: BlobId::new((*key).try_into().ok()?),
+                epoch,
+                event_id,
+            })
+        };
+        self.rows(AGGREGATE).filter_map(mark_of).collect()
+    }
+
     /// The marks that stay if the node resumes at `resume`.
     pub(super) fn kept_marks(&self, resume: Option<StoredEventCursor>) -> KeptMarks {
         let is_mark = |(_, row): (_, Box<[u8]>)| known(&row).invalid.is_some();
@@ -221,7 +238,7 @@ impl Previous {
         let next = next_index(cursor, self.get(family, LATEST_HANDLED_EVENT_INDEX_KEY));
         // A restore moves the cursor to the snapshot's, whichever marks the database has.
         let least = resume.map(|it| it.next_event_index() + u64::from(self.is_catching_up()));
-        let has_gap = self.is_incomplete || self.restored.is_some_and(|it| it.lacks_marks);
+        let has_gap = self.is_incomplete || self.lacks_marks;
         !has_gap && next.zip(least).is_some_and(|(next, least)| next >= least)
     }
 

@@ -301,7 +301,7 @@ fn restore_renames_a_stale_snapshot_next_to_identical_or_new_tables() {
 }
 
 #[test]
-fn restore_renames_a_stale_snapshot_before_the_switch() {
+fn restore_that_fails_before_the_switch_keeps_the_names_of_snapshots() {
     let progress = Progress::new();
     for rename_fails in [true, false] {
         let dir = tempfile::tempdir().unwrap();
@@ -327,7 +327,7 @@ fn restore_renames_a_stale_snapshot_before_the_switch() {
         fs::create_dir(&blocked).unwrap();
         built.install(&progress).unwrap_err();
         assert_eq!(fs::read(db.join("CURRENT")).unwrap(), current);
-        assert_eq!(own.join("snapshot_epoch_6.bin").exists(), rename_fails);
+        assert!(own.join("snapshot_epoch_6.bin").exists());
 
         assert_eq!(RestoreRecord::read(&db).unwrap(), None);
 
@@ -337,4 +337,23 @@ fn restore_renames_a_stale_snapshot_before_the_switch() {
         assert_eq!(replace(&db).unwrap().action, Action::Replace);
         assert_eq!(names(&own), ["snapshot_epoch_6.bin.before-restore"]);
     }
+}
+
+#[test]
+fn restore_undoes_its_renames_if_the_switch_fails() {
+    let progress = Progress::new();
+    let dir = tempfile::tempdir().unwrap();
+    let files = ["snapshot_epoch_6.bin", "snapshot_epoch_7.bin"];
+    let (db, own) = node_with(dir.path(), &files);
+    let source = Source::open(&[fixture("counted-v2.bin")]).unwrap();
+    let plan = Plan::new(source, &db, &replacing()).unwrap();
+    let tables = plan.build(&progress).unwrap();
+    let built = tables.build_aggregate(&progress).unwrap();
+
+    // The first file is renamed, and a directory blocks the new name of the second one.
+    let blocked = own.join("snapshot_epoch_7.bin.before-restore");
+    fs::create_dir(&blocked).unwrap();
+    built.install(&progress).unwrap_err();
+    fs::remove_dir(&blocked).unwrap();
+    assert_eq!(names(&own), files);
 }
