@@ -4,21 +4,21 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
-use node_tables::{ColumnFamily, NodeStatus};
+use node_tables::ColumnFamily;
 use snapshot_file::lock::{self, LockState};
-use snapshot_file::{Hashing, RestoreRecord, SnapshotReader, Unit};
-use snapshot_format::{BlobId, Epoch, Event, Header, InvalidBlobs, Table};
+use snapshot_file::{Hashing, SnapshotReader, Unit};
+use snapshot_format::{BlobId, Epoch, Event, InvalidBlobs, Table};
 use snapshot_store::{
-    Database, InvalidBlobsScanError, TableView, all_invalid_blobs, collection_epoch, invalid_blobs,
-    invalid_blobs_of_snapshot, next_event_index, node_status, retry_while_running,
+    Database, InvalidBlobsScanError, TableView, collection_epoch, invalid_blobs,
+    invalid_blobs_of_snapshot, retry_while_running,
 };
 use snapshot_tools::filter::blob_id;
 
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
+use crate::input::node_marks::{Gap, not_reached, open_running, read_marks, require_reached};
 use crate::input::{Input, ListReport, Source, epoch_of_checkpoint, open_families};
-use crate::interrupt::clean_up_on_signals;
-use crate::output::{Content, Destination, DocumentReport, Escaped, ForceArg, OUTPUT_DISK, Output};
+use crate::output::{Content, Destination, DocumentReport, Escaped, ForceArg, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The network can declare a blob invalid. A version 1 snapshot does not record this, so a restore needs this list: pass ",
@@ -81,7 +81,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
             Escaped(snapshot.display())
         ));
     }
-    if let Some(gap) = gap(path)? {
+    if let Some(gap) = Gap::of(path)? {
         out.warn(format_args!(
             "the node that uses {} {gap}, so the list may be incomplete even if it is labeled complete: use the database of \
              another node that is Active",
@@ -94,81 +94,6 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     let content = &ListReport::from(&list);
     out.line(format_args!("{content}\nwrote {}", Escaped(shown)))?;
     out.json_result(&DocumentReport { content, output })
-}
-
-const CATCHING_UP: &str = "has not caught up after a restore or an outage";
-
-/// The reason why the node that uses `path` may not know all invalid blobs.
-fn gap(path: &Path) -> Result<Option<&'static str>> {
-    let record = RestoreRecord::read(path).unwrap_or_default();
-    Ok(match retry_while_running(path, || node_status(path))? {
-        Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) => {
-            Some("has not caught up, and never saw the network's oldest events")
-        }
-        _ if record.is_some_and(|it| it.lacks_marks) => {
-            Some("was restored without a complete list of invalid blobs")
-        }
-        Some(NodeStatus::RecoveryCatchUp) => Some(CATCHING_UP),
-        _ => None,
-    })
-}
-
-/// The complete list for the snapshot with `header`, which the node that uses `path` wrote from its present tables.
-#[cfg(feature = "transport")]
-pub(super) fn list_of_node(path: &Path, header: Header, out: &mut Output) -> Result<InvalidBlobs> {
-    require_reached(path, header)?;
-    let (_, list) = read_marks(path, header.epoch(), &OpenArgs::default(), out)?;
-    // A node that is catching up has still seen all events before its own snapshot.
-    if let Some(gap) = gap(path)?.filter(|it| *it != CATCHING_UP) {
-        let error = CliError::new(
-            "database",
-            format!("the node that uses {} {gap}", path.display()),
-        );
-        return Err(error.advise(
-            "repair it from peers that have the list (docs/recovery.md, \"Wrong tables\")",
-        ));
-    }
-    Ok(list)
-}
-
-fn open_running(path: &Path, open: &OpenArgs) -> Result<Database> {
-    let (families, recovery) = ([ColumnFamily::AggregateBlobInfo], open.wal_recovery.into());
-    let spare = OUTPUT_DISK.get().map(PathBuf::as_path);
-    clean_up_on_signals();
-    Database::open_running(path, &families, recovery, spare, |_| {}).map_err(CliError::from)
-}
-
-/// Lists every invalid blob. The node's progress must be read first, so that a running node has written all marks.
-fn read_marks(
-    path: &Path,
-    epoch: Epoch,
-    open: &OpenArgs,
-    out: &mut Output,
-) -> Result<(Database, InvalidBlobs)> {
-    let database = open_running(path, open)?;
-    for warning in database.warnings() {
-        out.warn(format_args!("{}: {warning}", path.display()));
-    }
-    let list = (out.meter()).stages(|it| all_invalid_blobs(&database, epoch, it))?;
-    Ok((database, list))
-}
-
-/// Rejects a database whose node has not handled all events before the snapshot with `header`, and returns that header.
-fn require_reached(path: &Path, header: Header) -> Result<Header> {
-    let next = retry_while_running(path, || next_event_index(path))?;
-    // The snapshot's cursor is behind the event that begins the epoch. A checkpoint is taken while that event is handled.
-    if next.is_some_and(|next| next.saturating_add(1) < header.event_cursor().element_index) {
-        return Err(not_reached(path, header.epoch()));
-    }
-    Ok(header)
-}
-
-fn not_reached(path: &Path, epoch: Epoch) -> CliError {
-    CliError::usage(format!(
-        "the node that uses {} has not reached epoch {epoch}, and may not know all of its invalid blobs: use the database of a \
-         node that has",
-        path.display()
-    ))
 }
 
 const SAMPLE: usize = 1000;

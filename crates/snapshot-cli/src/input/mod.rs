@@ -17,6 +17,8 @@ mod invalid_blobs;
 mod node_config;
 #[cfg(feature = "transport")]
 mod node_id;
+#[cfg(feature = "database")]
+pub(crate) mod node_marks;
 #[cfg(feature = "transport")]
 pub(crate) mod peers;
 pub(crate) mod reference;

@@ -13,8 +13,6 @@ use snapshot_trust::ShardCount;
 
 use super::{Publication, PublishArgs};
 use crate::args::SNAPSHOTS;
-#[cfg(feature = "database")]
-use crate::cmd::invalid_blobs::list_of_node;
 use crate::error::{CliError, Result};
 use crate::input::artifacts::restore_record;
 use crate::input::{ChainArgs, Source, mismatch, node_id, read_chain, with_store};
@@ -247,6 +245,27 @@ fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
             Ok(ShardCount::MAINNET)
         }
         Err(error) => Err(error.advise("the blob ID depends on the network's number of shards: retry later, or pass --n-shards")),
+    }
+}
+
+/// The complete list for the snapshot with `header`.
+#[cfg(feature = "database")]
+fn list_of_node(
+    db: &Path,
+    header: snapshot_format::Header,
+    out: &mut Output,
+) -> Result<InvalidBlobs> {
+    use crate::input::node_marks::{self, Gap};
+
+    let marks = node_marks::read(db, header.epoch(), Some(&header), out)?;
+    match marks.gap {
+        None | Some(Gap::CatchingUp) => Ok(marks.list),
+        Some(gap) => {
+            let message = format!("the node that uses {} {gap}", db.display());
+            Err(CliError::new("database", message).advise(
+                "repair it from peers that have the list (docs/recovery.md, \"Wrong tables\")",
+            ))
+        }
     }
 }
 
