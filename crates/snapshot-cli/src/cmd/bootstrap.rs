@@ -8,9 +8,10 @@ use snapshot_format::InvalidBlobsDigest;
 use snapshot_store::restore::Action;
 use snapshot_transport::Found;
 
+use super::fetching::FetchingArgs;
 use super::restore::{RecoveryArgs, RestoreResult, command_line, preflight_passed};
 use crate::error::{Result, with_exit_codes};
-use crate::input::{FetchingArgs, Proof};
+use crate::input::Proof;
 use crate::output::{Escaped, Output, bytes};
 use crate::recovery::{self, Origin, Outcome};
 

@@ -11,8 +11,9 @@ use snapshot_file::publish::{AtomicFile, Destination as Kind};
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{Found, fetch};
 
+use super::fetching::FetchingArgs;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{FetchingArgs, ListReport, Proof, Summary, read_list, writing_command_of};
+use crate::input::{ListReport, Proof, Summary, read_list, writing_command_of};
 use crate::interrupt;
 use crate::output::{Content, Destination, Escaped, ForceArg, Output, SnapshotReport, warn_of};
 use crate::recovery::{Mirrors, require_resumable};

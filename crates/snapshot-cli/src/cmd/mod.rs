@@ -19,6 +19,8 @@ mod digest;
 mod dump;
 #[cfg(feature = "transport")]
 mod fetch;
+#[cfg(feature = "transport")]
+mod fetching;
 mod fingerprint;
 mod get;
 mod help;

@@ -21,7 +21,6 @@ mod node_id;
 pub(crate) mod node_marks;
 #[cfg(feature = "transport")]
 pub(crate) mod peers;
-pub(crate) mod reference;
 mod row_diff;
 pub(crate) mod select;
 mod source;
@@ -74,9 +73,7 @@ pub(crate) use self::source::{
     Proof, Source, Summary, note_not_compared, note_unproven, require_whole, warn_of_chunk,
 };
 #[cfg(feature = "transport")]
-pub(crate) use self::transport::{
-    FetchingArgs, location, location_options, note_delay, with_store,
-};
+pub(crate) use self::transport::{location, location_options, note_delay, with_store};
 pub(crate) use self::trust::{
     CertificateArgs, Claim, Signers, TrustArgs, advice_on_committee, advice_on_shards,
     is_about_list, judge_list, judge_snapshot, parse_blob_id, parse_expected_blob_id,

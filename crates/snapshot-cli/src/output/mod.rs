@@ -11,9 +11,8 @@ mod escape;
 mod parquet;
 mod progress;
 mod report;
+mod reporter;
 mod secrets;
-mod state_dir;
-mod textfile;
 
 use std::cell::RefCell;
 use std::error::Error;
@@ -44,15 +43,13 @@ pub(crate) use self::report::{
     SnapshotReport, UnreadableInput, WrittenReport, bytes, cells, grouped, grouped_rows, rate,
     seconds, written_size,
 };
+pub(crate) use self::reporter::{Notice, Reporter};
 use self::secrets::without_secrets;
-pub(crate) use self::state_dir::StateDir;
-pub(crate) use self::textfile::{Gauges, Textfile};
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, Result};
 use crate::hint::CommandOptions;
 pub(crate) use crate::hint::quoted;
 use crate::interrupt::signal_behind;
-use crate::recovery::{Notice, Reporter};
 
 const ERROR: Style = AnsiColor::Red.on_default().bold();
 const WARNING: Style = AnsiColor::Yellow.on_default().bold();

@@ -20,8 +20,6 @@ mod request;
 #[cfg(feature = "database")]
 mod target;
 
-use std::fmt::Display;
-
 #[cfg(feature = "database")]
 pub(crate) use self::driver::run;
 #[cfg(feature = "transport")]
@@ -32,31 +30,4 @@ pub(crate) use self::proof::{Authority, Peers};
 pub(crate) use self::request::{ListRequest, Origin, Outcome, Request, Times};
 #[cfg(all(feature = "database", feature = "transport"))]
 pub(crate) use self::target::is_present;
-use crate::output::Meter;
-
-/// Something that the user should know before the recovery ends.
-pub(crate) enum Notice {
-    Note(String),
-    Warning(String),
-    /// A line of the result.
-    Line(String),
-}
-
-/// How a recovery shows its progress and reports notices.
-#[derive(Clone, Copy)]
-pub(crate) struct Reporter<'a> {
-    pub(crate) meter: Meter,
-    pub(crate) on_notice: &'a dyn Fn(Notice),
-}
-
-impl Reporter<'_> {
-    fn note(&self, text: impl Display) {
-        self.meter.make_room();
-        (self.on_notice)(Notice::Note(text.to_string()));
-    }
-
-    fn warn(&self, text: impl Display) {
-        self.meter.make_room();
-        (self.on_notice)(Notice::Warning(text.to_string()));
-    }
-}
+use crate::output::{Notice, Reporter};

@@ -10,8 +10,11 @@ mod gather;
 mod node;
 mod other;
 mod record;
+mod reference;
 mod report;
 mod sources;
+mod state_dir;
+mod textfile;
 mod verdict;
 mod watch;
 
@@ -23,10 +26,11 @@ use self::facts::Facts;
 use self::gather::Check;
 use self::other::DOWNLOAD;
 use self::report::Report;
+use self::textfile::{Gauges, Textfile};
 use self::verdict::{Status, Verdict, verdict};
 use crate::error::{Exit, Result};
 use crate::interrupt::signal_behind;
-use crate::output::{Gauges, Output, Textfile, require_outside_database};
+use crate::output::{Output, require_outside_database};
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.snapshot_dir.is_none() {

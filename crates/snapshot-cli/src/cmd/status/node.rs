@@ -13,11 +13,12 @@ use snapshot_trust::ShardCount;
 use super::args::StatusArgs;
 use super::facts::{Claim, Facts};
 use super::record::DigestRecord;
+use super::state_dir::StateDir;
 use crate::error::{CliError, Result};
 use crate::file_kind::FileKind;
 use crate::input::artifacts::{changed, list, stamp_of};
 use crate::input::{Source, location_options};
-use crate::output::{Output, StateDir};
+use crate::output::Output;
 
 /// The number of epochs whose records are kept. A certified snapshot is stored for 53.
 const KEPT_EPOCHS: u32 = 60;

@@ -9,8 +9,9 @@ use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
 use super::facts::{ChainFacts, Claim, Facts, Id, Source, Vote, Weight};
+use super::reference;
 use crate::error::{Cause, CliError, Result};
-use crate::input::{peers, read_chain, reference};
+use crate::input::{peers, read_chain};
 use crate::output::Output;
 
 #[derive(Default)]

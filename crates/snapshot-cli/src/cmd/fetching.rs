@@ -1,0 +1,196 @@
+//! The options that `fetch` and `bootstrap` share: the mirrors, the proof and the transfer.
+
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::{ArgGroup, Args, ValueHint};
+use snapshot_format::{BlobId, Epoch};
+use snapshot_transport::{ChainState, FetchOptions, Location, Proof};
+use snapshot_trust::{Committee, ShardCount, Threshold};
+
+use crate::args::{ByteSize, threads};
+use crate::decimal;
+use crate::error::{CliError, Result};
+use crate::input::{
+    ChainArgs, Signers, location, parse_expected_blob_id, peers, read_chain, read_committee,
+    shards, warn_of_low_threshold,
+};
+use crate::output::{Meter, Output, Reporter, one_line};
+use crate::recovery::{Authority, Mirrors, Peers};
+
+/// Options for fetching a snapshot. Flatten them last: clap puts the options that follow under the last heading.
+#[derive(Debug, Args)]
+#[command(group(
+    ArgGroup::new("proof").args(["certified", "expect_blob_id", "expect_blob_id_decimal", "committee"])
+))]
+pub(crate) struct FetchingArgs {
+    /// Mirror to fetch from: a directory, web server, bucket or Walrus aggregator (walrus+https://HOST); repeat for more
+    /// [default with --certified: the network's public aggregator]
+    #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = SOURCE)]
+    from: Vec<Location>,
+    /// Fetch the snapshot of this epoch only
+    #[arg(long, value_name = "N", help_heading = SOURCE)]
+    epoch: Option<Epoch>,
+    /// Oldest epoch to accept
+    #[arg(long, value_name = "N", conflicts_with = "epoch", help_heading = SOURCE)]
+    min_epoch: Option<Epoch>,
+    /// Fail if the newest epoch's snapshot cannot be used; do not try an older one
+    #[arg(long, help_heading = SOURCE)]
+    no_fallback: bool,
+    /// Store of another operator; repeat for more. The snapshot and its list of invalid blobs must be listed by more than half
+    /// of the peers, unless the chain has certified that epoch
+    #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = PROOF)]
+    peer: Vec<Location>,
+    /// Use the newest snapshot that the chain has certified; implied by --config without another proof
+    #[arg(long, conflicts_with = "n_shards", help_heading = PROOF)]
+    certified: bool,
+    /// Walrus blob ID of the snapshot, 43 characters, from a source you trust
+    #[arg(long, value_name = "BLOB_ID", allow_hyphen_values = true, value_parser = parse_expected_blob_id, help_heading = PROOF)]
+    expect_blob_id: Option<BlobId>,
+    /// Expected Walrus blob ID as a decimal number, as chain explorers show it
+    #[arg(long, value_name = "NUMBER", value_parser = decimal::parse, help_heading = PROOF)]
+    expect_blob_id_decimal: Option<BlobId>,
+    /// Number of shards that the expected blob ID is for
+    #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), help_heading = PROOF)]
+    n_shards: ShardCount,
+    /// Committee whose signatures count, from a source you trust; repeat for more epochs
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = PROOF)]
+    committee: Vec<PathBuf>,
+    /// Number of shards that must have signed [default: more than two thirds]
+    #[arg(long, value_name = "K", requires = "committee", help_heading = PROOF)]
+    threshold: Option<u16>,
+    #[command(flatten)]
+    pub(crate) chain: ChainArgs,
+    /// Concurrent requests per mirror
+    #[arg(long, value_name = "N", default_value = "4", value_parser = threads(), help_heading = TRANSFER)]
+    parallel: NonZeroUsize,
+    /// Minimum bytes per second; a slower mirror's ranges are reassigned to other mirrors
+    #[arg(long, value_name = "SIZE", default_value = "64KiB", help_heading = TRANSFER)]
+    min_speed: ByteSize,
+    /// Give up after this time; run the same command again to resume
+    #[arg(long, value_name = "SECONDS", help_heading = TRANSFER)]
+    timeout: Option<u64>,
+    /// Progress on standard error: a bar on a terminal, a line of JSON each second, or nothing
+    #[arg(long, value_name = "HOW", default_value = "auto", help_heading = TRANSFER)]
+    progress: Meter,
+}
+
+const SOURCE: &str = "Source options";
+const PROOF: &str = "Proof of origin (one is required)";
+const TRANSFER: &str = "Transfer options";
+
+impl FetchingArgs {
+    /// Asks the chain and the peers which snapshots may be taken, for the database `db` of a node that can get events from
+    /// `first_available_event` on.
+    pub(crate) fn mirrors(
+        &self,
+        first_available_event: Option<u64>,
+        db: Option<&Path>,
+        out: &mut Output,
+    ) -> Result<Mirrors> {
+        let (start, timeout) = (Instant::now(), self.timeout.map(Duration::from_secs));
+        // A full node and a peer that hang must leave time for the download.
+        let limit = timeout.map_or(peers::TIME_LIMIT, |it| peers::TIME_LIMIT.min(it / 3));
+        self.require_authenticated_peers()?;
+        let authority = self.authority(out)?;
+        let is_certified = matches!(authority, Authority::Chain);
+        let args = if is_certified {
+            &self.chain.or_default_config()
+        } else {
+            &self.chain
+        };
+        let aggregator = args.chain()?.and_then(|chain| chain.aggregator());
+        let state = if is_certified {
+            let (mut state, snapshots) =
+                args.certified(timeout.and_then(|it| start.checked_add(it)), out)?;
+            state.snapshots = Some(snapshots);
+            Some(state)
+        } else if db.is_some() || matches!(authority, Authority::Peers) {
+            self.read_chain_if_possible(start + limit, out)
+        } else {
+            None
+        };
+        // `Mirrors` sets the proof.
+        let (blob_id, shards) = (BlobId::ZERO, self.n_shards);
+        let mut options = FetchOptions::new(self.from.clone(), Proof::BlobId { blob_id, shards });
+        options.epoch = self.epoch;
+        options.min_epoch = self.min_epoch;
+        options.fallback = !self.no_fallback;
+        options.first_available_event = first_available_event;
+        options.parallel = self.parallel;
+        options.min_speed = self.min_speed.0;
+        options.timeout = timeout;
+        let meter = match self.progress {
+            Meter::Bar => out.meter(),
+            asked => asked,
+        };
+        let own = db.or_else(|| self.chain.config().ok()??.storage_path().ok());
+        out.reporting(|reporter| {
+            let peers = Peers::ask(&self.peer, state.as_ref(), limit, own, reporter);
+            let reporter = Reporter { meter, ..reporter };
+            let chain = (state, aggregator);
+            Mirrors::new((options, start), authority, chain, peers, reporter)
+        })
+    }
+
+    fn require_authenticated_peers(&self) -> Result<()> {
+        let problem = |peer: &Location| match peer {
+            Location::Walrus(_) => Some(format!(
+                "{peer} is an aggregator, not an operator's store: pass it with --from"
+            )),
+            _ if peer.is_authenticated() => None,
+            _ => Some(format!(
+                "the peer {peer} cannot be a proof, because its answers can be forged on the way: use https://, a bucket, a \
+                 directory, or a tunnel on localhost"
+            )),
+        };
+        (self.peer.iter().find_map(problem)).map_or(Ok(()), |it| Err(CliError::usage(it)))
+    }
+
+    fn authority(&self, out: &mut Output) -> Result<Authority> {
+        if let Some(blob_id) = self.expect_blob_id.or(self.expect_blob_id_decimal) {
+            let shards = self.n_shards;
+            return Ok(Authority::Given(Proof::BlobId { blob_id, shards }));
+        }
+        let documents = self.committee.iter().map(|path| read_committee(path));
+        let committees: Vec<Committee> = documents.collect::<Result<_, _>>()?;
+        match committees.first() {
+            Some(first) => {
+                if let Some(threshold) = self.threshold {
+                    warn_of_low_threshold(threshold, first.n_shards(), out);
+                }
+                let threshold = self.threshold.map_or(Threshold::Quorum, Threshold::AtLeast);
+                Ok(Authority::Given(Proof::Certificate {
+                    committees,
+                    threshold,
+                }))
+            }
+            None if !self.certified && !self.peer.is_empty() => Ok(Authority::Peers),
+            None if self.certified || self.chain.config_path().is_some() => Ok(Authority::Chain),
+            None => Err(CliError::usage(
+                "a proof is required: pass --peer, --certified, --config, --expect-blob-id or --committee",
+            )),
+        }
+    }
+
+    /// Reads the chain, if the options name one, for a run that has another proof and so can do without it.
+    fn read_chain_if_possible(&self, deadline: Instant, out: &mut Output) -> Option<ChainState> {
+        let chain = self.chain.trusted_chain(out).transpose()?;
+        let state = chain.and_then(|chain| read_chain(&chain.until(Some(deadline)), out));
+        let warn = |error: &CliError| {
+            let cause = one_line(error);
+            out.warn(format_args!(
+                "the snapshot is not compared with the chain, which cannot be read: {cause}"
+            ));
+        };
+        state.inspect_err(warn).ok()
+    }
+
+    pub(crate) fn signers(&self) -> Signers<'_> {
+        Signers {
+            committees: &self.committee,
+            threshold: self.threshold,
+        }
+    }
+}
