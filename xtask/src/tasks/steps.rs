@@ -4,6 +4,7 @@
 //! profile and for the whole workspace: another profile or feature set would compile its C++ again.
 
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::thread;
 
 use anyhow::{Result, ensure};
@@ -79,7 +80,7 @@ impl Step {
 const FMT: &str = "cargo fmt --all --check && cargo fmt --manifest-path fuzz/Cargo.toml --check";
 const LINKS: &str = "lychee --offline --include-fragments --no-progress $(git ls-files '*.md')";
 const PYTHON: &str = "ruff check --no-cache tools && ruff format --no-cache --check tools && \
-    mypy --strict --cache-dir=/dev/null tools/snapshot_decoder.py tools/stand_in.py";
+    mypy --strict --cache-dir=/dev/null tools/fleet.py tools/snapshot_decoder.py tools/stand_in.py";
 const SCRIPTS: &str = "shellcheck $(git grep -lE '^#!/.*sh')";
 const LINTIAN: &str = "lintian --fail-on error \"${CARGO_TARGET_DIR:-target}\"/dist/*.deb";
 const ALERTS: &str = "promtool test rules ops/tests/*.yml";
@@ -91,6 +92,7 @@ const CLIPPY: &str = "cargo clippy --locked --release --workspace --all-targets 
     --features rocksdb/multi-threaded-cf -- -D warnings";
 const RUSTDOC: &str =
     "RUSTDOCFLAGS='-D warnings' cargo doc --locked --release --workspace --no-deps";
+const FLEET_PROBE: &str = "unshare --map-root-user --mount --net --uts strace -o /dev/null true";
 
 /// Part of the name of every test that simulates a cluster.
 const CLUSTERS: &str = "cluster::";
@@ -102,7 +104,8 @@ pub(super) fn steps() -> Vec<Step> {
     vec![
         step("setup", "the build tools are installed", Task(set_up)),
         step("fmt", "the code is formatted", Command(FMT)),
-        step("structure", "crates and requirements follow the rules", Task(|c| structure::run(c.sh))),
+        step("structure", "crates and requirements follow the rules",
+            Task(|c| structure::run(c.sh))),
         step("links", "documents have no broken links", Command(LINKS))
             .needs("lychee --version", "`lychee` from conda-forge"),
         step("python", "tools/ has no lints", Command(PYTHON))
@@ -114,7 +117,8 @@ pub(super) fn steps() -> Vec<Step> {
         step("deny", "licences, sources and versions are allowed", Command(DENY)).slow(),
         step("without-rocksdb", "commands on files need no database", Task(without_rocksdb)).slow(),
         step("minimum-rust", "the declared minimum Rust compiles it", Task(minimum_rust)).slow()
-            .needs("test -x \"$MINIMUM_RUST/bin/cargo\"", "set MINIMUM_RUST to that toolchain's directory"),
+            .needs("test -x \"$MINIMUM_RUST/bin/cargo\"",
+                "set MINIMUM_RUST to that toolchain's directory"),
         step("golden", "the golden vectors are unchanged", Task(|_| golden::run(true, false))),
         step("second-decoder", "the Python decoder agrees", Task(|c| second_opinion::run(c.sh))),
         step("fuzz", "no target fails in ten seconds", Task(|c| fuzz::run_briefly(c.sh))).slow()
@@ -122,18 +126,24 @@ pub(super) fn steps() -> Vec<Step> {
         step("alerts", "the alerts in ops/ fire correctly", Command(ALERTS))
             .needs("promtool --version", "Debian's package `prometheus`"),
         step("clippy", "Rust has no lints", Command(CLIPPY)).slow(),
-        step("tests", "all crates pass, with a real RocksDB", Task(|c| run_tests(c.sh, &cargo::TESTS, &["--skip", CLUSTERS]))),
-        step("doc-tests", "the examples run", Task(|c| Ok(cmd!(c.sh, "cargo test --doc").args(cargo::TESTS).run()?))),
-        step("clusters", "simulated nodes agree despite faults", Task(|c| run_tests(c.sh, &cargo::TESTS, &[CLUSTERS]))).slow(),
+        step("tests", "all crates pass, with a real RocksDB", Task(tests)),
+        step("doc-tests", "the examples run", Task(doc_tests)),
+        step("clusters", "simulated nodes agree despite faults", Task(clusters)).slow(),
         step("faults", "a sample of the fault campaign passes", Task(faults)).slow(),
+        step("fleet", "operators who follow the advice end up right", Task(fleet)).slow()
+            .needs(FLEET_PROBE, "user namespaces, and Debian's package `strace`"),
         step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow(),
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
         step("api", "the public API matches api/", Task(|_| api::run(true, "release"))).slow(),
-        step("package", "each release file runs the main job", Task(|c| dist::run_unpacked(c.sh, c.yes))).slow(),
+        step("package", "each release file runs the main job",
+            Task(|c| dist::run_unpacked(c.sh, c.yes))).slow(),
         step("lintian", "that package follows Debian's policy", Command(LINTIAN)).slow()
             .needs("lintian --version", "Debian's package `lintian`"),
-        step("hosts", "the manual works with that package under systemd", Task(|c| dist::run_on_hosts(c.sh, c.yes))).slow()
-            .needs("xtask/src/tasks/dist_hosts.sh --probe", "root, namespaces and cgroups; `xtask/src/tasks/dist_hosts.sh --probe` says which is missing"),
+        step("hosts", "the manual works with that package under systemd",
+            Task(|c| dist::run_on_hosts(c.sh, c.yes))).slow()
+            .needs("xtask/src/tasks/dist_hosts.sh --probe",
+                "root, namespaces and cgroups; \
+                 `xtask/src/tasks/dist_hosts.sh --probe` says which is missing"),
     ]
 }
 
@@ -199,6 +209,18 @@ fn without_rocksdb(Context { sh, .. }: &Context<'_>) -> Result<()> {
     run_tests(sh, &selection, &[])
 }
 
+fn tests(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    run_tests(sh, &cargo::TESTS, &["--skip", CLUSTERS])
+}
+
+fn doc_tests(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    Ok(cmd!(sh, "cargo test --doc").args(cargo::TESTS).run()?)
+}
+
+fn clusters(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    run_tests(sh, &cargo::TESTS, &[CLUSTERS])
+}
+
 /// Runs the tests of the selected packages whose names pass `filter`.
 fn run_tests(sh: &Shell, selection: &[&str], filter: &[&str]) -> Result<()> {
     // Many tests wait for a disk, a server or a process.
@@ -215,12 +237,26 @@ fn run_tests(sh: &Shell, selection: &[&str], filter: &[&str]) -> Result<()> {
     Ok(tests.args(filter).run()?)
 }
 
+/// Builds the workspace's programs, and returns their directory.
+fn build_programs(sh: &Shell) -> Result<PathBuf> {
+    // They are built with the tests. Alone they have other features, for which most of the
+    // workspace compiles again.
+    cmd!(sh, "cargo test --no-run").args(cargo::TESTS).run()?;
+    Ok(cargo::metadata(sh)?.target_directory.join("release"))
+}
+
 /// Runs a sample of the fault campaign, in about a minute.
 fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    // The programs are built with the tests: alone they have other features, for which most of the workspace compiles again.
-    cmd!(sh, "cargo test --no-run").args(cargo::TESTS).run()?;
-    let target = cargo::metadata(sh)?.target_directory;
-    let program = target.join("release/fault-injection");
+    let program = build_programs(sh)?.join("fault-injection");
     let bounds = ["--count=400", "--interleavings=100", "--random-kills=20"];
     Ok(cmd!(sh, "{program} {bounds...}").run()?)
+}
+
+/// Plays the histories that an earlier release fails, and a few with all faults, in about 90 s.
+fn fleet(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    let binary = build_programs(sh)?.join("blob-snapshot");
+    for histories in ["--regressions", "--seeds=1-4"] {
+        cmd!(sh, "python3 -B tools/fleet.py {binary} {histories}").run()?;
+    }
+    Ok(())
 }
