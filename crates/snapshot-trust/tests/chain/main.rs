@@ -1,5 +1,7 @@
 //! The objects of Walrus on Sui. `ORIGIN.md` says where the recorded ones come from.
 
+mod properties;
+
 use snapshot_format::{BlobId, Epoch, ObjectId};
 use snapshot_trust::Network;
 use snapshot_trust::chain::{InnerState, SnapshotState, System};
