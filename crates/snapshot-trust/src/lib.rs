@@ -58,8 +58,8 @@ mod judge;
 mod statement;
 
 pub use blob::{
-    BlobEncoder, BlobMetadata, BlobTooLarge, EncodeError, MetadataError, PairHashes, ReadAt,
-    RowError, RowVerifier, ShardCount, Spill, UnsupportedShardCount,
+    BlobEncoder, BlobMetadata, BlobTooLarge, EncodeError, EncodingType, MetadataError, PairHashes,
+    ReadAt, RowError, RowVerifier, ShardCount, Spill, UnsupportedShardCount, blob_id_of,
 };
 #[cfg(feature = "bls")]
 pub use bls::{KeyFileError, SecretKey, SignatureError};
@@ -73,6 +73,4 @@ pub use document::{DocumentError, MAX_DOCUMENT, plain_text};
 pub use judge::{
     Alarm, BadSignature, InvalidBlobsTally, JudgeError, Support, Tally, judge, judge_invalid_blobs,
 };
-pub use statement::{
-    Difference, EncodingType, InvalidBlobsStatement, Network, Statement, StatementError, blob_id_of,
-};
+pub use statement::{Difference, InvalidBlobsStatement, Network, Statement, StatementError};

@@ -3,9 +3,9 @@
 use snapshot_format::BlobId;
 
 use super::hash::{self, Hash, Nodes};
+use super::id::{EncodingType, blob_id_of};
 use super::matrix::{BlobTooLarge, Shape, ShardCount, UnsupportedShardCount};
 use crate::bytes::RootHash;
-use crate::statement::{EncodingType, blob_id_of};
 
 /// The version of the metadata.
 const VERSION: u8 = 0;

@@ -9,11 +9,13 @@
 
 mod encoder;
 mod hash;
+mod id;
 mod matrix;
 mod metadata;
 mod row;
 
 pub use encoder::BlobEncoder;
+pub use id::{EncodingType, blob_id_of};
 pub use matrix::{BlobTooLarge, EncodeError, ReadAt, ShardCount, Spill, UnsupportedShardCount};
 pub use metadata::{BlobMetadata, MetadataError, PairHashes};
 pub use row::{RowError, RowVerifier};
