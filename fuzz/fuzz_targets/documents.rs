@@ -26,7 +26,9 @@ fn check_seeds() {
         include_bytes!("../seeds/documents/fingerprint-marks.json"),
     ]
     .map(|seed| VersionedFingerprint::parse(seed).is_ok());
-    let catalog = Catalog::from_json(include_bytes!("../seeds/documents/catalog.json"));
+    let catalog = Catalog::from_json(include_bytes!("../seeds/documents/catalog.json")).and(
+        Catalog::from_json(include_bytes!("../seeds/documents/catalog-nodes.json")),
+    );
     let info = include_bytes!("../seeds/documents/walrus-committee.json");
     let committee = Committee::from_walrus_info(info, Network::MAINNET, Epoch(7));
     if are_fingerprints != [true; 3] || catalog.is_err() || committee.is_err() {
