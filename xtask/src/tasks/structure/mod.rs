@@ -4,6 +4,7 @@
 //! [`FORBIDDEN`] lists what is found by a search.
 
 mod dependencies;
+mod interface;
 mod requirements;
 
 use anyhow::{Result, ensure};
@@ -38,17 +39,13 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         "crates/*/src/*.rs :!crates/snapshot-cli :!crates/lab :!crates/test-support",
         "a library's user has no options; advise in crates/snapshot-cli/src/hint.rs instead",
     ),
-    (
-        r"\brocksdb::",
-        "api/node-hook.txt",
-        "a node may link another version of RocksDB; box the type, or keep it private",
-    ),
 ];
 
 /// Runs every check. Each returns one line for each mistake, which says what to change.
 pub(crate) fn run(sh: &Shell) -> Result<()> {
     let mut mistakes = dependencies::check(sh)?;
     mistakes.extend(requirements::check(sh)?);
+    mistakes.extend(interface::check(sh)?);
     mistakes.extend(forbidden(sh)?);
     ensure!(mistakes.is_empty(), "\n{}", mistakes.join("\n"));
     Ok(())
