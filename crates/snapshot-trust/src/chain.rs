@@ -237,6 +237,10 @@ impl<'a> BcsReader<'a> {
         let mut length = 0;
         for shift in [0, 7, 14] {
             let [byte] = self.array()?;
+            // BCS allows only the shortest encoding, so these bytes are not a length.
+            if byte == 0 && shift > 0 {
+                return Err(self.error("the length of a vector is padded"));
+            }
             length |= u32::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 return (0..length).map(|_| element(self)).collect();

@@ -40,6 +40,14 @@ fn chain_rejects_another_object_and_wrong_weights() {
     assert!(error.to_string().contains("do not add up"), "{error}");
 }
 
+#[test]
+fn chain_rejects_a_padded_length() {
+    let (&length, rest) = SYSTEM.split_last().expect("the recorded object");
+    assert_eq!(length, 0);
+    let error = System::decode(system().id, &[rest, &[0x80, 0]].concat()).expect_err("padded");
+    assert!(error.to_string().contains("padded"), "{error}");
+}
+
 /// A snapshot state with two certified epochs, and one vote of 334 shards in epoch 9.
 fn snapshot_state(id: ObjectId, epochs: [u8; 2]) -> Vec<u8> {
     let certified =

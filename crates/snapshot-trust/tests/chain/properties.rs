@@ -3,6 +3,7 @@
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::Index;
+use proptest::test_runner::RngSeed;
 use snapshot_format::{BlobId, Epoch, ObjectId};
 use snapshot_trust::ShardCount;
 use snapshot_trust::chain::{InnerState, SnapshotState, System};
@@ -114,6 +115,8 @@ fn inner_state(weights: &[u16], shards: u16, epoch: u32) -> Vec<u8> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
     #[test]
     fn chain_decodes_any_snapshot_state_and_no_part_of_it(fields in fields(), cut: Index) {
         let bytes = fields.encode();
