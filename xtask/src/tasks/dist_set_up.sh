@@ -80,8 +80,9 @@ on c "cp $key /root/key; echo corrupt > $key"
 if on c "set +euo pipefail; $new_server" > "$scratch/log" 2>&1; then
     fail "the set-up succeeds with a corrupt key"
 fi
-grep -q "nginx.service failed" "$scratch/log" || fail "another step failed: $(cat "$scratch/log")"
+grep -q "it does not start" "$scratch/log" || fail "another step failed: $(cat "$scratch/log")"
 leaves_port_80_free c
+on c 'nginx -t -q'
 on c "cp /root/key $key"
 
 step "hosts a and c set up a web server"
