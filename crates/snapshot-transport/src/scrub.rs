@@ -15,8 +15,8 @@ const INTERVAL: Duration = Duration::from_secs(23 * 60 * 60);
 ///
 /// The snapshot is read only if it was last verified 23 hours ago, or has changed since. The time
 /// of its metadata file records the verification, so that file is written again, except in a dry
-/// run. If the snapshot is corrupt, the metadata file is removed instead, which makes the next
-/// [`publish`](crate::publish()) send the snapshot again.
+/// run. A corrupt snapshot is taken out of the catalog and loses its metadata file, which makes the
+/// next [`publish`](crate::publish()) send it again.
 ///
 /// # Errors
 ///
@@ -37,6 +37,10 @@ pub fn verify_daily(store: &dyn Store, epoch: Epoch, dry_run: bool) -> Result<bo
     }
 
     if !is_intact {
+        store.update(&mut |catalog| {
+            catalog.remove(epoch);
+            Ok(())
+        })?;
         // `publish` compares only the size and the attributes of a snapshot in a bucket.
         store.remove(&files.metadata)?;
     } else if let Some(metadata) = listing.metadata(epoch)? {

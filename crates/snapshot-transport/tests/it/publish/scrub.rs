@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use snapshot_file::Progress;
 use snapshot_format::Epoch;
-use snapshot_transport::{DirectoryStore, Files, publish, verify_daily};
+use snapshot_transport::{DirectoryStore, Files, Store as _, publish, verify_daily};
 
 use super::buckets::{KEY, TO, on_disk};
 use super::common::{NEW, Sample, assert_complete, empty_store};
@@ -80,6 +80,7 @@ fn verify_daily_finds_a_changed_file_at_once() {
     assert!(!verify_daily(&store, EPOCH, true).expect("read"));
     assert!(root.join(&files.metadata).exists(), "a dry run removed it");
     assert!(!verify_daily(&store, EPOCH, false).expect("read"));
+    assert_eq!(store.catalog().expect("a catalog").get(EPOCH), None);
     publish(&store, &sample.parcel(EPOCH.0), NEW).expect("published");
     assert!(verify_daily(&store, EPOCH, false).expect("read"));
     assert_complete(&move |name| fs::read(root.join(name)).ok(), &[&sample]);
