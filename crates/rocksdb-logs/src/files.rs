@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::error::{WalError, io_error};
@@ -120,4 +121,49 @@ pub(crate) fn numbered_files(
 pub(crate) fn number(digits: &str) -> Option<u64> {
     let number = digits.parse::<u64>().ok()?;
     (format!("{number:06}") == digits).then_some(number)
+}
+
+pub(crate) fn log_name(number: u64) -> String {
+    format!("{number:06}.log")
+}
+
+/// An open file with the length that it had at one moment. Later bytes are not read.
+#[derive(Debug)]
+pub(crate) struct OpenFile {
+    pub(crate) file: File,
+    pub(crate) length: u64,
+}
+
+impl OpenFile {
+    pub(crate) fn new(file: File) -> io::Result<Self> {
+        let length = file.metadata()?.len();
+        Ok(Self { file, length })
+    }
+
+    pub(crate) fn open(path: &Path) -> Result<Self, WalError> {
+        File::open(path).and_then(Self::new).map_err(io_error(path))
+    }
+
+    /// Reads the file from its start. Reading fails if the file has become shorter.
+    pub(crate) const fn reader(&self) -> impl Read {
+        Reader {
+            open: self,
+            offset: 0,
+        }
+    }
+}
+
+struct Reader<'a> {
+    open: &'a OpenFile,
+    offset: u64,
+}
+
+impl Read for Reader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = (self.open.length - self.offset).min(buffer.len() as u64);
+        let buffer = &mut buffer[..length as usize];
+        self.open.file.read_exact_at(buffer, self.offset)?;
+        self.offset += length;
+        Ok(buffer.len())
+    }
 }

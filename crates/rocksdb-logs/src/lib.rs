@@ -9,9 +9,12 @@
 //! - sequence numbers are not compared, so missing blocks and missing files go unnoticed.
 //!
 //! These files are therefore read here before RocksDB opens the database. What RocksDB recovers completely is accepted
-//! here, too; the comments name the functions of RocksDB that decide it. Nothing here links RocksDB or decodes
-//! operations, and only [`cut_torn_tail`] and the two functions that rewrite a manifest write. Memory is one block of
-//! 32 KiB for write-ahead logs, and one record for the manifest.
+//! here, too; the comments name the functions of RocksDB that decide it. Nothing here links RocksDB, and
+//! only [`cut_torn_tail`] and [`drop_column_families`] change a database. Verifying needs one block
+//! of 32 KiB for write-ahead logs, and one record for the manifest.
+//!
+//! The same pass can extract the writes of some column families (`extract.rs`), also from the files
+//! of a running node (`held.rs`).
 //!
 //! Not detected are:
 //!
@@ -23,23 +26,35 @@
 //! - a block lost from the inside of one record of more than 64 KiB: its operations do not decode when RocksDB replays
 //!   them.
 
+mod batch;
 mod edit;
 mod error;
+mod extract;
 mod files;
+mod held;
 mod logs;
 mod manifest;
 mod physical;
 mod records;
 mod rewrite;
+mod wal;
 
 pub use crate::edit::LiveFile;
 pub use crate::error::{Fault, LogKind, WalError};
 pub use crate::files::opened_for_writing;
-pub use crate::logs::{
-    WalSummary, WalVerifier, cut_torn_tail, is_killed_write, require_logs, verify_wals,
-};
+pub use crate::logs::{WalSummary, WalVerifier, is_killed_write};
 pub use crate::manifest::{
     Family, Manifest, ManifestSummary, TableFiles, compare_table_files, read_manifest,
     read_manifest_log, verify_manifest, verify_manifest_log,
 };
 pub use crate::rewrite::{copy_manifest_renaming, drop_column_families};
+pub use crate::wal::{cut_torn_tail, require_logs, verify_wals};
+/// For `snapshot-store`.
+#[doc(hidden)]
+pub use crate::{
+    batch::Keep,
+    extract::Extract,
+    held::HeldFiles,
+    rewrite::copy_manifest_untracked,
+    wal::{Cut, Loss, Scan, Wal},
+};

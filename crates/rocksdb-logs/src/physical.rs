@@ -176,10 +176,19 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
     fn next_block(&mut self) -> Result<(), WalError> {
         self.start += self.block.len() as u64;
         self.at = 0;
-        self.block.clear();
-        let mut block = self.source.by_ref().take(BLOCK as u64);
-        let read = block.read_to_end(&mut self.block).map(drop);
-        read.map_err(io_error(self.log.path))
+        // `read_to_end` would need several system calls for a block.
+        self.block.resize(BLOCK, 0);
+        let mut filled = 0;
+        while filled < BLOCK {
+            match self.source.read(&mut self.block[filled..]) {
+                Ok(0) => break,
+                Ok(length) => filled += length,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(io_error(self.log.path)(error)),
+            }
+        }
+        self.block.truncate(filled);
+        Ok(())
     }
 
     /// Called if no record of this file can be read at `offset`, the reader's position. If only a [`Tail`] follows, the

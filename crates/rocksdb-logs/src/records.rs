@@ -1,6 +1,6 @@
 //! The inner layer of the log format: logical records, whole or made up of fragments.
 //!
-//! Only as many of a record's first bytes are kept as the caller asks for. Their meaning is the caller's business.
+//! The meaning of a record's bytes is the caller's business.
 
 use std::io::Read;
 
@@ -16,6 +16,27 @@ pub(crate) struct LogicalRecord {
     pub(crate) length: u64,
 }
 
+/// A piece of a logical record, with a valid checksum.
+pub(crate) struct Fragment<'a> {
+    /// The record, up to the end of this fragment.
+    pub(crate) record: LogicalRecord,
+    pub(crate) payload: &'a [u8],
+    pub(crate) is_first: bool,
+    pub(crate) is_last: bool,
+    pub(crate) is_compressed: bool,
+}
+
+impl Fragment<'_> {
+    /// Adds this fragment to `head`, which has the first `keep` bytes of the record.
+    pub(crate) fn collect(&self, head: &mut Vec<u8>, keep: usize) {
+        if self.is_first {
+            head.clear();
+        }
+        let length = self.payload.len().min(keep - head.len());
+        head.extend_from_slice(&self.payload[..length]);
+    }
+}
+
 /// A summary of a whole file.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Contents {
@@ -28,19 +49,34 @@ pub(crate) struct Contents {
 
 /// Reads a log file to its end and passes each logical record to `each`, with its first `keep` bytes. Compressed
 /// records are only counted.
-///
-/// An incomplete record at the end of a manifest is ignored, because its change was never made. RocksDB does the same,
-/// unless zeroes follow the fragments (`VersionSet::Recover`).
 pub(crate) fn read_log<R: Read>(
     log: Log<'_>,
     source: R,
     keep: usize,
     mut each: impl FnMut(LogicalRecord, &[u8]) -> Result<(), WalError>,
 ) -> Result<Contents, WalError> {
+    let mut head = Vec::new();
+    read_fragments(log, source, |fragment| {
+        fragment.collect(&mut head, keep);
+        if fragment.is_last && !fragment.is_compressed {
+            each(fragment.record, &head)?;
+        }
+        Ok(())
+    })
+}
+
+/// Reads a log file to its end and passes each fragment of a record to `each`.
+///
+/// An incomplete record at the end of a manifest is ignored, because its change was never made. RocksDB does the same,
+/// unless zeroes follow the fragments (`VersionSet::Recover`).
+pub(crate) fn read_fragments<R: Read>(
+    log: Log<'_>,
+    source: R,
+    mut each: impl FnMut(&Fragment<'_>) -> Result<(), WalError>,
+) -> Result<Contents, WalError> {
     let is_manifest = log.kind == LogKind::Manifest;
     let mut reader = PhysicalReader::new(source, log);
     let mut contents = Contents::default();
-    let mut head = Vec::new();
     let mut incomplete: Option<LogicalRecord> = None;
     loop {
         let physical = match reader.next() {
@@ -65,23 +101,26 @@ pub(crate) fn read_log<R: Read>(
                 continue;
             }
             Role::Metadata => continue,
-            Role::Full | Role::First => head.clear(),
-            Role::Middle | Role::Last => {}
+            Role::Full | Role::First | Role::Middle | Role::Last => {}
         }
+
         let mut record = incomplete.take().unwrap_or(LogicalRecord {
             offset: physical.offset,
             length: 0,
         });
         record.length += physical.payload.len() as u64;
-        let missing = keep - head.len();
-        head.extend(physical.payload.iter().take(missing));
-        if matches!(physical.role, Role::First | Role::Middle) {
+        let is_last = matches!(physical.role, Role::Full | Role::Last);
+        each(&Fragment {
+            record,
+            payload: physical.payload,
+            is_first: matches!(physical.role, Role::Full | Role::First),
+            is_last,
+            is_compressed: contents.compressed,
+        })?;
+        if is_last {
+            contents.records += 1;
+        } else {
             incomplete = Some(record);
-            continue;
-        }
-        contents.records += 1;
-        if !contents.compressed {
-            each(record, &head)?;
         }
     }
     (contents.bytes, contents.tail) = (reader.end, reader.tail);

@@ -1,11 +1,14 @@
-//! Renames and drops column families by writing manifest records. RocksDB cannot rename a column family, and rewrites
-//! the options of all column families each time it drops one. Use these functions only on a private copy of a database.
+//! Writes manifest records, to rename and drop column families and to stop tracking logs.
+//!
+//! RocksDB cannot rename a column family, and rewrites the options of all column families each time
+//! it drops one. Use these functions only on a private copy of a database.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, Read, Write as _};
 use std::path::Path;
 
+use crate::batch::append_varint;
 use crate::edit::{Edit, tag};
 use crate::manifest::current_manifest;
 use crate::physical::{Log, append_record};
@@ -21,28 +24,51 @@ pub fn copy_manifest_renaming(
     to: &Path,
     names: &BTreeMap<u32, String>,
 ) -> io::Result<()> {
+    copy_manifest(from, File::open(from)?, to, |edit, record| {
+        let mut record = record.to_vec();
+        if edit.adds_column_family.is_some()
+            && let Some(name) = names.get(&edit.column_family)
+        {
+            // Of two fields with the same tag, the last one counts (`VersionEdit::DecodeFrom`).
+            record.extend(varints(&[tag::COLUMN_FAMILY_ADD, name.len() as u32]));
+            record.extend(name.as_bytes());
+        }
+        Some(record)
+    })
+}
+
+/// Copies the manifest `from`, which is read from `source`, to the new file `to`. The copy does not
+/// track the sizes of logs, so RocksDB accepts an extract in their place.
+///
+/// # Errors
+///
+/// As [`copy_manifest_renaming`].
+pub fn copy_manifest_untracked(from: &Path, source: impl Read, to: &Path) -> io::Result<()> {
+    copy_manifest(from, source, to, |edit, record| {
+        edit.added_logs.is_empty().then(|| record.to_vec())
+    })
+}
+
+/// Copies a manifest. `change` returns what replaces a record, or `None` to omit the record.
+fn copy_manifest(
+    from: &Path,
+    source: impl Read,
+    to: &Path,
+    change: impl Fn(&Edit, &[u8]) -> Option<Vec<u8>>,
+) -> io::Result<()> {
     let mut out = BufWriter::new(File::create_new(to)?);
-    let (mut length, mut written) = (0, Ok(()));
-    let read = read_log(
-        Log::manifest(from),
-        File::open(from)?,
-        usize::MAX,
-        |_, record| {
-            let added = Edit::decode(record)
-                .ok()
-                .filter(|edit| edit.adds_column_family.is_some());
-            let mut record = record.to_vec();
-            if let Some(name) = added.and_then(|edit| names.get(&edit.column_family)) {
-                // Of two fields with the same tag, the last one counts (`VersionEdit::DecodeFrom`).
-                record.extend(varints(&[tag::COLUMN_FAMILY_ADD, name.len() as u32]));
-                record.extend(name.as_bytes());
-            }
-            if written.is_ok() {
-                written = append_record(&mut out, &mut length, &record);
-            }
-            Ok(())
-        },
-    );
+    let mut length = 0;
+    let mut written = Ok(());
+    let read = read_log(Log::manifest(from), source, usize::MAX, |_, record| {
+        // A record that cannot be decoded is copied as it is, for RocksDB to report.
+        let edit = Edit::decode(record).unwrap_or_default();
+        if written.is_ok()
+            && let Some(record) = change(&edit, record)
+        {
+            written = append_record(&mut out, &mut length, &record);
+        }
+        Ok(())
+    });
     read.map_err(io::Error::other)?;
     written.and_then(|()| out.flush())
 }
@@ -67,12 +93,8 @@ pub fn drop_column_families(dir: &Path, ids: impl IntoIterator<Item = u32>) -> i
 
 fn varints(values: &[u32]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    for mut value in values.iter().copied() {
-        while value >= 0x80 {
-            bytes.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        bytes.push(value as u8);
+    for value in values {
+        append_varint(&mut bytes, *value);
     }
     bytes
 }

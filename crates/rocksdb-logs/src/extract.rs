@@ -1,0 +1,129 @@
+//! An extract of the WAL: the same logs, with only the unflushed writes of some column families.
+//!
+//! Nearly all of a node's WAL is slivers. RocksDB replays an extract in place of the WAL, so the
+//! WAL is read only once, while it is verified (ADR 0003).
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::{fmt, fs, io};
+
+use crate::batch::{BatchFilter, HEAD, Keep, Undecodable};
+use crate::files::log_name;
+use crate::manifest::Manifest;
+use crate::physical::append_record;
+use crate::records::Fragment;
+
+/// The writes of some column families that are in no SST file.
+///
+/// The extract is in memory. It is smaller than the memtables that RocksDB builds from it.
+#[derive(Default)]
+pub struct Extract {
+    /// The contents of the reduced logs, by number.
+    logs: BTreeMap<u64, Vec<u8>>,
+}
+
+impl fmt::Debug for Extract {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Extract").finish_non_exhaustive()
+    }
+}
+
+impl Extract {
+    /// Writes the logs into the empty directory `dir`, for RocksDB's option `wal_dir`.
+    ///
+    /// # Errors
+    ///
+    /// If a file cannot be written.
+    pub fn write(&self, dir: &Path) -> io::Result<()> {
+        for (number, bytes) in &self.logs {
+            fs::write(dir.join(log_name(*number)), bytes)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the log `number` with an incomplete record, because the original is corrupt there.
+    /// RocksDB then still rejects a column family that has SST files from after the corruption.
+    pub(crate) fn end_with_torn_record(&mut self, number: u64) {
+        self.append(number, &[0; HEAD]).pop();
+    }
+
+    /// Appends `record` to the log `number`, and returns that log.
+    fn append(&mut self, number: u64, record: &[u8]) -> &mut Vec<u8> {
+        let log = self.logs.entry(number).or_default();
+        let mut length = log.len() as u64;
+        // Writing to a `Vec` cannot fail.
+        let _ = append_record(log, &mut length, record);
+        log
+    }
+}
+
+/// Builds an [`Extract`] from the records of the logs, in order.
+pub(crate) struct Extractor<'a> {
+    manifest: &'a Manifest,
+    families: &'a [(&'a str, Keep)],
+    /// The number of the present log.
+    log: u64,
+    /// The IDs of the wanted column families that may have unflushed writes in that log.
+    wanted: BTreeMap<u32, Keep>,
+    batch: BatchFilter,
+    /// `None` if no extract is wanted, or if a record could not be decoded.
+    extract: Option<Extract>,
+}
+
+impl<'a> Extractor<'a> {
+    pub(crate) fn new(manifest: &'a Manifest, families: &'a [(&'a str, Keep)]) -> Self {
+        Self {
+            manifest,
+            families,
+            log: 0,
+            wanted: BTreeMap::new(),
+            batch: BatchFilter::new(),
+            extract: (!families.is_empty()).then(Extract::default),
+        }
+    }
+
+    pub(crate) fn start_log(&mut self, number: u64) {
+        self.log = number;
+        self.wanted.clear();
+        for (id, family) in &self.manifest.families {
+            let wanted = self.families.iter().find(|(name, _)| *name == family.name);
+            // The family's writes in earlier logs are flushed, so RocksDB would skip them.
+            if let Some((_, keep)) = wanted
+                && family.log_number <= number
+            {
+                self.wanted.insert(*id, *keep);
+            }
+        }
+    }
+
+    pub(crate) fn push(&mut self, fragment: &Fragment<'_>) {
+        if self.reduce(fragment).is_err() {
+            // Only RocksDB can tell what this record means, so it has to replay the original logs.
+            self.extract = None;
+        }
+    }
+
+    pub(crate) fn finish(self) -> Option<Extract> {
+        self.extract
+    }
+
+    fn reduce(&mut self, fragment: &Fragment<'_>) -> Result<(), Undecodable> {
+        let Some(extract) = &mut self.extract else {
+            return Ok(());
+        };
+        if fragment.is_compressed {
+            return Err(Undecodable);
+        }
+
+        if fragment.is_first {
+            self.batch.restart();
+        }
+        self.batch.push(fragment.payload, &self.wanted)?;
+        if fragment.is_last
+            && let Some(batch) = self.batch.finish()?
+        {
+            extract.append(self.log, batch);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,414 @@
+//! The write-ahead logs of one database: whether one is missing, and one pass over all of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use crate::batch::Keep;
+use crate::error::{WalError, io_error};
+use crate::extract::{Extract, Extractor};
+use crate::files::{OpenFile, log_name, opened_for_writing, reported_logs, wal_files};
+use crate::logs::{WalSummary, WalVerifier};
+use crate::manifest::{Manifest, read_manifest};
+
+/// The write-ahead logs of a database.
+#[derive(Debug)]
+pub struct Wal {
+    dir: PathBuf,
+    logs: BTreeMap<u64, LogFile>,
+}
+
+#[derive(Debug)]
+struct LogFile {
+    path: PathBuf,
+    /// `None` if the log is opened only while it is read.
+    open: Option<OpenFile>,
+}
+
+impl LogFile {
+    fn length(&self) -> Result<u64, WalError> {
+        match &self.open {
+            Some(open) => Ok(open.length),
+            None => Ok(fs::metadata(&self.path)
+                .map_err(io_error(&self.path))?
+                .len()),
+        }
+    }
+}
+
+/// The results of one pass over the WAL.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Scan {
+    /// The contents of the logs, or their first fault, as from [`verify_wals`].
+    pub verified: Result<WalSummary, WalError>,
+    /// The writes that a node drops because a record is corrupt or incomplete.
+    pub loss: Option<Loss>,
+    /// The writes of the wanted column families before that record. `None` if no family is wanted,
+    /// or if only RocksDB can decode the logs, for example because they are compressed.
+    pub extract: Option<Extract>,
+}
+
+/// The part of the WAL from a corrupt or incomplete record on.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Loss {
+    /// The number of the log that has the record.
+    pub log: u64,
+    /// Whether the only fault is that the last record is incomplete.
+    pub is_torn_tail: bool,
+    /// That log and all later logs.
+    pub cuts: Vec<Cut>,
+}
+
+/// How to truncate a log so that it has only valid records.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Cut {
+    /// The log.
+    pub path: PathBuf,
+    /// Its length when it was read.
+    pub from: u64,
+    /// Its new length.
+    pub to: u64,
+}
+
+/// Where a corrupt or incomplete record starts.
+#[derive(Clone, Copy)]
+struct Position {
+    log: u64,
+    offset: u64,
+}
+
+impl Wal {
+    /// Lists the logs of the database in `dir`, which no process writes to.
+    ///
+    /// # Errors
+    ///
+    /// If the directory cannot be read, or a log has an invalid name.
+    pub fn list(dir: &Path) -> Result<Self, WalError> {
+        let logs = wal_files(dir)?
+            .into_iter()
+            .map(|(number, path)| (number, LogFile { path, open: None }))
+            .collect();
+        let dir = dir.to_path_buf();
+        Ok(Self { dir, logs })
+    }
+
+    /// The logs of a running node, up to their present lengths.
+    pub(crate) fn of_open_logs(
+        dir: &Path,
+        files: BTreeMap<u64, (PathBuf, File)>,
+    ) -> Result<Self, WalError> {
+        let mut logs = BTreeMap::new();
+        // The newest log comes first. Once it has a record, all older logs are complete.
+        for (number, (path, file)) in files.into_iter().rev() {
+            let open = Some(OpenFile::new(file).map_err(io_error(&path))?);
+            logs.insert(number, LogFile { path, open });
+        }
+        let dir = dir.to_path_buf();
+        Ok(Self { dir, logs })
+    }
+
+    pub(crate) fn drop_logs_after(&mut self, last: u64) {
+        self.logs.retain(|number, _| *number <= last);
+    }
+
+    pub(crate) fn open_logs(&self) -> impl Iterator<Item = (&PathBuf, &File)> {
+        let logs = self.logs.values();
+        logs.filter_map(|log| Some((&log.path, &log.open.as_ref()?.file)))
+    }
+
+    /// The number of bytes that [`Self::scan`] reads. A log that cannot be read counts as empty.
+    #[must_use]
+    pub fn size(&self, manifest: &Manifest) -> u64 {
+        let logs = self.logs.range(manifest.first_log()..);
+        logs.filter_map(|(_, log)| log.length().ok()).sum()
+    }
+
+    /// Reads the logs once: verifies them as [`verify_wals`] does, and extracts the writes of the
+    /// column `families`. Calls `on_read` with the length of each piece, and ends if that fails.
+    ///
+    /// # Errors
+    ///
+    /// Only [`WalError::Io`]. Faults of the logs are in [`Scan::verified`].
+    pub fn scan(
+        &self,
+        manifest: &Manifest,
+        families: &[(&str, Keep)],
+        on_read: &dyn Fn(u64) -> io::Result<()>,
+    ) -> Result<Scan, WalError> {
+        let mut pass = Pass {
+            manifest,
+            verifier: WalVerifier::of_database(&self.dir, manifest),
+            extractor: Extractor::new(manifest, families),
+            first_path: None,
+            corrupt: None,
+        };
+        let mut logs = self.logs.range(manifest.first_log()..);
+        let read = logs.try_for_each(|(number, log)| {
+            let file = match &log.open {
+                Some(open) => open,
+                None => &OpenFile::open(&log.path)?,
+            };
+            let source = file.reader();
+            pass.read_log(*number, &log.path, Observed { source, on_read })
+        });
+        let read = match read {
+            Err(error @ WalError::Io { .. }) => return Err(error),
+            read => read.and_then(|()| pass.finish()),
+        };
+
+        let is_torn_tail = matches!(read, Err(WalError::TornTail { .. }));
+        let mut extract = pass.extractor.finish();
+        if let (Some(extract), Some(corrupt)) = (&mut extract, pass.corrupt) {
+            extract.end_with_torn_record(corrupt.log);
+        }
+        let loss = pass.corrupt.map(|corrupt| self.loss(corrupt, is_torn_tail));
+
+        // The pass continues after a gap, as RocksDB does, so a gap precedes any other fault.
+        let verified = match pass.verifier.gap.take() {
+            Some(gap) => Err(gap),
+            None => read.map(|()| pass.verifier.finish()),
+        };
+        Ok(Scan {
+            verified,
+            loss: loss.transpose()?,
+            extract,
+        })
+    }
+
+    fn loss(&self, start: Position, is_torn_tail: bool) -> Result<Loss, WalError> {
+        let mut cuts = Vec::new();
+        for (number, log) in self.logs.range(start.log..) {
+            cuts.push(Cut {
+                path: log.path.clone(),
+                from: log.length()?,
+                to: if *number == start.log {
+                    start.offset
+                } else {
+                    0
+                },
+            });
+        }
+        Ok(Loss {
+            log: start.log,
+            is_torn_tail,
+            cuts,
+        })
+    }
+
+    /// As [`require_logs`]. `reported` has the logs that RocksDB's report mentions.
+    pub(crate) fn require(
+        &self,
+        manifest: &Manifest,
+        reported: &BTreeSet<u64>,
+    ) -> Result<(), WalError> {
+        let dir = &self.dir;
+        let missing = |number, witness: &Path| WalError::MissingLog {
+            path: dir.join(log_name(number)),
+            manifest: witness.to_path_buf(),
+        };
+        for (number, synced) in &manifest.tracked_logs {
+            // A log that was never synced may be gone after a crash (`WalSet::CheckWals`).
+            let Some(expected) = *synced else { continue };
+            let log = self.logs.get(number);
+            let log = log.ok_or_else(|| missing(*number, &manifest.path))?;
+            let got = log.length()?;
+            if got < expected {
+                return Err(WalError::ShortLog {
+                    path: log.path.clone(),
+                    manifest: manifest.path.clone(),
+                    expected,
+                    got,
+                });
+            }
+        }
+
+        let newest = self.logs.keys().next_back().copied();
+        let mut needed = manifest.needed_logs(newest.unwrap_or(0));
+        match opened_for_writing(dir).filter(|name| *name != "LOCK") {
+            Some(witness) if newest.is_none() => {
+                let dir = dir.clone();
+                return Err(WalError::NoLog { dir, witness });
+            }
+            Some(_) => {}
+            // A checkpoint omits empty logs (`WalManager::GetSortedWalsOfType`), such as the last.
+            None => {
+                needed = needed.split_off(&(manifest.number + 1));
+                needed.pop_last();
+            }
+        }
+        // A number below the manifest's own may stand for a later log: see `needed_logs`.
+        let is_missing = |number: &u64| {
+            let mut numbers = self.logs.range(*number..=manifest.number.max(*number));
+            numbers.next().is_none()
+        };
+        if let Some(number) = needed.into_iter().find(is_missing) {
+            return Err(missing(number, &manifest.path));
+        }
+
+        let mut reported = reported.range(manifest.first_log()..);
+        match reported.find(|number| !self.logs.contains_key(number)) {
+            Some(number) => Err(missing(*number, &dir.join("LOG"))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The state of a pass between two logs.
+struct Pass<'a> {
+    manifest: &'a Manifest,
+    verifier: WalVerifier,
+    extractor: Extractor<'a>,
+    first_path: Option<PathBuf>,
+    /// The last corrupt record. It is harmless if a later log continues the record before it.
+    corrupt: Option<Position>,
+}
+
+impl Pass<'_> {
+    /// Reads the next log. An error ends the pass.
+    fn read_log(&mut self, number: u64, path: &Path, source: impl Read) -> Result<(), WalError> {
+        let manifest = self.manifest;
+        let is_first = self.first_path.is_none();
+        let first_path = self.first_path.get_or_insert_with(|| path.to_path_buf());
+        let missing = |path: &Path| WalError::MissingLog {
+            path: path.to_path_buf(),
+            manifest: manifest.path.clone(),
+        };
+
+        let before = self.verifier.summary.clone();
+        // The start of a record whose last fragment was not read.
+        let mut unfinished = None;
+        self.extractor.start_log(number);
+        let read = self.verifier.read(path, number, source, |fragment| {
+            unfinished = (!fragment.is_last).then_some(fragment.record.offset);
+            self.extractor.push(fragment);
+        });
+        let verifier = &mut self.verifier;
+        if verifier.summary.uneven_ends > before.uneven_ends && verifier.damage.is_none() {
+            // This log continues the record before the corrupt record.
+            self.corrupt = None;
+        }
+
+        let is_empty = verifier.summary.batches == before.batches;
+        match read {
+            Err(error @ WalError::Damaged { offset, .. }) if self.corrupt.is_none() => {
+                self.corrupt = Some(Position {
+                    log: number,
+                    offset: unfinished.unwrap_or(offset),
+                });
+                verifier.damage = Some(error);
+            }
+            Ok(()) if is_empty && manifest.is_followed(number, is_first) => {
+                if let Some(damage) = verifier.damage.take() {
+                    return Err(damage);
+                }
+                verifier.gap.get_or_insert_with(|| missing(path));
+            }
+            read => read?,
+        }
+
+        // If the first batch of all does not continue the tables, the first log had those between.
+        if !is_first
+            && before.batches == 0
+            && let Some(last) = manifest.last_in_tables
+            && let Some(first) = verifier.summary.first_sequence
+            && first > last + 1
+        {
+            verifier.gap.get_or_insert_with(|| missing(first_path));
+        }
+        Ok(())
+    }
+
+    /// Checks the end of the last log.
+    fn finish(&mut self) -> Result<(), WalError> {
+        match self.verifier.damage.take() {
+            None => self.verifier.require_flushed(self.manifest),
+            Some(WalError::Damaged {
+                path,
+                offset,
+                fault,
+                ..
+            }) if fault.is_end_of_file() => Err(WalError::TornTail {
+                path,
+                offset,
+                fault,
+            }),
+            Some(damage) => Err(damage),
+        }
+    }
+}
+
+/// Reports each read of `source` to `on_read`.
+struct Observed<'a, R> {
+    source: R,
+    on_read: &'a dyn Fn(u64) -> io::Result<()>,
+}
+
+impl<R: Read> Read for Observed<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.source.read(buffer)?;
+        (self.on_read)(length as u64)?;
+        Ok(length)
+    }
+}
+
+/// Verifies the write-ahead logs of the database directory `dir` that RocksDB replays. Logs below the smallest number
+/// that the manifest needs are ignored.
+///
+/// Every file must be whole, and every batch must begin with the sequence number behind the batch before it, in the
+/// same file or an earlier one. The logs must reach the last write that a flush put into a table file, and none may
+/// have been emptied. Files may end in zeroes, or with the rest of the older file they were recycled from. Damage is
+/// accepted if the next log begins with the number that is missing: the database was recovered up to there and then
+/// written to again (`DBImpl::RecoverLogFiles`). A directory without logs, such as a checkpoint, passes with an empty
+/// summary.
+///
+/// # Errors
+///
+/// [`WalError`] for the first byte, in the order of the file numbers, that breaks this, or if the directory or a file
+/// cannot be read.
+pub fn verify_wals(dir: &Path) -> Result<WalSummary, WalError> {
+    scan_directory(dir)?.verified
+}
+
+fn scan_directory(dir: &Path) -> Result<Scan, WalError> {
+    // A manifest that cannot be read is reported by `read_manifest`.
+    let manifest = read_manifest(dir).unwrap_or_default();
+    Wal::list(dir)?.scan(&manifest, &[], &|_| Ok(()))
+}
+
+/// Cuts an incomplete last record off the last log in the directory `dir`, a copy of a database's, so that all logs are
+/// whole. Other damage stays.
+///
+/// # Errors
+///
+/// If a file cannot be read or cut.
+pub fn cut_torn_tail(dir: &Path) -> Result<(), WalError> {
+    let scan = match scan_directory(dir) {
+        Ok(scan) => scan,
+        Err(error @ WalError::Io { .. }) => return Err(error),
+        Err(_) => return Ok(()),
+    };
+    if let Err(WalError::TornTail { .. }) = scan.verified
+        && let Some(cut) = scan.loss.as_ref().and_then(|loss| loss.cuts.first())
+    {
+        let file = File::options().write(true).open(&cut.path);
+        file.and_then(|file| file.set_len(cut.to))
+            .map_err(io_error(&cut.path))?;
+    }
+    Ok(())
+}
+
+/// Refuses the database directory `dir` if it lacks a write-ahead log that `manifest` needs or that RocksDB's own
+/// report mentions. [`verify_wals`] finds gaps between the logs that are there.
+///
+/// # Errors
+///
+/// [`WalError`] with what is missing, or if the directory cannot be read.
+pub fn require_logs(dir: &Path, manifest: &Manifest) -> Result<(), WalError> {
+    // Logs that the report mentions now exist before the directory is listed.
+    let reported = reported_logs(dir);
+    Wal::list(dir)?.require(manifest, &reported)
+}
