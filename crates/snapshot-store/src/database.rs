@@ -1,50 +1,47 @@
 //! Opens a node's database read-only. A directory that is not a database, a damaged database, and one that is in use
-//! are refused. Nothing is written, not even a lock or log file.
+//! are refused. Nothing is written into its directory, not even a lock or log file.
 
 mod error;
 mod examine;
+mod opener;
+mod read_only;
 mod running;
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::Read as _;
-use std::ops::Deref;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
+use node_tables::ColumnFamily;
 use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, Options};
+use rocksdb_logs::Keep;
 use rustix::process::{Resource, getrlimit};
+use snapshot_file::lock::{self, LockState};
+use snapshot_file::{Progress, Stage, Unit};
 use snapshot_format::Table;
 
 use crate::files::exists;
 use crate::merge::MergeFailures;
-use crate::rocks::{Db, limit_open_files, missing_compression, options_with};
-use crate::{limits, options};
-use node_tables::ColumnFamily;
-use snapshot_file::filesystem::{in_temporary_dir, is_same_file, require_writable_dir};
-use snapshot_file::lock::{self, LockState};
-use tempfile::TempDir;
+use crate::node_state::NodeState;
+use crate::options;
+use crate::rocks::{Db, limit_open_files, missing_compression};
 
 pub(crate) use self::error::unreadable;
 pub use self::error::{OpenError, OpenWarning, OptionsFileError};
 pub use self::examine::WalRecovery;
 pub(crate) use self::examine::{
-    Damage, require_all_files, require_family_files, require_files, require_known_format,
+    Damage, Examined, require_all_files, require_family_files, require_files, require_known_format,
 };
-use self::examine::{require_own_logs, verify_logs};
+use self::examine::{require_own_logs, verify_logs, verify_manifest};
+pub use self::opener::{OpenStep, Opener, Replay};
+pub(crate) use self::read_only::{Logs, ReadOnlyDb};
+use self::running::Held;
 pub use self::running::retry_while_running;
 
-/// How far the opening of a database is.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OpenStep {
-    /// All files were checked, and RocksDB has not seen any.
-    Examined,
-    /// RocksDB has opened the database. Its files are now compared with those that were checked.
-    Opened,
-}
+/// RocksDB does not report how far it is, so this stage has no total.
+pub(crate) const REPLAYING_WAL: Stage = Stage {
+    name: "replaying the WAL",
+    unit: Unit::Bytes,
+};
 
 /// How a database is opened.
 #[derive(Clone, Debug, Default)]
@@ -66,6 +63,8 @@ pub struct Database {
     warnings: Vec<OpenWarning>,
     /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the kernel.
     pub(crate) read_ahead: usize,
+    /// The files of a running node. They must be dropped after `db`.
+    held: Option<Held>,
 }
 
 impl std::fmt::Debug for Database {
@@ -107,80 +106,36 @@ impl Database {
         column_families: &[ColumnFamily],
         options: &OpenOptions,
         spare: Option<&Path>,
-        mut observe: impl FnMut(OpenStep),
+        observe: impl FnMut(OpenStep),
     ) -> Result<Self, OpenError> {
-        require_database(path)?;
-        require_finished(path)?;
-        let stamp = Stamp::take(path).map_err(unreadable(&path.join("CURRENT")))?;
-        let opened =
-            Self::open_stamped(path, column_families, options, spare, &stamp, &mut observe);
-        opened.map_err(|error| {
-            // A node that starts changes its files, which can look like damage.
-            let is_changed = Stamp::take(path).is_ok_and(|now| now != stamp);
-            match is_changed && !options.allow_live {
-                true => OpenError::Changed { path: path.into() },
-                false => error,
-            }
-        })
+        let opener = Opener {
+            path,
+            column_families,
+            with_node_state: false,
+            spare,
+            progress: &Progress::new(),
+        };
+        opener.open(options, Replay::Wal, observe)
     }
 
-    fn open_stamped(
-        path: &Path,
-        column_families: &[ColumnFamily],
-        options: &OpenOptions,
-        spare: Option<&Path>,
-        stamp: &Stamp,
-        observe: &mut dyn FnMut(OpenStep),
-    ) -> Result<Self, OpenError> {
-        let mut warnings = Vec::new();
-        let damage = examine(path, options, &mut warnings)?;
-        require_files(path, column_families)?;
-        limits::require_for_reading()?;
-        observe(OpenStep::Examined);
-
-        let failures = MergeFailures::new();
-        let db = ReadOnlyDb::open(path, spare, |dir, mut options| {
-            options.set_paranoid_checks(true);
-            // This opens all files at once, so that a missing one is reported now and not half-way.
-            options.set_max_open_files(-1);
-            let mut open = |mode: &DBRecoveryMode| {
-                options.set_wal_recovery_mode(*mode);
-                let families = descriptors(column_families, &failures);
-                Db::open_cf_descriptors_read_only(&options, dir, families, false)
-            };
-            // If no mode that tolerates the damage works, the error of the first one counts.
-            let mut modes = damage.modes.iter();
-            let mut opened = open(modes.next().unwrap_or(&DBRecoveryMode::AbsoluteConsistency));
-            for mode in modes {
-                opened = opened.or_else(|error| open(mode).map_err(|_| error));
-            }
-            opened.map_err(|source| explain(path, damage, source))
-        })?;
-        observe(OpenStep::Opened);
-        require_unchanged(path, stamp, options, &mut warnings)?;
-        Ok(Self {
-            db,
-            path: path.to_path_buf(),
-            failures,
-            warnings,
-            read_ahead: 0,
-        })
-    }
-
-    /// Opens the working copy `path` of a database, whose write-ahead logs are in the directory `logs`. The logs are
-    /// recovered as a node would do it. No file is checked before.
+    /// Opens the database or working copy `path` with `logs`, which are recovered as a node would
+    /// recover them. No file is checked before.
     ///
-    /// The tables are read once, so they are read past the page cache, unless the file system refuses that.
+    /// The tables are read once, so they are read with direct I/O if the file system allows that.
     pub(crate) fn open_with_logs(
         path: &Path,
-        logs: &Path,
+        logs: &Logs<'_>,
         column_families: &[ColumnFamily],
     ) -> Result<Self, OpenError> {
+        // Errors name the database, and not its working copy.
+        let original = match logs {
+            Logs::Of(database) => database,
+            Logs::Own | Logs::Extract(_) => path,
+        };
         let failures = MergeFailures::new();
-        let db = ReadOnlyDb::open(path, Some(path), |dir, mut options| {
+        let db = ReadOnlyDb::open(path, logs, Some(path), |dir, mut options| {
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_paranoid_checks(true);
-            options.set_wal_dir(logs);
             limit_open_files(&mut options);
             // Direct I/O makes the read-back of a large restore faster. It would slow `create` by up to 30%.
             let mut open = |is_direct: bool| {
@@ -190,15 +145,34 @@ impl Database {
             };
             // Opening reads the end of each table file, so a refusal shows now and not during a scan.
             let opened = open(true).or_else(|_| open(false));
-            opened.map_err(|source| explain(logs, Damage::NONE, source))
+            opened.map_err(|source| explain(original, Damage::NONE, source))
         })?;
         Ok(Self {
+            read_ahead: DIRECT_READ_BYTES,
+            ..Self::new(db, path, failures)
+        })
+    }
+
+    fn new(db: ReadOnlyDb, path: &Path, failures: MergeFailures) -> Self {
+        Self {
             db,
             path: path.to_path_buf(),
             failures,
             warnings: Vec::new(),
-            read_ahead: DIRECT_READ_BYTES,
-        })
+            read_ahead: 0,
+            held: None,
+        }
+    }
+
+    /// The state of the node, as of the same moment as the tables. It is empty unless the database
+    /// was opened with [`Opener::with_node_state`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn node_state(&self) -> NodeState<'_> {
+        NodeState {
+            db: &self.db,
+            path: &self.path,
+        }
     }
 
     /// The database's directory.
@@ -214,13 +188,15 @@ impl Database {
     }
 }
 
-/// Refuses a directory that is no database, is in use, or is damaged. Returns the tolerated damage to the logs, and
-/// adds to `warnings` what the user should know.
+/// Rejects a directory that is not a database, is in use, or is corrupt. Reads the WAL once, and
+/// extracts the `wanted` column families from it. Adds to `warnings` what the user should know.
 pub(crate) fn examine(
     path: &Path,
     options: &OpenOptions,
+    wanted: &[(&str, Keep)],
+    progress: &Progress,
     warnings: &mut Vec<OpenWarning>,
-) -> Result<Damage, OpenError> {
+) -> Result<Examined, OpenError> {
     require_database(path)?;
     if let LockState::Held { pid } = lock::holder(path)? {
         if !options.allow_live {
@@ -231,7 +207,10 @@ pub(crate) fn examine(
     }
     require_own_logs(path)?;
     let live = !warnings.is_empty();
-    verify_logs(path, options.wal_recovery, live, warnings)
+    let unreferenced = verify_manifest(path, live)?;
+    let examined = verify_logs(path, options.wal_recovery, wanted, progress, warnings)?;
+    warnings.extend(unreferenced);
+    Ok(examined)
 }
 
 fn descriptors(
@@ -324,31 +303,6 @@ pub fn require_finished(path: &Path) -> Result<(), OpenError> {
     })
 }
 
-/// Refuses a database on which a node has started since `stamp` was taken. RocksDB now has all logs in memory and all
-/// tables open, so a node that starts later cannot change the rows that are read. It can only make reading fail.
-fn require_unchanged(
-    path: &Path,
-    stamp: &Stamp,
-    options: &OpenOptions,
-    warnings: &mut Vec<OpenWarning>,
-) -> Result<(), OpenError> {
-    if matches!(warnings.first(), Some(OpenWarning::Live { .. })) {
-        return Ok(());
-    }
-    // The files are compared before the lock is checked. In the other order, a node could start unseen in between.
-    let is_unchanged = Stamp::take(path).is_ok_and(|now| now == *stamp);
-    let pid = match lock::holder(path)? {
-        LockState::Held { pid } => pid,
-        _ if is_unchanged => return Ok(()),
-        _ => None,
-    };
-    if !options.allow_live {
-        return Err(OpenError::Changed { path: path.into() });
-    }
-    warnings.insert(0, OpenWarning::Live { pid });
-    Ok(())
-}
-
 /// The number of files that a process has open at most besides table files, and besides those of worker threads.
 pub(crate) const OTHER_FILES: u64 = 40;
 
@@ -403,112 +357,4 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
     let mut formats = families.filter_map(|family| require_family_files(&path, family).ok());
     let newer = formats.find_map(|format| require_known_format(&path, format).err());
     newer.unwrap_or(OpenError::RocksDb { path, source })
-}
-
-/// The files that a node changes as soon as it opens its database: RocksDB begins a manifest and names it in `CURRENT`.
-#[derive(Debug, PartialEq, Eq)]
-struct Stamp {
-    current: Vec<u8>,
-    /// The length of the manifest that `CURRENT` names, in bytes; 0 if it is missing, which is reported when it is
-    /// read.
-    manifest: u64,
-    /// The names and lengths of the write-ahead logs.
-    logs: BTreeMap<OsString, u64>,
-}
-
-impl Stamp {
-    fn take(dir: &Path) -> io::Result<Self> {
-        let mut logs = BTreeMap::new();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            let name = entry.file_name();
-            if name.as_encoded_bytes().ends_with(b".log") {
-                logs.insert(name, entry.metadata()?.len());
-            }
-        }
-        let current = fs::read(dir.join("CURRENT"))?;
-        let manifest = dir.join(String::from_utf8_lossy(&current).trim_end());
-        Ok(Self {
-            current,
-            manifest: fs::metadata(manifest).map_or(0, |manifest| manifest.len()),
-            logs,
-        })
-    }
-}
-
-/// A database that is open for reading. RocksDB gets a temporary directory of links to the files of the database, if it
-/// would change or not survive the database's own directory.
-///
-/// There are two reasons. Even if RocksDB 8.10 opens a database read-only, it deletes its `*.trash` files
-/// (`SanitizeOptions`), which a node deletes slowly on purpose. And if the manifest keeps track of the logs, RocksDB
-/// ends the process unless an option tells it to compare them (`DBImpl::Recover`, in 11.8 too).
-#[derive(Debug)]
-pub(crate) struct ReadOnlyDb {
-    db: Db,
-    /// The directory that RocksDB has open, if that is not the database's own. It must be dropped after `db`.
-    _links: Option<TempDir>,
-}
-
-impl ReadOnlyDb {
-    /// Calls `open` with the directory and the options for RocksDB. If no directory for temporary files takes the links
-    /// to the database in the directory `path`, they are made in `spare`.
-    pub(crate) fn open(
-        path: &Path,
-        spare: Option<&Path>,
-        open: impl FnOnce(&Path, Options) -> Result<Db, OpenError>,
-    ) -> Result<Self, OpenError> {
-        let (links, options) = make_links(path, spare)?.unzip();
-        let dir = links.as_ref().map_or(path, TempDir::path);
-        let mut options = options.unwrap_or_default();
-        // The thread that opens the database opens all files. By default, RocksDB begins threads for that.
-        options.set_max_file_opening_threads(1);
-        Ok(Self {
-            db: open(dir, options)?,
-            _links: links,
-        })
-    }
-}
-
-impl Deref for ReadOnlyDb {
-    type Target = Db;
-
-    fn deref(&self) -> &Db {
-        &self.db
-    }
-}
-
-/// Makes links to the files of a database, and the options to open them. `None` if RocksDB can open the directory
-/// `path` itself.
-fn make_links(path: &Path, spare: Option<&Path>) -> Result<Option<(TempDir, Options)>, OpenError> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(path).map_err(unreadable(path))? {
-        names.push(entry.map_err(unreadable(path))?.file_name());
-    }
-    let is_trash = |name: &[u8]| name.ends_with(b".trash");
-    let has_trash = names.iter().any(|name| is_trash(name.as_encoded_bytes()));
-    let manifest = rocksdb_logs::read_manifest(path)?;
-    if !has_trash && manifest.tracked_logs.is_empty() {
-        return Ok(None);
-    }
-    let real = fs::canonicalize(path).map_err(unreadable(path))?;
-    let others = [Path::new("/dev/shm")].into_iter().chain(spare);
-    let made = in_temporary_dir(others.map(Path::to_path_buf), |dir| {
-        // The working directory can be the database. Only a restore may write there, and names it as `spare`.
-        if spare != Some(dir) && is_same_file(dir, &real) {
-            return Err(io::Error::other("is the database"));
-        }
-        require_writable_dir(dir)?;
-        let links = TempDir::with_prefix_in("blob-snapshot-", dir)?;
-        for name in &names {
-            let bytes = name.as_encoded_bytes();
-            if !is_trash(bytes) && !bytes.starts_with(b"OPTIONS-") {
-                symlink(real.join(name), links.path().join(name))?;
-            }
-        }
-        let options = options_with("track_and_verify_wals_in_manifest=true", links.path())?;
-        Ok((links, options))
-    });
-    let path = path.to_path_buf();
-    let made = made.map_err(|source| OpenError::Links { path, source })?;
-    Ok(Some(made.0))
 }

@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use snapshot_file::Unit;
 use snapshot_format::{Epoch, FormatVersion};
+use snapshot_store::Replay;
 use snapshot_store::check::{CheckOptions, CheckReport, Problem, check_versioned};
-use snapshot_store::is_collecting;
 use snapshot_store::restore::unfinished_wipe;
 
 use crate::args::{DatabaseArg, OpenArgs, format_version};
@@ -80,7 +80,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
     if let Some(finding) = unfinished_wipe(path) {
         return Err(CliError::new("database", finding).exiting(Exit::CheckFailed));
     }
-    let database = open_families(path, &ColumnFamily::ALL, &args.open, out)?;
+    let database = open_families(path, &ColumnFamily::ALL, Replay::Wal, &args.open, out)?;
     let options = CheckOptions {
         epoch: args.epoch,
         scratch: match &args.scratch_dir {
@@ -148,7 +148,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         out.note("event_cursor is empty, so a node cannot resume from these tables: restore a snapshot that has an event cursor");
     }
     // Garbage collection removes storage pools before their objects.
-    if !ok && only_pools && is_collecting(path).unwrap_or(false) {
+    if !ok && only_pools && database.node_state().is_collecting().unwrap_or(false) {
         out.note(
             "the node was stopped during garbage collection, and completes it at its next start: check again afterwards",
         );
@@ -159,7 +159,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
 
 /// Tells whether a node can start on the database `db`, without opening it.
 fn check_files(db: &Path, out: &mut Output) -> Result<()> {
-    let files = input::check_files(db)?;
+    let files = input::check_files(db, out.meter())?;
     out.warn_all(&files.warnings);
     let ok = files.condition == "complete";
     let db = db.display().to_string();

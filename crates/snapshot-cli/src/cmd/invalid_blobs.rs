@@ -9,14 +9,13 @@ use snapshot_file::lock::{self, LockState};
 use snapshot_file::{Hashing, SnapshotReader, Unit};
 use snapshot_format::{BlobId, Epoch, Event, InvalidBlobs, Table};
 use snapshot_store::{
-    Database, InvalidBlobsScanError, TableView, collection_epoch, invalid_blobs,
-    invalid_blobs_of_snapshot, retry_while_running,
+    Database, InvalidBlobsScanError, Replay, TableView, invalid_blobs, invalid_blobs_of_snapshot,
 };
 use snapshot_tools::filter::blob_id;
 
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::node_marks::{Gap, not_reached, open_running, read_marks, require_reached};
+use crate::input::node_marks::{self, Gap, not_reached, require_reached};
 use crate::input::{Input, ListReport, Source, epoch_of_checkpoint, open_families};
 use crate::output::{Content, Destination, DocumentReport, Escaped, ForceArg, Output};
 
@@ -81,7 +80,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
             Escaped(snapshot.display())
         ));
     }
-    if let Some(gap) = Gap::of(path)? {
+    if let Some(gap) = Gap::of(&database)? {
         out.warn(format_args!(
             "the node that uses {} {gap}, so the list may be incomplete even if it is labeled complete: use the database of \
              another node that is Active",
@@ -125,35 +124,52 @@ fn is_foreign(view: &dyn TableView, snapshot: &Path, out: &Output) -> Result<boo
     Ok(!blobs.is_empty())
 }
 
+/// Rejects a database whose node has not reached `epoch`, and warns if that is unknown.
+fn require_epoch(database: &Database, epoch: Epoch, out: &mut Output) -> Result<()> {
+    let path = database.path();
+    let collected = database.node_state().collection_epoch()?;
+    let checkpoint = epoch_of_checkpoint(path);
+    // At the boundary itself, the garbage collector may still have the previous epoch.
+    let may_be_at_boundary = checkpoint.is_none()
+        && collected.is_some_and(|collected| collected.0.checked_add(1) == Some(epoch.0))
+        && !matches!(lock::holder(path), Ok(LockState::Held { .. }));
+
+    match collected.max(checkpoint) {
+        Some(reached) if reached >= epoch => {}
+        Some(_) if !may_be_at_boundary => return Err(not_reached(path, epoch)),
+        _ => out.warn(format_args!(
+            "cannot confirm that the node that uses {} has reached epoch {epoch}, so the list may \
+             be incomplete: pass the node's snapshot of that epoch with --snapshot",
+            Escaped(path.display())
+        )),
+    }
+    Ok(())
+}
+
 impl InvalidBlobsArgs {
     /// Lists every invalid blob, if the node has reached the epoch.
     fn complete_list(&self, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
-        let path = self.db.path();
-        if !path.join("CURRENT").is_file() {
-            // Opening explains best why this is not a database.
-            open_running(path, &self.open)?;
-        }
-        let read = |file| require_reached(path, *SnapshotReader::open(file)?.header());
-        let header = self.snapshot.as_deref().map(read).transpose()?;
-        let epoch = header.map_or_else(|| self.epoch(out), |header| Ok(header.epoch()))?;
-        if header.is_none_or(|header| header.event_cursor().event_id.is_none()) {
-            let collected = retry_while_running(path, || collection_epoch(path))?;
-            let checkpoint = epoch_of_checkpoint(path);
-            // At the boundary itself, the garbage collector may still have the previous epoch.
-            let may_be_at_boundary = checkpoint.is_none()
-                && collected.is_some_and(|collected| collected.0.checked_add(1) == Some(epoch.0))
-                && !matches!(lock::holder(path), Ok(LockState::Held { .. }));
-            match collected.max(checkpoint) {
-                Some(reached) if reached >= epoch => {}
-                Some(_) if !may_be_at_boundary => return Err(not_reached(path, epoch)),
-                _ => out.warn(format_args!(
-                    "cannot confirm that the node that uses {} has reached epoch {epoch}, so the list may be incomplete: pass \
-                     the node's snapshot of that epoch with --snapshot",
-                    Escaped(path.display())
-                )),
+        // An unreadable snapshot is reported before the long pass over the WAL.
+        let header = match &self.snapshot {
+            Some(snapshot) => Some(*SnapshotReader::open(snapshot)?.header()),
+            None => None,
+        };
+        let database = node_marks::open(self.db.path(), &self.open, out)?;
+
+        let epoch = match &header {
+            Some(header) => {
+                require_reached(&database, header)?;
+                header.epoch()
             }
+            None => self.epoch(&database, out)?,
+        };
+        let has_cursor = header.is_some_and(|header| header.event_cursor().event_id.is_some());
+        if !has_cursor {
+            require_epoch(&database, epoch, out)?;
         }
-        read_marks(path, epoch, &self.open, out)
+
+        let list = node_marks::list_all(&database, epoch, out)?;
+        Ok((database, list))
     }
 
     /// Lists the invalid blobs that have a certified object.
@@ -163,13 +179,13 @@ impl InvalidBlobsArgs {
         if self.snapshot.is_none() {
             families.extend(Table::ALL.map(ColumnFamily::from));
         }
-        let database = open_families(path, &families, &self.open, out)?;
+        let database = open_families(path, &families, Replay::Extract, &self.open, out)?;
         let meter = out.meter();
         let list = if let Some(snapshot) = &self.snapshot {
-            require_reached(path, *SnapshotReader::open(snapshot)?.header())?;
+            require_reached(&database, SnapshotReader::open(snapshot)?.header())?;
             meter.stages(|progress| invalid_blobs_of_snapshot(&database, snapshot, progress))?
         } else {
-            let epoch = self.epoch(out)?;
+            let epoch = self.epoch(&database, out)?;
             meter.stages(|progress| invalid_blobs(&database, epoch, progress))?
         };
         out.note("this list has only the blobs with a certified object: add --all, or the restored node will differ from others in format version 2");
@@ -177,12 +193,12 @@ impl InvalidBlobsArgs {
     }
 
     /// The epoch of the list: as given, from the name of the checkpoint, or read from the database.
-    fn epoch(&self, out: &Output) -> Result<Epoch> {
+    fn epoch(&self, database: &Database, out: &Output) -> Result<Epoch> {
         let path = self.db.path();
         if let Some(epoch) = self.epoch.or_else(|| epoch_of_checkpoint(path)) {
             return Ok(epoch);
         }
-        let epoch = retry_while_running(path, || collection_epoch(path))?.ok_or_else(|| {
+        let epoch = database.node_state().collection_epoch()?.ok_or_else(|| {
             let path = path.display();
             CliError::usage(format!(
                 "{path} does not record its epoch: pass --epoch, or the snapshot with --snapshot"

@@ -7,9 +7,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use node_tables::ColumnFamily;
+use rustix::process::{Resource, getrlimit, setrlimit};
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::{FormatVersion, Header, Table};
-use snapshot_store::{CreateOptions, OpenOptions, WalRecovery, create_versioned};
+use snapshot_store::{
+    CreateOptions, OpenError, OpenOptions, Opener, Replay, WalRecovery, create_versioned,
+};
 
 use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
@@ -35,32 +38,79 @@ pub(crate) fn open_database(
     if version.has_marks() {
         families.push(ColumnFamily::AggregateBlobInfo);
     }
+    let opened = open_with(path, &families, out, |opener| {
+        opener.open(&options(args), Replay::Wal, |_| {})
+    })?;
     Ok(Database {
-        opened: open_families(path, &families, args, out)?,
+        opened,
         version,
         threads: args.threads,
     })
 }
 
-/// As [`open_database`], for the column families given.
+/// As [`open_database`], for the column families given and the state of the node.
 pub(crate) fn open_families(
+    path: &Path,
+    families: &[ColumnFamily],
+    replay: Replay,
+    args: &OpenArgs,
+    out: &mut Output,
+) -> Result<snapshot_store::Database> {
+    open_with(path, families, out, |mut opener| {
+        opener.with_node_state = true;
+        opener.open(&options(args), replay, |_| {})
+    })
+}
+
+/// As [`open_families`], for a node that may be running. The WAL is read once.
+pub(super) fn open_running(
     path: &Path,
     families: &[ColumnFamily],
     args: &OpenArgs,
     out: &mut Output,
 ) -> Result<snapshot_store::Database> {
-    // Opening may create a temporary directory of links.
+    // All logs are open at once, and a busy node can have more than the usual soft limit of 1,024.
+    // If the limit cannot be raised and is too low, opening reports that.
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    let _ = setrlimit(Resource::Nofile, limit);
+
+    open_with(path, families, out, |mut opener| {
+        opener.with_node_state = true;
+        opener.open_running(args.wal_recovery.into(), |_| {})
+    })
+}
+
+/// Calls `open`, shows its progress, and prints the database's warnings.
+fn open_with(
+    path: &Path,
+    column_families: &[ColumnFamily],
+    out: &mut Output,
+    open: impl FnOnce(Opener<'_>) -> Result<snapshot_store::Database, OpenError>,
+) -> Result<snapshot_store::Database> {
+    // Opening may create temporary directories.
     clean_up_on_signals();
-    let options = OpenOptions {
-        wal_recovery: args.wal_recovery.into(),
-        allow_live: args.allow_live,
-    };
-    let spare = OUTPUT_DISK.get().map(PathBuf::as_path);
-    let opened = snapshot_store::Database::open_observed(path, families, &options, spare, |_| {})?;
+    let opened = out.meter().stages(|progress| {
+        open(Opener {
+            path,
+            column_families,
+            with_node_state: false,
+            spare: OUTPUT_DISK.get().map(PathBuf::as_path),
+            progress,
+        })
+    })?;
+
     for warning in opened.warnings() {
         out.warn(format_args!("{}: {warning}", path.display()));
     }
     Ok(opened)
+}
+
+fn options(args: &OpenArgs) -> OpenOptions {
+    OpenOptions {
+        wal_recovery: args.wal_recovery.into(),
+        allow_live: args.allow_live,
+    }
 }
 
 impl Database {

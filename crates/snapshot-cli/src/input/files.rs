@@ -3,12 +3,12 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use snapshot_store::restore::{Condition, RestoreError, condition, unfinished_wipe};
+use snapshot_store::restore::{Condition, Inspection, RestoreError, unfinished_wipe};
 use snapshot_store::{OpenError, OpenWarning};
 
 use crate::error::Result;
 use crate::file_kind::{FileKind, WrongKind};
-use crate::output::one_line;
+use crate::output::{Meter, one_line};
 
 pub(crate) struct FilesCheck {
     /// The word that `--json` prints.
@@ -17,46 +17,64 @@ pub(crate) struct FilesCheck {
     pub(crate) text: String,
     pub(crate) problem: Option<String>,
     pub(crate) warnings: Vec<OpenWarning>,
+    /// `Some` if the database is complete.
+    #[cfg_attr(
+        not(feature = "transport"),
+        expect(dead_code, reason = "for `bootstrap`")
+    )]
+    pub(crate) complete: Option<Inspection>,
 }
 
 /// Examines the database `db` without opening it.
-pub(crate) fn check_files(db: &Path) -> Result<FilesCheck> {
-    let (mut problem, mut warnings) = (None, Vec::new());
-    let (condition, text) = match condition(db) {
-        Ok(Condition::Whole { warnings: found }) => {
-            require_readable(db)?;
-            warnings = found;
-            ("complete", "complete")
-        }
-        Ok(Condition::Absent) => {
-            let kind = FileKind::of(db).filter(|_| db.is_file());
-            problem = WrongKind::new(db, kind, FileKind::Database).map(|it| it.to_string());
-            ("missing", "there is no database")
-        }
-        Ok(Condition::Restoring) => (
-            "restoring",
-            "a restore is running: wait until it has finished",
-        ),
-        Ok(Condition::Wiping) => {
-            problem = unfinished_wipe(db).map(|finding| finding.to_string());
-            ("wiping", "")
-        }
-        Ok(_) => (
-            "interrupted",
-            "a restore was interrupted: run the same command again",
-        ),
+pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
+    let inspection = match meter.stages(|progress| Inspection::of(db, progress)) {
+        Ok(inspection) => inspection,
         Err(RestoreError::Open(error)) if error.is_verdict() => {
-            problem = Some(one_line(&error));
-            ("damaged", "")
+            return Ok(FilesCheck::new("damaged", "", Some(one_line(&error))));
         }
         Err(error) => return Err(error.into()),
     };
-    Ok(FilesCheck {
-        condition,
-        text: problem.clone().unwrap_or_else(|| text.to_owned()),
-        problem,
-        warnings,
+
+    Ok(match &inspection.condition {
+        Condition::Whole { warnings } => {
+            require_readable(db)?;
+            FilesCheck {
+                warnings: warnings.clone(),
+                complete: Some(inspection),
+                ..FilesCheck::new("complete", "complete", None)
+            }
+        }
+        Condition::Absent => {
+            let kind = FileKind::of(db).filter(|_| db.is_file());
+            let wrong = WrongKind::new(db, kind, FileKind::Database);
+            let problem = wrong.map(|wrong| wrong.to_string());
+            FilesCheck::new("missing", "there is no database", problem)
+        }
+        Condition::Restoring => {
+            let text = "a restore is running: wait until it has finished";
+            FilesCheck::new("restoring", text, None)
+        }
+        Condition::Wiping => {
+            let problem = unfinished_wipe(db).map(|finding| finding.to_string());
+            FilesCheck::new("wiping", "", problem)
+        }
+        _ => {
+            let text = "a restore was interrupted: run the same command again";
+            FilesCheck::new("interrupted", text, None)
+        }
     })
+}
+
+impl FilesCheck {
+    fn new(condition: &'static str, text: &str, problem: Option<String>) -> Self {
+        Self {
+            condition,
+            text: problem.clone().unwrap_or_else(|| text.to_owned()),
+            problem,
+            warnings: Vec::new(),
+            complete: None,
+        }
+    }
 }
 
 /// Refuses a database with tables that this user may not read. Their names and sizes alone do not show that a node can.

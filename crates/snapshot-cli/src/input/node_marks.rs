@@ -1,19 +1,17 @@
 //! Reads the marks of invalid blobs from the database of a node that may be running.
 
 use std::fmt::{self, Display, Formatter};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use node_tables::{ColumnFamily, NodeStatus};
 use snapshot_format::{Epoch, Header, InvalidBlobs};
 use snapshot_store::restore::lacks_marks;
-use snapshot_store::{
-    Database, all_invalid_blobs, next_event_index, node_status, retry_while_running,
-};
+use snapshot_store::{Database, all_invalid_blobs};
 
+use super::database::open_running;
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result};
-use crate::interrupt::clean_up_on_signals;
-use crate::output::{OUTPUT_DISK, Output};
+use crate::output::Output;
 
 /// The marks that a node has for one epoch's snapshot.
 pub(crate) struct NodeMarks {
@@ -38,21 +36,23 @@ pub(crate) fn read(
     header: Option<&Header>,
     out: &mut Output,
 ) -> Result<NodeMarks> {
+    let database = open(db, &OpenArgs::default(), out)?;
     if let Some(header) = header {
-        require_reached(db, *header)?;
+        require_reached(&database, header)?;
     }
-    let (_, list) = read_marks(db, epoch, &OpenArgs::default(), out)?;
-    let gap = Gap::of(db)?;
-    Ok(NodeMarks { list, gap })
+    Ok(NodeMarks {
+        list: list_all(&database, epoch, out)?,
+        gap: Gap::of(&database)?,
+    })
 }
 
 impl Gap {
-    pub(crate) fn of(db: &Path) -> Result<Option<Self>> {
-        Ok(match retry_while_running(db, || node_status(db))? {
+    pub(crate) fn of(database: &Database) -> Result<Option<Self>> {
+        Ok(match database.node_state().status()? {
             Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) => {
                 Some(Self::IncompleteHistory)
             }
-            _ if lacks_marks(db) => Some(Self::RestoredWithoutList),
+            _ if lacks_marks(database.path()) => Some(Self::RestoredWithoutList),
             Some(NodeStatus::RecoveryCatchUp) => Some(Self::CatchingUp),
             _ => None,
         })
@@ -72,39 +72,29 @@ impl Display for Gap {
     }
 }
 
-pub(crate) fn open_running(path: &Path, open: &OpenArgs) -> Result<Database> {
-    let (families, recovery) = ([ColumnFamily::AggregateBlobInfo], open.wal_recovery.into());
-    let spare = OUTPUT_DISK.get().map(PathBuf::as_path);
-    clean_up_on_signals();
-    Database::open_running(path, &families, recovery, spare, |_| {}).map_err(CliError::from)
+/// Opens the marks and the node's state as of one moment. So if the state shows that the node has
+/// reached an epoch, the database has all marks from before that epoch.
+pub(crate) fn open(db: &Path, args: &OpenArgs, out: &mut Output) -> Result<Database> {
+    open_running(db, &[ColumnFamily::AggregateBlobInfo], args, out)
 }
 
-/// Lists every invalid blob. The node's progress must be read first, so that a running node has
-/// written all marks.
-pub(crate) fn read_marks(
-    path: &Path,
-    epoch: Epoch,
-    open: &OpenArgs,
-    out: &mut Output,
-) -> Result<(Database, InvalidBlobs)> {
-    let database = open_running(path, open)?;
-    for warning in database.warnings() {
-        out.warn(format_args!("{}: {warning}", path.display()));
-    }
-    let list = (out.meter()).stages(|it| all_invalid_blobs(&database, epoch, it))?;
-    Ok((database, list))
+/// Lists every blob that was declared invalid before `epoch`.
+pub(crate) fn list_all(database: &Database, epoch: Epoch, out: &Output) -> Result<InvalidBlobs> {
+    let list = out
+        .meter()
+        .stages(|progress| all_invalid_blobs(database, epoch, progress))?;
+    Ok(list)
 }
 
-/// Rejects a database whose node has not handled all events before the snapshot with `header`, and
-/// returns that header.
-pub(crate) fn require_reached(path: &Path, header: Header) -> Result<Header> {
-    let next = retry_while_running(path, || next_event_index(path))?;
+/// Rejects a database whose node has not handled all events before the snapshot with `header`.
+pub(crate) fn require_reached(database: &Database, header: &Header) -> Result<()> {
+    let next = database.node_state().next_event_index()?;
     // The snapshot's cursor is behind the event that begins the epoch. A checkpoint is taken while
     // that event is handled.
     if next.is_some_and(|next| next.saturating_add(1) < header.event_cursor().element_index) {
-        return Err(not_reached(path, header.epoch()));
+        return Err(not_reached(database.path(), header.epoch()));
     }
-    Ok(header)
+    Ok(())
 }
 
 pub(crate) fn not_reached(path: &Path, epoch: Epoch) -> CliError {

@@ -5,10 +5,10 @@ use std::path::{self, Path};
 use std::{fs, iter};
 
 use snapshot_file::{filesystem, space};
+use snapshot_store::OpenError;
 use snapshot_store::restore::{
     self, Action, Destination, Finding, Preflight, RestoreError, RestoreOptions,
 };
-use snapshot_store::{OpenError, next_event_index};
 
 use super::Reporter;
 use super::checks::Warning;
@@ -51,7 +51,7 @@ pub(crate) fn is_present(
     if let Some(finding) = restore::unfinished_wipe(db) {
         return Err(RestoreError::from(finding).into());
     }
-    let problem = match check_files(db) {
+    let problem = match check_files(db, reporter.meter) {
         // Only a database that works can have a running node.
         Err(error)
             if matches!(
@@ -66,23 +66,25 @@ pub(crate) fn is_present(
         Ok(files) if files.condition == "restoring" => {
             return Err(CliError::new("restore", files.text).context(db.display()));
         }
-        Ok(files) if files.condition != "complete" => files.text,
-        Ok(_) => match next_event_index(db) {
-            Ok(Some(next)) => {
+        Ok(files) => match files.complete.map(|database| database.next_event_index()) {
+            None => files.text,
+            Some(Ok(Some(next))) => {
                 if !dry_run {
                     super::download::Download::of(db).remove_leftover(next, reporter);
                 }
                 return Ok(true);
             }
-            Ok(None) => "it has no event cursor".to_owned(),
-            Err(error) => one_line(&error),
+            Some(Ok(None)) => "it has no event cursor".to_owned(),
+            Some(Err(error)) => one_line(&error),
         },
     };
     let replacing = RestoreOptions {
         replace_tables: true,
         ..RestoreOptions::default()
     };
-    let advice = match Destination::examine(db, &replacing).and_then(|mut it| it.require_clear()) {
+    let examine =
+        |progress: &_| Destination::examine_with(db, &replacing, progress)?.require_clear();
+    let advice = match reporter.meter.stages(examine) {
         Ok(()) => format!("replace its tables with `{again} --replace-tables`"),
         Err(_) => format!(
             "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` shows why; to begin anew, move \

@@ -149,7 +149,8 @@ pub enum OpenError {
     )]
     Changed { path: PathBuf },
     #[error(
-        "cannot open {path}: its running node flushed the tables during every attempt; retry when the node is less busy"
+        "cannot open {path}: its running node replaced files during every attempt; retry when the \
+         node is less busy"
     )]
     Busy { path: PathBuf },
     #[error(transparent)]

@@ -7,13 +7,18 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{BlockBasedOptions, DBRecoveryMode, Env, Options};
-use rocksdb_logs::{Family, TableFiles, WalError};
+use rocksdb_logs::{Extract, Family, Keep, Loss, Manifest, Scan, TableFiles, Wal, WalError};
 
 use super::error::{OpenError, OpenWarning, OptionsFileError, unreadable};
 use crate::files::numbered_files;
 use crate::rocks::Db;
 use node_tables::ColumnFamily;
-use snapshot_file::with_causes;
+use snapshot_file::{Progress, Stage, Unit, with_causes};
+
+const READING_WAL: Stage = Stage {
+    name: "reading the WAL",
+    unit: Unit::Bytes,
+};
 
 /// How damage to the write-ahead logs is treated (`docs/tables.md`, "The WAL").
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -50,6 +55,18 @@ impl Damage {
         is_torn_tail: false,
     };
 
+    /// A log ends with harmless bytes.
+    pub(super) const UNEVEN_END: Self = Self {
+        modes: LENIENT,
+        is_torn_tail: false,
+    };
+
+    /// A running node appends to the last log.
+    pub(super) const GROWING: Self = Self {
+        modes: &[DBRecoveryMode::TolerateCorruptedTailRecords],
+        is_torn_tail: true,
+    };
+
     /// The damage that `error` reports, if `recovery` tolerates it.
     fn tolerated(error: &WalError, recovery: WalRecovery) -> Option<Self> {
         let modes: &[DBRecoveryMode] = match (recovery, error) {
@@ -65,6 +82,17 @@ impl Damage {
             is_torn_tail: matches!(error, WalError::TornTail { .. }),
         })
     }
+}
+
+/// The results of the pass over the WAL.
+pub(crate) struct Examined {
+    /// The size of the logs that RocksDB replays.
+    pub(crate) bytes: u64,
+    pub(crate) damage: Damage,
+    /// The writes that a node drops, if the damage is a corrupt or incomplete record.
+    pub(crate) loss: Option<Loss>,
+    /// `None` if RocksDB has to replay the WAL itself.
+    pub(crate) extract: Option<Extract>,
 }
 
 /// Refuses a database whose newest `OPTIONS-*` file names another directory for the write-ahead logs. RocksDB would
@@ -126,34 +154,52 @@ pub(crate) fn require_all_files(path: &Path) -> Result<(), OpenError> {
     families.try_for_each(|family| require_family_files(path, family).map(drop))
 }
 
-/// As [`require_all_files`], for the column families that are opened. They must exist, too. Otherwise RocksDB ends the
-/// process or reports a damaged manifest.
+/// As [`require_all_files`], for the column families that are opened. They must exist, too.
 pub(crate) fn require_files(
     path: &Path,
     column_families: &[ColumnFamily],
 ) -> Result<(), OpenError> {
-    /// How many column families an error lists.
-    const LISTED: usize = 12;
-
     let manifest = rocksdb_logs::read_manifest(path)?;
+    require_families(path, &manifest, column_families)?;
     let names = column_families.iter().map(|family| family.name());
-    let is_missing = |name: &&str| manifest.family(name).is_none();
-    let missing: Vec<_> = names.clone().filter(is_missing).collect();
-    if !missing.is_empty() {
-        let present = manifest.families.into_values().map(|family| family.name);
-        return Err(OpenError::MissingColumnFamily {
-            path: path.to_path_buf(),
-            missing,
-            present: present.take(LISTED).collect(),
-        });
-    }
     let opened = names.chain(["default"]);
     let mut families = opened.filter_map(|name| manifest.family(name));
     families.try_for_each(|family| require_family_files(path, family).map(drop))
 }
 
+pub(super) fn require_families(
+    path: &Path,
+    manifest: &Manifest,
+    column_families: &[ColumnFamily],
+) -> Result<(), OpenError> {
+    /// How many column families an error lists.
+    const LISTED: usize = 12;
+
+    let names = column_families.iter().map(|family| family.name());
+    let is_missing = |name: &&str| manifest.family(name).is_none();
+    let missing: Vec<_> = names.filter(is_missing).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let present = manifest.families.values().map(|family| family.name.clone());
+    Err(OpenError::MissingColumnFamily {
+        path: path.to_path_buf(),
+        missing,
+        present: present.take(LISTED).collect(),
+    })
+}
+
 /// As [`require_all_files`], for a single column family. Returns the newest format of its table files.
 pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<u32, OpenError> {
+    require_family_files_in(path, path, family)
+}
+
+/// As [`require_family_files`], but reads the files from `dir`. Errors name the files in `path`.
+pub(super) fn require_family_files_in(
+    path: &Path,
+    dir: &Path,
+    family: &Family,
+) -> Result<u32, OpenError> {
     let path_ids = family.tables.values().map(|file| file.path_id);
     if let Some(path_id) = path_ids.max().filter(|path_id| *path_id > 0) {
         return Err(OpenError::OtherPath {
@@ -169,8 +215,9 @@ pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<u32, 
     let mut newest = 0;
     for (name, expected) in tables.chain(blobs) {
         let file = path.join(&name);
+        let source = dir.join(&name);
         let family = family.name.clone();
-        let got = match fs::metadata(&file) {
+        let got = match fs::metadata(&source) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(OpenError::MissingFile { file, family });
             }
@@ -186,7 +233,7 @@ pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<u32, 
         }
         if name.ends_with(".sst") {
             // A file system that lost a page in a power failure has zeroes in its place.
-            let Some(format) = format_of(&file, got).map_err(unreadable(&file))? else {
+            let Some(format) = format_of(&source, got).map_err(unreadable(&file))? else {
                 return Err(OpenError::CutTable { file, family });
             };
             newest = newest.max(format);
@@ -195,13 +242,8 @@ pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<u32, 
     Ok(newest)
 }
 
-/// Checks the manifest and the write-ahead logs, and returns the tolerated damage.
-pub(super) fn verify_logs(
-    path: &Path,
-    wal_recovery: WalRecovery,
-    live: bool,
-    warnings: &mut Vec<OpenWarning>,
-) -> Result<Damage, OpenError> {
+/// Checks the manifest. Returns a warning if there are table files that it does not know.
+pub(super) fn verify_manifest(path: &Path, live: bool) -> Result<Option<OpenWarning>, OpenError> {
     rocksdb_logs::verify_manifest(path)?;
     let (manifest, files) = match rocksdb_logs::compare_table_files(path)? {
         TableFiles::Compared {
@@ -214,45 +256,102 @@ pub(super) fn verify_logs(
             tag,
         } => return Err(WalError::UnknownField { path, tag }.into()),
     };
+    if files.is_empty() {
+        return Ok(None);
+    }
+
     // A checkpoint has only files that it needs. In other databases, a process that was killed while it wrote table
     // files leaves unknown ones, which RocksDB ignores.
-    if !files.is_empty() && !live && rocksdb_logs::opened_for_writing(path).is_none() {
+    if !live && rocksdb_logs::opened_for_writing(path).is_none() {
         return Err(OpenError::UnreferencedFiles { manifest, files });
     }
-    let logs = rocksdb_logs::read_manifest(path)
-        .and_then(|manifest| rocksdb_logs::require_logs(path, &manifest))
-        .and_then(|()| rocksdb_logs::verify_wals(path));
-    let damage = match logs {
-        Ok(logs) if logs.uneven_ends > 0 => Damage {
-            modes: LENIENT,
-            is_torn_tail: false,
-        },
-        Ok(_) => Damage::NONE,
-        Err(error) => {
-            let is_killed = rocksdb_logs::is_killed_write(path, &error);
-            let recovery = match wal_recovery {
-                // The node never acknowledged the last write, and drops it, too.
-                WalRecovery::Absolute if is_killed => WalRecovery::TolerateTornTail,
-                wal_recovery => wal_recovery,
-            };
-            let Some(damage) = Damage::tolerated(&error, recovery) else {
-                return Err(error.into());
-            };
-            warnings.push(match error {
-                WalError::TornTail { path: log, .. } if is_killed => {
-                    let bytes = fs::metadata(&log).map_or(0, |log| log.len());
-                    OpenWarning::KilledWrite { log, bytes }
-                }
-                error => OpenWarning::DamagedWal {
-                    cause: with_causes(&error),
-                },
-            });
-            damage
-        }
+    Ok(Some(OpenWarning::UnreferencedFiles { manifest, files }))
+}
+
+/// Checks the write-ahead logs in one pass, which also extracts the `wanted` column families.
+pub(super) fn verify_logs(
+    path: &Path,
+    wal_recovery: WalRecovery,
+    wanted: &[(&str, Keep)],
+    progress: &Progress,
+    warnings: &mut Vec<OpenWarning>,
+) -> Result<Examined, OpenError> {
+    let manifest = rocksdb_logs::read_manifest(path)?;
+    let mut tolerate = |error| tolerate(path, error, wal_recovery, warnings);
+    // A missing log is rejected before the long pass.
+    let missing_log = match rocksdb_logs::require_logs(path, &manifest) {
+        Ok(()) => None,
+        Err(error) => Some(tolerate(error)?),
     };
-    if !files.is_empty() {
-        warnings.push(OpenWarning::UnreferencedFiles { manifest, files });
-    }
+
+    let wal = match (Wal::list(path), missing_log) {
+        (Ok(wal), _) => wal,
+        // The tolerated fault is a log with an invalid name. RocksDB decides what to do with it.
+        (Err(WalError::FileName { .. }), Some(damage)) => {
+            return Ok(Examined {
+                bytes: 0,
+                damage,
+                loss: None,
+                extract: None,
+            });
+        }
+        (Err(error), _) => return Err(error.into()),
+    };
+    let scan = scan_wal(&wal, &manifest, wanted, progress)?;
+    let damage = match (missing_log, scan.verified) {
+        (Some(damage), _) => damage,
+        (None, Err(error)) => tolerate(error)?,
+        (None, Ok(summary)) if summary.uneven_ends > 0 => Damage::UNEVEN_END,
+        (None, Ok(_)) => Damage::NONE,
+    };
+    Ok(Examined {
+        bytes: wal.size(&manifest),
+        damage,
+        loss: scan.loss,
+        extract: scan.extract,
+    })
+}
+
+/// Reads the WAL once. `progress` advances in bytes, and can cancel the pass.
+pub(super) fn scan_wal(
+    wal: &Wal,
+    manifest: &Manifest,
+    wanted: &[(&str, Keep)],
+    progress: &Progress,
+) -> Result<Scan, WalError> {
+    progress.enter(READING_WAL, wal.size(manifest));
+    wal.scan(manifest, wanted, &|bytes| {
+        progress.advance(bytes);
+        progress.check()
+    })
+}
+
+/// Converts a fault of the logs to a warning if `wal_recovery` tolerates it, and otherwise fails.
+fn tolerate(
+    path: &Path,
+    error: WalError,
+    wal_recovery: WalRecovery,
+    warnings: &mut Vec<OpenWarning>,
+) -> Result<Damage, OpenError> {
+    let is_killed = rocksdb_logs::is_killed_write(path, &error);
+    let recovery = match wal_recovery {
+        // The node never acknowledged the last write, and drops it, too.
+        WalRecovery::Absolute if is_killed => WalRecovery::TolerateTornTail,
+        wal_recovery => wal_recovery,
+    };
+    let Some(damage) = Damage::tolerated(&error, recovery) else {
+        return Err(error.into());
+    };
+
+    warnings.push(match error {
+        WalError::TornTail { path: log, .. } if is_killed => {
+            let bytes = fs::metadata(&log).map_or(0, |log| log.len());
+            OpenWarning::KilledWrite { log, bytes }
+        }
+        error => OpenWarning::DamagedWal {
+            cause: with_causes(&error),
+        },
+    });
     Ok(damage)
 }
 

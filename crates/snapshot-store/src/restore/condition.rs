@@ -1,11 +1,15 @@
 //! Whether a node can start on a database, as far as its files show.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use rocksdb_logs::{Extract, Keep};
+use snapshot_file::Progress;
 
 use super::error::{RestoreError, cannot};
 use super::{legacy, staging, target};
-use crate::database::{self, OpenOptions, OpenWarning, WalRecovery};
+use crate::database::{self, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 use crate::files::exists;
+use crate::node_state::{self, CURSOR_FAMILIES, NodeState};
 
 /// The condition of a database before a node starts on it.
 #[derive(Debug)]
@@ -37,35 +41,86 @@ pub enum Condition {
 /// [`RestoreError::Open`] if files are missing or damaged, or another process has the database open;
 /// [`RestoreError::Refused`] if something else has the name of a database that was being replaced.
 pub fn condition(path: &Path) -> Result<Condition, RestoreError> {
-    let path = target::resolve(path)?;
-    if staging::is_held(&path)? {
-        return Ok(Condition::Restoring);
-    }
-    if target::unfinished_wipe(&path).is_some() {
-        return Ok(Condition::Wiping);
-    }
-    let unreadable = cannot("read", &path);
-    if !exists(&path.join("CURRENT")).map_err(&unreadable)? {
-        if staging::is_left(&path).map_err(&unreadable)? || legacy::is_unnamed(&path)? {
-            return Ok(Condition::Unnamed);
+    Ok(Inspection::of(path, &Progress::new())?.condition)
+}
+
+/// The condition of a database, and what else the same pass over its WAL shows.
+#[derive(Debug)]
+pub struct Inspection {
+    /// As from [`condition`].
+    pub condition: Condition,
+    path: PathBuf,
+    /// The unflushed writes of the event cursor.
+    extract: Option<Extract>,
+}
+
+impl Inspection {
+    /// Examines the database in `path`. `progress` advances in bytes of the WAL.
+    ///
+    /// # Errors
+    ///
+    /// As [`condition`].
+    pub fn of(path: &Path, progress: &Progress) -> Result<Self, RestoreError> {
+        let path = target::resolve(path)?;
+        if let Some(condition) = without_database(&path)? {
+            return Ok(Self {
+                condition,
+                path,
+                extract: None,
+            });
         }
-        let obstacle = staging::find_obstacle(&path).map_err(&unreadable)?;
-        if obstacle.is_none() {
-            return Ok(Condition::Absent);
-        }
+
+        let wal_recovery = match rocksdb_logs::opened_for_writing(&path) {
+            Some(_) => WalRecovery::Absolute,
+            // A checkpoint has all rows in its tables, and may end within the node's next record.
+            None => WalRecovery::TolerateTornTail,
+        };
+        let options = OpenOptions {
+            wal_recovery,
+            ..OpenOptions::default()
+        };
+        database::require_finished(&path)?;
+        let wanted = CURSOR_FAMILIES.map(|name| (name, Keep::Rows));
+        let mut warnings = Vec::new();
+        let examined = database::examine(&path, &options, &wanted, progress, &mut warnings)?;
+        database::require_all_files(&path)?;
+        Ok(Self {
+            condition: Condition::Whole { warnings },
+            path,
+            extract: examined.extract,
+        })
     }
-    let wal_recovery = match rocksdb_logs::opened_for_writing(&path) {
-        Some(_) => WalRecovery::Absolute,
-        // A checkpoint has all rows in its tables, and may have a part of the record that the node wrote meanwhile.
-        None => WalRecovery::TolerateTornTail,
-    };
-    let options = OpenOptions {
-        wal_recovery,
-        ..OpenOptions::default()
-    };
-    database::require_finished(&path)?;
-    let mut warnings = Vec::new();
-    database::examine(&path, &options, &mut warnings)?;
-    database::require_all_files(&path)?;
-    Ok(Condition::Whole { warnings })
+
+    /// As [`next_event_index`](crate::next_event_index), without another pass over the WAL.
+    ///
+    /// # Errors
+    ///
+    /// If RocksDB cannot read the event cursor.
+    pub fn next_event_index(&self) -> Result<Option<u64>, OpenError> {
+        let path = &self.path;
+        let logs = Logs::from_extract(path, self.extract.as_ref());
+        let db = &node_state::open_existing(path, &logs, &CURSOR_FAMILIES)?;
+        NodeState { db, path }.next_event_index()
+    }
+}
+
+/// The condition of `path` if it has no database to examine.
+fn without_database(path: &Path) -> Result<Option<Condition>, RestoreError> {
+    if staging::is_held(path)? {
+        return Ok(Some(Condition::Restoring));
+    }
+    if target::unfinished_wipe(path).is_some() {
+        return Ok(Some(Condition::Wiping));
+    }
+
+    let unreadable = cannot("read", path);
+    if exists(&path.join("CURRENT")).map_err(&unreadable)? {
+        return Ok(None);
+    }
+    if staging::is_left(path).map_err(&unreadable)? || legacy::is_unnamed(path)? {
+        return Ok(Some(Condition::Unnamed));
+    }
+    // If there are other files, examining them explains what is wrong.
+    let obstacle = staging::find_obstacle(path).map_err(&unreadable)?;
+    Ok(obstacle.is_none().then_some(Condition::Absent))
 }

@@ -20,7 +20,7 @@ use super::sst::SstFile;
 use super::staging::Staging;
 use super::state::{self, BYTEWISE};
 use super::target::Target;
-use crate::database::{Damage, Database, OpenError, WalRecovery, explain};
+use crate::database::{Damage, Database, Logs, OpenError, WalRecovery, explain};
 use crate::files::if_exists;
 use crate::options::scan_options;
 use crate::rocks::{Db, limit_open_files, options_with};
@@ -47,6 +47,7 @@ impl<'a> WorkingCopy<'a> {
         progress: &Progress,
     ) -> Result<Self, RestoreError> {
         let options = &target.options;
+        let loss = target.loss.as_ref();
         let target = target.path.as_path();
         let copy = staging.path.join("db");
         let before = match action {
@@ -61,7 +62,7 @@ impl<'a> WorkingCopy<'a> {
             require_same_others(&copy, before, &after)?;
             // RocksDB recovers a damaged log only if no table is newer than the damage, but the new tables are.
             if options.wal_recovery != WalRecovery::Absolute {
-                logs::cut(target, options.wal_recovery)?;
+                logs::cut(target, loss)?;
             }
         }
         Ok(Self {
@@ -77,7 +78,7 @@ impl<'a> WorkingCopy<'a> {
             .map_err(cannot("read", self.target))?;
         Ok(Database::open_with_logs(
             &self.path,
-            self.target,
+            &Logs::Of(self.target),
             &ColumnFamily::ALL,
         )?)
     }

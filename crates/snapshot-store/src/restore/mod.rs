@@ -45,6 +45,8 @@ use snapshot_format::{Epoch, Framing, InvalidBlob, InvalidBlobs, Versioned, mark
 use self::aggregate::Rebuilt;
 pub use self::aggregate::{AggregateSummary, BlobCounts};
 use self::build::{Marks, Scope, Written};
+#[doc(hidden)]
+pub use self::condition::Inspection;
 pub use self::condition::{Condition, condition};
 use self::error::cannot;
 pub use self::error::{Finding, Obstacle, RestoreError};
@@ -65,6 +67,7 @@ use self::target::Target;
 pub use self::target::unfinished_wipe;
 use crate::Database;
 use crate::check::{CheckOptions, CheckReport, Violation, check_versioned};
+use crate::database::REPLAYING_WAL;
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all chunks of one snapshot.
 ///
@@ -86,7 +89,9 @@ pub fn restore(
     progress: &Progress,
 ) -> Result<RestoreReport, RestoreError> {
     recover(files, target, options)?;
-    Plan::new(Source::open(files)?, target, options)?
+    let source = Source::open(files)?;
+    Destination::examine_with(target, options, progress)?
+        .plan(source, None)
         .build(progress)?
         .build_aggregate(progress)?
         .install(progress)
@@ -130,12 +135,25 @@ impl Destination {
     ///
     /// If something cannot be examined. Obstacles are no errors yet.
     pub fn examine(target: &Path, options: &RestoreOptions) -> Result<Self, RestoreError> {
+        Self::examine_with(target, options, &Progress::new())
+    }
+
+    /// As [`Self::examine`]. `progress` advances in bytes of the target's WAL.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::examine`].
+    pub fn examine_with(
+        target: &Path,
+        options: &RestoreOptions,
+        progress: &Progress,
+    ) -> Result<Self, RestoreError> {
         let mut preflight = Preflight::new(target::resolve(target)?);
         preflight
             .findings
             .extend(legacy::obstacle(&preflight.target)?);
         Ok(Self(Run {
-            target: Target::examine(options, &mut preflight)?,
+            target: Target::examine(options, &mut preflight, progress)?,
             list: None,
             chain_epoch: None,
             lacks_marks: false,
@@ -636,7 +654,7 @@ impl Built {
                 )?
             } else {
                 progress.enter(CHECKING, 0);
-                let database = state::open_restored(&options.scratch)?;
+                let database = verified.run.target.open_restored()?;
                 check_versioned(
                     &database,
                     &options,
@@ -674,7 +692,10 @@ impl Built {
                 progress.enter(INSTALLING, 0);
                 let copy = WorkingCopy::ingest(target, action, &staging, &rebuilt.files, progress)?;
                 if self.scope == Scope::AllTables {
-                    let (database, threads) = (copy.open()?, target.options.threads());
+                    progress.enter(REPLAYING_WAL, 0);
+                    let database = copy.open()?;
+                    let threads = target.options.threads();
+                    progress.enter(INSTALLING, 0);
                     read_back::require_written(
                         &database,
                         &verified.snapshot,

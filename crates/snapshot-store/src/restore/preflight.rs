@@ -3,6 +3,7 @@
 
 use std::mem;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use node_tables::StoredEventCursor;
 use snapshot_file::SnapshotSummary;
@@ -27,6 +28,10 @@ pub struct Preflight {
     pub needed: u64,
     /// The free disk space in bytes, if the file system reports it.
     pub available: Option<u64>,
+    /// The size of the target's WAL in bytes.
+    pub wal_bytes: u64,
+    /// The time that one pass over the WAL took.
+    pub wal_time: Duration,
     /// All obstacles.
     pub findings: Vec<Finding>,
     /// What the user should know about the database in the target.
@@ -43,6 +48,8 @@ impl Preflight {
             action: Action::Create,
             needed: needed_space(0),
             available: space::available(&target).ok(),
+            wal_bytes: 0,
+            wal_time: Duration::ZERO,
             findings: Vec::new(),
             warnings: Vec::new(),
             resume: None,

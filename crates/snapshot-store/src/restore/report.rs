@@ -12,6 +12,7 @@ use node_tables::ColumnFamily;
 use snapshot_file::{SnapshotSummary, Stage, Unit};
 
 pub(super) const READING: Stage = stage("reading", Unit::Bytes);
+pub(super) const KEEPING: Stage = stage("copying the WAL", Unit::Bytes);
 pub(super) const BUILDING: Stage = stage("building", Unit::Bytes);
 pub(super) const COMPARING: Stage = stage("comparing", Unit::Rows);
 pub(super) const COMPARING_FILE: Stage = stage("comparing", Unit::Bytes);

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use rocksdb_logs::{Manifest, TableFiles};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
+use super::report::KEEPING;
 use super::report::RestoreWarning;
 use super::stale;
 use super::state::is_replaced;
@@ -410,11 +411,16 @@ pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(),
     let like = fs::metadata(target).map_err(&read)?;
     let copy = |file: &Path, to: &Path| -> io::Result<()> {
         progress.check()?;
-        fs::copy(file, to)?;
+        let bytes = fs::copy(file, to)?;
         let copy = File::open(to)?;
         Owner::of(&fs::metadata(file)?).give_if_permitted(&copy)?;
-        copy.sync_all()
+        copy.sync_all()?;
+        progress.advance(bytes);
+        Ok(())
     };
+
+    let total = bytes_to_keep(target, &mut Vec::new()).map_err(&read)?;
+    progress.enter(KEEPING, total);
     fs::create_dir(old).map_err(cannot("create", old))?;
     for file in files_to_keep(target).map_err(&read)? {
         let to = old.join(file.file_name().unwrap_or_default());

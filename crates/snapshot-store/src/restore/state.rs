@@ -1,24 +1,19 @@
 //! The state that a node keeps beside the tables of a snapshot (`docs/tables.md`, "The state of a node"). A restore
 //! writes it so that a node resumes from the tables, and reads the state of the database that it replaces.
 
-#![expect(clippy::missing_errors_doc, reason = "all errors are those of RocksDB")]
-
 use std::io;
 use std::path::Path;
 
-use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, IteratorMode, Options};
-use rocksdb_logs::Manifest;
+use rocksdb::IteratorMode;
+use rocksdb_logs::{Keep, Manifest};
 use snapshot_format::{BlobId, Epoch, InvalidBlob, Versioned};
 
 use super::missing_marks::lacks_marks;
 use super::report::{COMPARING, RestoreWarning};
 use crate::check::{CheckOptions, check_versioned};
-use crate::database::{
-    self, Damage, Database, OpenError, OpenOptions, ReadOnlyDb, UNFINISHED_FAMILY, explain,
-};
-use crate::merge;
+use crate::database::{self, Database, Logs, OpenError, ReadOnlyDb, UNFINISHED_FAMILY};
+use crate::node_state::{next_index, open_as_node, started_epoch};
 use crate::objects::Known;
-use crate::rocks::{Db, limit_open_files};
 use node_tables::{
     BlobInfo, BlobInfoV2, COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, ColumnFamily,
     EVENT_CURSOR_KEY, GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY,
@@ -122,9 +117,22 @@ pub(super) struct Previous {
 }
 
 impl Previous {
+    /// The column families that are read. Only the keys of the large `metadata` matter.
+    pub(super) fn families() -> Vec<(&'static str, Keep)> {
+        let others = [(SLIVER_BACKEND, Keep::Rows), (METADATA, Keep::Keys)];
+        replaced()
+            .map(|name| (name, Keep::Rows))
+            .chain(others)
+            .collect()
+    }
+
     /// Opens the database in `path`. Each table that will be replaced is left out, with a warning, if it cannot be opened.
     /// Each step is retried once, so that a transient I/O error does not lose marks.
-    pub(super) fn open(path: &Path, warnings: &mut Vec<RestoreWarning>) -> Result<Self, OpenError> {
+    pub(super) fn open(
+        path: &Path,
+        logs: &Logs<'_>,
+        warnings: &mut Vec<RestoreWarning>,
+    ) -> Result<Self, OpenError> {
         let manifest = rocksdb_logs::read_manifest(path)?;
         let (mut present, mut corrupt) = (Vec::new(), Vec::new());
         for (name, family) in replaced().filter_map(|name| Some((name, manifest.family(name)?))) {
@@ -135,7 +143,7 @@ impl Previous {
             }
         }
         let open = |tables: &[&str]| {
-            let open = || Self::open_families(path, &manifest, tables);
+            let open = || Self::open_families(path, logs, &manifest, tables);
             open().or_else(|_| open())
         };
         let is_corrupt = |error: &OpenError| {
@@ -177,13 +185,14 @@ impl Previous {
     /// Opens the column families `tables`, and those of `metadata` and `sliver_store_backend` that exist.
     fn open_families(
         path: &Path,
+        logs: &Logs<'_>,
         manifest: &Manifest,
         tables: &[&str],
     ) -> Result<ReadOnlyDb, OpenError> {
         let others = [METADATA, SLIVER_BACKEND]
             .into_iter()
             .filter(|name| manifest.family(name).is_some());
-        open_as_node(path, Some(path), tables.iter().copied().chain(others))
+        open_as_node(path, logs, Some(path), tables.iter().copied().chain(others))
     }
 
     pub(super) fn get(&self, family: &str, key: &[u8]) -> Option<Vec<u8>> {
@@ -324,40 +333,23 @@ impl Previous {
     }
 }
 
-/// Whether the database in `path` has exactly the tables that a restore of this snapshot makes. That is so if a run was
+/// Whether `database` has exactly the tables that a restore of this snapshot makes. That is so if a run was
 /// killed after the switch, and is repeated. Nothing is written.
 pub(super) fn holds_tables(
-    path: &Path,
+    database: &Database,
     summary: &Versioned<SnapshotSummary>,
     progress: &Progress,
 ) -> bool {
     progress.enter(COMPARING, summary.counts.total());
-    let Ok(database) = open_restored(path) else {
-        return false;
-    };
     // A restore needs room in this directory anyway, and the system's temporary directory may be missing.
-    let (epoch, scratch) = (None, path.to_path_buf());
+    let (epoch, scratch) = (None, database.path().to_path_buf());
     let options = CheckOptions { epoch, scratch };
     let mut agree = true;
-    let checked = check_versioned(
-        &database,
-        &options,
-        summary.version,
-        progress,
-        |violation| {
-            // The snapshot itself can have violations in its rows.
-            agree &= violation.family != ColumnFamily::AggregateBlobInfo;
-        },
-    );
+    let checked = check_versioned(database, &options, summary.version, progress, |violation| {
+        // The snapshot itself can have violations in its rows.
+        agree &= violation.family != ColumnFamily::AggregateBlobInfo;
+    });
     agree && checked.is_ok_and(|checked| checked.content == summary.content)
-}
-
-/// Opens all tables of the intact database in `path`, whose lock the caller holds. Few files are open at a time.
-pub(super) fn open_restored(path: &Path) -> Result<Database, OpenError> {
-    database::require_finished(path)?;
-    database::examine(path, &OpenOptions::default(), &mut Vec::new())?;
-    database::require_files(path, &ColumnFamily::ALL)?;
-    Database::open_with_logs(path, path, &ColumnFamily::ALL)
 }
 
 const fn unread(family: &'static str, cause: String) -> RestoreWarning {
@@ -379,83 +371,4 @@ fn known(row: &[u8]) -> Known {
         invalid,
         has_metadata,
     }
-}
-
-/// The last epoch whose garbage collection the node began, which it does when the epoch begins. `None` if the database
-/// in the directory `path` has no record of it.
-///
-/// The files of the database are not checked: the caller has opened it before.
-pub fn collection_epoch(path: &Path) -> Result<Option<Epoch>, OpenError> {
-    let value = recorded(path, GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?;
-    Ok(value.as_deref().and_then(started_epoch))
-}
-
-/// Whether the node has begun a garbage collection and not completed it, read as by [`collection_epoch`].
-pub fn is_collecting(path: &Path) -> Result<bool, OpenError> {
-    let epoch = |key| recorded(path, GARBAGE_COLLECTOR_FAMILY, key);
-    Ok(epoch(COLLECTION_STARTED_KEY)? != epoch(COLLECTION_COMPLETED_KEY)?)
-}
-
-/// The epoch in a row of the garbage collector.
-fn started_epoch(value: &[u8]) -> Option<Epoch> {
-    let epoch = value.try_into().ok()?;
-    Some(Epoch(u32::from_le_bytes(epoch)))
-}
-
-/// The index behind the last event that the node has handled, read as by [`collection_epoch`].
-pub fn next_event_index(path: &Path) -> Result<Option<u64>, OpenError> {
-    let cursor = recorded(path, ColumnFamily::EventCursor.name(), EVENT_CURSOR_KEY)?;
-    let family = ColumnFamily::LatestHandledEventIndex.name();
-    let handled = recorded(path, family, LATEST_HANDLED_EVENT_INDEX_KEY)?;
-    Ok(next_index(cursor, handled))
-}
-
-/// The index behind the last handled event, from the values of `event_cursor` and `latest_handled_event_index`.
-fn next_index(cursor: Option<Vec<u8>>, handled: Option<Vec<u8>>) -> Option<u64> {
-    let cursor = cursor.and_then(|value| StoredEventCursor::decode(&value).ok());
-    let handled = handled.and_then(|value| <[u8; 8]>::try_from(value.as_slice()).ok());
-    // Either may be ahead, because the cursor waits for blobs that are still being fetched.
-    let handled = handled.map(|index| u64::from_le_bytes(index).saturating_add(1));
-    cursor.map(|cursor| cursor.next_event_index()).max(handled)
-}
-
-/// The status of the node when it was stopped, or the one that a restore wrote, read as by [`collection_epoch`].
-pub fn node_status(path: &Path) -> Result<Option<NodeStatus>, OpenError> {
-    let value = recorded(path, NODE_STATUS_FAMILY, NODE_STATUS_KEY)?;
-    Ok(value.and_then(|value| NodeStatus::decode(&value).ok()))
-}
-
-/// The value of `key` in the column family `name`, if both are there.
-fn recorded(path: &Path, name: &str, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, OpenError> {
-    let failed = |source| explain(path, Damage::NONE, source);
-    let names = Db::list_cf(&Options::default(), path).map_err(failed)?;
-    if !names.iter().any(|found| found == name) {
-        return Ok(None);
-    }
-    let database = open_as_node(path, None, [name])?;
-    let family = database.cf_handle(name);
-    let value = family.map(|family| database.get_cf(family, key));
-    value.map_or(Ok(None), |value| value.map_err(failed))
-}
-
-/// Opens the column families `names` of a stopped node's database for reading. The logs are recovered as the node would
-/// do it. A row that cannot be merged has an empty value. `spare` is that of [`ReadOnlyDb::open`].
-fn open_as_node<'a>(
-    path: &Path,
-    spare: Option<&Path>,
-    names: impl IntoIterator<Item = &'a str>,
-) -> Result<ReadOnlyDb, OpenError> {
-    let families = names.into_iter().chain(["default"]).map(|name| {
-        let mut options = Options::default();
-        if let Some(family) = ColumnFamily::from_name(name) {
-            merge::register_for_keys(&mut options, family);
-        }
-        ColumnFamilyDescriptor::new(name, options)
-    });
-    ReadOnlyDb::open(path, spare, |dir, mut options| {
-        options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-        limit_open_files(&mut options);
-        Db::open_cf_descriptors_read_only(&options, dir, families, false)
-            .map_err(|source| explain(path, Damage::NONE, source))
-    })
 }

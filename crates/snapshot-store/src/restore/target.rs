@@ -1,9 +1,11 @@
 //! The directory to which a snapshot is restored: its lock, and the database that is in it. Nothing here writes.
 
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 use std::{fs, io};
 
-use node_tables::StoredEventCursor;
+use node_tables::{ColumnFamily, StoredEventCursor};
+use rocksdb_logs::{Extract, Loss};
 use snapshot_file::filesystem::is_immutable;
 use snapshot_file::lock::HeldLock;
 use snapshot_file::{Progress, SnapshotSummary, filesystem, lock};
@@ -16,7 +18,7 @@ use super::report::{Action, RestoreWarning};
 use super::sample::BlobSample;
 use super::state::{self, BYTEWISE, Previous, REVERSE};
 use super::{logs, staging};
-use crate::database::{self, OpenError, OpenOptions, WalRecovery};
+use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 use crate::files::{exists, if_exists};
 
 #[derive(Debug)]
@@ -31,6 +33,12 @@ pub(super) struct Target {
     pub(super) sample: BlobSample,
     /// The number of shards whose status is replaced.
     shards: usize,
+    /// The end of the WAL that the restore cuts off.
+    pub(super) loss: Option<Loss>,
+    /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
+    has_corrupt_wal: bool,
+    /// The unflushed writes of the column families that are read. It saves a pass over the WAL.
+    extract: Option<Extract>,
 }
 
 impl Target {
@@ -38,6 +46,7 @@ impl Target {
     pub(super) fn examine(
         options: &RestoreOptions,
         preflight: &mut Preflight,
+        progress: &Progress,
     ) -> Result<Self, RestoreError> {
         let mut target = Self {
             path: preflight.target.clone(),
@@ -46,8 +55,11 @@ impl Target {
             previous: None,
             sample: BlobSample::default(),
             shards: 0,
+            loss: None,
+            has_corrupt_wal: false,
+            extract: None,
         };
-        target.check_directory(preflight)?;
+        target.check_directory(preflight, progress)?;
         // Each thread has a file of sorted objects and an SST file open, and each new column family has its directory open.
         let files = 2 * options.threads().max(MAX_THREADS) + target.shards;
         preflight.note(database::require_open_files(
@@ -57,8 +69,16 @@ impl Target {
         preflight.findings.extend(unfinished_wipe(&target.path));
         preflight.check_space();
         if preflight.action == Action::Replace && preflight.findings.is_empty() {
-            let previous = Previous::open(&target.path, &mut preflight.warnings);
+            let previous = Previous::open(&target.path, &target.logs(), &mut preflight.warnings);
             target.previous = preflight.note(previous);
+        }
+        if !target
+            .previous
+            .as_ref()
+            .is_some_and(Previous::is_catching_up)
+        {
+            // The database was not just restored, so `open_restored` is not called.
+            target.extract = None;
         }
         if preflight.action == Action::Replace && !options.replace_tables {
             (preflight.work_findings).push(Obstacle::Exists.at(&target.path));
@@ -89,7 +109,21 @@ impl Target {
     ) -> bool {
         self.restored_at(resume)
             .is_some_and(|it| it.has_marks(listed))
-            && state::holds_tables(&self.path, snapshot, progress)
+            && !self.has_corrupt_wal
+            && self
+                .open_restored()
+                .is_ok_and(|database| state::holds_tables(&database, snapshot, progress))
+    }
+
+    /// Opens all tables of the examined database. Few files are open at a time.
+    pub(super) fn open_restored(&self) -> Result<Database, OpenError> {
+        database::require_finished(&self.path)?;
+        database::require_files(&self.path, &ColumnFamily::ALL)?;
+        Database::open_with_logs(&self.path, &self.logs(), &ColumnFamily::ALL)
+    }
+
+    fn logs(&self) -> Logs<'static> {
+        Logs::from_extract(&self.path, self.extract.as_ref())
     }
 
     /// Whether the caller allows changes to the directory when the restore does `action`.
@@ -98,7 +132,11 @@ impl Target {
     }
 
     /// Checks that the target can take a new database, or that its tables can be replaced.
-    fn check_directory(&mut self, preflight: &mut Preflight) -> Result<(), RestoreError> {
+    fn check_directory(
+        &mut self,
+        preflight: &mut Preflight,
+        progress: &Progress,
+    ) -> Result<(), RestoreError> {
         let target = self.path.clone();
         let parent = filesystem::parent(&target);
         let found = &mut preflight.findings;
@@ -139,7 +177,9 @@ impl Target {
         } else if let Some(leftover) = staging::find_foreign_leftover(&target) {
             found.push(leftover);
         } else if has_current.map_err(&unreadable)? {
-            let checked = self.check_database(preflight);
+            let checked = self.check_database(preflight, progress);
+            // A cancelled pass over the WAL is not an obstacle.
+            progress.check().map_err(&unreadable)?;
             preflight.note(checked);
         } else {
             let other = staging::find_obstacle(&target).map_err(&unreadable)?;
@@ -156,7 +196,11 @@ impl Target {
     }
 
     /// Checks the database in the target, after taking its lock.
-    fn check_database(&mut self, preflight: &mut Preflight) -> Result<(), OpenError> {
+    fn check_database(
+        &mut self,
+        preflight: &mut Preflight,
+        progress: &Progress,
+    ) -> Result<(), OpenError> {
         let path = self.path.clone();
         match lock::hold(&path)? {
             Ok(held) => self.lock = Some(held),
@@ -167,8 +211,19 @@ impl Target {
             ..OpenOptions::default()
         };
         let mut warnings = Vec::new();
-        let damage = database::examine(&path, &reading, &mut warnings)?;
-        if damage.is_torn_tail && self.options.wal_recovery == WalRecovery::Absolute {
+        let wanted = Previous::families();
+        let start = Instant::now();
+        let examined = database::examine(&path, &reading, &wanted, progress, &mut warnings)?;
+        preflight.wal_time = start.elapsed();
+        preflight.wal_bytes = examined.bytes;
+
+        self.loss = examined.loss;
+        self.extract = examined.extract;
+        self.has_corrupt_wal = warnings
+            .iter()
+            .any(|warning| matches!(warning, OpenWarning::DamagedWal { .. }));
+
+        if examined.damage.is_torn_tail && self.options.wal_recovery == WalRecovery::Absolute {
             // The node was killed in the midst of a write. The restore cuts the incomplete record off, which the node drops.
             self.options.wal_recovery = WalRecovery::TolerateTornTail;
         }
@@ -191,8 +246,10 @@ impl Target {
             preflight.needed += copied.map_err(database::unreadable(path))?;
         }
         let manifest = rocksdb_logs::read_manifest(path)?;
-        if self.options.wal_recovery == WalRecovery::PointInTime {
-            preflight.findings.extend(logs::examine(path, &manifest)?);
+        if let Some(loss) = &self.loss {
+            preflight
+                .findings
+                .extend(logs::find_obstacle(path, &manifest, loss));
         }
         let mut newest_format = 0;
         for family in manifest.families.into_values() {

@@ -7,6 +7,7 @@
 mod common;
 mod compression;
 mod create;
+mod extract;
 mod invalid_blobs;
 mod killed;
 mod load;

@@ -1,17 +1,18 @@
 //! Opening the database of a running node without missing an earlier write.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::{env, io, thread};
+use std::{env, fs, io, thread};
 
 use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily};
 use snapshot_file::Progress;
 use snapshot_format::{Epoch, EventId, TransactionDigest};
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::rocksdb::{ColumnFamilyDescriptor, Options};
-use snapshot_store::{Database, Db, OpenStep, WalRecovery, all_invalid_blobs, options};
+use snapshot_store::{Db, OpenStep, Opener, WalRecovery, all_invalid_blobs, options};
 
 const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;
 
@@ -94,7 +95,16 @@ fn serve(path: &Path) {
             match &*command.expect("a line") {
                 "mark" => mark(),
                 "flush" => flush(),
-                // Four flushes and their compaction cannot use up the attempts of a reader.
+                "compact" => {
+                    let family = db.cf_handle(FAMILY.name()).expect("open");
+                    db.compact_range_cf(family, None::<&[u8]>, None::<&[u8]>);
+                }
+                // Marks again the first blob, so that SST files overlap and are rewritten.
+                "repeat" => {
+                    let family = db.cf_handle(FAMILY.name()).expect("open");
+                    let row = db.get_cf(family, [0; 32]).expect("read").expect("a mark");
+                    db.put_cf(family, [0; 32], row).expect("written");
+                }
                 "churn" => drop(scope.spawn(|| {
                     for round in 0..15_000 {
                         if done.load(Ordering::SeqCst) {
@@ -114,8 +124,16 @@ fn serve(path: &Path) {
     });
 }
 
-fn count_marks(path: &Path, observe: impl FnMut(OpenStep)) -> usize {
-    let database = Database::open_running(path, &[FAMILY], WalRecovery::Absolute, None, observe)
+fn count_marks(path: &Path, progress: &Progress, observe: impl FnMut(OpenStep)) -> usize {
+    let opener = Opener {
+        path,
+        column_families: &[FAMILY],
+        with_node_state: true,
+        spare: None,
+        progress,
+    };
+    let database = opener
+        .open_running(WalRecovery::Absolute, observe)
         .expect("opened");
     assert!(database.warnings().is_empty(), "{:?}", database.warnings());
     all_invalid_blobs(&database, Epoch(2), &Progress::new())
@@ -124,21 +142,44 @@ fn count_marks(path: &Path, observe: impl FnMut(OpenStep)) -> usize {
         .len()
 }
 
+/// The logs and SST files in `path`.
+fn data_files(path: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(path).expect("listed");
+    let mut files: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
+    files.retain(|file| {
+        file.extension()
+            .is_some_and(|kind| kind == "log" || kind == "sst")
+    });
+    files
+}
+
 #[test]
-fn open_running_retries_after_a_flush() {
+fn open_running_needs_one_attempt_if_all_files_are_replaced_during_the_pass() {
+    let test = "open_running_needs_one_attempt_if_all_files_are_replaced_during_the_pass";
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(mut node) = Node::start("open_running_retries_after_a_flush", dir.path()) else {
+    let Some(mut node) = Node::start(test, dir.path()) else {
         return;
     };
-    node.send("mark");
-    let mut attempts = 0;
-    let marks = count_marks(dir.path(), |step| {
-        attempts += usize::from(step == OpenStep::Examined);
-        if step == OpenStep::Examined && attempts == 1 {
-            node.send("flush");
+    for command in ["mark", "flush", "mark"] {
+        node.send(command);
+    }
+    let files = data_files(dir.path());
+
+    // The progress is checked after each read of a log.
+    let node = Mutex::new(node);
+    let progress = Progress::cancelled_when(move || {
+        for command in ["mark", "repeat", "flush", "compact"] {
+            node.lock().expect("no panic").send(command);
         }
+        false
     });
-    assert_eq!((marks, attempts), (1, 2));
+    let mut attempts = 0;
+    let marks = count_marks(dir.path(), &progress, |step| {
+        attempts += usize::from(step == OpenStep::Examined);
+    });
+
+    assert_eq!((marks, attempts), (2, 1));
+    assert!(files.iter().all(|file| !file.exists()), "{files:?}");
 }
 
 #[test]
@@ -152,7 +193,7 @@ fn open_running_misses_no_earlier_write_of_a_busy_node() {
     };
     let mut written = node.send("churn");
     loop {
-        let read = count_marks(dir.path(), |_| {});
+        let read = count_marks(dir.path(), &Progress::new(), |_| {});
         assert!(read >= written, "{read} of {written} marks were read");
         if written == 15_000 {
             break;

@@ -5,6 +5,7 @@ mod bench;
 mod bits;
 #[cfg(feature = "transport")]
 mod bootstrap;
+mod busy_node;
 mod check;
 mod compare;
 mod create;

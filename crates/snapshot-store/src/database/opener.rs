@@ -1,0 +1,253 @@
+//! The steps that open a stopped node's database or a checkpoint: examine the files, let RocksDB
+//! open them, and make sure that no node has started in between.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
+use std::{fs, io};
+
+use node_tables::ColumnFamily;
+use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode};
+use rocksdb_logs::{Keep, Manifest};
+use snapshot_file::Progress;
+use snapshot_file::lock::{self, LockState};
+
+use super::error::{OpenError, OpenWarning, unreadable};
+use super::examine::{Damage, require_families, require_family_files_in};
+use super::read_only::{Logs, ReadOnlyDb};
+use super::{
+    Database, OpenOptions, REPLAYING_WAL, descriptors, examine, explain, require_database,
+    require_finished,
+};
+use crate::merge::MergeFailures;
+use crate::rocks::Db;
+use crate::{limits, node_state};
+
+/// How far the opening of a database is.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenStep {
+    /// All files were checked, and RocksDB has not seen any.
+    Examined,
+    /// RocksDB has opened the database. Its files are now compared with those that were checked.
+    Opened,
+}
+
+/// What RocksDB replays after the WAL was verified.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replay {
+    /// The WAL itself, in a second pass.
+    Wal,
+    /// An extract from the first pass, which is in a temporary directory while RocksDB opens it.
+    Extract,
+}
+
+/// Which column families of which database to open.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Opener<'a> {
+    /// The database's directory.
+    pub path: &'a Path,
+    /// The column families to read.
+    pub column_families: &'a [ColumnFamily],
+    /// Whether to open the column families for [`Database::node_state`], too.
+    pub with_node_state: bool,
+    /// A directory where the caller writes anyway. It takes temporary files if no other one does.
+    pub spare: Option<&'a Path>,
+    /// Advances in bytes of the WAL.
+    pub progress: &'a Progress,
+}
+
+impl Opener<'_> {
+    /// Opens the database. Calls `observe` after each step, for tests in which a node starts.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::open`].
+    pub fn open(
+        &self,
+        options: &OpenOptions,
+        replay: Replay,
+        mut observe: impl FnMut(OpenStep),
+    ) -> Result<Database, OpenError> {
+        let path = self.path;
+        require_database(path)?;
+        require_finished(path)?;
+        let stamp = Stamp::take(path).map_err(unreadable(&path.join("CURRENT")))?;
+
+        let opened = self.open_stamped(options, replay, &stamp, &mut observe);
+        // A node that starts changes its files, which can look like corruption.
+        let has_changed = || Stamp::take(path).is_ok_and(|now| now != stamp);
+        if opened.is_err() && !options.allow_live && has_changed() {
+            return Err(OpenError::Changed { path: path.into() });
+        }
+        opened
+    }
+
+    fn open_stamped(
+        &self,
+        options: &OpenOptions,
+        replay: Replay,
+        stamp: &Stamp,
+        observe: &mut dyn FnMut(OpenStep),
+    ) -> Result<Database, OpenError> {
+        let path = self.path;
+        let wanted = match replay {
+            Replay::Wal => Vec::new(),
+            Replay::Extract => self.wanted(),
+        };
+        let mut warnings = Vec::new();
+        let examined = examine(path, options, &wanted, self.progress, &mut warnings)?;
+        let manifest = rocksdb_logs::read_manifest(path)?;
+        self.require_files(path, &manifest)?;
+        limits::require_for_reading()?;
+        observe(OpenStep::Examined);
+
+        let logs = Logs::from_extract(path, examined.extract.as_ref());
+        // RocksDB needs this memory for the same rows.
+        drop(examined.extract);
+        let mut database = self.open_rocksdb(path, &manifest, &logs, examined.damage)?;
+        observe(OpenStep::Opened);
+
+        require_unchanged(path, stamp, options, &mut warnings)?;
+        database.warnings = warnings;
+        Ok(database)
+    }
+
+    /// The column families whose rows are read.
+    pub(super) fn wanted(&self) -> Vec<(&'static str, Keep)> {
+        let tables = self.column_families.iter().map(|family| family.name());
+        tables
+            .chain(self.state_families())
+            .map(|name| (name, Keep::Rows))
+            .collect()
+    }
+
+    /// The column families that RocksDB opens, if they exist. It always opens `default`.
+    pub(super) fn opened(&self) -> Vec<&'static str> {
+        let wanted = self.wanted().into_iter().map(|(name, _)| name);
+        wanted.chain(["default"]).collect()
+    }
+
+    /// The column families that are opened only for [`Database::node_state`].
+    fn state_families(&self) -> Vec<&'static str> {
+        if !self.with_node_state {
+            return Vec::new();
+        }
+        let mut names = node_state::FAMILIES.to_vec();
+        names.retain(|name| {
+            self.column_families
+                .iter()
+                .all(|table| table.name() != *name)
+        });
+        names
+    }
+
+    /// Rejects a database with a missing column family, or with a missing or truncated file of one.
+    /// RocksDB would end the process, or report a corrupt manifest. `dir` has the files.
+    pub(super) fn require_files(&self, dir: &Path, manifest: &Manifest) -> Result<(), OpenError> {
+        require_families(self.path, manifest, self.column_families)?;
+        for family in self
+            .opened()
+            .iter()
+            .filter_map(|name| manifest.family(name))
+        {
+            require_family_files_in(self.path, dir, family)?;
+        }
+        Ok(())
+    }
+
+    /// Lets RocksDB open the examined files. `dir` is the database's directory, or has its files.
+    pub(super) fn open_rocksdb(
+        &self,
+        dir: &Path,
+        manifest: &Manifest,
+        logs: &Logs<'_>,
+        damage: Damage,
+    ) -> Result<Database, OpenError> {
+        self.progress.enter(REPLAYING_WAL, 0);
+        let mut state_families = self.state_families();
+        state_families.retain(|name| manifest.family(name).is_some());
+        let failures = MergeFailures::new();
+        let families = || -> Vec<ColumnFamilyDescriptor> {
+            let mut families = descriptors(self.column_families, &failures);
+            families.extend(state_families.iter().copied().map(node_state::descriptor));
+            families
+        };
+
+        let db = ReadOnlyDb::open(dir, logs, self.spare, |dir, mut options| {
+            options.set_paranoid_checks(true);
+            // This opens all files at once, so that a missing one is reported now and not half-way.
+            options.set_max_open_files(-1);
+            let mut open = |mode: &DBRecoveryMode| {
+                options.set_wal_recovery_mode(*mode);
+                Db::open_cf_descriptors_read_only(&options, dir, families(), false)
+            };
+            // If no mode that tolerates the damage works, the error of the first one counts.
+            let mut modes = damage.modes.iter();
+            let mut opened = open(modes.next().unwrap_or(&DBRecoveryMode::AbsoluteConsistency));
+            for mode in modes {
+                opened = opened.or_else(|error| open(mode).map_err(|_| error));
+            }
+            opened.map_err(|source| explain(self.path, damage, source))
+        })?;
+        Ok(Database::new(db, self.path, failures))
+    }
+}
+
+/// Refuses a database on which a node has started since `stamp` was taken. RocksDB now has all logs in memory and all
+/// tables open, so a node that starts later cannot change the rows that are read. It can only make reading fail.
+fn require_unchanged(
+    path: &Path,
+    stamp: &Stamp,
+    options: &OpenOptions,
+    warnings: &mut Vec<OpenWarning>,
+) -> Result<(), OpenError> {
+    if matches!(warnings.first(), Some(OpenWarning::Live { .. })) {
+        return Ok(());
+    }
+    // The files are compared before the lock is checked. In the other order, a node could start unseen in between.
+    let is_unchanged = Stamp::take(path).is_ok_and(|now| now == *stamp);
+    let pid = match lock::holder(path)? {
+        LockState::Held { pid } => pid,
+        _ if is_unchanged => return Ok(()),
+        _ => None,
+    };
+    if !options.allow_live {
+        return Err(OpenError::Changed { path: path.into() });
+    }
+    warnings.insert(0, OpenWarning::Live { pid });
+    Ok(())
+}
+
+/// The files that a node changes as soon as it opens its database: RocksDB begins a manifest and names it in `CURRENT`.
+#[derive(Debug, PartialEq, Eq)]
+struct Stamp {
+    current: Vec<u8>,
+    /// The length of the manifest that `CURRENT` names, in bytes; 0 if it is missing, which is reported when it is
+    /// read.
+    manifest: u64,
+    /// The names and lengths of the write-ahead logs.
+    logs: BTreeMap<OsString, u64>,
+}
+
+impl Stamp {
+    fn take(dir: &Path) -> io::Result<Self> {
+        let mut logs = BTreeMap::new();
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            let name = entry.file_name();
+            if name.as_encoded_bytes().ends_with(b".log") {
+                logs.insert(name, entry.metadata()?.len());
+            }
+        }
+        let current = fs::read(dir.join("CURRENT"))?;
+        let manifest = dir.join(String::from_utf8_lossy(&current).trim_end());
+        Ok(Self {
+            current,
+            manifest: fs::metadata(manifest).map_or(0, |manifest| manifest.len()),
+            logs,
+        })
+    }
+}

@@ -1,0 +1,157 @@
+//! Lets RocksDB open a database for reading, without any change to the database's directory.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::ops::Deref;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::Path;
+
+use rocksdb::Options;
+use rocksdb_logs::Extract;
+use snapshot_file::filesystem::{in_temporary_dir, is_same_file, require_writable_dir};
+use tempfile::TempDir;
+
+use super::error::{OpenError, unreadable};
+use crate::rocks::{Db, options_with};
+
+/// The write-ahead logs that RocksDB replays. It reads them only while it opens a database.
+#[derive(Debug)]
+pub(crate) enum Logs<'a> {
+    /// The logs in the database's own directory.
+    Own,
+    /// The logs of the database in this directory.
+    Of(&'a Path),
+    /// An extract of the database's logs.
+    Extract(TempDir),
+}
+
+impl Logs<'_> {
+    /// Writes `extract` of the database in `path` to a temporary directory.
+    ///
+    /// Without an extract or such a directory, RocksDB replays the complete WAL. That takes longer,
+    /// and gives the same rows.
+    pub(crate) fn from_extract(path: &Path, extract: Option<&Extract>) -> Self {
+        let Some(extract) = extract else {
+            return Self::Own;
+        };
+        match temporary_dir(path, None, |dir| extract.write(dir)) {
+            Ok((dir, ())) => Self::Extract(dir),
+            Err(_) => Self::Own,
+        }
+    }
+}
+
+/// A database that is open for reading.
+///
+/// RocksDB gets a temporary directory of symlinks in two cases. Even if RocksDB 8.10 opens a
+/// database read-only, it deletes its `*.trash` files (`SanitizeOptions`), which a node deletes
+/// slowly on purpose. And if the manifest tracks the logs, RocksDB ends the process unless an
+/// option tells it to compare them (`DBImpl::Recover`, in 11.8 too).
+#[derive(Debug)]
+pub(crate) struct ReadOnlyDb {
+    db: Db,
+    /// The directory of symlinks. It must be dropped after `db`.
+    _links: Option<TempDir>,
+}
+
+impl ReadOnlyDb {
+    /// Calls `open` with the directory and the options for RocksDB. If no directory for temporary
+    /// files takes the symlinks to the database in `path`, they are created in `spare`.
+    pub(crate) fn open(
+        path: &Path,
+        logs: &Logs<'_>,
+        spare: Option<&Path>,
+        open: impl FnOnce(&Path, Options) -> Result<Db, OpenError>,
+    ) -> Result<Self, OpenError> {
+        let (links, options) = make_links(path, logs, spare)?.unzip();
+        let dir = links.as_ref().map_or(path, TempDir::path);
+
+        let mut options = options.unwrap_or_default();
+        // By default, RocksDB spawns threads to open the files.
+        options.set_max_file_opening_threads(1);
+        match logs {
+            Logs::Own => {}
+            Logs::Of(database) => options.set_wal_dir(database),
+            Logs::Extract(extract) => options.set_wal_dir(extract.path()),
+        }
+        Ok(Self {
+            db: open(dir, options)?,
+            _links: links,
+        })
+    }
+}
+
+impl Deref for ReadOnlyDb {
+    type Target = Db;
+
+    fn deref(&self) -> &Db {
+        &self.db
+    }
+}
+
+/// Creates symlinks to the files of a database, and the options to open them. `None` if RocksDB
+/// can open the directory `path` itself.
+fn make_links(
+    path: &Path,
+    logs: &Logs<'_>,
+    spare: Option<&Path>,
+) -> Result<Option<(TempDir, Options)>, OpenError> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(path).map_err(unreadable(path))? {
+        names.push(entry.map_err(unreadable(path))?.file_name());
+    }
+    let is_trash = |name: &[u8]| name.ends_with(b".trash");
+    let has_trash = names.iter().any(|name| is_trash(name.as_encoded_bytes()));
+    let manifest = rocksdb_logs::read_manifest(path)?;
+    if !has_trash && manifest.tracked_logs.is_empty() {
+        return Ok(None);
+    }
+
+    let real = fs::canonicalize(path).map_err(unreadable(path))?;
+    let is_extract = matches!(logs, Logs::Extract(_));
+    let made = temporary_dir(path, spare, |links| {
+        for name in &names {
+            let bytes = name.as_encoded_bytes();
+            let link = links.join(name);
+            if is_extract && manifest.path.ends_with(name) {
+                // The sizes in the manifest are those of the original logs, and were checked.
+                let source = File::open(&manifest.path)?;
+                rocksdb_logs::copy_manifest_untracked(&manifest.path, source, &link)?;
+            } else if !is_trash(bytes) && !bytes.starts_with(b"OPTIONS-") {
+                symlink(real.join(name), link)?;
+            }
+        }
+        options_with("track_and_verify_wals_in_manifest=true", links)
+    });
+    made.map(Some)
+}
+
+/// Creates a private temporary directory for the database in `path`, and calls `fill` with it. If
+/// that fails in all usual locations, the directory is created in `spare`.
+pub(super) fn temporary_dir<T>(
+    path: &Path,
+    spare: Option<&Path>,
+    fill: impl Fn(&Path) -> io::Result<T>,
+) -> Result<(TempDir, T), OpenError> {
+    let others = [Path::new("/dev/shm")].into_iter().chain(spare);
+    let made = in_temporary_dir(others.map(Path::to_path_buf), |parent| {
+        // The working directory can be the database. Only a restore writes there, as `spare`.
+        if spare != Some(parent) && is_same_file(parent, path) {
+            return Err(io::Error::other("is the database"));
+        }
+        require_writable_dir(parent)?;
+        let dir = tempfile::Builder::new()
+            .prefix("blob-snapshot-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(parent)?;
+        if dir.path().to_str().is_none() {
+            return Err(io::Error::other("is not UTF-8, which RocksDB requires"));
+        }
+        let filled = fill(dir.path())?;
+        Ok((dir, filled))
+    });
+
+    let path = path.to_path_buf();
+    let (made, _parent) = made.map_err(|source| OpenError::Links { path, source })?;
+    Ok(made)
+}

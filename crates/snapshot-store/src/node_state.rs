@@ -1,0 +1,157 @@
+//! Reads how far a node is: its event cursor, its status and its garbage collection
+//! (`docs/tables.md`, "The state of a node").
+
+#![expect(clippy::missing_errors_doc, reason = "all errors are those of RocksDB")]
+
+use std::path::Path;
+
+use node_tables::{
+    COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, ColumnFamily, EVENT_CURSOR_KEY,
+    GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY, NODE_STATUS_KEY,
+    NodeStatus, StoredEventCursor,
+};
+use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, Options};
+use snapshot_format::Epoch;
+
+use crate::database::{Damage, Logs, OpenError, ReadOnlyDb, explain};
+use crate::merge;
+use crate::rocks::{Db, limit_open_files};
+
+const EVENT_CURSOR: &str = ColumnFamily::EventCursor.name();
+const LATEST_HANDLED: &str = ColumnFamily::LatestHandledEventIndex.name();
+
+/// The column families that show which events a node has handled.
+pub(crate) const CURSOR_FAMILIES: [&str; 2] = [EVENT_CURSOR, LATEST_HANDLED];
+
+/// All column families that [`NodeState`] reads.
+pub(crate) const FAMILIES: [&str; 4] = [
+    EVENT_CURSOR,
+    LATEST_HANDLED,
+    NODE_STATUS_FAMILY,
+    GARBAGE_COLLECTOR_FAMILY,
+];
+
+/// The state of a node in an open database. A column family that is not open counts as empty.
+#[derive(Clone, Copy, Debug)]
+pub struct NodeState<'a> {
+    pub(crate) db: &'a Db,
+    pub(crate) path: &'a Path,
+}
+
+impl NodeState<'_> {
+    /// As [`collection_epoch`].
+    pub fn collection_epoch(self) -> Result<Option<Epoch>, OpenError> {
+        let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?;
+        Ok(started.as_deref().and_then(started_epoch))
+    }
+
+    /// As [`is_collecting`].
+    pub fn is_collecting(self) -> Result<bool, OpenError> {
+        let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?;
+        let completed = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_COMPLETED_KEY)?;
+        Ok(started != completed)
+    }
+
+    /// As [`next_event_index`].
+    pub fn next_event_index(self) -> Result<Option<u64>, OpenError> {
+        let cursor = self.get(EVENT_CURSOR, EVENT_CURSOR_KEY)?;
+        let handled = self.get(LATEST_HANDLED, LATEST_HANDLED_EVENT_INDEX_KEY)?;
+        Ok(next_index(cursor, handled))
+    }
+
+    /// As [`node_status`].
+    pub fn status(self) -> Result<Option<NodeStatus>, OpenError> {
+        let value = self.get(NODE_STATUS_FAMILY, NODE_STATUS_KEY)?;
+        Ok(value.and_then(|value| NodeStatus::decode(&value).ok()))
+    }
+
+    fn get(self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, OpenError> {
+        let Some(family) = self.db.cf_handle(family) else {
+            return Ok(None);
+        };
+        let value = self.db.get_cf(family, key);
+        value.map_err(|source| explain(self.path, Damage::NONE, source))
+    }
+}
+
+/// The last epoch whose garbage collection the node began, which it does when the epoch begins.
+/// `None` if the database in the directory `path` has no record of it.
+///
+/// This reads the WAL. The files of the database are not checked: the caller has opened it before.
+pub fn collection_epoch(path: &Path) -> Result<Option<Epoch>, OpenError> {
+    let db = &open_existing(path, &Logs::Own, &[GARBAGE_COLLECTOR_FAMILY])?;
+    NodeState { db, path }.collection_epoch()
+}
+
+/// Whether the node has begun a garbage collection and not completed it, read as by
+/// [`collection_epoch`].
+pub fn is_collecting(path: &Path) -> Result<bool, OpenError> {
+    let db = &open_existing(path, &Logs::Own, &[GARBAGE_COLLECTOR_FAMILY])?;
+    NodeState { db, path }.is_collecting()
+}
+
+/// The index after the last event that the node has handled, read as by [`collection_epoch`].
+pub fn next_event_index(path: &Path) -> Result<Option<u64>, OpenError> {
+    let db = &open_existing(path, &Logs::Own, &CURSOR_FAMILIES)?;
+    NodeState { db, path }.next_event_index()
+}
+
+/// The status of the node when it was stopped, or the status that a restore wrote, read as by
+/// [`collection_epoch`].
+pub fn node_status(path: &Path) -> Result<Option<NodeStatus>, OpenError> {
+    let db = &open_existing(path, &Logs::Own, &[NODE_STATUS_FAMILY])?;
+    NodeState { db, path }.status()
+}
+
+/// The epoch in a row of the garbage collector.
+pub(crate) fn started_epoch(value: &[u8]) -> Option<Epoch> {
+    let epoch = value.try_into().ok()?;
+    Some(Epoch(u32::from_le_bytes(epoch)))
+}
+
+/// The index after the last handled event, from the values of the [`CURSOR_FAMILIES`].
+pub(crate) fn next_index(cursor: Option<Vec<u8>>, handled: Option<Vec<u8>>) -> Option<u64> {
+    let cursor = cursor.and_then(|value| StoredEventCursor::decode(&value).ok());
+    let handled = handled.and_then(|value| <[u8; 8]>::try_from(value.as_slice()).ok());
+    // Either may be ahead, because the cursor waits for blobs that are still being fetched.
+    let handled = handled.map(|index| u64::from_le_bytes(index).saturating_add(1));
+    cursor.map(|cursor| cursor.next_event_index()).max(handled)
+}
+
+/// As [`open_as_node`], for those of the column families `names` that the database has.
+pub(crate) fn open_existing(
+    path: &Path,
+    logs: &Logs<'_>,
+    names: &[&str],
+) -> Result<ReadOnlyDb, OpenError> {
+    let existing = Db::list_cf(&Options::default(), path);
+    let mut existing = existing.map_err(|source| explain(path, Damage::NONE, source))?;
+    existing.retain(|name| names.contains(&name.as_str()));
+    open_as_node(path, logs, None, existing.iter().map(String::as_str))
+}
+
+/// Opens the column families `names` of a stopped node's database for reading. The logs are
+/// recovered as the node would recover them. `spare` is as in [`ReadOnlyDb::open`].
+pub(crate) fn open_as_node<'a>(
+    path: &Path,
+    logs: &Logs<'_>,
+    spare: Option<&Path>,
+    names: impl IntoIterator<Item = &'a str>,
+) -> Result<ReadOnlyDb, OpenError> {
+    let families = names.into_iter().chain(["default"]).map(descriptor);
+    ReadOnlyDb::open(path, logs, spare, |dir, mut options| {
+        options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+        limit_open_files(&mut options);
+        Db::open_cf_descriptors_read_only(&options, dir, families, false)
+            .map_err(|source| explain(path, Damage::NONE, source))
+    })
+}
+
+/// Opens the column family `name` so that a row that cannot be merged has an empty value.
+pub(crate) fn descriptor(name: &str) -> ColumnFamilyDescriptor {
+    let mut options = Options::default();
+    if let Some(family) = ColumnFamily::from_name(name) {
+        merge::register_for_keys(&mut options, family);
+    }
+    ColumnFamilyDescriptor::new(name, options)
+}
