@@ -120,6 +120,7 @@ reads-create | create --db db --epoch EPOCH -o out.bin | db b.bin
 reads-inspect | inspect db --epoch EPOCH | db b.bin
 reads-check | check --db db | db b.bin
 reads-diff | diff db b.bin --epoch EPOCH | db b.bin
+reads-invalid-blobs | invalid-blobs db --all --epoch EPOCH -o out.bin | db b.bin
 reads-dry-run | restore b.bin --db db --replace-tables --allow-other-blobs --without-cursor --dry-run | db b.bin",
     ),
 ];

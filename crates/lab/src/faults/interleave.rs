@@ -30,7 +30,7 @@ const OBJECTS: u8 = 40;
 /// An action of the node that runs concurrently with a reading command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Action {
-    /// Registers some objects.
+    /// Registers some objects, and marks a blob as invalid.
     Write,
     /// Flushes all memtables.
     Flush,
@@ -209,7 +209,10 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
     let mut tables = Tables::open(database, Tuning::default())?;
     for action in actions {
         match action {
-            Write => register_objects(&mut tables)?,
+            Write => {
+                register_objects(&mut tables)?;
+                mark_invalid_blob(&mut tables)?;
+            }
             Flush => tables.flush(tables.families())?,
             Wait => {
                 println!("ready");
@@ -242,5 +245,19 @@ fn register_objects(tables: &mut Tables) -> Result<()> {
         };
         tables.apply(&Event { index, id, kind })?;
     }
+    Ok(())
+}
+
+fn mark_invalid_blob(tables: &mut Tables) -> Result<()> {
+    let latest = tables.latest_handled_event_index();
+    let event = Event {
+        index: latest.map_or(0, |index| index + 1),
+        id: EventId {
+            tx_digest: TransactionDigest::new([OBJECTS; 32]),
+            event_seq: 0,
+        },
+        kind: EventKind::InvalidBlobId(BlobId::new([OBJECTS; 32]), Epoch(1)),
+    };
+    tables.apply(&event)?;
     Ok(())
 }
