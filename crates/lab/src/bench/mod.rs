@@ -14,6 +14,7 @@ mod recovery;
 pub mod report;
 pub mod tasks;
 pub mod upstream;
+mod wal;
 
 use std::fs;
 use std::path::Path;
@@ -49,6 +50,8 @@ enum Step {
     Status,
     /// `publish --config` with nothing new
     Publish,
+    /// What a large WAL adds to `publish --config` and to a repair, against reading it once
+    Wal,
     /// The pause at an epoch boundary in mode `live`, against a checkpoint
     Live,
     /// Fetching from a local mirror, against writing the same bytes
@@ -68,6 +71,9 @@ pub struct Bench {
     /// Rows of per_object_blob_info; the large database has one sliver file for every 40 rows
     #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     rows: u64,
+    /// MiB of WAL in the step wal; a node keeps up to 10240 [default: 1024 per million rows]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    wal_mib: Option<u64>,
     /// Runs of each side of a comparison; use at least 5 for results that you quote
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
@@ -102,6 +108,7 @@ impl Bench {
                 Step::Bootstrap => self.bootstrap()?,
                 Step::Status => self.status()?,
                 Step::Publish => self.publish()?,
+                Step::Wal => self.wal()?,
                 Step::Live => self.live()?,
                 Step::Fetch => self.fetch()?,
                 Step::Pause => self.pause()?,

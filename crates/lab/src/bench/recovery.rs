@@ -83,7 +83,7 @@ impl Bench {
         let [ours, encode, restore] = self.compare(snapshot, &tasks)?;
         let load = Task::UpstreamLoad(snapshot.into(), blob_id);
         let [beside, upstream] =
-            self.compare_briefly(1, snapshot, &[bootstrap(Duration::ZERO), load])?;
+            self.compare_briefly(3, snapshot, &[bootstrap(Duration::ZERO), load])?;
         // The delays dominate this time, so one run suffices.
         let delayed = measure(snapshot, &bootstrap(AGGREGATOR_DELAY))?;
         let delayed = Samples(vec![delayed; ours.0.len()]);

@@ -27,7 +27,7 @@ use snapshot_trust::ShardCount;
 use test_support::plain_blob_id;
 
 use crate::bench::measure::{Usage, time};
-use crate::bench::{baseline, machine, upstream};
+use crate::bench::{baseline, machine, upstream, wal};
 use crate::node::bench_db::EPOCH;
 
 /// An event ID for headers. No measurement depends on it.
@@ -68,6 +68,10 @@ pub(super) enum Task {
     Status(String),
     /// Clones a database, and replaces the clone's tables with a snapshot's tables.
     Replace(PathBuf, String),
+    /// Publishes the node with this configuration file to an empty store.
+    Publish(String),
+    /// Reads the logs of a database, and computes their checksums.
+    ReadWal(PathBuf),
 }
 
 /// Runs `blob-snapshot --json`, which must succeed. `expected` is text in the output that shows that it did the intended work.
@@ -106,11 +110,19 @@ impl Task {
             Self::Program(line) => return program(line, ""),
             Self::Status(line) => return program(&format!("status {line}"), r#""agrees""#),
             Self::Replace(db, file) => {
-                crate::copy(db, to, crate::is_immutable)?;
+                // A restore does not change intact logs.
+                crate::copy(db, to, |file| {
+                    crate::is_immutable(file) || wal::is_log(file)
+                })?;
                 machine::sync()?;
                 let line = format!("restore {file} --replace-tables --db {OUTPUT}");
                 return program(&line, r#""replace""#);
             }
+            Self::Publish(config) => {
+                fs::create_dir(to)?;
+                return program(&format!("publish --config {config} --to {OUTPUT}"), "");
+            }
+            Self::ReadWal(db) => time(|| wal::read_with_checksums(db)),
             Self::Nothing => time(|| Ok(())),
             Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
             Self::Create(db) => create_snapshot(db, Framing::Sealed, FormatVersion::V1, OUTPUT),

@@ -82,6 +82,13 @@ fn bench_default_prints_the_headline_rows() {
             ("status, first run vs blob-id", Some(1.15)),
             ("status, later runs: bytes read vs snapshot", Some(0.01)),
             ("publish, nothing new: bytes read vs snapshot", Some(0.01)),
+            (
+                "publish --config, added by 2 MiB of WAL vs one read",
+                Some(1.5),
+            ),
+            ("memory of publish --config with that WAL", Some(256.0)),
+            ("repair, added by 2 MiB of WAL vs one read", Some(4.0)),
+            ("memory of a repair with that WAL", None),
             ("pause in mode live, median", Some(1.0)),
             ("pause in mode live, 99th percentile", Some(25.0)),
             ("pause in mode live vs a checkpoint", Some(0.001)),
