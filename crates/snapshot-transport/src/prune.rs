@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use snapshot_file::Cancelled;
-use snapshot_format::{BlobId, Epoch};
-use snapshot_trust::{BlobMetadata, Certificate, RowVerifier};
+use snapshot_format::{BlobId, Epoch, Item, VersionedDecoder};
+use snapshot_trust::{Certificate, RowVerifier};
 
-use crate::catalog::{CATALOG, Catalog, Files, out_of_order_marker};
+use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, out_of_order_marker};
 use crate::store::{Listing, Store, StoreError, certificate, entry};
 
 /// A file of this name in the directory of an epoch keeps that epoch, whatever is in it.
@@ -15,6 +15,9 @@ pub const PIN: &str = "PIN";
 
 /// Bytes of a snapshot that are verified at once, at least one row.
 const PIECE: u64 = 8 << 20;
+
+/// The number of bytes at the start of a snapshot that are read for its format version.
+const BEGINNING: usize = 256;
 
 /// What was removed from a store, and what stays.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,18 +32,27 @@ pub struct Pruned {
     pub damaged: Vec<Epoch>,
 }
 
-/// Removes all but the newest `keep` snapshots. One that has a [`PIN`] stays. A certified one stays until all its signers have
-/// signed a newer snapshot that is valid. Before anything is removed, the newest snapshots are verified, and stay down to the
-/// first valid one. The files in the store decide: a snapshot that the catalog does not list is added to it, and a listed one
-/// counts only if its files are complete. Epochs that were published after the highest one may belong to a network that was
-/// reset, so they all stay. After an interruption, the same call removes the rest. With `dry_run`, nothing is changed.
+/// Removes all but the newest `keep` snapshots. These stay too:
+///
+/// - an epoch that has a [`PIN`];
+/// - a certified snapshot, until all its signers have signed a newer snapshot that is valid;
+/// - the newest snapshots down to the first valid one, which are verified before any is removed;
+/// - in format version 1, the newest snapshot that has a list of invalid blobs;
+/// - epochs that were published after the highest one, because the network may have been reset.
+///
+/// The files in the store decide: a snapshot that the catalog does not list is added to it, and a
+/// listed one counts only if its files are complete. After an interruption, the same call removes
+/// the rest. With `dry_run`, nothing is changed.
 ///
 /// # Errors
 ///
 /// If the store cannot be read or changed, or the job is cancelled.
 pub fn prune(store: &dyn Store, keep: NonZeroUsize, dry_run: bool) -> Result<Pruned, StoreError> {
     let (pruned, errors) = prune_all_possible(store, keep, dry_run)?;
-    errors.into_iter().next().map_or(Ok(pruned), Err)
+    match errors.into_iter().next() {
+        Some(error) => Err(error),
+        None => Ok(pruned),
+    }
 }
 
 /// As [`prune`], but returns the errors of the epochs that could not be removed together with the result.
@@ -57,70 +69,79 @@ pub fn prune_all_possible(
     let mut catalog = store.catalog()?;
     let (unlisted, unreadable) = listing.unlisted(&catalog);
     catalog.add_missing(&unlisted);
+
     let mut spared = Spared::default();
     for (epoch, error) in unreadable {
-        spared.if_readable::<()>(epoch, Err(error))?;
+        spared.add_unreadable(epoch, error)?;
     }
     let mut certified = spared.read_certificates(&listing)?;
     certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
-    let old = dispensable(&listing, &catalog, &certified, keep);
-    spared.add_certified(&listing, &certified, &old)?;
-    if !old.is_subset(&spared.epochs) {
+    let candidates = dispensable(&listing, &catalog, &certified, keep);
+    spared.add_certified(&listing, &certified, &candidates)?;
+    spared.add_newest_with_list(&listing, &catalog, &candidates)?;
+    if !candidates.is_subset(&spared.epochs) {
         spared.add_newest_valid(&listing, &catalog)?;
     }
-    let corrupt = spared.is_valid.iter().filter(|it| *it.1 == Some(false));
-    let damaged = corrupt.map(|it| *it.0).rev().collect();
-    let (spared, mut errors) = (spared.epochs, Vec::from_iter(spared.errors.into_values()));
-    let mut pruned = Pruned {
-        damaged,
-        ..Pruned::default()
-    };
-    let thin_out = |catalog: &mut Catalog| {
+
+    // Another process may change the catalog, so this is decided again for each version of it.
+    let unlist_old = |catalog: &mut Catalog| {
         catalog.add_missing(&unlisted);
-        let old = &dispensable(&listing, catalog, &certified, keep) - &spared;
+        let old = &dispensable(&listing, catalog, &certified, keep) - &spared.epochs;
         for epoch in &old {
             catalog.remove(*epoch);
         }
         old
     };
-    let mut old = thin_out(&mut catalog);
-    let mut is_full = false;
+    let mut old = unlist_old(&mut catalog);
     store.require_writable(CATALOG)?;
+
+    let mut is_disk_full = false;
     if !dry_run {
         let updated = store.update(&mut |current| {
-            old = thin_out(current);
+            old = unlist_old(current);
             catalog = current.clone();
             Ok(())
         });
-        // On a full disk the files go first, to make room for the catalog.
-        is_full = updated.as_ref().is_err_and(StoreError::is_full);
-        if !is_full {
-            updated?;
+        match updated {
+            Err(error) if error.is_full() => is_disk_full = true,
+            updated => updated?,
         }
     }
+
+    let mut pruned = Pruned::default();
+    let mut errors = Vec::new();
     for epoch in old {
         match remove(&listing, epoch, dry_run) {
             Ok(names) if names.is_empty() => {}
-            Ok(names) => _ = pruned.removed.insert(epoch, names),
+            Ok(names) => {
+                pruned.removed.insert(epoch, names);
+            }
             Err(error) if Cancelled::is_cause_of(&error) => return Err(error),
             Err(error) => errors.push(error),
         }
     }
-    if is_full {
+    // On a full disk the files had to go first, to make room for the catalog.
+    if is_disk_full {
         let updated = store.update(&mut |current| {
-            thin_out(current);
+            unlist_old(current);
             Ok(())
         });
         errors.extend(updated.err());
     }
+
     for entry in catalog.entries() {
         pruned.kept.push(entry.epoch);
         if !listing.is_complete(entry) {
             pruned.incomplete.push(entry.epoch);
-            pruned.damaged.retain(|epoch| *epoch != entry.epoch);
         }
     }
-    Ok((pruned, errors))
+    pruned.damaged = spared.corrupt_epochs();
+    pruned
+        .damaged
+        .retain(|epoch| !pruned.incomplete.contains(epoch));
+
+    let all_errors = spared.errors.into_values().chain(errors);
+    Ok((pruned, all_errors.collect()))
 }
 
 /// Removes the files of an epoch, and returns their names.
@@ -151,58 +172,72 @@ fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<Stri
 /// The certificate of each epoch, with its valid signatures only.
 type Certified = BTreeMap<Epoch, Certificate>;
 
+/// The result of verifying a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Valid,
+    Corrupt,
+    Unreadable,
+}
+
 /// The epochs that stay whatever their age, and the problems that were found while choosing them.
 #[derive(Default)]
 struct Spared {
     epochs: BTreeSet<Epoch>,
-    /// The result of each snapshot that was verified; `None` if it cannot be read.
-    is_valid: BTreeMap<Epoch, Option<bool>>,
+    verified: BTreeMap<Epoch, Condition>,
     errors: BTreeMap<Epoch, StoreError>,
 }
 
 impl Spared {
-    /// Spares an epoch that cannot be read, so that the other epochs can still be removed.
-    fn if_readable<T>(
-        &mut self,
-        epoch: Epoch,
-        read: Result<T, StoreError>,
-    ) -> Result<Option<T>, StoreError> {
-        match read {
-            Err(error) if !Cancelled::is_cause_of(&error) => {
-                self.epochs.insert(epoch);
-                self.errors.insert(epoch, error);
-                Ok(None)
-            }
-            read => read.map(Some),
+    /// Spares an epoch that cannot be read, so that the other epochs can still be removed. Fails
+    /// only if the job was cancelled.
+    fn add_unreadable(&mut self, epoch: Epoch, error: StoreError) -> Result<(), StoreError> {
+        if Cancelled::is_cause_of(&error) {
+            return Err(error);
         }
+        self.epochs.insert(epoch);
+        self.errors.insert(epoch, error);
+        Ok(())
     }
 
     fn read_certificates(&mut self, listing: &Listing<'_>) -> Result<Certified, StoreError> {
         let mut certified = BTreeMap::new();
         for epoch in listing.epochs_with_certificate() {
-            if let Some(Some(it)) = self.if_readable(epoch, certificate(listing.store, epoch))?
-                && it.statement().epoch == epoch
-                && !it.signatures().is_empty()
-            {
-                certified.insert(epoch, it);
+            match certificate(listing.store, epoch) {
+                Ok(Some(found))
+                    if found.statement().epoch == epoch && !found.signatures().is_empty() =>
+                {
+                    certified.insert(epoch, found);
+                }
+                Ok(_) => {}
+                Err(error) => self.add_unreadable(epoch, error)?,
             }
         }
         Ok(certified)
     }
 
-    /// Spares `epoch`, and returns whether its snapshot is valid.
-    fn add(
+    /// Spares `epoch`, and verifies its snapshot once.
+    fn add_and_verify(
         &mut self,
         listing: &Listing<'_>,
         epoch: Epoch,
         blob_id: BlobId,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<Condition, StoreError> {
         self.epochs.insert(epoch);
-        if !self.is_valid.contains_key(&epoch) {
-            let is_valid = self.if_readable(epoch, is_sound(listing, epoch, blob_id))?;
-            self.is_valid.insert(epoch, is_valid);
+        if let Some(condition) = self.verified.get(&epoch) {
+            return Ok(*condition);
         }
-        Ok(self.is_valid[&epoch] == Some(true))
+
+        let condition = match is_sound(listing, epoch, blob_id) {
+            Ok(true) => Condition::Valid,
+            Ok(false) => Condition::Corrupt,
+            Err(error) => {
+                self.add_unreadable(epoch, error)?;
+                Condition::Unreadable
+            }
+        };
+        self.verified.insert(epoch, condition);
+        Ok(condition)
     }
 
     /// Spares each certified epoch, unless it is `old` and a newer valid snapshot replaces it.
@@ -212,16 +247,64 @@ impl Spared {
         certified: &Certified,
         old: &BTreeSet<Epoch>,
     ) -> Result<(), StoreError> {
-        for (epoch, certificate) in certified {
-            let mut is_replaced = false;
-            for (&later, newer) in certified.iter().rev().take_while(|it| it.0 > epoch) {
-                if old.contains(epoch) && !is_replaced && replaces(newer, certificate) {
-                    is_replaced = self.add(listing, later, newer.statement().blob_id())?;
-                }
+        for (&epoch, certificate) in certified {
+            let can_go =
+                old.contains(&epoch) && self.add_replacement(listing, certified, certificate)?;
+            if !can_go {
+                self.epochs.insert(epoch);
             }
-            if !is_replaced {
-                self.epochs.insert(*epoch);
+        }
+        Ok(())
+    }
+
+    /// Spares the newest valid snapshot that replaces `older`, and returns whether there is one.
+    fn add_replacement(
+        &mut self,
+        listing: &Listing<'_>,
+        certified: &Certified,
+        older: &Certificate,
+    ) -> Result<bool, StoreError> {
+        for (&epoch, newer) in certified.iter().rev() {
+            if epoch > older.statement().epoch
+                && replaces(newer, older)
+                && self.add_and_verify(listing, epoch, newer.statement().blob_id())?
+                    == Condition::Valid
+            {
+                return Ok(true);
             }
+        }
+        Ok(false)
+    }
+
+    /// Spares the newest snapshot that has a list of invalid blobs, if it is `old` and no newer
+    /// snapshot contains the marks. A node that is restored without them may never become active.
+    fn add_newest_with_list(
+        &mut self,
+        listing: &Listing<'_>,
+        catalog: &Catalog,
+        old: &BTreeSet<Epoch>,
+    ) -> Result<(), StoreError> {
+        let mut complete = catalog.entries().filter(|entry| listing.is_complete(entry));
+        let Some(newest) = complete.next_back() else {
+            return Ok(());
+        };
+        let has_list = |entry: &&CatalogEntry| {
+            catalog.invalid_blobs(entry.epoch).is_some()
+                && listing.has(&Files::of(entry.epoch).list)
+        };
+        if has_list(&newest) {
+            return Ok(());
+        }
+
+        if let Some(with_list) = complete.rfind(has_list)
+            && old.contains(&with_list.epoch)
+        {
+            match contains_marks(listing.store, newest.epoch) {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(error) => self.add_unreadable(newest.epoch, error)?,
+            }
+            self.epochs.insert(with_list.epoch);
         }
         Ok(())
     }
@@ -233,12 +316,37 @@ impl Spared {
         catalog: &Catalog,
     ) -> Result<(), StoreError> {
         for entry in catalog.entries().rev() {
-            if listing.is_complete(entry) && self.add(listing, entry.epoch, entry.blob_id)? {
+            if listing.is_complete(entry)
+                && self.add_and_verify(listing, entry.epoch, entry.blob_id)? == Condition::Valid
+            {
                 break;
             }
         }
         Ok(())
     }
+
+    /// The epochs that were found to be corrupt, newest first.
+    fn corrupt_epochs(&self) -> Vec<Epoch> {
+        self.verified
+            .iter()
+            .rev()
+            .filter(|(_, condition)| **condition == Condition::Corrupt)
+            .map(|(epoch, _)| *epoch)
+            .collect()
+    }
+}
+
+/// Whether the snapshot of `epoch` has a format version that needs no list of invalid blobs.
+fn contains_marks(store: &dyn Store, epoch: Epoch) -> Result<bool, StoreError> {
+    let beginning = store.read(&Files::of(epoch).snapshot, BEGINNING)?;
+    let mut has_marks = false;
+    // A corrupt snapshot is found when the newest snapshots are verified.
+    let _ = VersionedDecoder::new().push(&beginning.unwrap_or_default(), |item| {
+        if let Item::Version(version) = item {
+            has_marks = version.has_marks();
+        }
+    });
+    Ok(has_marks)
 }
 
 /// Whether `newer` has all signers of `older`. A store knows no committee, so any other signatures may have no weight.
@@ -254,68 +362,98 @@ pub(crate) fn is_sound(
     epoch: Epoch,
     blob_id: BlobId,
 ) -> Result<bool, StoreError> {
-    let is_whole = |it: &BlobMetadata| {
-        it.blob_id() == blob_id && listing.has_full_length(&entry(epoch, it, None))
-    };
-    let Some(metadata) = listing.metadata(epoch)?.filter(is_whole) else {
+    let Some(metadata) = listing.metadata(epoch)? else {
         return Ok(false);
     };
+    if metadata.blob_id() != blob_id || !listing.has_full_length(&entry(epoch, &metadata, None)) {
+        return Ok(false);
+    }
+
     let snapshot = Files::of(epoch).snapshot;
     let mut verifier = RowVerifier::new(&metadata);
-    let row = verifier.range(0).unwrap_or_default().end.max(1);
-    let at_once = (PIECE / row).max(1);
-    for first in (0..verifier.rows()).step_by(at_once as usize) {
-        let start = first as u64 * row;
-        let end = metadata.length().min(start + at_once * row);
+    let row_size = verifier.range(0).unwrap_or_default().end.max(1);
+    let rows_at_once = (PIECE / row_size).max(1);
+    for first_row in (0..verifier.rows()).step_by(rows_at_once as usize) {
+        let start = first_row as u64 * row_size;
+        let end = metadata.length().min(start + rows_at_once * row_size);
         let bytes = listing.store.read_part(&snapshot, start..end)?;
-        let mut rows = (first..).zip(bytes.chunks(row as usize));
-        if bytes.len() as u64 != end - start
-            || rows.any(|(row, bytes)| verifier.verify(row, bytes).is_err())
-        {
+        if bytes.len() as u64 != end - start {
             return Ok(false);
+        }
+
+        for (row, bytes) in (first_row..).zip(bytes.chunks(row_size as usize)) {
+            if verifier.verify(row, bytes).is_err() {
+                return Ok(false);
+            }
         }
     }
     Ok(true)
 }
 
-/// The epochs to remove, among the epochs that were published in order: those older than the newest `keep` complete
-/// snapshots, unless a rule below keeps them. Newer epochs stay even if they are incomplete, as they may be being published.
+/// The epochs that are older than the newest `keep` complete snapshots, and that neither a pin nor
+/// a certificate's file keeps. Newer epochs stay even if they are incomplete, because they may be
+/// being published. Epochs that were published out of order all stay.
 fn dispensable(
     listing: &Listing<'_>,
     catalog: &Catalog,
     certified: &Certified,
     keep: NonZeroUsize,
 ) -> BTreeSet<Epoch> {
-    let complete = |epoch| catalog.get(epoch).filter(|it| listing.is_complete(it));
-    let in_series = |epoch: &Epoch| !catalog.out_of_order.contains(epoch);
-    let entries = catalog
+    let is_in_order = |epoch: &Epoch| !catalog.out_of_order.contains(epoch);
+    let oldest_kept = catalog
         .entries()
         .rev()
-        .map(|entry| entry.epoch)
-        .filter(in_series);
-    let Some(oldest) = entries.filter_map(complete).nth(keep.get() - 1) else {
+        .filter(|entry| is_in_order(&entry.epoch) && listing.is_complete(entry))
+        .nth(keep.get() - 1);
+    let Some(oldest_kept) = oldest_kept else {
         return BTreeSet::new();
     };
-    let newest = |is_kept: &dyn Fn(Epoch) -> bool| {
-        let mut epochs = listing.epochs_with_certificate().rev();
-        epochs.find(|epoch| in_series(epoch) && is_kept(*epoch))
-    };
-    // Three snapshots with a certificate stay: the newest that is proven to be certified; the newest complete one, as its
-    // certificate may be of a later version; and the newest that can be fetched, even without metadata.
-    let kept = [
-        newest(&|epoch| {
-            complete(epoch).is_some_and(|it| {
-                certified
-                    .get(&epoch)
-                    .is_some_and(|of| of.statement().blob_id() == it.blob_id)
-            })
-        }),
-        newest(&|epoch| complete(epoch).is_some()),
-        newest(&|epoch| (catalog.get(epoch)).is_none_or(|it| listing.has_full_length(it))),
-    ];
-    let is_kept =
-        |epoch: &Epoch| kept.contains(&Some(*epoch)) || listing.has(&format!("{epoch}/{PIN}"));
-    let old = listing.epochs().into_iter().chain(catalog.epochs());
-    old.filter(|epoch| *epoch < oldest.epoch && in_series(epoch) && !is_kept(epoch))
+
+    let with_certificate = kept_for_certificates(listing, catalog, certified);
+    let is_pinned = |epoch: &Epoch| listing.has(&format!("{epoch}/{PIN}"));
+    listing
+        .epochs()
+        .into_iter()
+        .chain(catalog.epochs())
+        .filter(|epoch| *epoch < oldest_kept.epoch && is_in_order(epoch))
+        .filter(|epoch| !is_pinned(epoch) && !with_certificate.contains(epoch))
         .collect()
+}
+
+/// Up to three epochs with the file of a certificate stay: the newest that is proven to be
+/// certified; the newest complete one, because its certificate may be from a later release; and the
+/// newest that can be fetched, even without metadata.
+fn kept_for_certificates(
+    listing: &Listing<'_>,
+    catalog: &Catalog,
+    certified: &Certified,
+) -> Vec<Epoch> {
+    let epochs: Vec<Epoch> = listing
+        .epochs_with_certificate()
+        .filter(|epoch| !catalog.out_of_order.contains(epoch))
+        .collect();
+
+    let complete_entry = |epoch: Epoch| {
+        catalog
+            .get(epoch)
+            .filter(|entry| listing.is_complete(entry))
+    };
+    let is_proven = |epoch: Epoch| match (complete_entry(epoch), certified.get(&epoch)) {
+        (Some(entry), Some(certificate)) => certificate.statement().blob_id() == entry.blob_id,
+        _ => false,
+    };
+    let can_be_fetched = |epoch: Epoch| {
+        let entry = catalog.get(epoch);
+        entry.is_none_or(|entry| listing.has_full_length(entry))
+    };
+
+    let mut kept = Vec::new();
+    kept.extend(epochs.iter().rfind(|epoch| is_proven(**epoch)));
+    kept.extend(
+        epochs
+            .iter()
+            .rfind(|epoch| complete_entry(**epoch).is_some()),
+    );
+    kept.extend(epochs.iter().rfind(|epoch| can_be_fetched(**epoch)));
+    kept
 }

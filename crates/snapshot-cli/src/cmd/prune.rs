@@ -15,6 +15,7 @@ use crate::output::{Escaped, Output, joined};
 pub(crate) const HELP: &str = with_exit_codes!(
     "Keeps the newest --keep snapshots, and verifies the newest before it removes any. ",
     "A certified snapshot stays until all its signers have signed a newer one. ",
+    "In format version 1, the newest snapshot with a list of invalid blobs stays too. ",
     "To keep another epoch, create a file named PIN in its directory. ",
     "Epochs that were published out of order, as after a network reset, are all kept.\n",
     "\n",
