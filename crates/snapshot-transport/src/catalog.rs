@@ -1,5 +1,8 @@
-//! What a store holds: the names and largest sizes of its files, and the list of its epochs (`docs/publishing.md`, "What a
-//! store holds"). The operator of the store writes that list, so it is a hint and proves nothing.
+//! The names and largest sizes of a store's files, and the list of its epochs
+//! (`docs/publishing.md`, "What a store holds").
+//!
+//! The operator of the store writes that list. From a mirror it is only a hint. From a peer it is
+//! that operator's vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -200,6 +203,17 @@ impl Catalog {
     /// Records that `node` publishes to this store, and returns its snapshots.
     pub fn add_node(&mut self, node: &str) -> &mut BTreeMap<Epoch, Origin> {
         self.nodes.entry(node.to_owned()).or_default()
+    }
+
+    /// The IDs of the nodes that publish to this store, each with its snapshots.
+    pub fn nodes(&self) -> impl Iterator<Item = (&str, &BTreeMap<Epoch, Origin>)> {
+        let nodes = self.nodes.iter();
+        nodes.map(|(node, origins)| (node.as_str(), origins))
+    }
+
+    /// Forgets that `node` publishes to this store, and returns its snapshots. They stay listed.
+    pub fn remove_node(&mut self, node: &str) -> BTreeMap<Epoch, Origin> {
+        self.nodes.remove(node).unwrap_or_default()
     }
 
     /// Whether the catalog names no epoch, as after it was lost.

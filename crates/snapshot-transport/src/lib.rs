@@ -30,7 +30,8 @@ pub use fetch::{
 pub use location::{Location, ParseLocationError};
 pub use prune::{PIN, Pruned, prune, prune_all_possible};
 pub use publish::{
-    Options, Parcel, Published, Sent, foreign_blobs, publish, publish_invalid_blobs,
+    Enclosures, Options, Parcel, Published, Sent, foreign_blobs, publish, publish_invalid_blobs,
+    publish_with,
 };
 pub use publisher::{PublisherError, Stored, store_blob};
 pub use remote::{Asked, SourceError};

@@ -1,7 +1,8 @@
 //! Publishing a snapshot and its list of invalid blobs to a store, so that what the catalog names is always there.
 //!
-//! The order is that of `docs/publishing.md`: snapshot, metadata, certificate, catalog. Metadata announces that the snapshot
-//! beside it is complete, so it is removed before that snapshot is replaced.
+//! The order is: snapshot, metadata, certificate, list, catalog (`docs/publishing.md`). Metadata
+//! announces that the snapshot next to it is complete, so it is removed before that snapshot is
+//! replaced.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -17,7 +18,9 @@ use snapshot_trust::{
     BlobMetadata, Certificate, InvalidBlobsCertificate, KeyedSignature, MAX_DOCUMENT,
 };
 
-use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, MAX_LIST, out_of_order_marker};
+use crate::catalog::{
+    CATALOG, Catalog, CatalogEntry, Files, MAX_LIST, Origin, out_of_order_marker,
+};
 use crate::store::{
     Listing, Snapshot, Store, StoreError, blob_id_of, certificate, entry, valid_signatures,
 };
@@ -30,6 +33,18 @@ pub struct Parcel<'a> {
     pub snapshot: &'a File,
     pub metadata: &'a BlobMetadata,
     pub certificate: Option<&'a Certificate>,
+}
+
+/// What enters a catalog together with a snapshot.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Enclosures<'a> {
+    /// The list of invalid blobs of the snapshot's epoch.
+    pub list: Option<&'a InvalidBlobs>,
+    /// The certificate of that list.
+    pub list_certificate: Option<&'a InvalidBlobsCertificate>,
+    /// The ID of the node that publishes the snapshot, and the node's file.
+    pub origin: Option<(&'a str, Origin)>,
 }
 
 /// How to publish.
@@ -70,9 +85,25 @@ pub fn publish(
     parcel: &Parcel<'_>,
     options: Options,
 ) -> Result<Published, StoreError> {
+    publish_with(store, parcel, Enclosures::default(), options)
+}
+
+/// As [`publish`], with `enclosures`. One update of the catalog adds everything, so a reader never
+/// finds the snapshot without its list or its node.
+///
+/// # Errors
+///
+/// As [`publish`] and [`publish_invalid_blobs`]. If only the list fails, the snapshot is published.
+pub fn publish_with(
+    store: &dyn Store,
+    parcel: &Parcel<'_>,
+    enclosures: Enclosures<'_>,
+    options: Options,
+) -> Result<Published, StoreError> {
     let job = Upload {
         store,
         parcel,
+        enclosures,
         files: Files::of(parcel.epoch),
         snapshot: Snapshot {
             file: parcel.snapshot,
@@ -96,49 +127,12 @@ pub fn publish_invalid_blobs(
     certificate: Option<&InvalidBlobsCertificate>,
     options: Options,
 ) -> Result<Vec<Sent>, StoreError> {
-    let (epoch, digest) = (list.epoch(), list.digest());
-    let names = Files::of(epoch);
-    let list = list.encode();
-    let there = store.read(&names.list, MAX_LIST + 1)?;
-    let is_published = there.as_ref() == Some(&list);
-    // A damaged list is replaced as a damaged snapshot is.
-    let is_other = !is_published && there.is_some_and(|there| InvalidBlobs::decode(&there).is_ok());
-    if is_other && options.replace == Replace::Refuse {
-        return Err(StoreError::OtherInvalidBlobs { epoch });
-    }
-    let theirs = store.read(&names.list_certificate, MAX_DOCUMENT + 1)?;
-    let theirs = theirs.and_then(|it| InvalidBlobsCertificate::from_json(&it).ok());
-    let is_stale = theirs
-        .as_ref()
-        .is_some_and(|it| it.statement().invalid_blobs != digest);
     let mut steps = Steps::new(store, options);
-    if !is_published {
-        steps.step(&names.list, Some(list.len()), || {
-            if is_stale {
-                store.remove(&names.list_certificate)?;
-            }
-            store.put(&names.list, &list)
-        })?;
-    }
-    if let Some(ours) = certificate {
-        let theirs = theirs.filter(|_| !is_stale);
-        let theirs = theirs.map(|it| (it.statement().to_bytes(), it.signatures().to_vec()));
-        let statement = *ours.statement();
-        steps.merge(
-            &names.list_certificate,
-            (statement.to_bytes(), ours.signatures()),
-            theirs,
-            |all| {
-                InvalidBlobsCertificate::new(statement, all)
-                    .as_ref()
-                    .unwrap_or(ours)
-                    .to_json()
-            },
-        )?;
-    }
-    if store.catalog()?.invalid_blobs(epoch) != Some(digest) {
+    steps.send_list(list, certificate)?;
+
+    if store.catalog()?.invalid_blobs(list.epoch()) != Some(list.digest()) {
         let add = &mut |catalog: &mut Catalog| {
-            catalog.insert_invalid_blobs(epoch, digest);
+            catalog.insert_invalid_blobs(list.epoch(), list.digest());
             Ok(())
         };
         steps.step(CATALOG, None, || store.update(add))?;
@@ -215,28 +209,101 @@ impl<'a> Steps<'a> {
         Ok(())
     }
 
-    /// Writes the certificate `name` with the valid signatures of `ours` and `theirs`, each a signed statement with its
-    /// signatures.
-    fn merge<const N: usize>(
+    /// Writes the files of a list of invalid blobs, but not its entry in the catalog.
+    fn send_list(
         &mut self,
-        name: &str,
-        (statement, ours): ([u8; N], &[KeyedSignature]),
-        theirs: Option<([u8; N], Vec<KeyedSignature>)>,
-        to_json: impl FnOnce(Vec<KeyedSignature>) -> Vec<u8>,
+        list: &InvalidBlobs,
+        certificate: Option<&InvalidBlobsCertificate>,
     ) -> Result<(), StoreError> {
-        let (other, theirs) = theirs.unwrap_or((statement, Vec::new()));
-        let conflicts = other != statement && !valid_signatures(&other, &theirs).is_empty();
-        if conflicts && self.options.replace == Replace::Refuse {
-            return Err(StoreError::OtherCertificate {
-                name: name.to_owned(),
-            });
+        let store = self.store;
+        let files = Files::of(list.epoch());
+        let encoded = list.encode();
+
+        let stored = store.read(&files.list, MAX_LIST + 1)?;
+        let is_published = stored.as_ref() == Some(&encoded);
+        // A corrupt list is replaced without asking, like a corrupt snapshot.
+        let has_valid_list = stored.is_some_and(|bytes| InvalidBlobs::decode(&bytes).is_ok());
+        if !is_published && has_valid_list && self.options.replace == Replace::Refuse {
+            let epoch = list.epoch();
+            return Err(StoreError::OtherInvalidBlobs { epoch });
         }
-        let merged = to_json(valid_signatures(&statement, ours.iter().chain(&theirs)));
-        if holds(self.store, name, &merged)? {
+
+        let mut stored_certificate = store
+            .read(&files.list_certificate, MAX_DOCUMENT + 1)?
+            .and_then(|json| InvalidBlobsCertificate::from_json(&json).ok());
+        let of_other_list =
+            stored_certificate.take_if(|stored| stored.statement().invalid_blobs != list.digest());
+        if !is_published {
+            self.step(&files.list, Some(encoded.len()), || {
+                if of_other_list.is_some() {
+                    store.remove(&files.list_certificate)?;
+                }
+                store.put(&files.list, &encoded)
+            })?;
+        }
+
+        let Some(ours) = certificate else {
+            return Ok(());
+        };
+        let signatures = self.merge_signatures(
+            &files.list_certificate,
+            &Signed::of_list(ours),
+            stored_certificate.as_ref().map(Signed::of_list),
+        )?;
+        let merged = InvalidBlobsCertificate::new(*ours.statement(), signatures);
+        let json = merged.as_ref().unwrap_or(ours).to_json();
+        self.put_if_changed(&files.list_certificate, &json)
+    }
+
+    /// The valid signatures of our statement in both certificates. `name` is the stored one.
+    fn merge_signatures(
+        &self,
+        name: &str,
+        ours: &Signed<'_>,
+        stored: Option<Signed<'_>>,
+    ) -> Result<Vec<KeyedSignature>, StoreError> {
+        let Some(stored) = stored else {
+            return Ok(valid_signatures(&ours.statement, ours.signatures));
+        };
+
+        let conflicts = stored.statement != ours.statement
+            && !valid_signatures(&stored.statement, stored.signatures).is_empty();
+        if conflicts && self.options.replace == Replace::Refuse {
+            let name = name.to_owned();
+            return Err(StoreError::OtherCertificate { name });
+        }
+        let all = ours.signatures.iter().chain(stored.signatures);
+        Ok(valid_signatures(&ours.statement, all))
+    }
+
+    fn put_if_changed(&mut self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
+        let store = self.store;
+        if holds(store, name, bytes)? {
             return Ok(());
         }
-        let store = self.store;
-        self.step(name, Some(merged.len()), || store.put(name, &merged))
+        self.step(name, Some(bytes.len()), || store.put(name, bytes))
+    }
+}
+
+/// The parts that the certificates of snapshots and of lists have in common.
+struct Signed<'a> {
+    statement: Vec<u8>,
+    signatures: &'a [KeyedSignature],
+}
+
+impl<'a> Signed<'a> {
+    fn of_snapshot(certificate: &'a Certificate) -> Self {
+        Self {
+            statement: certificate.statement().to_bytes().to_vec(),
+            signatures: certificate.signatures(),
+        }
+    }
+
+    fn of_list(certificate: &'a InvalidBlobsCertificate) -> Self {
+        Self {
+            statement: certificate.statement().to_bytes().to_vec(),
+            signatures: certificate.signatures(),
+        }
     }
 }
 
@@ -250,79 +317,159 @@ fn holds(store: &dyn Store, name: &str, ours: &[u8]) -> Result<bool, StoreError>
 struct Upload<'a> {
     store: &'a dyn Store,
     parcel: &'a Parcel<'a>,
+    enclosures: Enclosures<'a>,
     files: Files,
     snapshot: Snapshot<'a>,
     metadata: Vec<u8>,
 }
 
+/// What a store has of an epoch before the upload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Before {
+    Nothing,
+    /// Files that are incomplete or corrupt.
+    Remains,
+    ThisSnapshot,
+    OtherSnapshot(BlobId),
+}
+
+/// How the catalog must change, apart from the snapshot's entry.
+struct Addition<'a> {
+    /// Whether the store had no file of the snapshot's epoch.
+    is_first: bool,
+    /// Whether the epoch is out of order if the store has a higher one.
+    is_new: bool,
+    list: Option<&'a InvalidBlobs>,
+}
+
 impl Upload<'_> {
     /// Sends what is missing. Wherever this fails, the catalog names no file that is missing.
     fn run(&self, options: Options) -> Result<Published, StoreError> {
-        let (store, files, epoch) = (self.store, &self.files, self.parcel.epoch);
-        let catalog = store.catalog()?;
-        let listed = catalog.get(epoch).copied();
-        let metadata = store.read(&files.metadata, BlobId::LEN)?;
-        let mut blob_ids = [
-            listed.map(|entry| entry.blob_id),
-            metadata.as_deref().and_then(blob_id_of),
-        ];
-        if blob_ids == [None, None] {
-            // A snapshot and its certificate may have been copied into the store by hand.
-            let signed = certificate(store, epoch)?.filter(|it| !it.signatures().is_empty());
-            blob_ids[0] = signed.map(|it| it.statement().blob_id());
+        let epoch = self.parcel.epoch;
+        let catalog = self.store.catalog()?;
+        let before = self.examine(&catalog, options)?;
+        let replaced = match before {
+            Before::OtherSnapshot(blob_id) => Some(blob_id),
+            _ => None,
+        };
+
+        let mut steps = Steps::new(self.store, options);
+        if before != Before::ThisSnapshot {
+            self.send_snapshot(&mut steps, before)?;
         }
-        let mut others = blob_ids.into_iter().flatten();
-        let conflict = others.find(|there| *there != self.snapshot.blob_id);
-        if let Some(conflict) = conflict
-            && options.replace == Replace::Refuse
-        {
-            return Err(self.conflict_with(conflict));
+        if let Some(certificate) = self.parcel.certificate {
+            self.send_certificate(&mut steps, certificate)?;
         }
-        let is_published = conflict.is_none() && self.is_published()?;
-        // An interrupted replacement leaves only the snapshot's file.
-        let is_first = blob_ids == [None, None] && store.read(&files.snapshot, 1)?.is_none();
-        let mut steps = Steps::new(store, options);
-        if !is_published {
-            if !is_first {
-                // A failure after `withdraw` leaves the epoch without a snapshot.
-                store.require_writable(CATALOG)?;
-                store.require_space(&files.snapshot, self.snapshot.size)?;
-            }
-            let size = Some(self.snapshot.size as usize);
-            steps.step(&files.snapshot, size, || {
-                self.withdraw(conflict.is_some())?;
-                store.send(&files.snapshot, &self.snapshot)
-            })?;
-            let put = || store.put(&files.metadata, &self.metadata);
-            steps.step(&files.metadata, Some(self.metadata.len()), put)?;
+        // The snapshot is of use without its list, so a failure is returned only at the end.
+        let sent_list = self.send_list(&mut steps);
+
+        // A lost catalog does not make a snapshot new. Repairing a snapshot unlists it, and must
+        // not lose its mark.
+        let was_known =
+            catalog.get(epoch).is_some() || (before == Before::ThisSnapshot && catalog.is_blank());
+        let addition = Addition {
+            is_first: before == Before::Nothing,
+            is_new: !was_known || replaced.is_some() || catalog.out_of_order.contains(&epoch),
+            list: *sent_list.as_ref().unwrap_or(&None),
+        };
+        if before != Before::ThisSnapshot || !self.is_in(&catalog, &addition)? {
+            steps.step(CATALOG, None, || self.add_to_catalog(&addition))?;
         }
-        if let Some(ours) = self.parcel.certificate {
-            let theirs = certificate(store, epoch)?;
-            let theirs = theirs.filter(|it| it.statement().blob_id() == self.snapshot.blob_id);
-            let theirs = theirs.map(|it| (it.statement().to_bytes(), it.signatures().to_vec()));
-            let statement = *ours.statement();
-            steps.merge(
-                &files.certificate,
-                (statement.to_bytes(), ours.signatures()),
-                theirs,
-                |all| {
-                    Certificate::new(statement, all)
-                        .as_ref()
-                        .unwrap_or(ours)
-                        .to_json()
-                },
-            )?;
-        }
-        // A lost catalog does not make a snapshot new. Repairing a snapshot unlists it, and must not lose its mark.
-        let is_known = listed.is_some() || is_published && catalog.is_blank();
-        let is_new = !is_known || conflict.is_some() || catalog.out_of_order.contains(&epoch);
-        if !is_published || listed != Some(self.entry()?) {
-            steps.step(CATALOG, None, || self.add_to_catalog(is_new, is_first))?;
-        }
+
+        sent_list?;
         Ok(Published {
             sent: steps.sent,
-            replaced: conflict,
+            replaced,
         })
+    }
+
+    /// Finds out what the store has of the epoch. Fails if that must not be replaced.
+    fn examine(&self, catalog: &Catalog, options: Options) -> Result<Before, StoreError> {
+        let epoch = self.parcel.epoch;
+        let metadata = self.store.read(&self.files.metadata, BlobId::LEN)?;
+        let mut announced = Vec::new();
+        announced.extend(catalog.get(epoch).map(|entry| entry.blob_id));
+        announced.extend(metadata.as_deref().and_then(blob_id_of));
+        // A snapshot and its certificate may have been copied into the store by hand.
+        if announced.is_empty()
+            && let Some(signed) = certificate(self.store, epoch)?
+            && !signed.signatures().is_empty()
+        {
+            announced.push(signed.statement().blob_id());
+        }
+
+        let ours = self.snapshot.blob_id;
+        if let Some(&other) = announced.iter().find(|blob_id| **blob_id != ours) {
+            if options.replace == Replace::Refuse {
+                return Err(self.conflict_with(other));
+            }
+            return Ok(Before::OtherSnapshot(other));
+        }
+        if self.is_published()? {
+            return Ok(Before::ThisSnapshot);
+        }
+        // An interrupted replacement leaves only the snapshot's file.
+        if announced.is_empty() && self.store.read(&self.files.snapshot, 1)?.is_none() {
+            return Ok(Before::Nothing);
+        }
+        Ok(Before::Remains)
+    }
+
+    fn send_snapshot(&self, steps: &mut Steps<'_>, before: Before) -> Result<(), StoreError> {
+        let store = self.store;
+        let files = &self.files;
+        if before != Before::Nothing {
+            // A failure after `withdraw` leaves the epoch without a snapshot.
+            store.require_writable(CATALOG)?;
+            store.require_space(&files.snapshot, self.snapshot.size)?;
+        }
+
+        steps.step(&files.snapshot, Some(self.snapshot.size as usize), || {
+            self.withdraw(matches!(before, Before::OtherSnapshot(_)))?;
+            store.send(&files.snapshot, &self.snapshot)
+        })?;
+        steps.step(&files.metadata, Some(self.metadata.len()), || {
+            store.put(&files.metadata, &self.metadata)
+        })
+    }
+
+    fn send_certificate(
+        &self,
+        steps: &mut Steps<'_>,
+        ours: &Certificate,
+    ) -> Result<(), StoreError> {
+        let name = &self.files.certificate;
+        let stored = certificate(self.store, self.parcel.epoch)?
+            .filter(|stored| stored.statement().blob_id() == self.snapshot.blob_id);
+        let signatures = steps.merge_signatures(
+            name,
+            &Signed::of_snapshot(ours),
+            stored.as_ref().map(Signed::of_snapshot),
+        )?;
+
+        let merged = Certificate::new(*ours.statement(), signatures);
+        steps.put_if_changed(name, &merged.as_ref().unwrap_or(ours).to_json())
+    }
+
+    /// Sends the enclosed list, if there is one, and returns it.
+    fn send_list(&self, steps: &mut Steps<'_>) -> Result<Option<&InvalidBlobs>, StoreError> {
+        if let Some(list) = self.enclosures.list {
+            steps.send_list(list, self.enclosures.list_certificate)?;
+        }
+        Ok(self.enclosures.list)
+    }
+
+    /// Whether `catalog` already has the snapshot's entry, its origin and the `addition`.
+    fn is_in(&self, catalog: &Catalog, addition: &Addition<'_>) -> Result<bool, StoreError> {
+        let epoch = self.parcel.epoch;
+        let has_list = addition
+            .list
+            .is_none_or(|list| catalog.invalid_blobs(list.epoch()) == Some(list.digest()));
+        let has_origin = self.enclosures.origin.is_none_or(|(node, origin)| {
+            let origins = catalog.origins(node);
+            origins.and_then(|origins| origins.get(&epoch)) == Some(&origin)
+        });
+        Ok(has_list && has_origin && catalog.get(epoch) == Some(&self.entry()?))
     }
 
     fn conflict_with(&self, there: BlobId) -> StoreError {
@@ -373,47 +520,69 @@ impl Upload<'_> {
         unlist()
     }
 
-    /// Adds the snapshot to the catalog, if all of it is still there. `is_first` if the store had no snapshot of this
-    /// epoch, and `is_new` if this snapshot has to be marked when it is not the highest.
-    fn add_to_catalog(&self, is_new: bool, is_first: bool) -> Result<(), StoreError> {
-        let (store, epoch) = (self.store, self.parcel.epoch);
-        let (mut before, mut unlisted) = (store.catalog()?, Catalog::default());
-        // If the catalog was lost, the files in the store are listed again. If they cannot be listed, the new catalog begins
-        // with this snapshot.
-        if before.is_blank() {
-            let found = Listing::of(store).map(|there| there.unlisted(&unlisted).0);
-            unlisted = found.unwrap_or_default();
-            before.add_missing(&unlisted);
+    /// Adds the snapshot to the catalog, if all of it is still there.
+    fn add_to_catalog(&self, addition: &Addition<'_>) -> Result<(), StoreError> {
+        let store = self.store;
+        let epoch = self.parcel.epoch;
+
+        // If the catalog was lost, the files in the store are listed again. If they cannot be
+        // listed, the new catalog begins with this snapshot.
+        let mut known = store.catalog()?;
+        let mut unlisted = Catalog::default();
+        if known.is_blank()
+            && let Ok(listing) = Listing::of(store)
+        {
+            unlisted = listing.unlisted(&Catalog::default()).0;
+            known.add_missing(&unlisted);
         }
-        if is_new && before.highest_above(epoch).is_some() {
+        if addition.is_new && known.highest_above(epoch).is_some() {
             store.put(&out_of_order_marker(epoch), &[])?;
         }
-        let mut cleared = BTreeSet::new();
+
+        let mut only_late = BTreeSet::new();
         store.update(&mut |catalog| {
             catalog.add_missing(&unlisted);
-            let listed = catalog.get(self.parcel.epoch).map(|entry| entry.blob_id);
-            if let Some(conflict) = listed.filter(|listed| *listed != self.snapshot.blob_id) {
-                return Err(self.conflict_with(conflict));
-            }
-            if !self.is_published()? {
-                return Err(StoreError::Unusable {
-                    name: format!("{}/{}", self.store, self.files.snapshot),
-                    what: "was changed or removed while it was being published: run the command again when no other process changes the store"
-                        .to_owned(),
-                });
-            }
+            self.require_unchanged(catalog)?;
+
             catalog.insert(self.entry()?);
-            match catalog.highest_above(epoch) {
+            if let Some(list) = addition.list {
+                catalog.insert_invalid_blobs(list.epoch(), list.digest());
+            }
+            if let Some((node, origin)) = self.enclosures.origin {
+                catalog.add_node(node).insert(epoch, origin);
+            }
+
+            let is_highest = catalog.highest_above(epoch).is_none();
+            if is_highest && addition.is_first {
                 // A new highest epoch shows that the lower ones were only published late.
-                None if is_first => cleared.append(&mut catalog.out_of_order),
-                Some(_) if is_new => _ = catalog.out_of_order.insert(epoch),
-                _ => {}
+                only_late.append(&mut catalog.out_of_order);
+            } else if !is_highest && addition.is_new {
+                catalog.out_of_order.insert(epoch);
             }
             Ok(())
         })?;
-        for epoch in cleared {
+
+        for epoch in only_late {
             // A leftover marker only keeps its epoch longer.
             let _ = store.remove(&out_of_order_marker(epoch));
+        }
+        Ok(())
+    }
+
+    /// Fails if another process has replaced or removed the snapshot since it was sent.
+    fn require_unchanged(&self, catalog: &Catalog) -> Result<(), StoreError> {
+        if let Some(listed) = catalog.get(self.parcel.epoch)
+            && listed.blob_id != self.snapshot.blob_id
+        {
+            return Err(self.conflict_with(listed.blob_id));
+        }
+        if !self.is_published()? {
+            return Err(StoreError::Unusable {
+                name: format!("{}/{}", self.store, self.files.snapshot),
+                what: "was changed or removed while it was being published: run the command again \
+                       when no other process changes the store"
+                    .to_owned(),
+            });
         }
         Ok(())
     }
