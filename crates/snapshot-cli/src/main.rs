@@ -20,6 +20,7 @@
 
 mod args;
 mod cmd;
+mod command_line;
 mod decimal;
 mod error;
 mod file_kind;
@@ -30,6 +31,8 @@ mod mount;
 #[cfg(all(test, feature = "database", feature = "parquet", feature = "transport"))]
 mod offered;
 mod output;
+#[cfg(feature = "transport")]
+mod peers;
 mod recovery;
 
 use std::env;

@@ -9,7 +9,8 @@ use snapshot_store::restore::Action;
 use snapshot_transport::Found;
 
 use super::fetching::FetchingArgs;
-use super::restore::{RecoveryArgs, RestoreResult, command_line, preflight_passed};
+use super::restore::{RecoveryArgs, RestoreResult, preflight_passed};
+use crate::command_line::{self, DATABASE_FLAGS};
 use crate::error::{Result, with_exit_codes};
 use crate::input::Proof;
 use crate::output::{Escaped, Output, bytes};
@@ -60,7 +61,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         (None, Some(config)) => config.storage_path()?,
         (None, None) => unreachable!("clap requires --db or --config"),
     };
-    let again = command_line(&[]);
+    let again = command_line::without(&DATABASE_FLAGS, &[]);
     if args.if_absent && out.reporting(|it| recovery::is_present(db, dry_run, &again, it))? {
         let db = db.display().to_string();
         out.line(format_args!(

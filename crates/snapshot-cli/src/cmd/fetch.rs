@@ -16,7 +16,7 @@ use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ListReport, Proof, Summary, read_list, writing_command_of};
 use crate::interrupt;
 use crate::output::{Content, Destination, Escaped, ForceArg, Output, SnapshotReport, warn_of};
-use crate::recovery::{Mirrors, require_resumable};
+use crate::recovery::{ListSearch, Mirrors, require_resumable};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "No mirror is trusted: every byte is checked against a blob ID from the chain, from a majority of peers, from the ",
@@ -213,7 +213,9 @@ impl FetchArgs {
         out: &mut Output,
     ) -> Result<Option<FetchedList>> {
         let expected = self.expect_invalid_blobs;
-        let fetched = match out.reporting(|it| mirrors.list(epoch, expected, it))? {
+        let search: ListSearch =
+            out.reporting(|reporter| mirrors.list(epoch, expected, Vec::new, reporter))?;
+        let fetched = match search.found {
             Ok(fetched) => fetched,
             Err(cause) => {
                 out.warn(format_args!(

@@ -13,11 +13,12 @@ use crate::args::{ByteSize, threads};
 use crate::decimal;
 use crate::error::{CliError, Result};
 use crate::input::{
-    ChainArgs, Signers, location, parse_expected_blob_id, peers, read_chain, read_committee,
+    ChainArgs, Signers, host_id, location, parse_expected_blob_id, read_chain, read_committee,
     shards, warn_of_low_threshold,
 };
-use crate::output::{Meter, Output, Reporter, one_line};
-use crate::recovery::{Authority, Mirrors, Peers};
+use crate::output::{Escaped, Meter, Output, Reporter, one_line};
+use crate::peers::{NodeId, ask};
+use crate::recovery::{Authority, ChainSource, Mirrors, ignore_future_epochs};
 
 /// Options for fetching a snapshot. Flatten them last: clap puts the options that follow under the last heading.
 #[derive(Debug, Args)]
@@ -38,8 +39,8 @@ pub(crate) struct FetchingArgs {
     /// Fail if the newest epoch's snapshot cannot be used; do not try an older one
     #[arg(long, help_heading = SOURCE)]
     no_fallback: bool,
-    /// Store of another operator; repeat for more. The snapshot and its list of invalid blobs must be listed by more than half
-    /// of the peers, unless the chain has certified that epoch
+    /// Store of another operator; repeat for more. More than half of the peers must list the
+    /// snapshot, unless the chain has certified that epoch, and each mark of an invalid blob
     #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = PROOF)]
     peer: Vec<Location>,
     /// Use the newest snapshot that the chain has certified; implied by --config without another proof
@@ -89,31 +90,54 @@ impl FetchingArgs {
         db: Option<&Path>,
         out: &mut Output,
     ) -> Result<Mirrors> {
-        let (start, timeout) = (Instant::now(), self.timeout.map(Duration::from_secs));
+        let start = Instant::now();
+        let timeout = self.timeout.map(Duration::from_secs);
         // A full node and a peer that hang must leave time for the download.
-        let limit = timeout.map_or(peers::TIME_LIMIT, |it| peers::TIME_LIMIT.min(it / 3));
+        let limit = timeout.map_or(ask::TIME_LIMIT, |timeout| ask::TIME_LIMIT.min(timeout / 3));
         self.require_authenticated_peers()?;
+
         let authority = self.authority(out)?;
-        let is_certified = matches!(authority, Authority::Chain);
-        let args = if is_certified {
-            &self.chain.or_default_config()
+        let chain = if matches!(authority, Authority::Chain) {
+            let deadline = timeout.and_then(|timeout| start.checked_add(timeout));
+            self.read_chain_as_proof(deadline, out)?
         } else {
-            &self.chain
+            let aggregator = self.chain.chain()?.and_then(|chain| chain.aggregator());
+            let mut state = None;
+            if db.is_some() || matches!(authority, Authority::Peers) {
+                state = self.read_chain_if_possible(start + limit, out);
+            }
+            ChainSource { state, aggregator }
         };
-        let aggregator = args.chain()?.and_then(|chain| chain.aggregator());
-        let state = if is_certified {
-            let (mut state, snapshots) =
-                args.certified(timeout.and_then(|it| start.checked_add(it)), out)?;
-            state.snapshots = Some(snapshots);
-            Some(state)
-        } else if db.is_some() || matches!(authority, Authority::Peers) {
-            self.read_chain_if_possible(start + limit, out)
-        } else {
-            None
+
+        let own = self.own_node(db)?;
+        let (mut peers, warnings) = ask::catalogs(&self.peer, own.as_ref(), limit);
+        out.warn_all(warnings.into_iter().map(Escaped));
+
+        let options = self.fetch_options(first_available_event, timeout);
+        let meter = match self.progress {
+            Meter::Bar => out.meter(),
+            asked => asked,
         };
-        // `Mirrors` sets the proof.
-        let (blob_id, shards) = (BlobId::ZERO, self.n_shards);
-        let mut options = FetchOptions::new(self.from.clone(), Proof::BlobId { blob_id, shards });
+        out.reporting(|reporter| {
+            if let Some(state) = &chain.state {
+                ignore_future_epochs(&mut peers, state.epoch, reporter);
+            }
+            let reporter = Reporter { meter, ..reporter };
+            Mirrors::new(options, start, authority, chain, peers, reporter)
+        })
+    }
+
+    /// The options of the transfer. `Mirrors` replaces their proof.
+    fn fetch_options(
+        &self,
+        first_available_event: Option<u64>,
+        timeout: Option<Duration>,
+    ) -> FetchOptions {
+        let placeholder = Proof::BlobId {
+            blob_id: BlobId::ZERO,
+            shards: self.n_shards,
+        };
+        let mut options = FetchOptions::new(self.from.clone(), placeholder);
         options.epoch = self.epoch;
         options.min_epoch = self.min_epoch;
         options.fallback = !self.no_fallback;
@@ -121,31 +145,49 @@ impl FetchingArgs {
         options.parallel = self.parallel;
         options.min_speed = self.min_speed.0;
         options.timeout = timeout;
-        let meter = match self.progress {
-            Meter::Bar => out.meter(),
-            asked => asked,
+        options
+    }
+
+    /// The node with the database `db`, or else the configured node. Its stores are not peers.
+    fn own_node(&self, db: Option<&Path>) -> Result<Option<NodeId>> {
+        let config = self.chain.config()?;
+        let configured = config.and_then(|config| config.storage_path().ok());
+        let Some(db) = db.or(configured) else {
+            return Ok(None);
         };
-        let own = db.or_else(|| self.chain.config().ok()??.storage_path().ok());
-        out.reporting(|reporter| {
-            let peers = Peers::ask(&self.peer, state.as_ref(), limit, own, reporter);
-            let reporter = Reporter { meter, ..reporter };
-            let chain = (state, aggregator);
-            Mirrors::new((options, start), authority, chain, peers, reporter)
-        })
+        Ok(Some(NodeId::new(&self.chain.node_names()?, host_id(db))))
     }
 
     fn require_authenticated_peers(&self) -> Result<()> {
-        let problem = |peer: &Location| match peer {
-            Location::Walrus(_) => Some(format!(
-                "{peer} is an aggregator, not an operator's store: pass it with --from"
-            )),
-            _ if peer.is_authenticated() => None,
-            _ => Some(format!(
-                "the peer {peer} cannot be a proof, because its answers can be forged on the way: use https://, a bucket, a \
-                 directory, or a tunnel on localhost"
-            )),
-        };
-        (self.peer.iter().find_map(problem)).map_or(Ok(()), |it| Err(CliError::usage(it)))
+        for peer in &self.peer {
+            if matches!(peer, Location::Walrus(_)) {
+                return Err(CliError::usage(format!(
+                    "{peer} is an aggregator, not an operator's store: pass it with --from"
+                )));
+            }
+            if !peer.is_authenticated() {
+                return Err(CliError::usage(format!(
+                    "the peer {peer} cannot be a proof, because its answers can be forged on the \
+                     way: use https://, a bucket, a directory, or a tunnel on localhost"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn read_chain_as_proof(
+        &self,
+        deadline: Option<Instant>,
+        out: &mut Output,
+    ) -> Result<ChainSource> {
+        let args = self.chain.or_default_config();
+        let aggregator = args.chain()?.and_then(|chain| chain.aggregator());
+        let (mut state, snapshots) = args.certified(deadline, out)?;
+        state.snapshots = Some(snapshots);
+        Ok(ChainSource {
+            state: Some(state),
+            aggregator,
+        })
     }
 
     fn authority(&self, out: &mut Output) -> Result<Authority> {

@@ -56,6 +56,11 @@ pub(crate) fn restore_record(db: &Path) -> Result<Option<RestoreRecord>> {
     RestoreRecord::read(db).map_err(|error| CliError::scratch("read", &path, error))
 }
 
+/// Where a restore of `db` keeps its snapshot. A node would vote for a file with the usual name.
+pub(crate) fn restored_snapshot(db: &Path) -> PathBuf {
+    db.join(SNAPSHOTS).join("RESTORED_SNAPSHOT")
+}
+
 pub(crate) fn stamp_of(path: &Path) -> Result<String> {
     let failed = |error| CliError::new("snapshot", error).context(path.display());
     let it = fs::metadata(path).map_err(failed)?;

@@ -12,7 +12,7 @@ use snapshot_transport::{Chain, ChainFault, ChainState, Location};
 use snapshot_trust::Network;
 use snapshot_trust::chain::SnapshotState;
 
-use super::node_config::NodeConfig;
+use super::node_config::{NodeConfig, NodeNames};
 use crate::error::{CliError, Result};
 use crate::hint::{Advice, quoted_path};
 use crate::output::{Output, quoted};
@@ -96,6 +96,12 @@ impl ChainArgs {
         }
     }
 
+    /// The node's names; none without a configuration.
+    pub(crate) fn node_names(&self) -> Result<NodeNames> {
+        let names = self.config()?.map(NodeConfig::names);
+        Ok(names.cloned().unwrap_or_default())
+    }
+
     fn named_network(&self) -> Option<Network> {
         self.network.or(self.system_object.map(Network::new))
     }
@@ -158,17 +164,26 @@ impl ChainArgs {
         Ok(Some(chain))
     }
 
-    /// The options that name the same chain in another command. A URL that may contain a token is left to fill in.
+    /// The options that name the same chain in another command. A URL that may contain a token is
+    /// left to fill in.
     pub(crate) fn as_options(&self) -> String {
-        let config = (self.config_path()).map(|path| format!(" --config {}", quoted_path(path)));
-        let network = self.named_network().map(|it| format!(" --network {it}"));
-        let endpoints = self.sui_rpc.iter().map(|url| {
-            let is_host = url.split_once("://").is_some_and(|(_, rest)| {
-                !rest.trim_end_matches('/').contains(['/', '?', '@', '#'])
-            });
-            format!(" --sui-rpc {}", quoted(if is_host { url } else { "URL" }))
-        });
-        config.into_iter().chain(network).chain(endpoints).collect()
+        let mut options = String::new();
+        if let Some(path) = self.config_path() {
+            options += &format!(" --config {}", quoted_path(path));
+        }
+        if let Some(network) = self.named_network() {
+            options += &format!(" --network {network}");
+        }
+        for url in &self.sui_rpc {
+            let shown = if is_only_host(url) { url } else { "URL" };
+            options += &format!(" --sui-rpc {}", quoted(shown));
+        }
+        options
+    }
+
+    /// Whether [`Self::as_options`] leaves a URL to fill in.
+    pub(crate) fn has_hidden_endpoint(&self) -> bool {
+        !self.sui_rpc.iter().all(|url| is_only_host(url))
     }
 
     /// Reads the chain as a proof. A chain that has certified no snapshot is an error.
@@ -193,6 +208,14 @@ impl ChainArgs {
             ),
         ))
     }
+}
+
+/// Whether `url` has no user, path or query, any of which may be a token.
+fn is_only_host(url: &str) -> bool {
+    let Some((_, address)) = url.split_once("://") else {
+        return false;
+    };
+    !address.trim_end_matches('/').contains(['/', '?', '@', '#'])
 }
 
 fn no_network() -> CliError {

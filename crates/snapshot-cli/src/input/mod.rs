@@ -12,15 +12,13 @@ mod expect;
 #[cfg(feature = "database")]
 mod files;
 mod header;
+#[cfg(feature = "transport")]
+mod host_id;
 mod invalid_blobs;
 #[cfg(feature = "transport")]
 mod node_config;
-#[cfg(feature = "transport")]
-mod node_id;
 #[cfg(feature = "database")]
 pub(crate) mod node_marks;
-#[cfg(feature = "transport")]
-pub(crate) mod peers;
 mod row_diff;
 pub(crate) mod select;
 mod source;
@@ -61,11 +59,13 @@ pub(crate) use self::files::check_files;
 pub(crate) use self::header::{
     ASSUMED_VERSION, CursorArgs, HeaderArgs, epoch_of_checkpoint, recorded_version,
 };
+#[cfg(feature = "transport")]
+pub(crate) use self::host_id::host_id;
 pub(crate) use self::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
 };
 #[cfg(feature = "transport")]
-pub(crate) use self::node_id::node_id;
+pub(crate) use self::node_config::NodeNames;
 pub(crate) use self::row_diff::{
     CauseReport, Causes, DiffEvent, Others, diff_rows, not_comparable, open_each,
 };

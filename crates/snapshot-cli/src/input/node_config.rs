@@ -1,4 +1,4 @@
-//! Reads the storage path and the chain from a node's `walrus-node.yaml`.
+//! Reads the storage path, the chain and the node's names from a node's `walrus-node.yaml`.
 //!
 //! The file can hold private keys and tokens, so no error quotes it, not even through the parser's message.
 
@@ -21,6 +21,31 @@ const MAX_LEN: usize = 1 << 20;
 /// The node's default for `storage_path`.
 const DEFAULT_STORAGE_PATH: &str = "/opt/walrus/db";
 
+/// The node's default for `public_port`.
+const DEFAULT_PUBLIC_PORT: u16 = 9185;
+
+/// The settings that tell one node from another. Each may be a placeholder.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeNames {
+    pub(crate) storage_node_cap: Option<String>,
+    pub(crate) public_host: Option<String>,
+    pub(crate) public_port: u16,
+}
+
+impl NodeNames {
+    /// A value of the wrong type names nothing. It is not an error, because most commands do not
+    /// need these settings.
+    fn read(yaml: &Document) -> Self {
+        let text = |key| yaml.text(&[key]).ok().flatten();
+        let port = text("public_port").and_then(|port| port.parse().ok());
+        Self {
+            storage_node_cap: text("storage_node_cap").map(str::to_owned),
+            public_host: text("public_host").map(str::to_owned),
+            public_port: port.unwrap_or(DEFAULT_PUBLIC_PORT),
+        }
+    }
+}
+
 /// The keys that are read. Each release of the node changes some of the others.
 #[derive(Debug)]
 pub(crate) struct NodeConfig {
@@ -29,6 +54,7 @@ pub(crate) struct NodeConfig {
     /// `None` if the file has no `sui.system_object`.
     pub(super) network: Option<Network>,
     pub(super) endpoints: Vec<String>,
+    names: NodeNames,
 }
 
 impl NodeConfig {
@@ -71,7 +97,12 @@ impl NodeConfig {
             network: network
                 .map_err(|_| unusable("sui.system_object is not 0x and 64 hex digits"))?,
             endpoints: endpoints.map(str::to_owned).collect(),
+            names: NodeNames::read(&yaml),
         })
+    }
+
+    pub(super) const fn names(&self) -> &NodeNames {
+        &self.names
     }
 
     /// The node's storage directory. Fails if the file does not say where that is.

@@ -1,19 +1,49 @@
 //! The locations that snapshots are published to and fetched from.
 
+use std::path::Path;
+
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use snapshot_transport::{
     BucketStore, DirectoryStore, Location, Store, StoreError, ignored_settings,
 };
 
-use crate::error::{CliError, Result};
+use crate::error::{Cause, CliError, Result};
 use crate::output::{Escaped, Output, quoted};
 
 /// Parses a location. What is not UTF-8 can only be a directory.
 pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
-    OsStringValueParser::new().try_map(|text| match text.into_string() {
-        Ok(text) => text.parse(),
-        Err(path) => Ok(Location::Directory(path.into())),
+    OsStringValueParser::new().try_map(|text| -> Result<Location, Cause> {
+        match text.into_string() {
+            Ok(text) if is_list_of_locations(&text) => {
+                Err("it has several locations: repeat the option for each one".into())
+            }
+            Ok(text) => Ok(text.parse()?),
+            Err(path) => Ok(Location::Directory(path.into())),
+        }
     })
+}
+
+/// Whether `text` is a list such as `A,B`. A single URL or directory may contain a comma too.
+fn is_list_of_locations(text: &str) -> bool {
+    let before_query = text.split('?').next().unwrap_or_default();
+    let parts: Vec<&str> = before_query
+        .split([',', ';', ' '])
+        .filter(|part| !part.is_empty())
+        .collect();
+    if parts.len() < 2 || Path::new(text).exists() {
+        return false;
+    }
+
+    let is_url = |part: &&str| part.contains("://");
+    let is_directory = |part: &&str| Path::new(part).is_dir();
+    // No host name has a comma, but a password may.
+    let authority = before_query.split('/').nth(2).unwrap_or_default();
+    let host = authority.rsplit('@').next().unwrap_or_default();
+    let has_several_hosts = is_url(&parts[0]) && host.contains(',');
+
+    has_several_hosts
+        || parts[1..].iter().any(is_url)
+        || parts.iter().all(|part| is_url(part) || is_directory(part))
 }
 
 /// The option `name` for each of `locations`. A password is shown as ***, and a query is not shown at all.

@@ -7,12 +7,12 @@ use std::path::Path;
 use snapshot_format::{Epoch, Versioned};
 use snapshot_store::restore::{KeptMarks, Preflight, RestoreReport, RestoreWarning};
 
-use super::list::Marks;
+use super::list::{Gap, Marks, Remedy};
 use super::{Origin, Request};
 use crate::error::{CliError, Result};
 use crate::hint::quoted_path;
 use crate::input::{Proof, writing_command_of};
-use crate::output::{Escaped, counted};
+use crate::output::{Escaped, counted, joined};
 
 /// The number of epochs for which the network keeps its events.
 const EVENT_EPOCHS: u32 = 53;
@@ -198,54 +198,78 @@ fn missing_marks(
     marks: &Marks,
     warnings: &[RestoreWarning],
 ) -> Option<Warning> {
-    let Marks::Incomplete {
-        epoch,
-        cause,
-        kept,
-        has_list,
-    } = marks
-    else {
+    let commands = marks.adding_commands.iter();
+    let commands = joined(commands.map(|command| format!("`{command}`")), " and ");
+
+    if let Some(gap) = &marks.gap
+        && let Some(effect) = effect_of_gap(gap, warnings)
+    {
+        let action = if commands.is_empty() {
+            how_to_add_list(request)
+        } else {
+            format!("add the list of invalid blobs that only some peers have with {commands}")
+        };
+        let problem = format!(
+            "{}, and format version 1 does not record invalid blobs: {effect}; any healthy node's \
+             operator can create the complete list, and print its digest, with `{}`",
+            gap.cause,
+            writing_command_of(gap.epoch)
+        );
+        return Some(Warning {
+            text: format!("{problem}; {action}"),
+            action: Some(action),
+        });
+    }
+
+    if !marks.lacks_disputed_marks {
         return None;
-    };
-    let is_lost = |it: &RestoreWarning| {
-        matches!(
-            it,
-            RestoreWarning::Unread {
-                family: AGGREGATE,
-                ..
-            }
-        )
-    };
-    let effect = match kept {
-        _ if *has_list => "the node will differ from other nodes once format version 2 is active",
-        _ if warnings.iter().any(is_lost) => {
-            "the node's own marks are lost, so it will keep requesting invalid blobs and may never become active"
+    }
+    Some(Warning::needing(
+        "the node does not get the disputed marks, and may not become active without a true one",
+        format!(
+            "if the committee reports the disputed blobs as invalid, add their marks with {commands}"
+        ),
+    ))
+}
+
+/// What happens to a node with this `gap` in its marks; `None` if its own marks close the gap.
+fn effect_of_gap(gap: &Gap, warnings: &[RestoreWarning]) -> Option<&'static str> {
+    let own_marks_are_lost = warnings.iter().any(
+        |warning| matches!(warning, RestoreWarning::Unread { family, .. } if *family == AGGREGATE),
+    );
+    Some(match gap.remedy {
+        Remedy::PartialList => {
+            "the node will differ from other nodes once format version 2 is active"
         }
-        KeptMarks::Current => return None,
-        KeptMarks::Older => {
-            "the node keeps its own marks, but may not become active if blobs were found invalid since its last event"
+        Remedy::OwnMarks(_) if own_marks_are_lost => {
+            "the node's own marks are lost, so it will keep requesting invalid blobs and may never \
+             become active"
         }
-        _ => {
-            "the node will keep requesting such blobs, may never become active, and will differ from other nodes once format version 2 is active"
+        Remedy::OwnMarks(KeptMarks::Current) => return None,
+        Remedy::OwnMarks(KeptMarks::Older) => {
+            "the node keeps its own marks, but may not become active if blobs were found invalid \
+             since its last event"
         }
-    };
+        Remedy::OwnMarks(_) => {
+            "the node will keep requesting such blobs, may never become active, and will differ \
+             from other nodes once format version 2 is active"
+        }
+    })
+}
+
+fn how_to_add_list(request: &Request<'_>) -> String {
     let again = &request.again;
-    let action = match request.origin {
+    match request.origin {
         #[cfg(feature = "transport")]
-        Origin::Mirrors(mirrors) if !mirrors.has_peers() => format!(
-            "add the list of invalid blobs from another operator's store with `{again} --replace-tables --peer URL`"
+        Origin::Mirrors(mirrors) if mirrors.peers().is_empty() => format!(
+            "add the list of invalid blobs from another operator's store with `{again} \
+             --replace-tables --peer URL`"
         ),
         _ => format!(
-            "add the list of invalid blobs with `{again} --replace-tables --invalid-blobs LIST --expect-invalid-blobs DIGEST`"
+            "add the list of invalid blobs with `{again} --replace-tables --invalid-blobs LIST \
+             --expect-invalid-blobs DIGEST`"
         ),
-    };
-    let text = format!(
-        "{cause}, and format version 1 does not record invalid blobs: {effect}; any healthy node's operator can create the \
-         complete list, and print its digest, with `{}`; {action}",
-        writing_command_of(*epoch)
-    );
-    let action = Some(action);
-    Some(Warning { text, action })
+    }
 }
 
 /// Words the library's `warnings` about the database `db`.

@@ -17,6 +17,7 @@ use snapshot_format::limits::MAGIC;
 use snapshot_store::restore::{Plan, RestoreError, Source, Tables, needed_space};
 use snapshot_transport::{Event, Found, PrefixReader, fetch_undecoded};
 
+use super::keep::{self, Restored};
 use super::mirrors::partial;
 use super::{Mirrors, Reporter};
 use crate::error::{CliError, Result};
@@ -32,6 +33,7 @@ const NAME: &str = "the downloaded snapshot";
 pub(super) struct Download {
     /// The path without `.part`.
     pub(super) path: PathBuf,
+    part: PathBuf,
     /// The path inside the database, which an earlier run may have used.
     inside: PathBuf,
 }
@@ -60,7 +62,11 @@ impl Download {
         } else {
             next_to(&target, HIDDEN)
         };
-        Self { path, inside }
+        Self {
+            part: partial(&path),
+            path,
+            inside,
+        }
     }
 
     /// Downloads the newest usable snapshot, and builds its tables from the verified bytes. `plan` gets each snapshot that
@@ -135,6 +141,15 @@ impl Download {
         })
     }
 
+    /// The file that has the complete snapshot after [`Self::build`].
+    pub(super) fn as_restored(&self) -> Restored<'_> {
+        if self.part.exists() {
+            Restored::Download(&self.part)
+        } else {
+            Restored::File(&self.path)
+        }
+    }
+
     /// Removes the download after a recovery, unless that ended with an `error` after which the same command resumes.
     pub(super) fn clean_up(&self, error: Option<&CliError>, reporter: Reporter<'_>) {
         let is_final = |error: &CliError| match error.cause::<RestoreError>() {
@@ -146,12 +161,14 @@ impl Download {
         }
     }
 
-    /// Removes the download of a run that was killed after it had installed a database that resumes at event `next`.
-    pub(super) fn remove_leftover(&self, next: u64, reporter: Reporter<'_>) {
+    /// Moves or removes the download of a run that was killed after it had installed `db`, which
+    /// resumes at event `next`.
+    pub(super) fn remove_leftover(&self, db: &Path, next: u64, reporter: Reporter<'_>) {
         // A restored database resumes with the last event before the snapshot's cursor.
         let is_restored =
             |it: SnapshotReader| it.header().event_cursor().element_index == next.saturating_add(1);
-        if SnapshotReader::open(&partial(&self.path)).is_ok_and(is_restored) {
+        if SnapshotReader::open(&self.part).is_ok_and(is_restored) {
+            keep::keep(db, &Restored::Download(&self.part), reporter);
             self.remove(reporter);
         } else {
             remove(&self.inside, reporter);
@@ -159,7 +176,7 @@ impl Download {
     }
 
     fn remove(&self, reporter: Reporter<'_>) {
-        for path in [&partial(&self.path), &partial(&self.inside), &self.inside] {
+        for path in [&self.part, &partial(&self.inside), &self.inside] {
             remove(path, reporter);
         }
     }

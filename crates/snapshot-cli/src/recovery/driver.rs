@@ -1,7 +1,7 @@
 //! The steps of a recovery, in order.
 
 use std::mem;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use snapshot_file::{Progress, filesystem};
@@ -11,6 +11,7 @@ use snapshot_store::restore::{
 };
 
 use super::checks::{self, Warning};
+use super::keep::{self, Restored};
 use super::list::{self, Marks};
 use super::{Notice, Origin, Outcome, Reporter, Request, Times, target};
 use crate::error::{CliError, Result};
@@ -69,7 +70,7 @@ impl<'a> Recovery<'a> {
             request,
             reporter,
             start: Instant::now(),
-            marks: Marks::Complete,
+            marks: Marks::default(),
             outcome,
         }
     }
@@ -101,7 +102,29 @@ impl<'a> Recovery<'a> {
         {
             return Err(blob.source.changed("it was written to"));
         }
-        self.install(tables)
+
+        let has_cursor = tables
+            .snapshot_versioned()
+            .header
+            .event_cursor()
+            .event_id
+            .is_some();
+        self.install(tables)?;
+        match files {
+            [file] if has_cursor && is_regular_file(file) => self.keep(&Restored::File(file)),
+            _ => self.keep(&Restored::NotKept),
+        }
+        Ok(())
+    }
+
+    /// Keeps the snapshot for `publish --config`, if the database was restored from it.
+    fn keep(&self, restored: &Restored<'_>) {
+        let has_violations = self.outcome.check.is_some_and(|check| check.violations > 0);
+        let may_change_directory =
+            self.outcome.action == restore::Action::Create || self.request.options.replace_tables;
+        if may_change_directory && !has_violations {
+            keep::keep(self.request.db, restored, self.reporter);
+        }
     }
 
     /// Checks `files` against `claim`. Returns the bytes that were checked, and their digests. A temporary copy of the bytes
@@ -155,6 +178,9 @@ impl<'a> Recovery<'a> {
         let needed = self.outcome.needed;
         let tables = tables.and_then(|it| it.map_err(|it| CliError::restoring(it, bytes(needed))));
         let installed = tables.and_then(|tables| self.install(tables));
+        if installed.is_ok() {
+            self.keep(&download.as_restored());
+        }
         download.clean_up(installed.as_ref().err(), reporter);
         installed
     }
@@ -190,7 +216,7 @@ impl<'a> Recovery<'a> {
         let (request, epoch) = (self.request, source.header().epoch());
         let age = checks::age(request, epoch)?;
         let plan = destination.plan(source, request.origin.chain().map(|(epoch, _)| epoch));
-        let (plan, marks) = list::add(plan, request, (epoch, version), self.reporter)?;
+        let (plan, marks) = list::add(plan, request, epoch, version, self.reporter)?;
         let preflight = plan.preflight();
         self.marks = marks;
         self.outcome.actions.clear();
@@ -276,4 +302,9 @@ impl<'a> Recovery<'a> {
             .elapsed()
             .as_secs_f64()
     }
+}
+
+/// Whether `path` can be read again. Standard input and pipes cannot.
+fn is_regular_file(path: &Path) -> bool {
+    path.as_os_str() != "-" && path.is_file()
 }

@@ -1,109 +1,185 @@
 //! Chooses and verifies the list of invalid blobs, which a snapshot of format version 1 needs.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{Epoch, FormatVersion, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::restore::{KeptMarks, Plan};
 
-use super::{ListRequest, Origin, Reporter, Request};
+use super::{LIST_OPTIONS, ListRequest, Origin, Reporter, Request};
+use crate::command_line::{self, DATABASE_FLAGS};
 use crate::error::{CliError, Result};
 use crate::input::{LIST_DIGEST, mismatch, read_list};
 use crate::output::Escaped;
 
-/// Whether the restored database gets the marks of all invalid blobs.
-pub(super) enum Marks {
-    Complete,
-    Incomplete {
-        epoch: Epoch,
-        /// Why there is no complete list.
-        cause: String,
-        kept: KeptMarks,
-        /// Whether there is a list of the invalid blobs that have objects, with which a node becomes active.
-        has_list: bool,
-    },
+/// What the restored database will lack of the marks of invalid blobs.
+#[derive(Default)]
+pub(super) struct Marks {
+    /// `None` if the snapshot or a complete list has all marks.
+    pub(super) gap: Option<Gap>,
+    /// The commands that add the marks which only some peers have.
+    pub(super) adding_commands: Vec<String>,
+    /// Whether the node does not have all of those marks already.
+    pub(super) lacks_disputed_marks: bool,
 }
 
-/// Adds the list to the `plan` for a snapshot of this epoch and version.
+/// A restore without a complete list.
+pub(super) struct Gap {
+    pub(super) epoch: Epoch,
+    /// Why there is no complete list.
+    pub(super) cause: String,
+    pub(super) remedy: Remedy,
+}
+
+/// What a node has in place of a complete list.
+pub(super) enum Remedy {
+    /// A list of the invalid blobs that have objects, with which a node becomes active.
+    PartialList,
+    OwnMarks(KeptMarks),
+}
+
+/// The list that a restore gets.
+enum Choice {
+    List(InvalidBlobs),
+    /// No list is used, for this reason.
+    None(String),
+}
+
+/// Adds the list to the `plan` for a snapshot of this `epoch` and `version`.
 pub(super) fn add(
     plan: Plan,
     request: &Request<'_>,
-    (epoch, version): (Epoch, FormatVersion),
+    epoch: Epoch,
+    version: FormatVersion,
     reporter: Reporter<'_>,
 ) -> Result<(Plan, Marks)> {
+    let asked = &request.list;
+    let mut marks = Marks::default();
     if version.has_marks() {
-        if request.list.file.is_some() || request.list.expected.is_some() {
+        if asked.file.is_some() || asked.expected.is_some() {
             reporter.warn(format_args!(
-                "a snapshot of format version {version} has the marks of all invalid blobs, so the list is ignored"
+                "a snapshot of format version {version} has the marks of all invalid blobs, so the \
+                 list is ignored"
             ));
         }
-        return Ok((plan, Marks::Complete));
+        return Ok((plan, marks));
     }
-    let incomplete = |cause, kept, has_list| Marks::Incomplete {
-        epoch,
-        cause,
-        kept,
-        has_list,
+
+    let choice = match &request.origin {
+        Origin::Files(files, claim) => for_files(asked, files, claim.is_some(), reporter)?,
+        #[cfg(feature = "transport")]
+        Origin::Mirrors(mirrors) => {
+            for_download(asked, mirrors, &plan, epoch, &mut marks, reporter)?
+        }
     };
-    Ok(match choose(request, epoch, reporter)? {
-        Ok(list) if list.is_complete() => (plan.with_invalid_blobs(list), Marks::Complete),
-        Ok(list) => {
-            let cause = "the list of invalid blobs is incomplete".to_owned();
-            (
-                plan.with_invalid_blobs(list),
-                incomplete(cause, KeptMarks::None, true),
-            )
+
+    match choice {
+        Choice::List(list) => {
+            if !list.is_complete() {
+                marks.gap = Some(Gap {
+                    epoch,
+                    cause: "the list of invalid blobs is incomplete".to_owned(),
+                    remedy: Remedy::PartialList,
+                });
+            }
+            // The library checks the epoch of the list.
+            Ok((plan.with_invalid_blobs(list), marks))
         }
-        Err(cause) => {
-            let kept = plan.kept_marks();
-            (plan, incomplete(cause, kept, false))
+        Choice::None(cause) => {
+            marks.gap = Some(Gap {
+                epoch,
+                cause,
+                remedy: Remedy::OwnMarks(plan.kept_marks()),
+            });
+            Ok((plan, marks))
         }
+    }
+}
+
+/// Chooses the list for `restore`, which uses only a list that the operator names.
+fn for_files(
+    asked: &ListRequest<'_>,
+    snapshot: &[PathBuf],
+    snapshot_is_proven: bool,
+    reporter: Reporter<'_>,
+) -> Result<Choice> {
+    if let Some(file) = asked.file {
+        let list = verify(asked, file, asked.expected, snapshot_is_proven, reporter)?;
+        return Ok(Choice::List(list));
+    }
+    if asked.expected.is_some() {
+        return Err(CliError::usage(
+            "--expect-invalid-blobs needs a list of invalid blobs: pass it with --invalid-blobs",
+        ));
+    }
+
+    if let Some(unused) = snapshot.first().map(|file| invalid_blobs_path(file))
+        && unused.exists()
+    {
+        reporter.warn(format_args!(
+            "{} is next to the snapshot but is not used: pass it with --invalid-blobs, and its \
+             digest from an operator you trust with --expect-invalid-blobs",
+            Escaped(unused.display())
+        ));
+    }
+    Ok(Choice::None(
+        "no list of invalid blobs was given".to_owned(),
+    ))
+}
+
+/// Chooses the list for `bootstrap`, and notes in `marks` how to add the disputed marks.
+#[cfg(feature = "transport")]
+fn for_download(
+    asked: &ListRequest<'_>,
+    mirrors: &super::Mirrors,
+    plan: &Plan,
+    epoch: Epoch,
+    marks: &mut Marks,
+    reporter: Reporter<'_>,
+) -> Result<Choice> {
+    if let Some(file) = asked.file {
+        // Without another proof, a file must be the very list that most peers have.
+        let mut expected = asked.expected;
+        if expected.is_none() && asked.certificate.is_none() {
+            expected = mirrors.peers().lists(epoch).winner().copied();
+        }
+        return Ok(Choice::List(verify(asked, file, expected, true, reporter)?));
+    }
+
+    // Lists do not have the marks of the snapshot's own epoch.
+    let kept = || {
+        let mut kept = plan.previous_marks();
+        kept.retain(|mark| mark.epoch < epoch);
+        kept
+    };
+    let search = mirrors.list(epoch, asked.expected, kept, reporter)?;
+    marks.lacks_disputed_marks = search.lacks_disputed_marks;
+    for digest in search.with_more_marks {
+        marks.adding_commands.push(adding_command(epoch, digest));
+    }
+
+    Ok(match search.found {
+        Ok(found) if found.is_verified || asked.accepts_unverified => Choice::List(found.list),
+        Ok(_) => Choice::None(
+            "the mirrors' list of invalid blobs is not used, because neither --peer nor \
+             --expect-invalid-blobs verifies it"
+                .to_owned(),
+        ),
+        Err(cause) => Choice::None(cause),
     })
 }
 
-/// The verified list, or why there is none. The library checks the epoch of the list.
-fn choose(
-    request: &Request<'_>,
-    epoch: Epoch,
-    reporter: Reporter<'_>,
-) -> Result<Result<InvalidBlobs, String>> {
-    let asked = &request.list;
-    match (&request.origin, asked.file) {
-        (Origin::Files(_, claim), Some(file)) => verify(asked, file, asked.expected, claim.is_some(), reporter).map(Ok),
-        (Origin::Files(..), None) if asked.expected.is_some() => Err(CliError::usage(
-            "--expect-invalid-blobs needs a list of invalid blobs: pass it with --invalid-blobs",
-        )),
-        (Origin::Files(files, _), None) => {
-            let beside = files.first().map(|it| invalid_blobs_path(it));
-            if let Some(path) = beside.filter(|path| path.exists()) {
-                reporter.warn(format_args!(
-                    "{} is next to the snapshot but is not used: pass it with --invalid-blobs, and its digest from an \
-                     operator you trust with --expect-invalid-blobs",
-                    Escaped(path.display())
-                ));
-            }
-            Ok(Err("no list of invalid blobs was given".to_owned()))
-        }
-        #[cfg(feature = "transport")]
-        (Origin::Mirrors(mirrors), Some(file)) => {
-            let agreed = || mirrors.agreed_list(epoch).filter(|_| asked.certificate.is_none());
-            verify(asked, file, asked.expected.or_else(agreed), true, reporter).map(Ok)
-        }
-        #[cfg(feature = "transport")]
-        (Origin::Mirrors(mirrors), None) => {
-            Ok(match mirrors.list(epoch, asked.expected, reporter)? {
-                Ok(it) if it.is_verified || asked.accepts_unverified => Ok(it.list),
-                Ok(_) => Err(
-                    "the mirrors' list of invalid blobs is not used, because neither --peer nor --expect-invalid-blobs verifies it"
-                        .to_owned(),
-                ),
-                Err(cause) => Err(cause),
-            })
-        }
-    }
+/// The command that restores `epoch` again, and adds the marks of the list with `digest`.
+#[cfg(feature = "transport")]
+fn adding_command(epoch: Epoch, digest: InvalidBlobsDigest) -> String {
+    let replaced_options = [&LIST_OPTIONS[..], &["--epoch", "--min-epoch"]].concat();
+    let flags = [&DATABASE_FLAGS[..], &["--json"]].concat();
+    let again = command_line::without(&flags, &replaced_options);
+    format!("{again} --replace-tables --epoch {epoch} --expect-invalid-blobs {digest}")
 }
 
-/// Checks the list in `file`. If the snapshot is proven, the list must have an `expected` digest or a certificate.
+/// Checks the list in `file`. If the snapshot is proven, the list must have an `expected` digest or
+/// a certificate.
 fn verify(
     asked: &ListRequest<'_>,
     file: &Path,
@@ -111,14 +187,19 @@ fn verify(
     snapshot_is_proven: bool,
     reporter: Reporter<'_>,
 ) -> Result<InvalidBlobs> {
-    let (list, name) = (read_list(file)?, file.display().to_string());
-    mismatch(&name, LIST_DIGEST, expected, list.digest()).map_or(Ok(()), Err)?;
+    let list = read_list(file)?;
+    let name = file.display().to_string();
+    if let Some(error) = mismatch(&name, LIST_DIGEST, expected, list.digest()) {
+        return Err(error);
+    }
+
     if let Some((certificate, signers)) = asked.certificate {
-        signers.require_certified(certificate, &name, &list, |it| reporter.warn(it))?;
+        signers.require_certified(certificate, &name, &list, |text| reporter.warn(text))?;
     } else if snapshot_is_proven && expected.is_none() && !asked.accepts_unverified {
         return Err(CliError::unexpected(format!(
-            "{name} is unverified, and a wrong list of invalid blobs makes the node ignore valid blobs: pass \
-             --expect-invalid-blobs or --invalid-blobs-certificate, or accept it with --unproven-invalid-blobs"
+            "{name} is unverified, and a wrong list of invalid blobs makes the node ignore valid \
+             blobs: pass --expect-invalid-blobs or --invalid-blobs-certificate, or accept it with \
+             --unproven-invalid-blobs"
         )));
     }
     Ok(list)

@@ -1,19 +1,15 @@
-//! Decides which snapshots a download may take, on the word of the chain or of a majority of peers.
+//! Decides which snapshots a download may take, on the word of the chain or of the peers.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
-use snapshot_transport::{
-    Catalog, CatalogEntry, ChainState, FetchError, FetchOptions, Location, Proof,
-};
+use snapshot_format::{BlobId, Epoch};
+use snapshot_transport::{CatalogEntry, ChainState, FetchError, FetchOptions, Proof};
 use snapshot_trust::ShardCount;
 
-use super::Reporter;
-use crate::error::{CliError, Exit, Result};
-use crate::input::peers;
-use crate::output::{Escaped, joined, one_line};
+use super::{Reporter, no_winner};
+use crate::error::{CliError, Result};
+use crate::output::Escaped;
+use crate::peers::Peers;
 
 /// Whose word proves a snapshot.
 pub(crate) enum Authority {
@@ -24,205 +20,167 @@ pub(crate) enum Authority {
     Peers,
 }
 
-/// The named peers, each with its catalog or the reason why it has none.
-#[derive(Default)]
-pub(crate) struct Peers(Vec<(Location, Result<Catalog, String>)>);
-
-impl Peers {
-    /// Asks the `named` peers for their catalogs, as [`peers::ask`] does. Entries beyond the `chain`'s epoch are ignored.
-    pub(crate) fn ask(
-        named: &[Location],
-        chain: Option<&ChainState>,
-        limit: Duration,
-        db: Option<&Path>,
-        reporter: Reporter<'_>,
-    ) -> Self {
-        let mut all = Self::default();
-        for (peer, mut catalog) in peers::ask(named, db, limit, |it| reporter.warn(Escaped(it))) {
-            if let (Ok(catalog), Some(chain)) = (&mut catalog, chain) {
-                let epochs = catalog.entries().map(|entry| entry.epoch);
-                let later: Vec<Epoch> = epochs.filter(|epoch| *epoch > chain.epoch).collect();
-                if let Some(epoch) = later.last() {
-                    reporter.warn(format_args!(
-                        "the peer {} lists epoch {epoch}, which is ignored, because the chain is in epoch {}",
-                        Escaped(&peer),
-                        chain.epoch
-                    ));
-                }
-                later
-                    .into_iter()
-                    .for_each(|epoch| _ = catalog.remove(epoch));
-            }
-            all.0
-                .push((peer, catalog.map_err(|cause| one_line(&*cause))));
-        }
-        all
-    }
-
-    pub(super) const fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    fn catalogs(&self) -> impl Iterator<Item = (&Location, &Catalog)> + Clone {
-        (self.0.iter()).filter_map(|(peer, catalog)| Some((peer, catalog.as_ref().ok()?)))
-    }
-
-    /// The peers whose catalogs pass `test`.
-    pub(super) fn listing(&self, test: impl Fn(&Catalog) -> bool) -> Vec<Location> {
-        let passing = self.catalogs().filter(|(_, catalog)| test(catalog));
-        passing.map(|(peer, _)| peer.clone()).collect()
-    }
-
-    /// The value that more than half of the named peers claim. A peer that has not answered counts against it.
-    fn majority<T: PartialEq>(&self, claim: impl Fn(&Catalog) -> Option<T>) -> Option<T> {
-        let claims = || self.catalogs().filter_map(|(_, catalog)| claim(catalog));
-        claims().find(|value| 2 * claims().filter(|other| other == value).count() > self.count())
-    }
-
-    fn snapshot(&self, epoch: Epoch) -> Option<(BlobId, ShardCount)> {
-        self.majority(|catalog| {
-            let entry = catalog.get(epoch)?;
-            Some((entry.blob_id, ShardCount::new(entry.n_shards).ok()?))
-        })
-    }
-
-    pub(super) fn list(&self, epoch: Epoch) -> Option<InvalidBlobsDigest> {
-        self.majority(|catalog| catalog.invalid_blobs(epoch))
-    }
-
-    /// Warns of each peer that does not vouch for the blob that is taken for `epoch`.
-    pub(super) fn warn_of_dissent(&self, epoch: Epoch, blob_id: BlobId, reporter: Reporter<'_>) {
-        for (peer, catalog) in &self.0 {
-            let dissent = match catalog
-                .as_ref()
-                .map(|it| (it.get(epoch), it.invalid_blobs(epoch)))
-            {
-                Err(cause) => format!("cannot be read: {cause}"),
-                Ok((Some(entry), _)) if entry.blob_id != blob_id => {
-                    format!(
-                        "disagrees: it lists blob ID {} for epoch {epoch}",
-                        entry.blob_id
-                    )
-                }
-                Ok((_, Some(list))) if self.list(epoch).is_some_and(|it| it != list) => {
-                    format!("disagrees: it has another list of invalid blobs for epoch {epoch}")
-                }
-                Ok(_) => continue,
-            };
-            reporter.warn(format_args!("the peer {} {dissent}", Escaped(peer)));
-        }
-    }
-
-    /// The error that shows what each peer has.
-    fn no_majority(&self) -> CliError {
-        let describe = |(peer, catalog): &(Location, Result<Catalog, String>)| {
-            let newest = |catalog: &Catalog| {
-                let entries = catalog.entries().rev().take(3);
-                let entries = joined(
-                    entries.map(|it| format!("{} in epoch {}", it.blob_id, it.epoch)),
-                    ", ",
-                );
-                if entries.is_empty() {
-                    "no snapshot".to_owned()
-                } else {
-                    entries
-                }
-            };
-            let has = catalog.as_ref().map_or_else(Clone::clone, newest);
-            format!("\n  - {}: {has}", Escaped(peer))
-        };
-        if self.0.is_empty() {
-            return CliError::usage(
-                "no other operator's store was named: pass one with --peer, or pass this node's own store with --from and \
-                 a blob ID that you trust with --expect-blob-id",
-            );
-        }
-        let advice = match self.0.iter().any(|(_, catalog)| catalog.is_err()) {
-            true => "a peer that cannot be read counts against every snapshot",
-            false => "the peers disagree, or have not published yet",
-        };
-        let message = format!(
-            "no requested epoch has a snapshot that more than half of the peers list:{}",
-            joined(self.0.iter().map(describe), "")
-        );
-        // If no peer has answered, nothing was checked.
-        let exit = Exit::of_error(self.catalogs().next().is_some());
-        let error = CliError::new("transport", message).exiting(exit);
-        error.advise(format!(
-            "{advice}: retry later, or name other operators that you trust with --peer"
-        ))
-    }
+/// Who has the snapshots that were chosen.
+#[derive(PartialEq, Eq)]
+pub(super) enum Availability {
+    /// The chain has certified at least one of them, so aggregators have it too.
+    OnWalrus,
+    OnMirrorsOnly,
 }
 
-/// Sets the snapshots that `options` may take, and adds the peers that have them as mirrors. The transport tries them newest
-/// first. Returns whether the chain has certified any of them.
+/// A snapshot that may be taken.
+struct Choice {
+    blob_id: BlobId,
+    shards: ShardCount,
+    is_certified: bool,
+}
+
+type Choices = BTreeMap<Epoch, Choice>;
+
+/// Removes the epochs that the chain has not reached from the peers' catalogs.
+pub(crate) fn ignore_future_epochs(peers: &mut Peers, current: Epoch, reporter: Reporter<'_>) {
+    peers.review(|answer| {
+        let Ok(catalog) = &mut answer.catalog else {
+            return;
+        };
+        let epochs = catalog.entries().map(|entry| entry.epoch);
+        let future: Vec<Epoch> = epochs.filter(|epoch| *epoch > current).collect();
+        if let Some(epoch) = future.last() {
+            reporter.warn(format_args!(
+                "the peer {} lists epoch {epoch}, which is ignored, because the chain is in epoch \
+                 {current}",
+                Escaped(&answer.location)
+            ));
+        }
+        for epoch in future {
+            catalog.remove(epoch);
+        }
+    });
+}
+
+/// Sets the snapshots that `options` may take, and adds the peers that have them as mirrors. The
+/// transport tries the snapshots newest first.
 pub(super) fn choose(
     options: &mut FetchOptions,
     authority: Authority,
     chain: Option<&ChainState>,
     peers: &Peers,
     reporter: Reporter<'_>,
-) -> Result<bool> {
-    if let Authority::Given(proof) = authority {
-        options.proof = proof;
-        options.sources.extend(peers.listing(|_| true));
-        return Ok(false);
-    }
-    let by_peers = matches!(authority, Authority::Peers);
-    let mut choices = BTreeMap::new();
-    if by_peers {
-        let epochs = peers
-            .catalogs()
-            .flat_map(|(_, it)| it.entries().map(|entry| entry.epoch));
-        let epochs: BTreeSet<Epoch> = epochs.collect();
-        choices.extend(
-            epochs
-                .into_iter()
-                .filter_map(|it| Some((it, peers.snapshot(it)?))),
-        );
-    }
-    let mut certified = BTreeSet::new();
-    if let Some(chain) = chain {
-        for snapshot in chain.snapshots.iter().flat_map(|it| &it.certified) {
-            choices.remove(&snapshot.epoch);
-            if snapshot.end_epoch > chain.epoch {
-                choices.insert(snapshot.epoch, (snapshot.blob_id, chain.shards));
-                certified.insert(snapshot.epoch);
-            }
+) -> Result<Availability> {
+    let trusts_peers = match authority {
+        Authority::Given(proof) => {
+            options.proof = proof;
+            options.sources.extend(peers.locations(|_| true));
+            return Ok(Availability::OnMirrorsOnly);
         }
-    }
-    let is_wanted =
-        |epoch| options.epoch.is_none_or(|it| it == epoch) && options.min_epoch <= Some(epoch);
-    choices.retain(|epoch, _| is_wanted(*epoch));
-    // Peers publish some time after the chain has certified. Until then, only the epoch before has a list of invalid blobs.
-    if let [.., before, newest] = Vec::from_iter(choices.keys().copied())[..]
-        && (options.fallback && certified.contains(&before) && before.0 + 1 == newest.0)
-        && peers.list(before).is_some()
-        && peers.listing(|it| it.get(newest).is_some()).is_empty()
-    {
-        reporter.warn(format_args!(
-            "no peer has epoch {newest} yet, so the certified epoch {before} is used, for which they have the list of invalid blobs"
-        ));
-        choices.remove(&newest);
-    }
-    let Some(&(blob_id, shards)) = choices.values().next_back() else {
-        return Err(match by_peers {
-            true => peers.no_majority(),
-            false => CliError::new("chain", FetchError::NotCertified),
-        });
+        Authority::Chain => false,
+        Authority::Peers => true,
     };
-    options.proof = Proof::BlobId { blob_id, shards };
+
+    let mut choices = Choices::new();
+    if trusts_peers {
+        add_winners(&mut choices, peers);
+    }
+    if let Some(chain) = chain {
+        add_certified(&mut choices, chain);
+    }
+    choices.retain(|epoch, _| is_requested(options, *epoch));
+    if options.fallback {
+        wait_for_peers(&mut choices, peers, reporter);
+    }
+
+    let Some(newest) = choices.values().next_back() else {
+        if trusts_peers {
+            return Err(no_winner::error(peers, options, chain));
+        }
+        return Err(CliError::new("chain", FetchError::NotCertified));
+    };
+    options.proof = Proof::BlobId {
+        blob_id: newest.blob_id,
+        shards: newest.shards,
+    };
     options.certified = choices
         .iter()
-        .map(|(epoch, (blob_id, _))| (*epoch, *blob_id))
+        .map(|(epoch, choice)| (*epoch, choice.blob_id))
         .collect();
+
     let is_chosen = |entry: &CatalogEntry| {
-        choices
-            .get(&entry.epoch)
-            .is_some_and(|it| it.0 == entry.blob_id)
+        let choice = choices.get(&entry.epoch);
+        choice.is_some_and(|choice| choice.blob_id == entry.blob_id)
     };
-    options
-        .sources
-        .extend(peers.listing(|catalog| catalog.entries().any(is_chosen)));
-    Ok(choices.keys().any(|epoch| certified.contains(epoch)))
+    let holders = peers.locations(|catalog| catalog.entries().any(is_chosen));
+    options.sources.extend(holders);
+
+    if choices.values().any(|choice| choice.is_certified) {
+        return Ok(Availability::OnWalrus);
+    }
+    Ok(Availability::OnMirrorsOnly)
+}
+
+/// Whether `--epoch` and `--min-epoch` allow `epoch`.
+pub(super) fn is_requested(options: &FetchOptions, epoch: Epoch) -> bool {
+    options.epoch.is_none_or(|only| epoch == only)
+        && options.min_epoch.is_none_or(|oldest| epoch >= oldest)
+}
+
+/// Adds the snapshot that wins among the peers in each epoch.
+fn add_winners(choices: &mut Choices, peers: &Peers) {
+    for epoch in peers.epochs() {
+        if let Some(winner) = peers.snapshots(epoch).winner()
+            && let Ok(shards) = ShardCount::new(winner.n_shards)
+        {
+            let choice = Choice {
+                blob_id: winner.blob_id,
+                shards,
+                is_certified: false,
+            };
+            choices.insert(epoch, choice);
+        }
+    }
+}
+
+/// Lets the chain decide each epoch that it has certified.
+fn add_certified(choices: &mut Choices, chain: &ChainState) {
+    for snapshot in chain.snapshots.iter().flat_map(|state| &state.certified) {
+        let has_expired = snapshot.end_epoch <= chain.epoch;
+        if has_expired {
+            // The events that follow it may be gone, so the peers' copy is of no use either.
+            choices.remove(&snapshot.epoch);
+            continue;
+        }
+        let choice = Choice {
+            blob_id: snapshot.blob_id,
+            shards: chain.shards,
+            is_certified: true,
+        };
+        choices.insert(snapshot.epoch, choice);
+    }
+}
+
+/// Drops the newest epoch if no peer has published it yet, and the one before it is usable.
+///
+/// Peers publish some time after the chain has certified. Until then, only the previous epoch has
+/// lists of invalid blobs.
+fn wait_for_peers(choices: &mut Choices, peers: &Peers, reporter: Reporter<'_>) {
+    let mut newest_first = choices.iter().rev();
+    let Some((&newest, _)) = newest_first.next() else {
+        return;
+    };
+    let Some((&previous, previous_choice)) = newest_first.next() else {
+        return;
+    };
+
+    let is_published = peers.epochs().contains(&newest);
+    let previous_is_usable = previous.0 + 1 == newest.0
+        && previous_choice.is_certified
+        && peers.lists(previous).has_majority(|_| true);
+    if is_published || !previous_is_usable {
+        return;
+    }
+
+    reporter.warn(format_args!(
+        "no peer has epoch {newest} yet, so the certified epoch {previous} is used, for which they \
+         have the list of invalid blobs"
+    ));
+    choices.remove(&newest);
 }

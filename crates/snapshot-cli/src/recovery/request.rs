@@ -33,6 +33,13 @@ pub(crate) enum Origin<'a> {
     Mirrors(&'a super::Mirrors),
 }
 
+/// The options that name or verify a list of invalid blobs.
+pub(crate) const LIST_OPTIONS: [&str; 3] = [
+    "--invalid-blobs",
+    "--invalid-blobs-certificate",
+    "--expect-invalid-blobs",
+];
+
 /// What the command line says about the list of invalid blobs.
 pub(crate) struct ListRequest<'a> {
     pub(crate) file: Option<&'a Path>,

@@ -70,7 +70,7 @@ pub(crate) fn is_present(
             None => files.text,
             Some(Ok(Some(next))) => {
                 if !dry_run {
-                    super::download::Download::of(db).remove_leftover(next, reporter);
+                    super::download::Download::of(db).remove_leftover(db, next, reporter);
                 }
                 return Ok(true);
             }

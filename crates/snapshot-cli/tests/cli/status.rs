@@ -2,7 +2,6 @@
 
 mod evidence;
 mod textfile;
-mod verdict;
 
 use std::fs;
 use std::path::Path;
@@ -325,7 +324,7 @@ fn status_names_each_peer_that_differs_and_ignores_framing() {
         .status("--peer same --peer sealed --peer other")
         .exits(0)
         .text();
-    assert!(text.contains("agrees with 2 of 3 results"), "{text}");
+    assert!(text.contains("agrees with 2 of 3 peers"), "{text}");
     assert!(text.contains("\nother has the blob ID "), "{text}");
     node.has(11, "same-rows.bin");
     node.is("agrees", "--peer same --peer sealed --no-diff");

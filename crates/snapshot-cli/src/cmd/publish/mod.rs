@@ -1,6 +1,7 @@
 //! `publish`: puts a snapshot, and what proves it, where other machines can fetch it.
 
 mod node;
+mod plan;
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -15,8 +16,8 @@ use snapshot_file::filesystem::{parent, require_writable_dir};
 use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{BlobId, Epoch, InvalidBlobs};
 use snapshot_transport::{
-    Location, Options, Origin, Parcel, Published, Sent, Snapshot, Store, StoreError, Url,
-    foreign_blobs, publish, publish_invalid_blobs, store_blob,
+    CATALOG, Enclosures, Files, Location, Options, Origin, Parcel, Published, Sent, Snapshot,
+    Store, StoreError, Url, foreign_blobs, publish_with, store_blob,
 };
 use snapshot_trust::{BlobMetadata, Certificate, InvalidBlobsCertificate, ShardCount};
 
@@ -27,15 +28,16 @@ use crate::input::{
     Blob, CertificateArgs, ListReport, Source, Summary, location, mismatch, note_delay, read_list,
     require_whole, shards, with_store, writing_command,
 };
-use crate::interrupt;
 use crate::output::{Escaped, Output, SnapshotReport, bytes, joined, replace_if, require_outside};
+use crate::{interrupt, mount};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and list of invalid blobs, and ",
     "the store's catalog.json is updated. Files that the store already has are skipped, so an interrupted command can be run again.\n",
     "\n",
     "With --config, the node's newest snapshot and its list are published while the node runs. If the store is up to date, ",
-    "the snapshot is not read. After a repair, the snapshots of the old tables are withdrawn from the catalog.\n",
+    "the node's snapshot is not read, and the store's copy is verified once a day. After a repair, the restored ",
+    "snapshot replaces the snapshots of the old tables.\n",
     "\n",
     "LOCATION is one of:\n",
     "  DIRECTORY                      an existing directory, for a web server to serve\n",
@@ -58,7 +60,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 )]
 pub(crate) struct PublishArgs {
     /// Snapshot file; use - for standard input
-    #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath, required = true)]
+    #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath, required_unless_present = "config")]
     file: Option<Source>,
     /// The node's walrus-node.yaml, in place of FILE: publish the node's newest snapshot
     #[arg(
@@ -157,6 +159,23 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
         invalid_blobs: publication.list.as_ref().map(|it| (&it.0).into()),
         locations,
     })
+}
+
+/// Rejects a store whose disk is not mounted: the files would fill another disk, and vanish when
+/// the disk is mounted.
+fn require_mounted(location: &Location) -> Result<()> {
+    if let Location::Directory(store) = location
+        && let Some(point) = mount::missing(store)
+    {
+        let cause = format!(
+            "{} is listed in /etc/fstab, but is not mounted",
+            point.display()
+        );
+        return Err(CliError::new("transport", cause)
+            .context(format_args!("cannot publish to {location}"))
+            .advise(mount::advice(&point)));
+    }
+    Ok(())
 }
 
 fn describe_sent(sent: &[Sent], dry_run: bool) -> String {
@@ -342,6 +361,7 @@ impl<'a> Publication<'a> {
     }
 
     fn send(&self, location: &Location, out: &mut Output) -> Result<Published> {
+        require_mounted(location)?;
         let (higher, published) = match location {
             Location::Walrus(publisher) => (None, self.store_on_walrus(publisher, out)?),
             location => with_store(location, out, |store| {
@@ -371,6 +391,28 @@ impl<'a> Publication<'a> {
         Ok(published)
     }
 
+    /// What a store without this epoch would get.
+    fn all_files(&self) -> Published {
+        let files = Files::of(self.epoch());
+        let file = |name: &str, size: Option<usize>| Sent {
+            name: name.to_owned(),
+            size: size.map(|size| size as u64),
+        };
+
+        let mut sent = vec![
+            file(&files.snapshot, Some(self.metadata.length() as usize)),
+            file(&files.metadata, Some(self.metadata.to_bytes().len())),
+        ];
+        if let Some((list, _)) = &self.list {
+            sent.push(file(&files.list, Some(list.encode().len())));
+        }
+        sent.push(file(CATALOG, None));
+        Published {
+            sent,
+            replaced: None,
+        }
+    }
+
     fn publish(&self, store: &dyn Store) -> Result<Published, StoreError> {
         let parcel = Parcel {
             epoch: self.epoch(),
@@ -382,21 +424,16 @@ impl<'a> Publication<'a> {
             replace: replace_if(self.args.force),
             dry_run: self.args.dry_run,
         };
-        let mut published = publish(store, &parcel, options)?;
-        if let Some((node, origin)) = self.origin.as_ref().filter(|_| !options.dry_run) {
-            store.update(&mut |catalog| {
-                catalog.add_node(node).insert(self.epoch(), *origin);
-                Ok(())
-            })?;
-        }
+
+        let mut enclosures = Enclosures::default();
         if let Some((list, certificate)) = &self.list {
-            let sent = publish_invalid_blobs(store, list, certificate.as_ref(), options)?;
-            // Both steps write the catalog, which the result names once.
-            let is_new = |file: &Sent| sent.iter().all(|other| other.name != file.name);
-            published.sent.retain(is_new);
-            published.sent.extend(sent);
+            enclosures.list = Some(list);
+            enclosures.list_certificate = certificate.as_ref();
         }
-        Ok(published)
+        if let Some((node, origin)) = &self.origin {
+            enclosures.origin = Some((node, *origin));
+        }
+        publish_with(store, &parcel, enclosures, options)
     }
 
     fn store_on_walrus(&self, publisher: &Url, out: &Output) -> Result<Published> {

@@ -1,28 +1,38 @@
 //! `publish --config`: keeps stores up to date with the snapshots that a running node writes.
+//!
+//! For each store, this withdraws what may be wrong, checks whether the newest snapshot is there,
+//! and sends it otherwise. `plan` makes the decisions.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
-use std::{fs, io, mem};
+use std::time::UNIX_EPOCH;
+use std::{fs, io};
 
 use serde_json::json;
-use snapshot_file::RestoreRecord;
+use snapshot_file::SnapshotReader;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
-use snapshot_format::{Epoch, InvalidBlobs};
-use snapshot_transport::{Catalog, Files, Location, Origin, Published, Store, StoreError};
+use snapshot_format::{Epoch, Header, InvalidBlobs};
+use snapshot_transport::{
+    Catalog, Files, Location, Origin, Published, Store, StoreError, verify_daily,
+};
 use snapshot_trust::ShardCount;
 
-use super::{Publication, PublishArgs};
+use super::plan::{Holdings, SnapshotFile, Writer};
+use super::{Publication, PublishArgs, require_mounted};
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
-use crate::input::artifacts::restore_record;
-use crate::input::{ChainArgs, Source, mismatch, node_id, read_chain, with_store};
+use crate::input::artifacts::{restore_record, restored_snapshot};
+use crate::input::{ChainArgs, Source, host_id, mismatch, read_chain, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
+use crate::peers::NodeId;
 
 pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result<()> {
-    if args.to.iter().any(|it| matches!(it, Location::Walrus(_))) {
+    let is_publisher = |location: &Location| matches!(location, Location::Walrus(_));
+    if args.to.iter().any(is_publisher) {
         return Err(CliError::usage(
-            "a Walrus publisher has no catalog, so each run would upload the snapshot again: pass the snapshot file in place of --config",
+            "a Walrus publisher has no catalog, so each run would upload the snapshot again: pass \
+             the snapshot file in place of --config",
         ));
     }
     let chain = ChainArgs::of_config(config);
@@ -32,39 +42,185 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
             require_outside(store, store, "--to")?;
         }
     }
+
     clean_up_on_signals();
-    let (mut node, mut locations) = (Node::read(db, args, &chain)?, Vec::new());
+    let node = Node {
+        db,
+        args,
+        chain: &chain,
+    };
+    let mut holdings = node.holdings()?;
+    let mut locations = Vec::new();
     for location in &args.to {
         let published = loop {
-            let published = node.publish(location, out);
+            let published = node.publish(&holdings, location, out);
             // At a boundary, the node writes a newer snapshot and deletes this one.
-            let before = mem::replace(&mut node, Node::read(db, args, &chain)?);
-            if node.newest == before.newest {
+            let latest = node.holdings()?;
+            if latest == holdings {
                 break published;
             }
+            holdings = latest;
         };
         locations.push(args.report(location, published, out)?);
     }
-    let epoch = node.newest.map(|file| file.epoch);
+
+    let epoch = holdings.snapshot.map(|file| file.epoch);
     out.json_result(&json!({ "dry_run": args.dry_run, "epoch": epoch, "locations": locations }))
 }
 
+struct Node<'a> {
+    db: &'a Path,
+    args: &'a PublishArgs,
+    chain: &'a ChainArgs,
+}
+
+/// What a store has of the node's newest snapshot.
 #[derive(PartialEq)]
-struct SnapshotFile {
-    epoch: Epoch,
-    path: PathBuf,
-    size: u64,
-    /// As in [`Origin`].
-    modified: u64,
+enum StoredCopy {
+    Complete,
+    Incomplete,
+    Corrupt,
+}
+
+impl<'a> Node<'a> {
+    fn holdings(&self) -> Result<Holdings> {
+        let id = NodeId::new(&self.chain.node_names()?, host_id(self.db));
+        let written = self.newest_written()?;
+        let restored = restore_record(self.db)?;
+        Ok(Holdings::new(
+            id,
+            restored,
+            written,
+            kept_by_restore(self.db),
+        ))
+    }
+
+    fn newest_written(&self) -> Result<Option<SnapshotFile>> {
+        let dir = self.db.join(SNAPSHOTS);
+        // The node creates the directory at its first boundary.
+        if !dir.exists() && self.db.join("CURRENT").exists() {
+            return Ok(None);
+        }
+
+        // The node may delete the file while its directory is read.
+        let newest = newest_in(&dir).or_else(|_| newest_in(&dir));
+        newest.map_err(|error| {
+            let context = format!("cannot read the snapshots in {}", dir.display());
+            CliError::new("snapshot", error).context(context).advise(
+                "check storage_path and that the disk is mounted, and run as the node's user",
+            )
+        })
+    }
+
+    fn publish(
+        &self,
+        holdings: &Holdings,
+        location: &Location,
+        out: &mut Output,
+    ) -> Result<Published> {
+        require_mounted(location)?;
+        let dry_run = self.args.dry_run;
+        let (withdrawn, key, copy) = with_store(location, out, |store| {
+            let (withdrawn, catalog) = reconcile(store, holdings, dry_run)?;
+            let copy = examine_copy(store, &catalog, holdings, dry_run)?;
+            Ok((withdrawn, holdings.key(&catalog), copy))
+        })?;
+        if !withdrawn.is_empty() {
+            out.warn(format_args!(
+                "{}: withdrawing the epochs from before the restore, which may be wrong: {}",
+                Escaped(location),
+                joined(&withdrawn, ", ")
+            ));
+        }
+
+        let Some(file) = &holdings.snapshot else {
+            out.line(match holdings.restored {
+                Some(_) => "the node has written no snapshot since it was restored",
+                None => "the node has written no snapshot yet",
+            })?;
+            return Ok(Published::default());
+        };
+        if copy == StoredCopy::Complete {
+            return Ok(Published::default());
+        }
+
+        let publication = self.read(holdings, file, key, out)?;
+        if copy == StoredCopy::Corrupt {
+            out.warn(format_args!(
+                "{}: the snapshot of epoch {} is corrupt, and is sent again; check the disk",
+                Escaped(location),
+                file.epoch
+            ));
+        }
+        if dry_run && withdrawn.contains(&file.epoch) {
+            // The store still has the entry, which would look like a conflict.
+            return Ok(publication.all_files());
+        }
+        publication.send(location, out)
+    }
+
+    /// Reads the snapshot and the list. A snapshot is useful without its list, so that failure is
+    /// only reported.
+    fn read(
+        &self,
+        holdings: &Holdings,
+        file: &SnapshotFile,
+        key: String,
+        out: &mut Output,
+    ) -> Result<Publication<'a>> {
+        let shards = match self.args.n_shards {
+            Some(shards) => shards,
+            None => shards_of(self.chain, out)?,
+        };
+        let source = Source::File(file.path.clone());
+        let mut publication = Publication::read(self.args, &source, shards, out)?;
+        let summary = publication.summary;
+        let content = summary.content.expect("verifying computes it");
+
+        let epoch = publication.epoch();
+        out.require_expected(mismatch(&source.name(), "epoch", Some(file.epoch), epoch))?;
+        let restored_content = holdings.restored.map(|record| record.content);
+        if file.writer == Writer::Restore && restored_content != Some(content) {
+            let message = format!(
+                "{} is not the snapshot that the present tables were restored from",
+                source.name()
+            );
+            return Err(CliError::unexpected(message)
+                .advise("delete it; the node writes a snapshot at the next epoch boundary"));
+        }
+        publication.introduce(out)?;
+
+        let origin = Origin {
+            modified: file.modified,
+            content,
+            version: summary.version,
+        };
+        publication.origin = Some((key, origin));
+        if !summary.version.has_marks() {
+            match complete_list(self.db, &summary.header, out) {
+                Ok(list) => publication.list = Some((list, None)),
+                Err(error) if signal_behind(&error).is_some() => return Err(error),
+                Err(error) => {
+                    out.failed(&error.context("cannot list the invalid blobs"));
+                }
+            }
+        }
+        Ok(publication)
+    }
 }
 
 fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
-        let name = entry?.file_name().to_str().and_then(ArtifactName::parse);
-        names.extend(name.filter(|it| it.kind != ArtifactKind::Attestation && !it.unfinished));
+        if let Some(name) = entry?.file_name().to_str().and_then(ArtifactName::parse)
+            && name.kind != ArtifactKind::Attestation
+            && !name.unfinished
+        {
+            names.push(name);
+        }
     }
-    // Snapshots sort after checkpoints.
+
+    // Within an epoch, a snapshot sorts after a checkpoint.
     let Some(name) = names.into_iter().max() else {
         return Ok(None);
     };
@@ -73,163 +229,133 @@ fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
             "it has only checkpoints: set the hook's mode to snapshot or live",
         ));
     }
-    let (epoch, path) = (name.epoch, dir.join(name.to_string()));
+    describe(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)
+}
+
+/// The snapshot that the last restore of `db` has kept, unless it is gone.
+fn kept_by_restore(db: &Path) -> Option<SnapshotFile> {
+    let path = restored_snapshot(db);
+    let epoch = SnapshotReader::open(&path).ok()?.header().epoch();
+    describe(path, epoch, Writer::Restore).ok()
+}
+
+fn describe(path: PathBuf, epoch: Epoch, writer: Writer) -> io::Result<SnapshotFile> {
     let metadata = fs::metadata(&path)?;
     let modified = metadata.modified()?.duration_since(UNIX_EPOCH);
-    Ok(Some(SnapshotFile {
+    Ok(SnapshotFile {
         epoch,
         path,
         size: metadata.len(),
         modified: modified.unwrap_or_default().as_micros() as u64,
-    }))
+        writer,
+    })
 }
 
-struct Node<'a> {
-    db: &'a Path,
-    args: &'a PublishArgs,
-    chain: &'a ChainArgs,
-    id: String,
-    restored: Option<RestoreRecord>,
-    /// The newest snapshot from the node's present tables.
-    newest: Option<SnapshotFile>,
-}
-
-impl<'a> Node<'a> {
-    fn read(db: &'a Path, args: &'a PublishArgs, chain: &'a ChainArgs) -> Result<Self> {
-        let dir = db.join(SNAPSHOTS);
-        // The node may delete the file while its directory is read.
-        let newest = match newest_in(&dir).or_else(|_| newest_in(&dir)) {
-            // The node creates the directory at its first boundary.
-            Err(_) if !dir.exists() && db.join("CURRENT").exists() => None,
-            newest => newest.map_err(|error| {
-                CliError::new("snapshot", error)
-                    .context(format_args!("cannot read the snapshots in {}", dir.display()))
-                    .advise("check storage_path and that the disk is mounted, and run as the node's user")
-            })?,
-        };
-        let mut node = Self {
-            db,
-            args,
-            chain,
-            id: node_id(db),
-            restored: restore_record(db)?,
-            newest: None,
-        };
-        node.newest = newest.filter(|file| !node.is_void(file.epoch, file.modified));
-        Ok(node)
-    }
-
-    fn is_void(&self, epoch: Epoch, modified: u64) -> bool {
-        let written = UNIX_EPOCH + Duration::from_micros(modified);
-        (self.restored.as_ref()).is_some_and(|it| it.voids(epoch, written))
-    }
-
-    fn publish(&self, location: &Location, out: &mut Output) -> Result<Published> {
-        let (withdrawn, is_current) = with_store(location, out, |store| {
-            Ok((self.adopt(store)?, self.is_current(store)?))
-        })?;
-        if !withdrawn.is_empty() {
-            let (location, epochs) = (Escaped(location), joined(withdrawn, ", "));
-            out.warn(format_args!(
-                "{location}: withdrawing the epochs from before the restore, which may be wrong: {epochs}"
-            ));
+/// Withdraws the snapshots that may be wrong, and marks the store as this node's. Returns the
+/// withdrawn epochs and the resulting catalog.
+///
+/// The mark comes last. So if this is interrupted, the next run withdraws again what `prune` may
+/// have listed again in between.
+fn reconcile(
+    store: &dyn Store,
+    holdings: &Holdings,
+    dry_run: bool,
+) -> Result<(BTreeSet<Epoch>, Catalog), StoreError> {
+    let mut catalog = store.catalog()?;
+    let apply = |catalog: &mut Catalog, change: &mut dyn FnMut(&mut Catalog)| {
+        if dry_run {
+            change(catalog);
+            return Ok(());
         }
-        match (&self.newest, self.restored) {
-            (Some(file), _) if !is_current => {
-                return self.read_file(file, out)?.send(location, out);
-            }
-            (Some(_), _) => {}
-            (None, Some(_)) => {
-                out.line("the node has written no snapshot since it was restored")?;
-            }
-            (None, None) => out.line("the node has written no snapshot yet")?,
-        }
-        Ok(Published::default())
-    }
+        store.update(&mut |current| {
+            change(current);
+            catalog.clone_from(current);
+            Ok(())
+        })
+    };
 
-    /// Marks a store as this node's, withdraws the snapshots that may be wrong, and returns their epochs.
-    fn adopt(&self, store: &dyn Store) -> Result<Vec<Epoch>, StoreError> {
-        let catalog = store.catalog()?;
-        let withdrawn = self.to_withdraw(&catalog);
-        if self.args.dry_run || catalog.origins(&self.id).is_some() && withdrawn.is_empty() {
-            return Ok(withdrawn);
-        }
-        // With its metadata, `prune` would list a snapshot again. The snapshot itself stays for a diagnosis.
-        for files in withdrawn.iter().copied().map(Files::of) {
-            store.remove(&files.metadata)?;
-            store.remove(&files.list)?;
-        }
-        store.update(&mut |catalog| {
-            catalog.add_node(&self.id);
+    let mut withdrawn = BTreeSet::new();
+    if holdings.is_outdated(&catalog) {
+        apply(&mut catalog, &mut |catalog| {
+            withdrawn = holdings.withdrawals(catalog);
             for epoch in &withdrawn {
                 catalog.remove(*epoch);
             }
-            Ok(())
         })?;
-        Ok(withdrawn)
-    }
-
-    /// The epochs that the node published before a restore. If it had published the restored snapshot itself, its tables were
-    /// right up to that epoch, as after a lost disk. A certificate does not depend on this node's tables.
-    fn to_withdraw(&self, catalog: &Catalog) -> Vec<Epoch> {
-        let (Some(restored), Some(origins)) = (&self.restored, catalog.origins(&self.id)) else {
-            return Vec::new();
-        };
-        // A snapshot from the present tables shows that an earlier run has done this.
-        if !(origins.iter()).all(|(epoch, it)| self.is_void(*epoch, it.modified)) {
-            return Vec::new();
+        if !dry_run {
+            remove_unlisted(store, &catalog)?;
         }
-        let was_right =
-            (origins.get(&restored.epoch)).is_some_and(|it| it.content == restored.content);
-        let stays = |epoch| {
-            was_right && epoch <= restored.epoch
-                || catalog.get(epoch).is_some_and(|it| it.certified)
-        };
-        origins.keys().copied().filter(|it| !stays(*it)).collect()
     }
-
-    /// Whether the store has all files of the newest snapshot. The snapshot is not read.
-    fn is_current(&self, store: &dyn Store) -> Result<bool, StoreError> {
-        let catalog = store.catalog()?;
-        let origin = |file: &SnapshotFile| catalog.origins(&self.id)?.get(&file.epoch);
-        let Some((file, Some(origin))) = self.newest.as_ref().map(|it| (it, origin(it))) else {
-            return Ok(false);
-        };
-        let (names, there) = (Files::of(file.epoch), store.list()?);
-        let size_of = |name: &str| there.iter().find(|it| it.0 == name).map(|it| it.1);
-        let list = store.read(&names.list, size_of(&names.list).unwrap_or(0) as usize)?;
-        let list = list.and_then(|it| InvalidBlobs::decode(&it).ok());
-        let digest = list.filter(InvalidBlobs::is_complete).map(|it| it.digest());
-        let has_list = digest.is_some() && digest == catalog.invalid_blobs(file.epoch);
-        Ok(origin.modified == file.modified
-            && catalog.get(file.epoch).is_some()
-            && size_of(&names.snapshot) == Some(file.size)
-            && size_of(&names.metadata).is_some()
-            && (has_list || origin.version.has_marks()))
+    if !holdings.has_adopted(&catalog) {
+        apply(&mut catalog, &mut |catalog| holdings.adopt(catalog))?;
     }
+    Ok((withdrawn, catalog))
+}
 
-    /// Reads the snapshot and the list. A snapshot is useful without its list, so that failure is only reported.
-    fn read_file(&self, file: &SnapshotFile, out: &mut Output) -> Result<Publication<'a>> {
-        let shards = (self.args.n_shards).map_or_else(|| shards_of(self.chain, out), Ok)?;
-        let source = Source::File(file.path.clone());
-        let mut publication = Publication::read(self.args, &source, shards, out)?;
-        let (summary, epoch) = (publication.summary, publication.epoch());
-        out.require_expected(mismatch(&source.name(), "epoch", Some(file.epoch), epoch))?;
-        publication.introduce(out)?;
-        let origin = Origin {
-            modified: file.modified,
-            content: summary.content.expect("verifying computes it"),
-            version: summary.version,
-        };
-        publication.origin = Some((self.id.clone(), origin));
-        if !summary.version.has_marks() {
-            match list_of_node(self.db, summary.header, out) {
-                Ok(list) => publication.list = Some((list, None)),
-                Err(error) if signal_behind(&error).is_some() => return Err(error),
-                Err(error) => _ = out.failed(&error.context("cannot list the invalid blobs")),
-            }
+/// Removes the metadata and the list of each epoch that `catalog` does not have, because `prune`
+/// would list them again. The snapshot itself stays for a diagnosis.
+fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreError> {
+    let names: BTreeSet<String> = store.list()?.into_iter().map(|(name, _)| name).collect();
+    let epoch_of = |name: &String| name.split('/').next()?.parse().ok();
+    let epochs: BTreeSet<Epoch> = names.iter().filter_map(epoch_of).collect();
+
+    for epoch in epochs {
+        let files = Files::of(epoch);
+        // A certified snapshot is unlisted only if the catalog was lost.
+        if catalog.get(epoch).is_none() && !names.contains(&files.certificate) {
+            store.remove(&files.metadata)?;
+            store.remove(&files.list)?;
         }
-        Ok(publication)
+    }
+    Ok(())
+}
+
+/// Examines the store's files of the node's snapshot. The node's own file is not read.
+fn examine_copy(
+    store: &dyn Store,
+    catalog: &Catalog,
+    holdings: &Holdings,
+    dry_run: bool,
+) -> Result<StoredCopy, StoreError> {
+    let (Some(file), Some(origin)) = (&holdings.snapshot, holdings.published_origin(catalog))
+    else {
+        return Ok(StoredCopy::Incomplete);
+    };
+    let Some(entry) = catalog.get(file.epoch) else {
+        return Ok(StoredCopy::Incomplete);
+    };
+
+    let names = Files::of(file.epoch);
+    let listing = store.list()?;
+    let size_of = |name: &str| {
+        let found = listing.iter().find(|(stored, _)| stored == name);
+        found.map(|(_, size)| *size)
+    };
+    // The file that a restore has kept may be compressed.
+    let is_same_size = file.writer == Writer::Restore || entry.size == file.size;
+    let has_snapshot = is_same_size
+        && size_of(&names.snapshot) == Some(entry.size)
+        && size_of(&names.metadata).is_some();
+    if !has_snapshot {
+        return Ok(StoredCopy::Incomplete);
+    }
+    if !verify_daily(store, file.epoch, dry_run)? {
+        return Ok(StoredCopy::Corrupt);
+    }
+    if origin.version.has_marks() {
+        return Ok(StoredCopy::Complete);
+    }
+
+    let list_size = size_of(&names.list).unwrap_or(0);
+    let bytes = store.read(&names.list, list_size as usize)?;
+    let list = bytes.and_then(|bytes| InvalidBlobs::decode(&bytes).ok());
+    let has_list = list.is_some_and(|list| {
+        list.is_complete() && catalog.invalid_blobs(file.epoch) == Some(list.digest())
+    });
+    if has_list {
+        Ok(StoredCopy::Complete)
+    } else {
+        Ok(StoredCopy::Incomplete)
     }
 }
 
@@ -238,26 +364,32 @@ fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
     let Some(chain) = args.chain()? else {
         return Ok(ShardCount::MAINNET);
     };
-    match read_chain(&chain, out) {
-        Ok(state) => Ok(state.shards),
-        Err(error) if chain.aggregator().is_some() && signal_behind(&error).is_none() => {
-            out.warn(format_args!("assuming {} shards: {}", ShardCount::MAINNET, one_line(&error)));
-            Ok(ShardCount::MAINNET)
-        }
-        Err(error) => Err(error.advise("the blob ID depends on the network's number of shards: retry later, or pass --n-shards")),
+    let error = match read_chain(&chain, out) {
+        Ok(state) => return Ok(state.shards),
+        Err(error) => error,
+    };
+
+    let is_public_network = chain.aggregator().is_some();
+    if !is_public_network || signal_behind(&error).is_some() {
+        return Err(error.advise(
+            "the blob ID depends on the network's number of shards: retry later, or pass \
+             --n-shards",
+        ));
     }
+    let shards = ShardCount::MAINNET;
+    out.warn(format_args!(
+        "assuming {shards} shards: {}",
+        one_line(&error)
+    ));
+    Ok(shards)
 }
 
-/// The complete list for the snapshot with `header`.
+/// The list of all invalid blobs for the snapshot with `header`, from the node's database `db`.
 #[cfg(feature = "database")]
-fn list_of_node(
-    db: &Path,
-    header: snapshot_format::Header,
-    out: &mut Output,
-) -> Result<InvalidBlobs> {
+fn complete_list(db: &Path, header: &Header, out: &mut Output) -> Result<InvalidBlobs> {
     use crate::input::node_marks::{self, Gap};
 
-    let marks = node_marks::read(db, header.epoch(), Some(&header), out)?;
+    let marks = node_marks::read(db, header.epoch(), Some(header), out)?;
     match marks.gap {
         None | Some(Gap::CatchingUp) => Ok(marks.list),
         Some(gap) => {
@@ -270,6 +402,6 @@ fn list_of_node(
 }
 
 #[cfg(not(feature = "database"))]
-fn list_of_node(_: &Path, _: snapshot_format::Header, _: &mut Output) -> Result<InvalidBlobs> {
+fn complete_list(_: &Path, _: &Header, _: &mut Output) -> Result<InvalidBlobs> {
     Err(CliError::not_built("database", "read databases"))
 }

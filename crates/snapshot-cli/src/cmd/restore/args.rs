@@ -1,17 +1,16 @@
 //! The options that `restore` and `bootstrap` share.
 
-use std::env;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
-use snapshot_format::{BlobId, InvalidBlobsDigest};
+use snapshot_format::InvalidBlobsDigest;
 use snapshot_store::restore::{RestoreOptions, ToldCursor};
 
 use crate::args::{WalMode, threads};
+use crate::command_line::{self, DATABASE_FLAGS};
 use crate::input::{CursorArgs, Signers};
-use crate::output::{joined, quoted};
-use crate::recovery::{ListRequest, Origin, Request};
+use crate::recovery::{LIST_OPTIONS, ListRequest, Origin, Request};
 
 /// Options that are flattened after these need a heading of their own, or clap puts them under the last one here.
 #[derive(Debug, Args)]
@@ -107,49 +106,7 @@ impl RecoveryArgs {
             },
             allow_other_blobs: self.allow_other_blobs,
             dry_run: self.dry_run,
-            again: command_line(&[
-                "--invalid-blobs",
-                "--invalid-blobs-certificate",
-                "--expect-invalid-blobs",
-            ]),
+            again: command_line::without(&DATABASE_FLAGS, &LIST_OPTIONS),
         }
     }
-}
-
-/// This command line for advice, without the `options` and their values, and without the flags that say what happens to an
-/// existing database. A URL that may contain a secret is left to fill in.
-pub(crate) fn command_line(options: &[&str]) -> String {
-    const FLAGS: [&str; 4] = ["--replace-tables", "--keep-old", "--if-absent", "--dry-run"];
-    let mut words = (env::args_os().skip(1)).map(|word| word.to_string_lossy().into_owned());
-    let (mut line, mut option) = ("blob-snapshot".to_owned(), String::new());
-    while let Some(word) = words.next() {
-        let (name, value) = match word.split_once('=') {
-            Some((name, value)) if name.starts_with("--") => (name, Some(value)),
-            _ if word.starts_with('-') => (&*word, None),
-            _ => ("", Some(&*word)),
-        };
-        if options.contains(&name) && value.is_none() {
-            words.next();
-        }
-        if options.contains(&name) || FLAGS.contains(&name) {
-            continue;
-        }
-        if !name.is_empty() {
-            name.clone_into(&mut option);
-        }
-        // Providers of full nodes put tokens into the path.
-        let secret: &[char] = if option == "--sui-rpc" {
-            &['@', '?', '#', '/']
-        } else {
-            &['@', '?', '#']
-        };
-        let value = value.map(|value| match value.split_once("://") {
-            Some((_, rest)) if rest.trim_end_matches('/').contains(secret) => "URL".to_owned(),
-            _ if value.parse::<BlobId>().is_ok() => value.to_owned(),
-            _ => quoted(value),
-        });
-        let parts = [Some(name).filter(|it| !it.is_empty()), value.as_deref()];
-        line = format!("{line} {}", joined(parts.into_iter().flatten(), "="));
-    }
-    line
 }

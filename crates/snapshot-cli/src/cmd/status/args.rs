@@ -12,9 +12,13 @@ use crate::input::{ChainArgs, location, location_options};
 use crate::output::quoted;
 
 pub(crate) const HELP: &str = "\
-The node can keep running: its directories are only read. The snapshot is compared with the certified snapshot on chain, or, \
-if the epoch is not certified, with the majority of the peers and with the reference file. If the snapshot differs, the other snapshot is downloaded and \
-verified, and the first differing rows and the likely cause are printed. So is a repair, toward the chain or a majority of at least two peers.
+The node can keep running: its directories are only read. The snapshot is compared with the \
+certified snapshot on chain, or, if the epoch is not certified, with the peers and with the \
+reference file. In format version 1, the marks of invalid blobs are compared with the peers too.
+
+If the snapshot differs, the other snapshot is downloaded and verified, and the first differing \
+rows and the likely cause are printed. A repair is printed only toward the certified snapshot, or \
+toward one that more than half of the nodes have. This node and all named peers count.
 
 Examples:
   blob-snapshot status
@@ -65,44 +69,62 @@ impl StatusArgs {
         if let Some(dir) = &self.snapshot_dir {
             return Ok(dir.clone());
         }
+
         let official = ChainArgs::default().or_default_config();
-        let config = (self.chain.config().transpose()).or_else(|| official.config().transpose());
-        let config = config.expect("the official installation has a configuration path")?;
+        let config = match self.chain.config()? {
+            Some(config) => config,
+            None => official.config()?.expect("it has a path"),
+        };
         Ok(config.storage_path()?.join(SNAPSHOTS))
     }
 
     /// The database above the snapshots, or else the storage path. It may not exist.
     pub(super) fn db(&self) -> Result<PathBuf> {
         let dir = self.snapshot_dir()?;
-        // The path may be a symlink to another disk, or `.`.
-        let above = [dir.with_file_name("."), dir.join("..")].into_iter();
-        let configured = self.chain.config()?.and_then(|it| it.storage_path().ok());
-        let mut all = above.chain(configured.map(Path::to_owned));
-        let found = all.find(|db| db.join("CURRENT").exists());
+        // These differ if the path is a symlink to another disk, or `.`.
+        let mut candidates = vec![dir.with_file_name("."), dir.join("..")];
+        if let Some(config) = self.chain.config()?
+            && let Ok(storage_path) = config.storage_path()
+        {
+            candidates.push(storage_path.to_owned());
+        }
+
+        let found = candidates.into_iter().find(|db| is_database(db));
         let db = found.unwrap_or_else(|| dir.join(".."));
         Ok(db.components().collect())
     }
 
     /// The option that names the database in another command, unless the configuration does.
     pub(super) fn db_option(&self) -> String {
-        let db = self.db().ok().filter(|db| db.join("CURRENT").exists());
-        match (self.chain.config_path(), &self.snapshot_dir, db) {
-            (Some(_), None, _) => String::new(),
-            (.., db) => format!(" --db {}", quoted_path(&db.unwrap_or("DIR".into()))),
+        if self.chain.config_path().is_some() && self.snapshot_dir.is_none() {
+            return String::new();
+        }
+        match self.db() {
+            Ok(db) if is_database(&db) => format!(" --db {}", quoted_path(&db)),
+            _ => " --db DIR".to_owned(),
         }
     }
 
     /// The options, other than the chain's, that repeat this run's verdict.
     pub(super) fn as_options(&self) -> String {
-        let text = |path: &Option<PathBuf>| Some(path.as_ref()?.to_string_lossy().into_owned());
-        let values = [
-            ("--snapshot-dir", text(&self.snapshot_dir)),
-            ("--reference", text(&self.reference)),
-            ("--state", text(&self.state)),
-            ("--textfile", text(&self.textfile)),
-            ("--node-name", self.node_name.clone()),
-        ];
-        let given = values.map(|(name, value)| Some(format!(" {name} {}", quoted(&value?))));
-        location_options("--peer", &self.peer) + &String::from_iter(given.into_iter().flatten())
+        let mut options = location_options("--peer", &self.peer);
+        for (name, path) in [
+            ("--snapshot-dir", &self.snapshot_dir),
+            ("--reference", &self.reference),
+            ("--state", &self.state),
+            ("--textfile", &self.textfile),
+        ] {
+            if let Some(path) = path {
+                options += &format!(" {name} {}", quoted_path(path));
+            }
+        }
+        if let Some(name) = &self.node_name {
+            options += &format!(" --node-name {}", quoted(name));
+        }
+        options
     }
+}
+
+fn is_database(dir: &Path) -> bool {
+    dir.join("CURRENT").exists()
 }

@@ -4,8 +4,11 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
+use snapshot_trust::ShardCount;
 
-#[derive(Debug, Default)]
+use crate::peers::{MarkCount, NodeId, Peers, Snapshot};
+
+#[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
     /// The epoch of the newest snapshot that the node wrote from its present tables.
     pub(super) epoch: Option<Epoch>,
@@ -15,11 +18,25 @@ pub(super) struct Facts {
     pub(super) age: u64,
     /// `None` if no chain is configured, or it cannot be read.
     pub(super) chain: Option<ChainFacts>,
+    /// Whether a chain is configured, and cannot be read.
+    pub(super) has_chain_failed: bool,
+    pub(super) peers: Peers,
+    pub(super) reference: Reference,
+    /// What the chain, the peers and the reference say about each epoch.
     pub(super) claims: Vec<Claim>,
-    /// Whether the reference file, or a line of it, cannot be read.
-    pub(super) is_reference_unread: bool,
+    /// The marks of invalid blobs in the node's epoch, if they were compared.
+    pub(super) marks: Option<MarkFacts>,
     /// Whether the state cannot be saved, so that a late answer will never be compared.
     pub(super) is_state_lost: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Reference {
+    #[default]
+    NotGiven,
+    Read,
+    /// The file, or a line of it, cannot be read.
+    Unread,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -28,12 +45,12 @@ pub(super) struct ChainFacts {
     pub(super) epoch: Epoch,
     pub(super) n_shards: u16,
     pub(super) last_certified_epoch: Option<Epoch>,
-    pub(super) vote: Option<Vote>,
+    pub(super) vote: Option<ChainVote>,
 }
 
 /// The vote of the chain's epoch, once it has begun.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Vote {
+pub(super) struct ChainVote {
     pub(super) quorum: u32,
     /// `None` if the node has no snapshot of the chain's epoch.
     pub(super) own_weight: Option<u16>,
@@ -46,12 +63,23 @@ pub(super) struct Weight {
     pub(super) weight: u16,
 }
 
+#[derive(Clone, Debug, Default)]
+pub(super) struct MarkFacts {
+    /// The count, in which a peer that failed has its list of an earlier run.
+    pub(super) count: MarkCount,
+    /// Whether a mark that the node lacks also wins with the authenticated answers of this run.
+    pub(super) can_repair: bool,
+}
+
 /// A source's statement about the snapshot of one epoch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Claim {
     pub(super) epoch: Epoch,
-    pub(super) id: Id,
-    pub(super) source: Source,
+    pub(super) id: SnapshotId,
+    pub(super) source: Claimant,
+    /// The nodes that a peer's store speaks for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) nodes: Vec<NodeId>,
     /// `None` if the node's snapshot of that epoch was not looked at.
     #[serde(skip)]
     pub(super) rows: Option<Rows>,
@@ -61,7 +89,7 @@ pub(super) struct Claim {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Source {
+pub(super) enum Claimant {
     Chain,
     Peer(String),
     /// A line of the reference file.
@@ -70,7 +98,7 @@ pub(super) enum Source {
 
 /// A value that identifies a snapshot. A blob ID is for a number of shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Id {
+pub(super) enum SnapshotId {
     Blob(BlobId, u16),
     Content(ContentDigest),
     File(Digest),
@@ -86,45 +114,93 @@ pub(super) enum Rows {
 }
 
 impl Facts {
-    pub(super) fn is_certified(&self, epoch: Epoch) -> bool {
-        (self.claims.iter()).any(|it| it.epoch == epoch && it.source == Source::Chain)
+    /// Takes the `peers`, and adds a claim for each of their votes.
+    pub(super) fn set_peers(&mut self, peers: Peers) {
+        for epoch in peers.epochs() {
+            for vote in peers.snapshots(epoch).votes() {
+                let Some(snapshot) = vote.value else {
+                    continue;
+                };
+                let source = Claimant::Peer(vote.voter.clone());
+                let mut claim = Claim::new(epoch, snapshot.into(), source);
+                claim.nodes = peers.publishers(&vote.voter).to_vec();
+                self.claims.push(claim);
+            }
+        }
+        self.peers = peers;
     }
 
-    /// The full node may lag at a boundary. Later epochs belong to another network, or to Testnet before it was redeployed.
-    pub(super) fn is_possible(&self, epoch: Epoch) -> bool {
-        (self.chain.as_ref()).is_none_or(|chain| epoch.0 <= chain.epoch.0.saturating_add(1))
+    pub(super) fn claims_about(&self, epoch: Epoch) -> impl Iterator<Item = &Claim> {
+        self.claims.iter().filter(move |claim| claim.epoch == epoch)
+    }
+
+    fn certification(&self, epoch: Epoch) -> Option<&Claim> {
+        self.claims_about(epoch)
+            .find(|claim| claim.source == Claimant::Chain)
+    }
+
+    pub(super) fn is_certified(&self, epoch: Epoch) -> bool {
+        self.certification(epoch).is_some()
     }
 
     /// The claims that decide about `epoch`: the chain's if there is one, and otherwise all others.
     pub(super) fn deciding(&self, epoch: Epoch) -> Vec<&Claim> {
-        let all = self.claims.iter().filter(|it| it.epoch == epoch);
-        let certified = all.clone().find(|it| it.source == Source::Chain);
-        certified.map_or_else(|| all.collect(), |claim| vec![claim])
+        match self.certification(epoch) {
+            Some(claim) => vec![claim],
+            None => self.claims_about(epoch).collect(),
+        }
+    }
+
+    /// The newest epoch that the reference file has in this run.
+    pub(super) fn newest_in_reference(&self) -> Option<Epoch> {
+        self.claims
+            .iter()
+            .filter(|claim| claim.is_of_reference() && !claim.is_recalled)
+            .map(|claim| claim.epoch)
+            .max()
+    }
+
+    /// Whether the network can have reached `epoch`. The full node may lag at a boundary. Later
+    /// epochs belong to another network, or to Testnet before it was redeployed.
+    pub(super) fn is_possible(&self, epoch: Epoch) -> bool {
+        let chain = self.chain.as_ref();
+        chain.is_none_or(|chain| epoch.0 <= chain.epoch.0.saturating_add(1))
+    }
+
+    /// The number of shards of the network; Mainnet's if the chain is unknown.
+    pub(super) fn n_shards(&self) -> u16 {
+        match &self.chain {
+            Some(chain) => chain.n_shards,
+            None => ShardCount::MAINNET.get(),
+        }
     }
 }
 
 impl ChainFacts {
     /// Whether a blob ID with `weight` reaches a quorum if it gets all remaining votes.
     pub(super) fn can_win(&self, weight: u16) -> bool {
-        self.vote.as_ref().is_none_or(|vote| {
-            let weights = vote.weights.iter().map(|it| it.weight);
-            let open = weights.fold(self.n_shards, u16::saturating_sub);
-            u32::from(weight) + u32::from(open) >= vote.quorum
-        })
+        let Some(vote) = &self.vote else {
+            return true;
+        };
+        let weights = vote.weights.iter().map(|cast| cast.weight);
+        let remaining = weights.fold(self.n_shards, u16::saturating_sub);
+        u32::from(weight) + u32::from(remaining) >= vote.quorum
     }
 
     pub(super) fn can_certify(&self) -> bool {
         let weights = self.vote.iter().flat_map(|vote| &vote.weights);
-        self.can_win(weights.map(|it| it.weight).max().unwrap_or(0))
+        let leading = weights.map(|cast| cast.weight).max();
+        self.can_win(leading.unwrap_or(0))
     }
 }
 
 impl Claim {
-    pub(super) const fn new(epoch: Epoch, id: Id, source: Source) -> Self {
+    pub(super) const fn new(epoch: Epoch, id: SnapshotId, source: Claimant) -> Self {
         Self {
             epoch,
             id,
             source,
+            nodes: Vec::new(),
             rows: None,
             is_recalled: false,
         }
@@ -133,9 +209,17 @@ impl Claim {
     pub(super) fn is(&self, rows: Rows) -> bool {
         self.rows == Some(rows)
     }
+
+    pub(super) const fn is_of_peer(&self) -> bool {
+        matches!(self.source, Claimant::Peer(_))
+    }
+
+    pub(super) const fn is_of_reference(&self) -> bool {
+        matches!(self.source, Claimant::Reference(_))
+    }
 }
 
-impl Display for Source {
+impl Display for Claimant {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Chain => f.write_str("the chain"),
@@ -144,7 +228,7 @@ impl Display for Source {
     }
 }
 
-impl Id {
+impl SnapshotId {
     pub(super) const fn blob(self) -> Option<(BlobId, u16)> {
         match self {
             Self::Blob(id, shards) => Some((id, shards)),
@@ -161,7 +245,13 @@ impl Id {
     }
 }
 
-impl Display for Id {
+impl From<Snapshot> for SnapshotId {
+    fn from(snapshot: Snapshot) -> Self {
+        Self::Blob(snapshot.blob_id, snapshot.n_shards)
+    }
+}
+
+impl Display for SnapshotId {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Blob(id, _) => id.fmt(f),

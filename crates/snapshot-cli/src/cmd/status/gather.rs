@@ -1,31 +1,30 @@
-//! Collects the facts: what the sources claim, and how each claim compares with the node's snapshots.
+//! Collects the facts: what the sources claim, and how each claim compares with the node's
+//! snapshots.
 
 use std::collections::BTreeSet;
+use std::mem;
 use std::time::{Duration, Instant};
 
 use snapshot_format::Epoch;
-use snapshot_transport::Location;
+use snapshot_transport::{Catalog, Location};
 use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
-use super::facts::{Claim, Facts, Id, Rows, Source};
+use super::facts::{Facts, Rows, SnapshotId};
 use super::node::Node;
 use super::other::Other;
-use super::sources::{Sources, shards};
-use super::verdict::is_equal;
+use super::sources::Sources;
+use super::verdict::compare_with_network;
+use super::{marks, recall};
 use crate::error::{CliError, Result};
-use crate::input::artifacts::restore_record;
 use crate::interrupt::cancellable_progress;
 use crate::output::Output;
+use crate::peers::ask::in_parallel;
 
 /// How long the verdict waits for the headers of all other snapshots of an epoch.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it waits for a snapshot whose blob ID does not show whether the rows differ.
 const ROWS_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-
-const UNKNOWN: &str = "blob IDs do not show whether the rows differ: the framings or format versions differ, or the \
-                       node's snapshot was deleted or has no event cursor";
-const COMPARE_ROWS: &str = "run without --no-diff, or compare content digests with --reference";
 
 pub(super) struct Check<'a> {
     pub(super) args: &'a StatusArgs,
@@ -37,15 +36,12 @@ pub(super) struct Check<'a> {
 impl<'a> Check<'a> {
     /// Asks the sources and lists the node's snapshots, without comparing them.
     pub(super) fn open(args: &'a StatusArgs, out: &mut Output) -> Result<Self> {
-        let (dir, db, mut facts) = (args.snapshot_dir()?, args.db()?, Facts::default());
+        let db = args.db()?;
+        let mut facts = Facts::default();
         let sources = Sources::read(args, &db, &mut facts, out)?;
-        // The directory is listed last: a boundary during the run must not make the node appear to be behind.
-        let advice = "run as the node's user, or delete the file if it is corrupt";
-        let restored = match !args.as_watch && db.join("CURRENT").exists() {
-            true => restore_record(&db).map_err(|error| error.advise(advice))?,
-            false => None,
-        };
-        let node = Node::open(&dir, restored, args, &mut facts)?;
+        // The directory is listed last: a boundary during the run must not make the node appear to
+        // be behind.
+        let node = Node::open(args, db, &mut facts)?;
         Ok(Self {
             args,
             node,
@@ -56,97 +52,178 @@ impl<'a> Check<'a> {
 
     /// Compares the node's epochs with the claims, from the newest one back, until one is decided.
     pub(super) fn compare(&mut self, out: &mut Output) -> Result<()> {
-        let epochs = self.node.present.keys().chain(self.node.kept.keys());
-        for epoch in epochs.copied().collect::<BTreeSet<_>>().into_iter().rev() {
-            if Some(epoch) == self.facts.epoch || !self.facts.deciding(epoch).is_empty() {
+        let known = self.node.present.keys().chain(self.node.kept.keys());
+        let epochs: BTreeSet<Epoch> = known.copied().collect();
+        for epoch in epochs.into_iter().rev() {
+            let is_newest = Some(epoch) == self.facts.epoch;
+            if is_newest || !self.facts.deciding(epoch).is_empty() {
                 self.update(epoch, out)?;
             }
-            if !self.args.as_watch {
-                self.recall(epoch);
-                self.look_at_others(epoch, out);
+            self.compare_claims(epoch, out);
+
+            let rows = compare_with_network(&self.facts, epoch);
+            if rows == Rows::Equal && is_newest && !self.args.as_watch {
+                self.facts.marks = marks::compare(&mut self.node, epoch, &self.facts.peers, out)?;
             }
-            let claims = self.facts.claims.iter_mut();
-            for claim in claims.filter(|it| it.epoch == epoch) {
-                claim.rows = self.node.record(epoch).map(|it| it.rows_of(claim.id));
-            }
-            if is_equal(&self.facts, epoch).is_some() {
+            if rows != Rows::Unknown {
                 break;
             }
-            let claims = self.facts.deciding(epoch);
-            for Claim { source, .. } in claims.iter().filter(|it| it.is(Rows::Unknown)) {
-                let context = format!("cannot compare epoch {epoch} with {source}");
-                let error = CliError::new("snapshot", UNKNOWN).context(context);
-                self.sources.errors.push(error.advise(COMPARE_ROWS));
-            }
+            self.report_incomparable(epoch);
         }
         Ok(cancellable_progress().check()?)
     }
 
-    /// Derives the node's values of `epoch`. The blob ID is derived in advance, because an answer can be late.
+    /// Derives the node's values of `epoch`.
     pub(super) fn update(&mut self, epoch: Epoch, out: &mut Output) -> Result<()> {
-        let claims = self.facts.deciding(epoch);
-        let claimed = claims.iter().filter_map(|it| Some(it.id.blob()?.1));
-        let counts = claimed.chain((!self.args.as_watch).then(|| shards(&self.facts)));
-        let counts = counts.filter_map(|it| ShardCount::new(it).ok()).collect();
-        self.node.update(epoch, &counts, out)
+        let mut numbers = Vec::new();
+        for claim in self.facts.deciding(epoch) {
+            numbers.extend(claim.id.blob().map(|(_, n_shards)| n_shards));
+        }
+        // The blob ID is derived in advance, because an answer can come after the file is gone.
+        if !self.args.as_watch {
+            numbers.push(self.facts.n_shards());
+        }
+
+        let shards = numbers.into_iter().flat_map(ShardCount::new).collect();
+        self.node.update(epoch, &shards, out)
     }
 
-    /// Finds the snapshots of `epoch` whose blob IDs show nothing about their rows, and compares those rows.
-    fn look_at_others(&mut self, epoch: Epoch, out: &mut Output) {
-        let claims = self.facts.deciding(epoch);
-        let ids = BTreeSet::from_iter(claims.iter().filter_map(|it| it.id.blob()));
-        let others = Vec::from_iter(ids.iter().map(|it| self.other(epoch, Id::Blob(it.0, it.1))));
-        let deadline = Instant::now() + HEADER_TIMEOUT;
-        for other in &others {
-            other.read_header(&mut self.node, deadline);
+    /// Finds out how each claim about `epoch` compares with the node's snapshot.
+    fn compare_claims(&mut self, epoch: Epoch, out: &mut Output) {
+        if !self.args.as_watch
+            && let Some(kept) = self.node.kept.get_mut(&epoch)
+        {
+            let earlier = mem::take(&mut kept.claims);
+            kept.claims = recall::weigh_claims(&mut self.facts, epoch, &kept.record, earlier);
         }
-        for other in others.iter().filter(|_| !self.args.no_diff) {
-            if self.node.record(epoch).map(|it| it.rows_of(other.id)) == Some(Rows::Unknown) {
+
+        self.read_headers(epoch);
+        if !self.args.no_diff && !self.args.as_watch {
+            self.download_incomparable(epoch, out);
+        }
+        if let Some(record) = self.node.record(epoch) {
+            recall::compare_claims(&mut self.facts, epoch, record);
+        }
+    }
+
+    /// The snapshots that decide about `epoch` and can be downloaded, each once.
+    fn others(&self, epoch: Epoch) -> Vec<Other> {
+        let claims = self.facts.deciding(epoch);
+        let blobs: BTreeSet<_> = claims.iter().filter_map(|claim| claim.id.blob()).collect();
+        blobs
+            .into_iter()
+            .filter_map(|(blob_id, shards)| self.other(epoch, SnapshotId::Blob(blob_id, shards)))
+            .collect()
+    }
+
+    /// Records for each other blob ID of `epoch` whether it shows that the rows differ.
+    fn read_headers(&mut self, epoch: Epoch) {
+        let mut others = self.others(epoch);
+        let Some(kept) = self.node.kept.get_mut(&epoch) else {
+            return;
+        };
+        let record = &mut kept.record;
+        others.retain(|other| record.needs_header(other.id()));
+
+        let deadline = Instant::now() + HEADER_TIMEOUT;
+        let results = in_parallel(&others, |other| other.is_comparable(record, deadline));
+        for (other, result) in others.iter().zip(results) {
+            if let Ok(is_comparable) = result {
+                record.is_comparable.insert(other.blob_id, is_comparable);
+            }
+        }
+    }
+
+    /// Compares the rows of the snapshots of `epoch` whose blob IDs show nothing about them.
+    fn download_incomparable(&mut self, epoch: Epoch, out: &mut Output) {
+        for other in self.others(epoch) {
+            let Some(record) = self.node.record(epoch) else {
+                return;
+            };
+            let is_unknown = self
+                .facts
+                .claims_about(epoch)
+                .any(|claim| claim.id == other.id() && record.rows_of(claim) == Rows::Unknown);
+            // A mirror that has not even sent the header would delay the verdict for minutes.
+            if is_unknown && !record.needs_header(other.id()) {
                 other.diff(&mut self.node, ROWS_TIMEOUT, out);
             }
         }
     }
 
-    /// Adds what the sources that failed have claimed before, so that a failure does not change who is right.
-    fn recall(&mut self, epoch: Epoch) {
-        let (Some(kept), facts) = (self.node.kept.get_mut(&epoch), &mut self.facts) else {
+    /// Adds an error for each claim about `epoch` that cannot be compared.
+    fn report_incomparable(&mut self, epoch: Epoch) {
+        let Some(record) = self.node.record(epoch) else {
             return;
         };
-        let in_reference = |it: &Claim| matches!(it.source, Source::Reference(_));
-        let was_read = (facts.claims.iter()).any(|it| in_reference(it) && !it.is_recalled);
-        let is_gone = facts.is_reference_unread && !was_read;
-        // An emptied file, and a full node that has not seen the certification yet, answer without an error.
-        let is_empty = self.args.reference.is_some() && !was_read;
-        let lags = facts.chain.is_some() && !facts.is_certified(epoch);
-        for mut old in kept.claims.drain(..) {
-            let is_silent = is_empty && in_reference(&old) || lags && old.source == Source::Chain;
-            old.is_recalled = self.sources.failed.contains(&old.source)
-                || is_gone && in_reference(&old)
-                || is_silent && kept.record.rows_of(old.id) == Rows::Different;
-            facts.claims.extend(old.is_recalled.then_some(old));
+        for claim in self.facts.deciding(epoch) {
+            if !claim.is(Rows::Unknown) {
+                continue;
+            }
+            let error = if record.needs_header(claim.id) {
+                let cause = format!(
+                    "its blob ID differs, but the header that shows its framing and format version \
+                     did not arrive within {} s",
+                    HEADER_TIMEOUT.as_secs()
+                );
+                CliError::new("transport", cause).advise("the next run asks again")
+            } else {
+                let cause = "blob IDs do not show whether the rows differ: the framings or format \
+                             versions differ, or the node's snapshot was deleted or has no event \
+                             cursor";
+                CliError::new("snapshot", cause)
+                    .advise("run without --no-diff, or compare content digests with --reference")
+            };
+            let context = format!("cannot compare epoch {epoch} with {}", claim.source);
+            self.sources.errors.push(error.context(context));
         }
-        kept.claims = Vec::from_iter(facts.claims.iter().filter(|it| it.epoch == epoch).cloned());
     }
 
     pub(super) fn aggregator(&self) -> Option<Location> {
         self.sources.chain.as_ref()?.aggregator()
     }
 
-    /// The mirrors are the peers, and `--from` or else, for a certified snapshot, the public aggregator.
-    pub(super) fn other(&self, epoch: Epoch, id: Id) -> Other {
-        let (from, certified) = (&self.args.from, self.facts.is_certified(epoch));
-        let mut mirrors = self.sources.peers.clone();
+    /// The snapshot `id` of `epoch` with its mirrors; `None` if it cannot be downloaded.
+    ///
+    /// The mirrors are the peers, and `--from` or else, for a certified snapshot, the public
+    /// aggregator.
+    pub(super) fn other(&self, epoch: Epoch, id: SnapshotId) -> Option<Other> {
+        let (blob_id, n_shards) = id.blob()?;
+        let peers = &self.facts.peers;
+        let from = &self.args.from;
+        let is_certified = self.facts.is_certified(epoch);
+
+        let lists_it = |catalog: &Catalog| {
+            catalog
+                .get(epoch)
+                .is_some_and(|entry| entry.blob_id == blob_id)
+        };
+        let mut mirrors = peers.locations(lists_it);
+        if mirrors.is_empty() {
+            // A peer may list the same bytes for another number of shards.
+            mirrors = peers.locations(|catalog| catalog.get(epoch).is_some());
+        }
         mirrors.retain(|peer| !from.contains(peer));
         mirrors.extend_from_slice(from);
-        if certified && from.is_empty() && !self.args.no_diff {
+        if is_certified && from.is_empty() && !self.args.no_diff {
             mirrors.extend(self.aggregator());
         }
-        Other {
-            epoch,
-            id,
-            certified,
-            version: (id.blob()).and_then(|it| self.sources.versions.get(&it.0).copied()),
-            mirrors,
+        if mirrors.is_empty() {
+            return None;
         }
+
+        let origins = peers
+            .answers()
+            .flat_map(|answer| &answer.catalog)
+            .filter(|catalog| lists_it(catalog))
+            .map(|catalog| catalog.origin(epoch).copied());
+        Some(Other {
+            epoch,
+            blob_id,
+            shards: ShardCount::new(n_shards).ok()?,
+            is_certified,
+            origins: origins.collect(),
+            mirrors,
+        })
     }
 }

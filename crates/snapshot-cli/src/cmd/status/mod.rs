@@ -1,22 +1,33 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
-//! `gather` collects the `facts`, and `verdict` decides. The textfile and `report` publish the verdict. Only then does
-//! `explain` download the other snapshot.
+//! 1. `gather` collects the `facts` from the `sources`, the `node` and its `marks`. `recall` adds
+//!    what sources that fail have said before.
+//! 2. `verdict` decides, and `readiness` counts without this node. Both are pure.
+//! 3. The `textfile` and the `report` publish the verdict.
+//! 4. Only then does `explain` download the `other` snapshot, and print the `repair`.
 
 mod args;
+mod database;
 mod explain;
 mod facts;
 mod gather;
+mod marks;
 mod node;
 mod other;
+mod readiness;
+mod recall;
 mod record;
 mod reference;
+mod repair;
 mod report;
 mod sources;
 mod state_dir;
+#[cfg(test)]
+mod tests;
 mod textfile;
 mod verdict;
 mod watch;
+mod wording;
 
 use std::{env, fs, mem};
 
@@ -25,12 +36,13 @@ use self::explain::Explanation;
 use self::facts::Facts;
 use self::gather::Check;
 use self::other::DOWNLOAD;
+use self::readiness::{Readiness, readiness};
 use self::report::Report;
 use self::textfile::{Gauges, Textfile};
 use self::verdict::{Status, Verdict, verdict};
-use crate::error::{Exit, Result};
+use crate::error::{CliError, Exit, Result};
 use crate::interrupt::signal_behind;
-use crate::output::{Output, require_outside_database};
+use crate::output::{Escaped, Output, require_outside_database};
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.snapshot_dir.is_none() {
@@ -39,24 +51,50 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.as_watch {
         return watch::run(Check::open(&args, out)?, out);
     }
-    let open = |path| Textfile::open(path, args.node_name.as_deref(), out);
-    let textfile = args.textfile.as_deref().map(open).transpose()?;
-    (args.state.iter()).try_for_each(|dir| require_outside_database(dir, "--state"))?;
 
+    let textfile = match &args.textfile {
+        Some(path) => Some(Textfile::open(path, args.node_name.as_deref(), out)?),
+        None => None,
+    };
+    if let Some(dir) = &args.state {
+        require_outside_database(dir, "--state")?;
+    }
     let mut check = match Check::open(&args, out) {
         Ok(check) => check,
         Err(error) if error.exit == Exit::Usage => return Err(error),
-        Err(error) => {
-            let (facts, verdict) = (Facts::default(), Verdict::default());
-            let written = write_metrics(textfile.as_ref(), verdict.status, &facts, out);
-            let report = Report::new(&facts, &verdict, None, vec![error], out);
-            return out.result(&report).and(written);
-        }
+        Err(error) => return report_failure(error, textfile.as_ref(), out),
     };
+
+    let (verdict, errors) = judge(&mut check, out)?;
+    let readiness = readiness(&check.facts);
+    let gauges = Gauges::new(&check.facts, verdict.status, &readiness);
+    // The verdict is printed even if the textfile cannot be written.
+    let written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
+
+    let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
+    warn_of_risks(&check, &readiness, out);
+    out.line(&report)?;
+
+    if verdict.status == Status::Agrees
+        && let Ok(download) = check.node.state_dir.file(DOWNLOAD)
+    {
+        // The download explained a difference that no longer exists.
+        let _ = fs::remove_file(download);
+    }
+    report.explanation = Explanation::new(&mut check, &verdict, out);
+    out.line(&report.explanation)?;
+    out.json_result(&report)?;
+    written
+}
+
+/// Compares the node with the sources, and saves the state. Returns the verdict, and everything
+/// that could not be read or written.
+fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliError>)> {
     let compared = check.compare(out);
-    let mut errors = mem::take(&mut check.sources.errors);
     let saved = check.node.save(out);
     check.facts.is_state_lost = saved.is_err();
+
+    let mut errors = mem::take(&mut check.sources.errors);
     let verdict = match compared {
         Ok(()) => verdict(&check.facts),
         Err(error) if signal_behind(&error).is_some() => return Err(error),
@@ -66,48 +104,76 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
         }
     };
     errors.extend(saved.err());
+    Ok((verdict, errors))
+}
 
-    let written = write_metrics(textfile.as_ref(), verdict.status, &check.facts, out);
-    let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
-    out.line(&report)?;
-    if verdict.status == Status::Agrees {
-        // The download explained a difference that no longer exists.
-        let _ = check.node.state_dir.file(DOWNLOAD).map(fs::remove_file);
+/// Reports `unchecked` for a node whose snapshots cannot even be listed.
+fn report_failure(error: CliError, textfile: Option<&Textfile>, out: &mut Output) -> Result<()> {
+    let written = write_metrics(textfile, Status::Unchecked, &Gauges::default(), out);
+    let report = Report::new(
+        &Facts::default(),
+        &Verdict::default(),
+        None,
+        vec![error],
+        out,
+    );
+    out.result(&report)?;
+    written
+}
+
+/// Warns of what does not change the verdict, but will matter later.
+fn warn_of_risks(check: &Check<'_>, readiness: &Readiness, out: &mut Output) {
+    if let Readiness::NotRecoverable(warning) = readiness {
+        out.warn(Escaped(warning));
     }
-    report.explanation = Explanation::new(&mut check, &verdict, out);
-    out.line(&report.explanation)?;
-    out.json_result(&report).and(written)
+    if database::lacks_marks(&check.node.db) {
+        out.warn(
+            "this node was restored without a complete list of invalid blobs, so it may never \
+             become Active, and publishes no list: repair it from peers that have the list \
+             (docs/recovery.md, \"Wrong tables\")",
+        );
+    }
 }
 
 fn write_metrics(
-    file: Option<&Textfile>,
+    textfile: Option<&Textfile>,
     status: Status,
-    facts: &Facts,
+    gauges: &Gauges,
     out: &mut Output,
 ) -> Result<()> {
-    let Some(file) = file else { return Ok(()) };
-    let chain = facts.chain.as_ref();
-    let certified = chain.and_then(|chain| chain.last_certified_epoch);
-    let gauges = Gauges {
-        epochs: [facts.epoch, chain.map(|chain| chain.epoch), certified],
-        is_repaired: status == Status::Pending && facts.epoch.is_none(),
+    let Some(textfile) = textfile else {
+        return Ok(());
     };
-    file.warn_of_duplicate(out);
-    file.write(&format!("{status:?}").to_lowercase(), &gauges, out)
+    textfile.warn_of_duplicate(out);
+    textfile.write(status, gauges, out)
 }
 
 /// Withdraws the last verdict from the textfile of a `status` command line that cannot be parsed.
 pub(crate) fn withdraw_verdict(out: &mut Output) {
-    let words = Vec::from_iter(env::args_os().map(|it| it.to_string_lossy().into_owned()));
-    let value = |option: &str| {
-        let is_other = |word: &&String| word.split('=').next() != Some(option);
-        let mut words = words.iter().skip_while(is_other);
-        let attached = words.next()?.split_once('=').map(|(_, value)| value);
-        attached.or(words.next().map(String::as_str))
-    };
+    let words: Vec<String> = env::args_os()
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect();
+
     // The mistake may be the path itself, so no other kind of file is replaced.
-    let textfile = value("--textfile").filter(|it| it.ends_with(".prom"));
-    if let Some(path) = textfile.filter(|_| words.iter().any(|it| it == "status")) {
-        let _ = Textfile::open(path.as_ref(), value("--node-name"), out);
+    if let Some(path) = value_of("--textfile", &words)
+        && path.ends_with(".prom")
+        && words.iter().any(|word| word == "status")
+    {
+        let _ = Textfile::open(path.as_ref(), value_of("--node-name", &words), out);
     }
+}
+
+/// The value of `option` among the `words` of a command line.
+fn value_of<'a>(option: &str, words: &'a [String]) -> Option<&'a str> {
+    for (index, word) in words.iter().enumerate() {
+        if word == option {
+            return words.get(index + 1).map(String::as_str);
+        }
+        if let Some((name, value)) = word.split_once('=')
+            && name == option
+        {
+            return Some(value);
+        }
+    }
+    None
 }

@@ -1,125 +1,150 @@
-//! The node's snapshots and checkpoints, and the state that keeps their records after the node has removed them.
+//! The node's snapshots and checkpoints, and the state that keeps their records after the node has
+//! removed them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 use snapshot_file::RestoreRecord;
+use snapshot_file::filesystem::is_same_file;
+use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
 use super::facts::{Claim, Facts};
+use super::marks::KeptMarks;
 use super::record::DigestRecord;
 use super::state_dir::StateDir;
+use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::file_kind::FileKind;
-use crate::input::artifacts::{changed, list, stamp_of};
+use crate::input::artifacts::{Digests, changed, list, restore_record, stamp_of};
 use crate::input::{Source, location_options};
-use crate::output::Output;
+use crate::output::{Output, SnapshotReport};
 
 /// The number of epochs whose records are kept. A certified snapshot is stored for 53.
 const KEPT_EPOCHS: u32 = 60;
 
+const SECONDS_PER_DAY: u64 = 86_400;
+
 /// The records of all nodes, by their directories.
 type State = BTreeMap<String, BTreeMap<Epoch, Kept>>;
 
+/// What is known of one of the node's epochs.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Kept {
     /// The inode, size and times of the file that the record was derived from.
     stamp: String,
     network: Option<String>,
-    /// When the file got its name. Release 0.2 did not record it.
-    written: Option<SystemTime>,
+    /// The restore that the node's tables descended from. Releases before 0.4 did not record it.
+    #[serde(default)]
+    restored: Option<RestoreRecord>,
     pub(super) record: DigestRecord,
     /// What the sources last claimed about this epoch.
     #[serde(default)]
     pub(super) claims: Vec<Claim>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) marks: Option<KeptMarks>,
 }
 
 pub(super) struct Node {
     pub(super) state_dir: StateDir,
-    /// The finished artifacts. A snapshot replaces the checkpoint of its epoch.
+    /// The node's database, which may not exist.
+    pub(super) db: PathBuf,
+    /// The finished artifacts of the present tables. A snapshot replaces the checkpoint of its
+    /// epoch.
     pub(super) present: BTreeMap<Epoch, PathBuf>,
     pub(super) kept: BTreeMap<Epoch, Kept>,
     /// The canonical path of the directory. Several nodes can share one state file.
     key: String,
     network: Option<String>,
+    restored: Option<RestoreRecord>,
 }
 
 impl Node {
-    /// Lists what the node wrote from its present tables, and adds the newest epoch, the restore and their age to `facts`.
-    pub(super) fn open(
-        dir: &Path,
-        restored: Option<RestoreRecord>,
-        args: &StatusArgs,
-        facts: &mut Facts,
-    ) -> Result<Self> {
-        let state_dir = StateDir::find(args.state.clone())?;
-        let mut present = list(dir).map_err(|error| {
-            let context = format!("cannot read the snapshots in {}", dir.display());
-            let advice = if error.kind() == ErrorKind::NotFound && args.snapshot_dir.is_none() {
-                &format!(
-                    "check storage_path and that the disk is mounted; on a new disk, run \
-                     `sudo -u walrus blob-snapshot bootstrap{}{}`, or see docs/recovery.md",
-                    args.chain.as_options(),
-                    if args.peer.is_empty() { " --certified".to_owned() } else { location_options("--peer", &args.peer) }
-                )
-            } else {
-                "pass the directory blob_info_snapshots in the node's storage path, and run as the node's user"
-            };
-            (CliError::new("snapshot", error).context(context)).advise(advice).expecting(dir, FileKind::Directory)
-        })?;
-        if let Some(first) = present.keys().next().filter(|it| !facts.is_possible(**it)) {
-            let message = format!("the chain has not reached epoch {first} of the node's snapshot");
-            return Err(CliError::new("chain", message).advise(
-                "check that the node and the chain options are for the same Walrus network",
-            ));
+    /// Lists what the node wrote from its present tables, and adds the newest epoch, the restore
+    /// and their age to `facts`.
+    pub(super) fn open(args: &StatusArgs, db: PathBuf, facts: &mut Facts) -> Result<Self> {
+        let dir = args.snapshot_dir()?;
+        let mut restored = None;
+        if !args.as_watch && db.join("CURRENT").exists() {
+            restored = restore_record(&db).map_err(|error| {
+                error.advise("run as the node's user, or delete the file if it is corrupt")
+            })?;
         }
-        let is_void = |epoch, written: Option<_>| {
-            restored.is_some_and(|it| it.voids(epoch, written.unwrap_or(UNIX_EPOCH)))
-        };
-        present.retain(|epoch, path| facts.is_possible(*epoch) && !is_void(*epoch, changed(path)));
-        let key = (dir.canonicalize().as_deref().unwrap_or(dir).display()).to_string();
-        let network = args.chain.chain()?.map(|it| it.network.to_string());
-        let mut kept = state_dir.load::<State>().remove(&key).unwrap_or_default();
-        kept.retain(|epoch, kept| !is_void(*epoch, kept.written));
-        let (newest, path) = present.last_key_value().unzip();
-        // A checkpoint that was unpacked from an archive has an old modification time.
-        let modified = |it: &PathBuf| match it.is_dir() {
-            true => changed(it),
-            false => it.metadata().and_then(|it| it.modified()).ok(),
-        };
-        let written = path.map_or(restored.map(|it| it.time), modified);
-        facts.age = written
-            .and_then(|it| it.elapsed().ok())
-            .map_or(0, |it| it.as_secs() / 86_400);
-        facts.epoch = newest.copied();
-        facts.restored = restored.map(|it| it.epoch.max(it.chain_epoch.unwrap_or(it.epoch)));
-        // If the epoch went back, the node was reset or the network was redeployed.
-        let went_back = kept.keys().next_back() > newest;
-        kept.retain(|epoch, kept| {
-            let is_recent = newest.is_some_and(|it| it.0.saturating_sub(epoch.0) < KEPT_EPOCHS);
-            let is_foreign = network.is_some() && kept.network.is_some() && network != kept.network;
-            kept.claims.retain(|_| !is_foreign);
-            present.contains_key(epoch) || is_recent && !went_back && !is_foreign
-        });
-        Ok(Self {
+        let state_dir = StateDir::find(args.state.clone())?;
+
+        let mut present = list(&dir).map_err(|error| unreadable(&dir, args, error))?;
+        require_same_network(&present, facts)?;
+        present.retain(|epoch, _| facts.is_possible(*epoch));
+        keep_to_present_tables(&mut present, &dir, &db, restored);
+
+        let canonical = dir.canonicalize().unwrap_or(dir);
+        let key = canonical.display().to_string();
+        let mut node = Self {
+            kept: state_dir.load::<State>().remove(&key).unwrap_or_default(),
+            network: args.chain.chain()?.map(|chain| chain.network.to_string()),
             state_dir,
+            db,
             present,
-            kept,
             key,
-            network,
-        })
+            restored,
+        };
+        node.forget_other_histories();
+
+        facts.epoch = node.newest_epoch();
+        facts.age = node.age_in_days();
+        facts.restored =
+            restored.map(|record| record.epoch.max(record.chain_epoch.unwrap_or(record.epoch)));
+        Ok(node)
+    }
+
+    fn newest_epoch(&self) -> Option<Epoch> {
+        self.present.keys().next_back().copied()
+    }
+
+    /// The days since the newest snapshot, or else since the restore.
+    fn age_in_days(&self) -> u64 {
+        let written = match self.present.values().next_back() {
+            Some(path) => written_at(path),
+            None => self.restored.map(|record| record.time),
+        };
+        let age = written.and_then(|time| time.elapsed().ok());
+        age.map_or(0, |age| age.as_secs() / SECONDS_PER_DAY)
+    }
+
+    /// Drops the records that are too old, or describe other tables or another network.
+    fn forget_other_histories(&mut self) {
+        let newest = self.newest_epoch();
+        // If the epoch went back, the node was reset or the network was redeployed.
+        let went_back = self.kept.keys().next_back().copied() > newest;
+
+        self.kept.retain(|epoch, kept| {
+            let is_other_network =
+                self.network.is_some() && kept.network.is_some() && self.network != kept.network;
+            if is_other_network {
+                kept.claims.clear();
+            }
+            // `update` compares the record with the file.
+            if self.present.contains_key(epoch) {
+                return true;
+            }
+
+            let age = newest.map(|newest| newest.0.saturating_sub(epoch.0));
+            let is_recent = age.is_some_and(|age| age < KEPT_EPOCHS);
+            is_recent && kept.restored == self.restored && !went_back && !is_other_network
+        });
     }
 
     pub(super) fn record(&self, epoch: Epoch) -> Option<&DigestRecord> {
         Some(&self.kept.get(&epoch)?.record)
     }
 
-    /// Derives the record of `epoch`, unless its file is gone, or the kept record matches the file and covers `shards`.
+    /// Derives the record of `epoch`, unless its file is gone, or the kept record matches the file
+    /// and has the blob IDs for all `shards`.
     pub(super) fn update(
         &mut self,
         epoch: Epoch,
@@ -129,33 +154,42 @@ impl Node {
         let Some(path) = self.present.get(&epoch) else {
             return Ok(());
         };
-        let (stamp, network) = (stamp_of(path)?, self.network.clone());
-        let covers = |ids: &BTreeMap<_, _>| shards.iter().all(|it| ids.contains_key(&it.get()));
-        let mut old = self.kept.remove(&epoch);
-        let claims = old.as_ref().map(|it| it.claims.clone()).unwrap_or_default();
-        let is_current = |it: &mut Kept| it.stamp == stamp && covers(&it.record.blob_ids);
-        let mut record = match old.take_if(is_current) {
-            Some(current) => current.record,
-            None => DigestRecord::derive(path, epoch, shards, out)?,
+        let stamp = stamp_of(path)?;
+        if let Some(kept) = self.kept.get_mut(&epoch)
+            && kept.stamp == stamp
+            && has_blob_ids(&kept.record, shards)
+        {
+            kept.network.clone_from(&self.network);
+            kept.restored = self.restored;
+            return Ok(());
+        }
+
+        let old = self.kept.remove(&epoch);
+        let mut kept = Kept {
+            record: derive(path, epoch, shards, out)?,
+            stamp,
+            network: self.network.clone(),
+            restored: self.restored,
+            claims: Vec::new(),
+            marks: None,
         };
-        if stamp_of(path)? != stamp {
+        if stamp_of(path)? != kept.stamp {
             return Err(Source::File(path.clone()).changed("it was replaced"));
         }
-        match old {
-            Some(old) if old.stamp == stamp => record.blob_ids.extend(old.record.blob_ids),
-            // The epoch number repeats, so the earlier records belong to another history.
-            Some(old) if old.record.content != record.content => {
-                (self.kept).retain(|epoch, _| self.present.contains_key(epoch));
+
+        if let Some(old) = old {
+            kept.claims = old.claims;
+            if old.stamp == kept.stamp {
+                kept.record.blob_ids.extend(old.record.blob_ids);
+                kept.record.is_comparable = old.record.is_comparable;
+                kept.record.diffs = old.record.diffs;
+                kept.marks = old.marks;
+            } else if old.record.content != kept.record.content {
+                // The epoch number repeats, so the earlier records belong to another history.
+                self.kept
+                    .retain(|epoch, _| self.present.contains_key(epoch));
             }
-            _ => {}
         }
-        let kept = Kept {
-            stamp,
-            network,
-            written: changed(path),
-            record,
-            claims,
-        };
         self.kept.insert(epoch, kept);
         Ok(())
     }
@@ -163,7 +197,105 @@ impl Node {
     pub(super) fn save(&self, out: &mut Output) -> Result<()> {
         let mut state: State = self.state_dir.load();
         state.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
-        state.insert(self.key.clone(), self.kept.clone());
+
+        // Marks are compared only for the newest epoch.
+        let mut kept = self.kept.clone();
+        for older in kept.values_mut().rev().skip(1) {
+            older.marks = None;
+        }
+        state.insert(self.key.clone(), kept);
         self.state_dir.save(&state, out)
     }
+}
+
+fn unreadable(dir: &Path, args: &StatusArgs, error: io::Error) -> CliError {
+    let advice = if error.kind() == ErrorKind::NotFound && args.snapshot_dir.is_none() {
+        let mut proof = location_options("--peer", &args.peer);
+        if proof.is_empty() {
+            proof += " --certified";
+        }
+        format!(
+            "check storage_path and that the disk is mounted; on a new disk, run `sudo -u walrus \
+             blob-snapshot bootstrap{}{proof}`, or see docs/recovery.md",
+            args.chain.as_options()
+        )
+    } else {
+        "pass the directory blob_info_snapshots in the node's storage path, and run as the node's \
+         user"
+            .to_owned()
+    };
+    CliError::new("snapshot", error)
+        .context(format!("cannot read the snapshots in {}", dir.display()))
+        .advise(advice)
+        .expecting(dir, FileKind::Directory)
+}
+
+/// Fails if the chain has not reached any of the node's epochs.
+fn require_same_network(present: &BTreeMap<Epoch, PathBuf>, facts: &Facts) -> Result<()> {
+    if let Some(oldest) = present.keys().next()
+        && !facts.is_possible(*oldest)
+    {
+        let message = format!("the chain has not reached epoch {oldest} of the node's snapshot");
+        return Err(CliError::new("chain", message)
+            .advise("check that the node and the chain options are for the same Walrus network"));
+    }
+    Ok(())
+}
+
+/// Makes `present`, the artifacts in `dir`, those that describe the present tables of `db`.
+fn keep_to_present_tables(
+    present: &mut BTreeMap<Epoch, PathBuf>,
+    dir: &Path,
+    db: &Path,
+    restored: Option<RestoreRecord>,
+) {
+    // A restore renames stale files only in the database's own directory of snapshots.
+    if !is_same_file(dir, &db.join(SNAPSHOTS)) {
+        present.retain(|epoch, _| restored.is_none_or(|record| *epoch > record.epoch));
+        return;
+    }
+
+    // A restore that was killed before its switch has renamed files that are not stale after all.
+    for (old_name, new_name) in RestoreRecord::premature_renames(db).unwrap_or_default() {
+        if let Some(name) = ArtifactName::parse(&old_name)
+            && name.kind == ArtifactKind::Snapshot
+        {
+            present.entry(name.epoch).or_insert(dir.join(new_name));
+        }
+    }
+    present.retain(|epoch, _| restored.is_none_or(|record| record.precedes(*epoch)));
+}
+
+fn written_at(artifact: &Path) -> Option<SystemTime> {
+    // A checkpoint that was unpacked from an archive has an old modification time.
+    if artifact.is_dir() {
+        return changed(artifact);
+    }
+    artifact.metadata().ok()?.modified().ok()
+}
+
+fn has_blob_ids(record: &DigestRecord, shards: &BTreeSet<ShardCount>) -> bool {
+    let mut counts = shards.iter();
+    counts.all(|count| record.blob_ids.contains_key(&count.get()))
+}
+
+/// Reads the artifact of `epoch` at `path`, and computes its blob IDs for each of `shards`.
+fn derive(
+    path: &Path,
+    epoch: Epoch,
+    shards: &BTreeSet<ShardCount>,
+    out: &mut Output,
+) -> Result<DigestRecord> {
+    let read = Digests::read(path, epoch, shards, out)?;
+    Ok(DigestRecord {
+        content: read.content,
+        tables: read.tables,
+        version: read.summary.version,
+        rows: SnapshotReport::from(&read.summary).rows,
+        digests: read.files,
+        blob_ids: read.blob_ids,
+        has_cursor: read.summary.header.event_cursor().event_id.is_some(),
+        diffs: Vec::new(),
+        is_comparable: BTreeMap::new(),
+    })
 }

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use snapshot_file::publish::Replace;
-use snapshot_format::{BlobId, Epoch, FormatVersion, Framing};
+use snapshot_format::{BlobId, Epoch, Framing};
 use snapshot_tools::side::Sides;
-use snapshot_transport::{FetchOptions, Location, Proof, fetch, find};
+use snapshot_transport::{FetchError, FetchOptions, Location, Origin, Proof, fetch, find};
 use snapshot_trust::ShardCount;
 
-use super::facts::{Id, Rows};
+use super::facts::SnapshotId;
 use super::node::Node;
-use super::record::Diff;
+use super::record::{Diff, DigestRecord};
 use crate::cmd::diff::{RowReport, differences};
 use crate::error::{CliError, Result};
 use crate::input::{DiffEvent, Input, Others, artifacts, diff_rows};
@@ -20,105 +20,157 @@ use crate::output::{Output, one_line};
 
 /// The file in the state directory that holds the latest download.
 pub(super) const DOWNLOAD: &str = "other_snapshot.bin";
+
+/// The number of differing rows that are shown.
 const MAX_ROWS: usize = 10;
 
 pub(super) struct Other {
     pub(super) epoch: Epoch,
-    pub(super) id: Id,
-    pub(super) certified: bool,
-    /// The format version that a peer's catalog states.
-    pub(super) version: Option<FormatVersion>,
+    pub(super) blob_id: BlobId,
+    pub(super) shards: ShardCount,
+    pub(super) is_certified: bool,
+    /// What the catalog of each peer that lists the snapshot says about its file.
+    pub(super) origins: Vec<Option<Origin>>,
     pub(super) mirrors: Vec<Location>,
 }
 
 impl Other {
-    fn options(&self, timeout: Duration) -> Option<(BlobId, FetchOptions)> {
-        let (blob_id, shards) = self.id.blob().filter(|_| !self.mirrors.is_empty())?;
-        let shards = ShardCount::new(shards).ok()?;
-        let proof = Proof::BlobId { blob_id, shards };
+    pub(super) const fn id(&self) -> SnapshotId {
+        SnapshotId::Blob(self.blob_id, self.shards.get())
+    }
+
+    fn options(&self, timeout: Duration) -> FetchOptions {
+        let proof = Proof::BlobId {
+            blob_id: self.blob_id,
+            shards: self.shards,
+        };
         let mut options = FetchOptions::new(self.mirrors.clone(), proof);
-        (options.epoch, options.timeout, options.retries) = (Some(self.epoch), Some(timeout), 2);
-        Some((blob_id, options))
+        options.epoch = Some(self.epoch);
+        options.timeout = Some(timeout);
+        options.retries = 2;
+        options
     }
 
-    /// Another blob ID shows that the rows differ only in the framing that nodes write, and in the same format version.
-    /// That is assumed if the header does not arrive by `deadline`.
-    pub(super) fn read_header(&self, node: &mut Node, deadline: Instant) -> Option<()> {
-        let (blob_id, options) =
-            self.options(deadline.saturating_duration_since(Instant::now()))?;
-        let own = &mut node.kept.get_mut(&self.epoch)?.record;
-        if own.rows_of(self.id) == Rows::Different && !own.alike.contains_key(&blob_id) {
-            let is_alike = self.version.is_none_or(|it| it == own.version) && {
-                let found = find(&options, &cancellable_progress(), &|_| {}).ok()?;
-                found.header.framing() == Framing::Counted && found.version == own.version
-            };
-            own.alike.insert(blob_id, is_alike);
-        }
-        Some(())
-    }
-
-    /// Downloads the snapshot and compares the rows, once. The next run resumes after `timeout`. A failure is only a warning.
-    pub(super) fn diff(&self, node: &mut Node, timeout: Duration, out: &mut Output) -> Option<()> {
-        let (blob_id, options) = self.options(timeout)?;
-        let path = node.state_dir.file(DOWNLOAD).ok()?;
-        let file = node.present.get(&self.epoch)?;
-        let own = &mut node.kept.get_mut(&self.epoch)?.record;
-        if own.diff(self.id).is_none() {
-            clean_up_on_signals();
-            let fetched =
-                (out.meter()).stages(|it| fetch(&options, &path, Replace::Allow, it, &|_| {}));
-            let fetched = fetched.map_err(|error| CliError::new("transport", error));
-            match fetched.and_then(|_| diff(file, &path, blob_id, self.certified, out)) {
-                Ok(diff) => own.diffs.push(diff),
-                Err(error) => out.warn(format!("cannot compare rows: {}", one_line(&error))),
+    /// Whether this snapshot's blob ID, which is not in `own`, shows that the rows differ. That is
+    /// so in the framing that nodes write, and in the same format version.
+    ///
+    /// Fails if that depends on the header, and the header does not arrive by `deadline`.
+    pub(super) fn is_comparable(
+        &self,
+        own: &DigestRecord,
+        deadline: Instant,
+    ) -> Result<bool, FetchError> {
+        // The peers' word on the file is as good as their vote for it, unless the chain decides.
+        if !self.is_certified {
+            if self.all_peers_state(|origin| origin.version != own.version) {
+                return Ok(false);
+            }
+            let has_other_rows =
+                |origin: &Origin| origin.version == own.version && origin.content != own.content;
+            if self.all_peers_state(has_other_rows) {
+                return Ok(true);
             }
         }
-        Some(())
-    }
-}
 
-fn diff(
-    own: &Path,
-    other: &Path,
-    blob_id: BlobId,
-    certified: bool,
-    out: &mut Output,
-) -> Result<Diff> {
-    let b = &mut Input::file(other);
-    let a = &mut artifacts::open(own, Some(b.version), out)?;
-    let (version, stage) = (b.version, a.stage());
-    let names = [("--- A:", &a), ("+++ B:", &b)];
-    let mut lines = Vec::from(names.map(|(side, it)| format!("{side} {}", it.source.name())));
-    let limit = lines.len() + MAX_ROWS;
-    let compared = out.meter().stage(stage, |progress| {
-        diff_rows(Sides { a, b }, progress, |event| {
-            if let (DiffEvent::Row(row), true) = (event, lines.len() < limit) {
-                lines.push(RowReport::new(row).to_string());
+        let options = self.options(deadline.saturating_duration_since(Instant::now()));
+        let found = find(&options, &cancellable_progress(), &|_| {})?;
+        Ok(found.header.framing() == Framing::Counted && found.version == own.version)
+    }
+
+    fn all_peers_state(&self, test: impl Fn(&Origin) -> bool) -> bool {
+        let passes = |origin: &Option<Origin>| origin.as_ref().is_some_and(&test);
+        !self.origins.is_empty() && self.origins.iter().all(passes)
+    }
+
+    /// Downloads the snapshot and compares the rows, once. The next run resumes after `timeout`. A
+    /// failure is only a warning.
+    pub(super) fn diff(&self, node: &mut Node, timeout: Duration, out: &mut Output) {
+        // The node may have deleted its snapshot. An unusable state directory is reported elsewhere.
+        let (Some(own), Some(kept), Ok(download)) = (
+            node.present.get(&self.epoch),
+            node.kept.get_mut(&self.epoch),
+            node.state_dir.file(DOWNLOAD),
+        ) else {
+            return;
+        };
+        if kept.record.diff(self.id()).is_some() {
+            return;
+        }
+
+        let compared = self
+            .download(&download, timeout, out)
+            .and_then(|()| self.compare_rows(own, &download, out));
+        match compared {
+            Ok(diff) => kept.record.diffs.push(diff),
+            Err(error) => out.warn(format!("cannot compare rows: {}", one_line(&error))),
+        }
+    }
+
+    fn download(&self, path: &Path, timeout: Duration, out: &Output) -> Result<()> {
+        clean_up_on_signals();
+        let options = self.options(timeout);
+        out.meter()
+            .stages(|progress| fetch(&options, path, Replace::Allow, progress, &|_| {}))
+            .map_err(|error| CliError::new("transport", error))?;
+        Ok(())
+    }
+
+    fn compare_rows(&self, own: &Path, download: &Path, out: &mut Output) -> Result<Diff> {
+        let b = &mut Input::file(download);
+        let a = &mut artifacts::open(own, Some(b.version), out)?;
+        let version = b.version;
+        let mut lines = vec![
+            format!("--- A: {}", a.source.name()),
+            format!("+++ B: {}", b.source.name()),
+        ];
+
+        let mut rows = Vec::new();
+        let compared = out.meter().stage(a.stage(), |progress| {
+            diff_rows(Sides { a, b }, progress, |event| {
+                if let DiffEvent::Row(row) = event
+                    && rows.len() < MAX_ROWS
+                {
+                    rows.push(RowReport::new(row).to_string());
+                }
+                Ok(())
+            })
+        })?;
+        lines.append(&mut rows);
+
+        let summary = &compared.differences;
+        for change in &summary.base.header {
+            lines.push(format!(
+                "header: {} {} -> {}",
+                change.field, change.a, change.b
+            ));
+        }
+        for (table, counts) in summary.tables().iter() {
+            if counts.differences() > 0 {
+                lines.push(format!(
+                    "{table}: {} only in A, {} only in B, {} differ",
+                    counts.only.a, counts.only.b, counts.differ
+                ));
             }
-            Ok(())
+        }
+
+        let certified = self.is_certified;
+        let found = compared.causes(&Sides { a: "A", b: "B" }, Others::Status { certified });
+        for cause in &found.causes {
+            lines.push(format!("likely cause: {}", cause.text));
+        }
+        if found.unexplained > 0 {
+            lines.push(format!(
+                "cause unknown for {}; docs/divergence.md lists common causes",
+                differences(found.unexplained)
+            ));
+        }
+
+        Ok(Diff {
+            blob_id: self.blob_id,
+            same: summary.is_same(),
+            version,
+            differences: summary.differences(),
+            lines,
         })
-    })?;
-    let summary = &compared.differences;
-    for it in &summary.base.header {
-        lines.push(format!("header: {} {} -> {}", it.field, it.a, it.b));
     }
-    for (table, it) in summary.tables().iter() {
-        let (a, b, differ) = (it.only.a, it.only.b, it.differ);
-        let line = format!("{table}: {a} only in A, {b} only in B, {differ} differ");
-        lines.extend((it.differences() > 0).then_some(line));
-    }
-    let found = compared.causes(&Sides { a: "A", b: "B" }, Others::Status { certified });
-    lines.extend((found.causes.iter()).map(|it| format!("likely cause: {}", it.text)));
-    let unexplained = format!(
-        "cause unknown for {}; docs/divergence.md lists common causes",
-        differences(found.unexplained)
-    );
-    lines.extend((found.unexplained > 0).then_some(unexplained));
-    Ok(Diff {
-        blob_id,
-        same: summary.is_same(),
-        version,
-        differences: summary.differences(),
-        lines,
-    })
 }

@@ -1,16 +1,11 @@
-//! The digests and blob IDs of one of the node's snapshots or checkpoints.
+//! The digests and blob IDs of one of the node's snapshots, and how other snapshots compare with it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use snapshot_format::{BlobId, ContentDigest, Digest, Epoch, FormatVersion};
-use snapshot_trust::ShardCount;
+use snapshot_format::{BlobId, ContentDigest, Digest, FormatVersion};
 
-use super::facts::{Id, Rows};
-use crate::error::Result;
-use crate::input::artifacts::Digests;
-use crate::output::{Output, SnapshotReport};
+use super::facts::{Claim, Rows, SnapshotId};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct DigestRecord {
@@ -20,15 +15,17 @@ pub(super) struct DigestRecord {
     pub(super) version: FormatVersion,
     pub(super) rows: u64,
     /// The file digest; for the sealed framing, also the digest without the event cursor.
-    digests: Vec<Digest>,
-    /// By number of shards: the ID of the counted framing, which nodes vote for, and then the ID of a sealed file.
+    pub(super) digests: Vec<Digest>,
+    /// By number of shards: the ID of the counted framing, which nodes vote for, and then the ID of
+    /// a sealed file.
     pub(super) blob_ids: BTreeMap<u16, Vec<BlobId>>,
     /// Whether the event cursor is known, without which there is no counted framing.
-    has_cursor: bool,
+    pub(super) has_cursor: bool,
     pub(super) diffs: Vec<Diff>,
-    /// Whether other snapshots have the counted framing and this format version, so that their blob IDs can be compared.
-    #[serde(default)]
-    pub(super) alike: BTreeMap<BlobId, bool>,
+    /// Whether another blob ID shows that the rows differ. It does not if that snapshot has another
+    /// framing or format version.
+    #[serde(default, rename = "alike")]
+    pub(super) is_comparable: BTreeMap<BlobId, bool>,
 }
 
 /// The result of comparing the node's snapshot, A, with a download, B.
@@ -44,33 +41,12 @@ pub(super) struct Diff {
 }
 
 impl DigestRecord {
-    /// Reads the artifact of `epoch` at `path`, and computes its blob IDs for each of `shards`.
-    pub(super) fn derive(
-        path: &Path,
-        epoch: Epoch,
-        shards: &BTreeSet<ShardCount>,
-        out: &mut Output,
-    ) -> Result<Self> {
-        let read = Digests::read(path, epoch, shards, out)?;
-        Ok(Self {
-            content: read.content,
-            tables: read.tables,
-            version: read.summary.version,
-            rows: SnapshotReport::from(&read.summary).rows,
-            digests: read.files,
-            blob_ids: read.blob_ids,
-            has_cursor: read.summary.header.event_cursor().event_id.is_some(),
-            diffs: Vec::new(),
-            alike: BTreeMap::new(),
-        })
-    }
-
     /// The node's value of the same kind as `id`, if it is known.
-    pub(super) fn own(&self, id: Id) -> Option<String> {
+    pub(super) fn own(&self, id: SnapshotId) -> Option<String> {
         match id {
-            Id::Blob(_, shards) => self.blob_id(shards).map(|id| id.to_string()),
-            Id::Content(_) => Some(self.content.to_string()),
-            Id::File(_) => self.digests.first().map(Digest::to_string),
+            SnapshotId::Blob(_, shards) => self.blob_id(shards).map(|id| id.to_string()),
+            SnapshotId::Content(_) => Some(self.content.to_string()),
+            SnapshotId::File(_) => self.digests.first().map(Digest::to_string),
         }
     }
 
@@ -78,27 +54,61 @@ impl DigestRecord {
         self.blob_ids.get(&shards)?.first().copied()
     }
 
-    pub(super) fn diff(&self, id: Id) -> Option<&Diff> {
-        (self.diffs.iter()).find(|diff| matches!(id, Id::Blob(other, _) if other == diff.blob_id))
+    pub(super) fn diff(&self, id: SnapshotId) -> Option<&Diff> {
+        let (blob_id, _) = id.blob()?;
+        self.diffs.iter().find(|diff| diff.blob_id == blob_id)
     }
 
-    pub(super) fn rows_of(&self, id: Id) -> Rows {
-        let is_equal = match (id, self.diff(id)) {
-            (Id::Content(content), _) => content == self.content,
-            (Id::File(digest), _) => self.digests.contains(&digest),
-            (_, Some(diff)) => diff.same || diff.differences == 0 && diff.version != self.version,
-            (Id::Blob(id, shards), None) => {
-                match (self.blob_ids.get(&shards), self.alike.get(&id)) {
-                    (Some(own), _) if own.contains(&id) => true,
-                    (Some(_), None | Some(true)) if self.has_cursor => false,
-                    _ => return Rows::Unknown,
-                }
-            }
-        };
-        if is_equal {
-            Rows::Equal
-        } else {
-            Rows::Different
+    /// Whether `id` is known to stand for the node's rows.
+    pub(super) fn matches(&self, id: SnapshotId) -> bool {
+        if let Some(diff) = self.diff(id) {
+            let differs_only_in_version = diff.differences == 0 && diff.version != self.version;
+            return diff.same || differs_only_in_version;
         }
+        match id {
+            SnapshotId::Content(content) => content == self.content,
+            SnapshotId::File(digest) => self.digests.contains(&digest),
+            SnapshotId::Blob(blob_id, shards) => {
+                let own = self.blob_ids.get(&shards);
+                own.is_some_and(|own| own.contains(&blob_id))
+            }
+        }
+    }
+
+    /// Whether the header of the snapshot `id` would show if its rows differ, and is not known.
+    pub(super) fn needs_header(&self, id: SnapshotId) -> bool {
+        let Some((blob_id, shards)) = id.blob() else {
+            return false;
+        };
+        self.has_counted_id(shards)
+            && !self.matches(id)
+            && self.diff(id).is_none()
+            && !self.is_comparable.contains_key(&blob_id)
+    }
+
+    pub(super) fn rows_of(&self, claim: &Claim) -> Rows {
+        if self.matches(claim.id) {
+            return Rows::Equal;
+        }
+        let Some((blob_id, shards)) = claim.id.blob() else {
+            return Rows::Different;
+        };
+        if self.diff(claim.id).is_some() {
+            return Rows::Different;
+        }
+
+        // The chain and the reference have the blob IDs that nodes vote for. A peer can publish any
+        // file, so its blob ID shows nothing until the header is known.
+        let known = self.is_comparable.get(&blob_id).copied();
+        let is_comparable = known.unwrap_or(!claim.is_of_peer());
+        if is_comparable && self.has_counted_id(shards) {
+            Rows::Different
+        } else {
+            Rows::Unknown
+        }
+    }
+
+    fn has_counted_id(&self, shards: u16) -> bool {
+        self.has_cursor && self.blob_ids.contains_key(&shards)
     }
 }

@@ -6,15 +6,12 @@ use serde::Serialize;
 use snapshot_format::{BlobId, ContentDigest, Epoch, FormatVersion};
 
 use super::explain::Explanation;
-use super::facts::{ChainFacts, Facts, Rows};
+use super::facts::{ChainFacts, Facts, Reference, Rows};
 use super::node::Node;
-use super::sources::shards;
+use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit};
 use crate::output::{Escaped, Output, grouped_rows, one_line};
-
-const OTHER_VERSION: &str = "the same three tables in another format version, so invalid blobs are not compared: \
-                             upgrade the node that writes version 1, or check its activation epoch";
 
 #[derive(Serialize)]
 pub(super) struct Report {
@@ -50,7 +47,7 @@ struct Comparison {
 }
 
 impl Report {
-    /// Also sets the exit code, and prints the warnings and `errors`. These are only warnings if there is a verdict.
+    /// Also sets the exit code, and prints the warnings and `errors`.
     pub(super) fn new(
         facts: &Facts,
         verdict: &Verdict,
@@ -58,52 +55,37 @@ impl Report {
         mut errors: Vec<CliError>,
         out: &mut Output,
     ) -> Self {
-        let (status, record) = (verdict.status, |epoch: Option<Epoch>| node?.record(epoch?));
+        let status = verdict.status;
         out.exit = match status {
             Status::Agrees | Status::Pending => Exit::Ok,
             Status::Differs | Status::Behind => Exit::CheckFailed,
             Status::Unchecked => Exit::Unusable,
         };
-        errors.extend(nothing_to_compare(verdict));
-        let problem = |error: CliError| {
-            let problem = one_line(&error);
-            match status {
-                Status::Unchecked => out.error(&error.exiting(Exit::Unusable)),
-                _ => out.warn_with_hint(&problem, &error),
-            }
-            problem
-        };
-        let problems = errors.into_iter().map(problem).collect();
+        errors.extend(why_unchecked(facts, verdict));
+        let problems = print_problems(errors, status, out);
+
+        let record_of = |epoch| node?.record(epoch);
         let mut comparisons = Vec::new();
-        for claim in verdict.compared.iter().flat_map(|it| facts.deciding(*it)) {
-            let source = &claim.source;
-            if status == Status::Agrees && claim.is(Rows::Different) {
-                out.warn(format!("the peer {source} is outvoted: tell its operator"));
-            }
-            let diff = record(verdict.compared).and_then(|it| it.diff(claim.id));
-            if claim.is(Rows::Equal) && diff.is_some_and(|it| !it.same) {
-                out.warn(format!("{source} has {OTHER_VERSION}"));
-            }
-            comparisons.extend((!claim.is(Rows::Unknown)).then(|| Comparison {
-                source: claim.source.to_string(),
-                kind: claim.id.kind(),
-                value: claim.id.to_string(),
-                own: record(verdict.compared).and_then(|it| it.own(claim.id)),
-                equal: claim.is(Rows::Equal),
-            }));
+        if let Some(epoch) = verdict.compared
+            && let Some(record) = record_of(epoch)
+        {
+            comparisons = compare(facts, epoch, record, status, out);
         }
-        let node = record(facts.epoch).map(|record| NodeReport {
-            blob_id: record.blob_id(shards(facts)),
+
+        let node = facts.epoch.and_then(record_of).map(|record| NodeReport {
+            blob_id: record.blob_id(facts.n_shards()),
             content: record.content,
             version: record.version,
             rows: record.rows,
         });
         let mut chain = facts.chain.clone();
         if let Some(own) = node.as_ref().and_then(|node| node.blob_id)
-            && let Some(chain) = chain.as_mut().filter(|it| Some(it.epoch) == facts.epoch)
+            && let Some(chain) = &mut chain
+            && Some(chain.epoch) == facts.epoch
         {
-            count_votes(chain, own, out);
+            weigh_own_blob_id(chain, own, out);
         }
+
         Self {
             status,
             reason: verdict.reason.clone(),
@@ -116,24 +98,117 @@ impl Report {
             problems,
         }
     }
+
+    /// The epoch that the first line is about.
+    fn shown_epoch(&self) -> Option<Epoch> {
+        match self.status {
+            Status::Differs => self.compared_epoch,
+            _ => self.epoch,
+        }
+    }
 }
 
-pub(super) fn nothing_to_compare(verdict: &Verdict) -> Option<CliError> {
-    let message = format!("there is nothing to compare with: {}", verdict.reason);
-    let error = CliError::new("trust", message)
-        .advise("add --peer or --reference; a peer counts once it has published this epoch");
-    (verdict.status == Status::Unchecked && !verdict.reason.is_empty()).then_some(error)
+/// The error of a node that is unchecked although its own snapshot was read.
+pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError> {
+    if verdict.status != Status::Unchecked || verdict.reason.is_empty() {
+        return None;
+    }
+
+    let mut claims = facts
+        .epoch
+        .iter()
+        .flat_map(|ours| facts.claims_about(*ours));
+    let has_support = claims.any(|claim| claim.is(Rows::Equal));
+    let (problem, advice) = if has_support && !facts.peers.is_empty() {
+        (
+            "too few answers confirm this node",
+            "more than half of the nodes must agree, and every named peer counts: tell the \
+             operators of the missing peers, and remove any peer that has retired",
+        )
+    } else if facts.peers.is_empty() && facts.reference == Reference::NotGiven {
+        (
+            "there is nothing to compare with",
+            "add --peer or --reference; if no other operator publishes snapshots, see \
+             docs/operations.md, \"Without peers\"",
+        )
+    } else {
+        (
+            "there is nothing to compare with",
+            "add --peer or --reference; a peer counts once it has published this epoch",
+        )
+    };
+    let message = format!("{problem}: {}", Escaped(&verdict.reason));
+    Some(CliError::new("trust", message).advise(advice))
+}
+
+/// Prints the `errors`, which are only warnings if there is a verdict, and returns their texts.
+fn print_problems(errors: Vec<CliError>, status: Status, out: &mut Output) -> Vec<String> {
+    let mut problems = Vec::new();
+    for error in errors {
+        let problem = one_line(&error);
+        if status == Status::Unchecked {
+            out.error(&error.exiting(Exit::Unusable));
+        } else {
+            out.warn_with_hint(&problem, &error);
+        }
+        problems.push(problem);
+    }
+    problems
+}
+
+/// Lists the claims that decided about `epoch`, and warns of those that need attention.
+fn compare(
+    facts: &Facts,
+    epoch: Epoch,
+    record: &DigestRecord,
+    status: Status,
+    out: &mut Output,
+) -> Vec<Comparison> {
+    let mut comparisons = Vec::new();
+    for claim in facts.deciding(epoch) {
+        if claim.is(Rows::Unknown) {
+            continue;
+        }
+
+        let source = &claim.source;
+        let equal = claim.is(Rows::Equal);
+        if !equal && status == Status::Agrees {
+            out.warn(format!("the peer {source} is outvoted: tell its operator"));
+        }
+        if equal && record.diff(claim.id).is_some_and(|diff| !diff.same) {
+            out.warn(format!(
+                "{source} has the same three tables in another format version, so invalid blobs \
+                 are not compared: upgrade the node that writes version 1, or check its activation \
+                 epoch"
+            ));
+        }
+        comparisons.push(Comparison {
+            source: source.to_string(),
+            kind: claim.id.kind(),
+            value: claim.id.to_string(),
+            own: record.own(claim.id),
+            equal,
+        });
+    }
+    comparisons
 }
 
 /// Finds the weight of the blob ID `own`, and warns if it can no longer reach a quorum.
-fn count_votes(chain: &mut ChainFacts, own: BlobId, out: &mut Output) {
-    let Some(vote) = &mut chain.vote else { return };
-    let found = vote.weights.iter().find(|it| it.blob_id == own);
-    let weight = *vote.own_weight.insert(found.map_or(0, |it| it.weight));
-    let meaning = match chain.can_certify() {
-        _ if chain.can_win(weight) => return,
-        true => "another blob ID still can, so this node probably differs",
-        false => "no other blob ID can either, so this epoch will not be certified",
+fn weigh_own_blob_id(chain: &mut ChainFacts, own: BlobId, out: &mut Output) {
+    let Some(vote) = &mut chain.vote else {
+        return;
+    };
+    let cast = vote.weights.iter().find(|cast| cast.blob_id == own);
+    let weight = cast.map_or(0, |cast| cast.weight);
+    vote.own_weight = Some(weight);
+    if chain.can_win(weight) {
+        return;
+    }
+
+    let meaning = if chain.can_certify() {
+        "another blob ID still can, so this node probably differs"
+    } else {
+        "no other blob ID can either, so this epoch will not be certified"
     };
     out.warn(format!(
         "this node's blob ID can no longer reach a quorum; {meaning}"
@@ -142,38 +217,51 @@ fn count_votes(chain: &mut ChainFacts, own: BlobId, out: &mut Output) {
 
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let differs = self.status == Status::Differs;
-        let shown = self.compared_epoch.filter(|_| differs).or(self.epoch);
-        if let Some(epoch) = shown {
-            let network = self.chain.as_ref().map(|it| format!(" ({})", it.network));
-            write!(f, "epoch {epoch}{}: ", network.unwrap_or_default())?;
+        match (self.shown_epoch(), &self.chain) {
+            (Some(epoch), Some(chain)) => write!(f, "epoch {epoch} ({}): ", chain.network)?,
+            (Some(epoch), None) => write!(f, "epoch {epoch}: ")?,
+            (None, _) => {}
         }
         match self.status {
             Status::Unchecked => writeln!(f, "this node is unchecked")?,
             _ => writeln!(f, "this node {}", Escaped(&self.reason))?,
         }
+
         let own = self.node.as_ref().and_then(|node| node.blob_id);
-        if let Some(node) = self.node.as_ref().filter(|_| shown == self.epoch) {
-            let id = own.map_or("unknown".to_owned(), |id| id.to_string());
-            let (version, rows) = (node.version, grouped_rows(node.rows));
-            writeln!(f, "blob ID {id}, format version {version}, {rows}")?;
-        }
-        if let Some(chain) = &self.chain
-            && let Some(vote) = &chain.vote
+        if let Some(node) = &self.node
+            && self.shown_epoch() == self.epoch
         {
-            let (epoch, quorum, all) = (chain.epoch, vote.quorum, chain.n_shards);
-            writeln!(f, "vote in epoch {epoch}, quorum {quorum} of {all} shards:")?;
-            if let Some(weight) = vote.own_weight {
-                writeln!(f, "  {weight:>4} for this node's blob ID")?;
-            }
-            for it in vote.weights.iter().filter(|it| Some(it.blob_id) != own) {
-                writeln!(f, "  {:>4} for {}", it.weight, it.blob_id)?;
-            }
+            let id = own.map_or("unknown".to_owned(), |id| id.to_string());
+            let rows = grouped_rows(node.rows);
+            writeln!(f, "blob ID {id}, format version {}, {rows}", node.version)?;
         }
-        for it in self.comparisons.iter().filter(|it| !it.equal) {
-            let (source, kind, value) = (Escaped(&it.source), it.kind, &it.value);
-            writeln!(f, "{source} has the {kind} {value}")?;
+        if let Some(chain) = &self.chain {
+            write_vote(chain, own, f)?;
+        }
+
+        for other in self.comparisons.iter().filter(|other| !other.equal) {
+            let source = Escaped(&other.source);
+            writeln!(f, "{source} has the {} {}", other.kind, other.value)?;
         }
         Ok(())
     }
+}
+
+/// Writes the weights of the vote on chain, if one has begun. `own` is the node's blob ID.
+fn write_vote(chain: &ChainFacts, own: Option<BlobId>, f: &mut Formatter<'_>) -> fmt::Result {
+    let Some(vote) = &chain.vote else {
+        return Ok(());
+    };
+    writeln!(
+        f,
+        "vote in epoch {}, quorum {} of {} shards:",
+        chain.epoch, vote.quorum, chain.n_shards
+    )?;
+    if let Some(weight) = vote.own_weight {
+        writeln!(f, "  {weight:>4} for this node's blob ID")?;
+    }
+    for cast in vote.weights.iter().filter(|cast| Some(cast.blob_id) != own) {
+        writeln!(f, "  {:>4} for {}", cast.weight, cast.blob_id)?;
+    }
+    Ok(())
 }

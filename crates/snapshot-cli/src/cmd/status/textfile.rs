@@ -10,102 +10,203 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
 
+use super::facts::Facts;
+use super::readiness::Readiness;
+use super::verdict::Status;
 use crate::error::Result;
 use crate::output::{Destination, ForceArg, Output, require_outside_database, warn_of};
 
+/// The size in bytes above which a file is not a textfile of `status`.
+const MAX_SIZE: u64 = 64 << 10;
+
+const STATUSES: [Status; 5] = [
+    Status::Agrees,
+    Status::Pending,
+    Status::Differs,
+    Status::Behind,
+    Status::Unchecked,
+];
+
+/// The values next to the verdict. A value that is unknown has no series.
 #[derive(Default)]
-pub(crate) struct Gauges {
-    /// Of the node, of the chain, and of the last certified snapshot.
-    pub(crate) epochs: [Option<Epoch>; 3],
-    pub(crate) is_repaired: bool,
+pub(super) struct Gauges {
+    node_epoch: Option<Epoch>,
+    chain_epoch: Option<Epoch>,
+    last_certified_epoch: Option<Epoch>,
+    is_repaired: bool,
+    recoverable: Option<u64>,
 }
 
-pub(crate) struct Textfile {
+impl Gauges {
+    pub(super) fn new(facts: &Facts, status: Status, readiness: &Readiness) -> Self {
+        let chain = facts.chain.as_ref();
+        Self {
+            node_epoch: facts.epoch,
+            chain_epoch: chain.map(|chain| chain.epoch),
+            last_certified_epoch: chain.and_then(|chain| chain.last_certified_epoch),
+            is_repaired: status == Status::Pending && facts.epoch.is_none(),
+            recoverable: match readiness {
+                Readiness::NoPeers => None,
+                Readiness::Recoverable => Some(1),
+                Readiness::NotRecoverable(_) => Some(0),
+            },
+        }
+    }
+
+    /// The name, help and value of each gauge.
+    fn series(&self) -> [(&'static str, &'static str, Option<u64>); 6] {
+        let number = |epoch: Option<Epoch>| epoch.map(|epoch| u64::from(epoch.0));
+        let now = UNIX_EPOCH.elapsed().ok().map(|time| time.as_secs());
+        [
+            (
+                "blob_snapshot_node_epoch",
+                "Epoch of the newest snapshot.",
+                number(self.node_epoch),
+            ),
+            (
+                "blob_snapshot_chain_epoch",
+                "Current epoch on chain.",
+                number(self.chain_epoch),
+            ),
+            (
+                "blob_snapshot_last_certified_epoch",
+                "Certified on chain.",
+                number(self.last_certified_epoch),
+            ),
+            (
+                "blob_snapshot_last_run_timestamp_seconds",
+                "Unix time.",
+                now,
+            ),
+            (
+                "blob_snapshot_repaired",
+                "1 while pending after a repair.",
+                Some(self.is_repaired.into()),
+            ),
+            (
+                "blob_snapshot_recoverable",
+                "1 if a lost disk could be recovered from the peers.",
+                self.recoverable,
+            ),
+        ]
+    }
+}
+
+pub(super) struct Textfile {
     path: PathBuf,
     /// The label that tells the nodes of one host apart.
-    node: Option<String>,
+    node_label: Option<String>,
 }
 
 impl Textfile {
-    /// Replaces the success of an earlier run with `unchecked`, so that it does not outlast a run that fails or is killed.
-    /// A verdict that alerts stays: otherwise each run would resolve the alert.
-    pub(crate) fn open(path: &Path, node: Option<&str>, out: &mut Output) -> Result<Self> {
+    /// Replaces the success of an earlier run with `unchecked`, so that it does not outlast a run
+    /// that fails or is killed. A verdict that alerts stays: otherwise each run would resolve the
+    /// alert.
+    pub(super) fn open(path: &Path, node: Option<&str>, out: &mut Output) -> Result<Self> {
         require_outside_database(path, "--textfile")?;
-        let escape = |name: &str| {
-            name.replace('\\', r"\\")
-                .replace('"', "\\\"")
-                .replace('\n', r"\n")
-        };
         let file = Self {
             path: path.to_owned(),
-            node: node.map(|name| format!("node=\"{}\"", escape(name))),
+            node_label: node.map(|name| format!("node=\"{}\"", escape_label(name))),
         };
-        let old = read(path);
-        let has = |status| old.contains(&format!("{} 1\n", file.series(status)));
+
+        let old = read_if_small(path);
+        let was = |status| old.contains(&format!("{} 1\n", file.status_series(status)));
+        let is_alerting = was(Status::Differs) || was(Status::Behind);
+        // A stream or a device must get only the final verdict.
         let is_file =
             Destination::of(path.into()).file().is_some() && (path.is_file() || !path.exists());
-        if is_file && !has("differs") && !has("behind") {
+        if is_file && !is_alerting {
             // A failure is reported when the verdict is written.
-            let _ = file.write("unchecked", &Gauges::default(), out);
+            let _ = file.write(Status::Unchecked, &Gauges::default(), out);
         }
         Ok(file)
     }
 
     /// node_exporter keeps only the first of two equal series.
-    pub(crate) fn warn_of_duplicate(&self, out: &mut Output) {
-        let files = fs::read_dir(self.path.with_file_name(".")).into_iter();
-        for other in files.flatten().flatten().map(|entry| entry.path()) {
-            if other.extension().is_some_and(|it| it == "prom")
-                && !is_same_file(&other, &self.path)
-                && read(&other).contains(&self.series("agrees"))
-            {
-                out.warn(format_args!("{} has the same metrics, so node_exporter drops one verdict: give each node its own --node-name", other.display()));
+    pub(super) fn warn_of_duplicate(&self, out: &mut Output) {
+        let Ok(entries) = fs::read_dir(self.path.with_file_name(".")) else {
+            return;
+        };
+        let series = self.status_series(Status::Agrees);
+        for other in entries.flatten().map(|entry| entry.path()) {
+            let is_other_textfile =
+                other.extension() == Some("prom".as_ref()) && !is_same_file(&other, &self.path);
+            if is_other_textfile && read_if_small(&other).contains(&series) {
+                out.warn(format_args!(
+                    "{} has the same metrics, so node_exporter drops one verdict: give each node \
+                     its own --node-name",
+                    other.display()
+                ));
             }
         }
     }
 
-    fn series(&self, status: &str) -> String {
-        let node = String::from_iter(self.node.iter().map(|it| format!(",{it}")));
-        format!("blob_snapshot_status{{status=\"{status}\"{node}}}")
-    }
-
-    pub(crate) fn write(&self, verdict: &str, gauges: &Gauges, out: &mut Output) -> Result<()> {
-        let head = |name, help| format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
-        let mut text = head("blob_snapshot_status", "1 for the verdict of the last run.");
-        for status in ["agrees", "pending", "differs", "behind", "unchecked"] {
-            text += &format!("{} {}\n", self.series(status), u8::from(status == verdict));
-        }
-        let now = UNIX_EPOCH.elapsed().ok().map(|time| time.as_secs());
-        let [node, chain, certified] = gauges.epochs.map(|epoch| Some(u64::from(epoch?.0)));
-        let values = [node, chain, certified, now, Some(gauges.is_repaired.into())];
-        let labels = String::from_iter(self.node.iter().map(|it| format!("{{{it}}}")));
-        for ((name, help), value) in GAUGES.into_iter().zip(values) {
-            text.extend(value.map(|it| format!("{}{name}{labels} {it}\n", head(name, help))));
-        }
-        let (destination, replace) = (Destination::of(self.path.clone()), Replace::Allow);
+    pub(super) fn write(&self, verdict: Status, gauges: &Gauges, out: &mut Output) -> Result<()> {
+        let text = self.text(verdict, gauges);
+        let destination = Destination::of(self.path.clone());
+        let force = ForceArg {
+            replace: Replace::Allow,
+        };
         if destination.file().is_none() {
-            return destination.write_whole(text.as_bytes(), ForceArg { replace }, out);
+            return destination.write_whole(text.as_bytes(), force, out);
         }
-        let mut file = destination.begin(ForceArg { replace })?;
+
+        let mut file = destination.begin(force)?;
         file.write_all(text.as_bytes())?;
-        // node_exporter runs as another user. A file system without modes rejects this.
-        let _ = (file.uncompressed()?).map(|it| it.set_permissions(Permissions::from_mode(0o644)));
+        if let Some(plain) = file.uncompressed()? {
+            // node_exporter runs as another user. A file system without modes rejects this.
+            let _ = plain.set_permissions(Permissions::from_mode(0o644));
+        }
         warn_of(&file.commit()?, out);
         Ok(())
     }
+
+    fn text(&self, verdict: Status, gauges: &Gauges) -> String {
+        let mut text = heading("blob_snapshot_status", "1 for the verdict of the last run.");
+        for status in STATUSES {
+            let value = u8::from(status == verdict);
+            text += &format!("{} {value}\n", self.status_series(status));
+        }
+
+        let labels = match &self.node_label {
+            Some(label) => format!("{{{label}}}"),
+            None => String::new(),
+        };
+        for (name, help, value) in gauges.series() {
+            if let Some(value) = value {
+                text += &heading(name, help);
+                text += &format!("{name}{labels} {value}\n");
+            }
+        }
+        text
+    }
+
+    fn status_series(&self, status: Status) -> String {
+        let status = format!("{status:?}").to_lowercase();
+        match &self.node_label {
+            Some(label) => format!("blob_snapshot_status{{status=\"{status}\",{label}}}"),
+            None => format!("blob_snapshot_status{{status=\"{status}\"}}"),
+        }
+    }
 }
 
-const GAUGES: [(&str, &str); 5] = [
-    ("blob_snapshot_node_epoch", "Epoch of the newest snapshot."),
-    ("blob_snapshot_chain_epoch", "Current epoch on chain."),
-    ("blob_snapshot_last_certified_epoch", "Certified on chain."),
-    ("blob_snapshot_last_run_timestamp_seconds", "Unix time."),
-    ("blob_snapshot_repaired", "1 while pending after a repair."),
-];
+fn heading(name: &str, help: &str) -> String {
+    format!("# HELP {name} {help}\n# TYPE {name} gauge\n")
+}
+
+fn escape_label(value: &str) -> String {
+    value
+        .replace('\\', r"\\")
+        .replace('"', "\\\"")
+        .replace('\n', r"\n")
+}
 
 /// The text of a small, regular file; otherwise nothing.
-fn read(path: &Path) -> String {
-    let is_small = fs::metadata(path).is_ok_and(|it| it.is_file() && it.len() < 1 << 16);
-    let text = is_small.then(|| fs::read_to_string(path).ok());
-    text.flatten().unwrap_or_default()
+fn read_if_small(path: &Path) -> String {
+    match fs::metadata(path) {
+        Ok(file) if file.is_file() && file.len() < MAX_SIZE => {
+            fs::read_to_string(path).unwrap_or_default()
+        }
+        _ => String::new(),
+    }
 }

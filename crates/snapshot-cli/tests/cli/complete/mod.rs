@@ -23,6 +23,8 @@ mod locked;
 mod look;
 #[cfg(feature = "transport")]
 mod manual;
+#[cfg(feature = "transport")]
+mod marks_of_peers;
 mod marks_table;
 mod opening;
 mod operations;

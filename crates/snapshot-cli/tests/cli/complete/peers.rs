@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::common::{Outcome, TempDir, blob_snapshot, command, fixture, run, temp_dir};
-use crate::scripted::{Scripted, file};
+use crate::scripted::{Scripted, file, with_header};
 use crate::stand_in::StandIn;
 
 const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
@@ -115,8 +115,8 @@ fn peers_without_a_majority_prove_nothing() {
     for peers in ["b liar", "b liar ./liar/ link", "liar gone gone-2"] {
         bootstrap(dir.path(), peers, "").refused(1, &["more than half", "- liar: "]);
     }
-    bootstrap(dir.path(), "gone gone-2", "").refused(3, &["retry later"]);
-    bootstrap(dir.path(), "b c", " --epoch 5").refused(1, &["in epoch 6", "not published yet"]);
+    bootstrap(dir.path(), "gone gone-2", "").refused(3, &["no peer can be read"]);
+    bootstrap(dir.path(), "b c", " --epoch 5").refused(1, &["in epoch 6", "another epoch"]);
     // One spelling of a URL is as good as another. Nothing listens on this port.
     let spellings = "b http://localhost:9/a http://user:pw@127.0.0.1:9//%61/?x=1";
     let stderr = bootstrap(dir.path(), spellings, "")
@@ -125,13 +125,57 @@ fn peers_without_a_majority_prove_nothing() {
     assert_eq!(stderr.matches("\n  - ").count(), 2, "{stderr}");
 
     let outcome = bootstrap(dir.path(), "b unlisted", "").exits(0);
-    assert!(
-        outcome
-            .stderr
-            .contains("has the same list of invalid blobs for epoch 6 (only these have one: b)"),
-        "{outcome:?}"
-    );
+    let cause = "has a list of invalid blobs for epoch 6 (only these list one: b)";
+    assert!(outcome.stderr.contains(cause), "{outcome:?}");
     assert!(outcome.text().contains("next: add the list"), "{outcome:?}");
+    assert_complete(dir.path(), follow(dir.path(), &outcome.text()));
+}
+
+/// Runs the first command that the last line of `advice` quotes.
+#[track_caller]
+pub(super) fn follow(dir: &Path, advice: &str) -> Outcome {
+    let last_line = advice.lines().last().expect("advice");
+    let quoted = last_line.split('`').nth(1).expect("a command");
+    command(dir, quoted.strip_prefix("blob-snapshot ").expect("ours"))
+}
+
+#[test]
+fn peers_without_a_majority_are_awaited_only_if_an_answer_is_due() {
+    let dir = &stores();
+    bootstrap(dir.path(), "ahead b", " --min-epoch 7").refused(1, &["not published yet by b"]);
+    let tie = bootstrap(dir.path(), "b liar", "").refused(1, &["either side may be wrong"]);
+    assert!(!tie.stderr.contains('`'), "{tie:?}");
+
+    let outcome = bootstrap(dir.path(), "b gone", "").refused(1, &["only 1 peer (b)"]);
+    assert!(!outcome.stderr.contains("retry"), "{outcome:?}");
+    assert_complete(dir.path(), follow(dir.path(), &outcome.stderr));
+}
+
+#[test]
+fn peers_count_once_if_one_redirects_to_the_other() {
+    let dir = &stores();
+    let store = dir.path().join("liar");
+    let new = Scripted::start(move |request| file(request, &store.join(&request.path)));
+    let target = new.url().trim_end_matches('/').to_owned();
+    let old = Scripted::start(move |request| {
+        with_header(301, &format!("Location: {target}/{}", request.path))
+    });
+    let peers = format!("{} {} b", old.url(), new.url());
+    bootstrap(dir.path(), &peers, "").refused(1, &["count as one node"]);
+}
+
+#[test]
+fn peers_in_one_option_are_rejected_with_advice() {
+    let dir = &stores();
+    for list in [
+        "b,c",
+        "https://b.invalid,https://c.invalid",
+        "https://b.invalid,c.invalid",
+    ] {
+        bootstrap(dir.path(), list, "").refused(2, &["repeat the option"]);
+    }
+    fs::rename(dir.path().join("b"), dir.path().join("c,liar")).expect("renamed");
+    bootstrap(dir.path(), "c,liar", "").exits(0);
 }
 
 #[test]
@@ -256,7 +300,7 @@ fn peers_count_once_for_each_node_and_never_for_the_own_node() {
         )
         .exits(0);
     }
-    bootstrap(path, "one two b", "").refused(1, &["two has the same node's snapshot"]);
+    bootstrap(path, "one two b", "").refused(1, &["two and one are stores of the same node"]);
 
     fs::remove_dir_all(path.join("healthy")).expect("removed");
     for name in ["bootstrap", "fetch -o new.bin"] {

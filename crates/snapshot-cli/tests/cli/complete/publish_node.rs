@@ -59,8 +59,10 @@ impl Node {
     /// Passes a boundary as a released node does, and returns the path of the new snapshot.
     fn writes(&self, snapshot: &[u8]) -> PathBuf {
         let dir = self.path("db/blob_info_snapshots");
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir(&dir).expect("created");
+        fs::create_dir_all(&dir).expect("created");
+        for name in names(&dir).iter().filter(|name| name.contains("_epoch_")) {
+            fs::remove_file(dir.join(name)).expect("removed");
+        }
         let path = dir.join(format!("snapshot_epoch_{}.bin", snapshot[9]));
         fs::write(&path, snapshot).expect("written");
         path
@@ -219,6 +221,9 @@ fn publish_config_sends_no_list_of_a_node_that_was_restored_without_one() {
     node.writes(&right(11));
     node.run(PUBLISH).refused(3, &["without a complete list"]);
     assert_eq!(node.listed("invalid_blobs"), [0; 0]);
+    // The node's own backup and restore lose this file.
+    fs::remove_file(node.path("db/TABLES_ORIGIN")).expect("recorded");
+    node.run(PUBLISH).refused(3, &["without a complete list"]);
     let stderr = node
         .run("invalid-blobs db --all --epoch 11 -o other")
         .stderr;
@@ -291,9 +296,10 @@ fn publish_config_withdraws_the_snapshots_of_repaired_tables() {
     node.run("prune store --keep 5").exits(0);
     assert_eq!(
         (node.listed("snapshots"), node.listed("invalid_blobs")),
-        (vec![], vec![])
+        (vec![11], vec![11])
     );
-    node.assert_has("store", &wrong(11));
+    node.assert_has("store", &right(11));
+    assert!(node.run(PUBLISH).exits(0).text().contains("up to date"));
 
     // The node replays the boundary.
     node.publishes(&right(11));
@@ -310,14 +316,106 @@ fn publish_config_sends_no_snapshot_from_before_a_restore() {
     let own = node.writes(&wrong(11));
     node.restores(&right(12), " --replace-tables");
     assert!(own.exists());
+    node.run(PUBLISH).exits(0);
+    assert_eq!(names(&node.path("store")), ["12", "catalog.json"]);
+
+    fs::remove_file(own.with_file_name("RESTORED_SNAPSHOT")).expect("kept");
     assert!(node.run(PUBLISH).exits(0).text().contains("restored"));
-    assert_eq!(names(&node.path("store")), ["catalog.json"]);
+    assert_eq!(node.listed("snapshots"), [12]);
 }
 
 #[test]
-fn publish_config_keeps_the_confirmed_snapshots_after_a_lost_disk() {
+fn publish_config_does_not_depend_on_the_clock_of_a_restore() {
     let node = Node::new();
-    for snapshot in [right(10), right(11), wrong(12)] {
+    node.restores(&right(11), " --replace-tables");
+    let path = node.path("db/TABLES_ORIGIN");
+    let mut record: Value = serde_json::from_slice(&fs::read(&path).expect("read")).expect("JSON");
+    record["time"]["secs_since_epoch"] = json!(1_u64 << 33);
+    fs::write(path, record.to_string()).expect("written");
+    node.publishes(&right(12));
+}
+
+#[test]
+fn publish_config_withdraws_unnamed_entries_but_not_those_of_another_node() {
+    let (node, other) = (Node::new(), Node::new());
+    other.writes(&right(9));
+    let store = node.path("store");
+    other
+        .run(&format!(
+            "publish --config node.yaml --to {}",
+            store.display()
+        ))
+        .exits(0);
+    fs::write(node.path("by-hand.bin"), wrong(10)).expect("written");
+    node.run("publish by-hand.bin --to store").exits(0);
+    node.publishes(&wrong(11));
+    assert_eq!(node.listed("snapshots"), [9, 10, 11]);
+
+    node.restores(&right(11), " --replace-tables");
+    node.run(PUBLISH).exits(0);
+    node.run("prune store --keep 5").exits(0);
+    assert_eq!(node.listed("snapshots"), [9, 11]);
+}
+
+#[test]
+fn publish_config_withdraws_again_after_an_interruption() {
+    let node = Node::new();
+    node.publishes(&wrong(10));
+    node.restores(&right(11), " --replace-tables");
+    // The run was killed after it had updated the catalog, and `prune` has listed the files again.
+    let mut catalog = node.catalog();
+    catalog["snapshots"] = json!([]);
+    catalog["invalid_blobs"] = json!([]);
+    for origins in catalog["nodes"]
+        .as_object_mut()
+        .expect("nodes")
+        .values_mut()
+    {
+        *origins = json!({});
+    }
+    fs::write(node.path("store/catalog.json"), catalog.to_string()).expect("written");
+    node.run("prune store --keep 5").exits(0);
+    assert_eq!(node.listed("snapshots"), [10]);
+
+    node.run(PUBLISH).exits(0);
+    assert_eq!(node.listed("snapshots"), [11]);
+}
+
+#[test]
+fn publish_config_replaces_a_corrupt_copy() {
+    let node = Node::new();
+    node.publishes(&right(11));
+    fs::write(node.path("store/11/snapshot_epoch_11.bin"), wrong(11)).expect("written");
+    let metadata = File::open(node.path("store/11/snapshot_epoch_11.meta")).expect("published");
+    metadata
+        .set_modified(std::time::UNIX_EPOCH)
+        .expect("backdated");
+
+    assert!(node.run(PUBLISH).exits(0).stderr.contains("is corrupt"));
+    node.assert_has("store", &right(11));
+    assert_eq!(node.listed("invalid_blobs"), [11]);
+}
+
+#[test]
+fn prune_keeps_the_last_list_until_a_snapshot_has_the_marks() {
+    let node = Node::new();
+    node.publishes(&right(9));
+    node.publishes(&right(10));
+    let mut version_2 = fixture_bytes("counted-v2.bin");
+    version_2[9] = 12;
+    for (snapshot, kept) in [(right(11), &[10, 11][..]), (version_2, &[12])] {
+        fs::write(node.path("by-hand.bin"), snapshot).expect("written");
+        node.run("publish by-hand.bin --to store").exits(0);
+        node.run("prune store --keep 1").exits(0);
+        assert_eq!(node.listed("snapshots"), kept);
+    }
+}
+
+#[test]
+fn publish_config_has_only_the_restored_snapshot_after_a_lost_disk() {
+    let node = Node::new();
+    // A wrong row can expire, so a right snapshot says nothing about the earlier ones.
+    for snapshot in [wrong(10), right(11), wrong(12)] {
         node.publishes(&snapshot);
     }
     fs::remove_dir_all(node.path("db")).expect("removed");
@@ -328,14 +426,11 @@ fn publish_config_keeps_the_confirmed_snapshots_after_a_lost_disk() {
         " --invalid-blobs store/11/snapshot_epoch_11.invalid-blobs",
     );
     node.run(PUBLISH).exits(0);
-    assert_eq!(node.listed("snapshots"), [10, 11]);
+    assert_eq!(node.listed("snapshots"), [11]);
 
-    // A pinned epoch outlives the one that confirmed it.
+    // The entries of the new tables stay.
     node.publishes(&right(12));
-    fs::write(node.path("store/10/PIN"), "").expect("written");
-    node.run("prune store --keep 1").exits(0);
-    node.run(PUBLISH).exits(0);
-    assert_eq!(node.listed("snapshots"), [10, 12]);
+    assert_eq!(node.listed("snapshots"), [11, 12]);
 }
 
 #[test]
@@ -383,6 +478,11 @@ fn publish_config_rejects_what_it_cannot_publish() {
             .refused(2, &["--config"]);
     }
     node.run("publish --to store").refused(2, &["FILE"]);
+    let stderr = node.run("publish --config node.yaml").exits(2).stderr;
+    assert!(
+        stderr.contains("provided:\n  --to <LOCATION>\n\n"),
+        "{stderr}"
+    );
     let own = node.writes(&right(11));
     fs::write(&own, right(12)).expect("written");
     node.run(PUBLISH).refused(1, &["epoch is 12, expected 11"]);

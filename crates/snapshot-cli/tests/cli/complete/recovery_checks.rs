@@ -354,7 +354,6 @@ fn repair_of_a_wrong_file_over_right_tables_is_recorded() {
     let db = site.path().join("db");
     site.run("", &format!("{} --db db", COMMANDS[1])).exits(0);
     let wrong = db.join("blob_info_snapshots/snapshot_epoch_6.bin");
-    fs::create_dir(db.join("blob_info_snapshots")).expect("created");
     fs::copy(fixture(OTHER), &wrong).expect("copied");
     let written = fs::metadata(&wrong)
         .and_then(|it| it.modified())

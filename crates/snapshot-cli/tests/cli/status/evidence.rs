@@ -34,13 +34,20 @@ fn status_follows_the_majority_of_peers() {
 
     node.has(11, "wrong.bin");
     node.is("agrees", "--peer b --peer liar");
+    // Two against two is a tie.
     let report = node.is("differs", "--peer liar --peer b --peer c");
+    assert_eq!(report["repair"], json!([]));
+
+    node.publish("11.bin", "f");
+    let peers = "--peer liar --peer b --peer c --peer f";
+    let report = node.is("differs", peers);
     assert_eq!(report["diff"]["blob_id"], node.blob_id("11.bin", 1000));
+    let tool = "sudo -u walrus blob-snapshot";
     let repair = [
         "sudo systemctl stop walrus-node",
-        "sudo -u walrus blob-snapshot bootstrap --config node.yaml --replace-tables --keep-old --peer b --peer c",
+        &format!("{tool} bootstrap --config node.yaml --replace-tables --keep-old {peers}"),
         "sudo systemctl start walrus-node",
-        "sudo -u walrus blob-snapshot status --config node.yaml --peer liar --peer b --peer c --state state",
+        &format!("{tool} status --config node.yaml {peers} --state state"),
     ];
     assert_eq!(report["repair"], json!(repair));
 
@@ -51,23 +58,65 @@ fn status_follows_the_majority_of_peers() {
     let is_warned = text(&report["warnings"]).contains("db.old before the repair");
     assert_eq!(is_warned, cfg!(feature = "database"), "{report}");
 
-    // In a later epoch, the peers of the repair may be the minority.
+    // In a later epoch, `bootstrap` may find a majority that is only one side of a tie.
     for peer in ["b", "c"] {
         node.run(&format!("publish 12.bin --to {peer}")).exits(0);
     }
     let report = node.is("differs", "--peer b --peer c");
     assert!(!text(&report["repair"]).contains("--epoch"), "{report}");
-    let mut later = fs::read(node.dir().join("wrong.bin")).expect("a snapshot");
-    later[9] = 12;
-    fs::write(node.dir().join("wrong-12.bin"), later).expect("written");
-    for peer in ["d", "e"] {
-        node.publish("wrong-12.bin", peer);
-    }
-    let report = node.is("differs", "--peer b --peer c --peer d --peer e");
+    let report = node.is("differs", "--peer b --peer c --peer f");
     assert!(
-        text(&report["repair"]).contains("--epoch 11 --peer b --peer c"),
+        text(&report["repair"]).contains("--epoch 11 --peer b --peer c --peer f"),
         "{report}"
     );
+}
+
+#[test]
+fn status_does_not_guess_without_the_header() {
+    let node = Node::new();
+    node.publish("wrong.bin", "peer");
+    fs::rename(node.dir().join("peer/11"), node.dir().join("aside")).expect("renamed");
+    let report = node.is("unchecked", "--peer peer");
+    assert!(text(&report["problems"]).contains("header"), "{report}");
+    fs::rename(node.dir().join("aside"), node.dir().join("peer/11")).expect("renamed");
+    node.is("differs", "--peer peer");
+}
+
+#[test]
+fn status_takes_buckets_of_two_services_for_two_peers() {
+    let node = Node::new();
+    let server = Scripted::start(|_| answer(403, ""));
+    let key = json!({
+        "gcs_base_url": server.url(), "disable_oauth": true,
+        "client_email": "", "private_key": "", "private_key_id": "",
+    });
+    let line = "status --config node.yaml --state state --peer s3://x/p --peer gs://x/p";
+    let mut command = crate::common::blob_snapshot();
+    command.env_clear().current_dir(node.dir()).envs([
+        ("AWS_ENDPOINT_URL", server.url()),
+        ("AWS_ACCESS_KEY_ID", "key".to_owned()),
+        ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
+        ("GOOGLE_SERVICE_ACCOUNT_KEY", key.to_string()),
+    ]);
+    crate::common::run(command.args(line.split(' '))).refused(3, &["2 of 2 answers are missing"]);
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn status_still_differs_after_a_repair_was_killed_before_its_switch() {
+    let node = Node::new();
+    node.run("restore wrong.bin --db db").exits(0);
+    node.has(11, "wrong.bin");
+    node.publish("11.bin", "peer");
+
+    let own = "db/blob_info_snapshots/snapshot_epoch_11.bin";
+    let renamed = format!("{own}.before-restore");
+    fs::rename(node.dir().join(own), node.dir().join(renamed)).expect("renamed");
+    fs::create_dir(node.dir().join("db/.blob-snapshot-restore")).expect("created");
+    node.write("db/.blob-snapshot-restore/CURRENT", "MANIFEST-000099\n");
+    let journal = "snapshot_epoch_11.bin\tsnapshot_epoch_11.bin.before-restore\n";
+    node.write("db/.blob-snapshot-restore/renames", journal);
+    node.is("differs", "--peer peer");
 }
 
 #[test]

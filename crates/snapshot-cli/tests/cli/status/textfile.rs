@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use super::Node;
 use crate::common::{cleaned, run};
-use crate::scripted::{Scripted, answer, file};
+use crate::scripted::{Scripted, file};
 
 fn verdict(metrics: &str) -> &str {
     let mut lines = metrics.lines().filter(|line| line.ends_with("} 1"));
@@ -28,10 +28,7 @@ fn textfile_has_no_old_success_during_a_run_and_the_verdict_before_the_download(
         log.lock()
             .expect("no panic")
             .push(verdict(&metrics).to_owned());
-        match &*request.path {
-            "catalog.json" => file(request, &dir.join("store/catalog.json")),
-            _ => answer(404, ""),
-        }
+        file(request, &dir.join("store").join(&request.path))
     });
     let options = format!("--peer {} --textfile node.prom", peer.url());
     let verdicts = || {
@@ -99,4 +96,33 @@ fn textfiles_of_two_nodes_have_distinct_series() {
     {
         assert!(line.contains(r#"node="b\"\\"} "#), "{line}");
     }
+}
+
+#[test]
+fn textfile_says_whether_a_lost_disk_could_be_recovered() {
+    let node = Node::new();
+    node.has(12, "12.bin");
+    for (file, peer) in [("12.bin", "b"), ("12.bin", "c"), ("10.bin", "retired")] {
+        node.publish(file, peer);
+    }
+    let gauge = |peers: &str| {
+        let outcome = node.status(&format!("--textfile node.prom {peers}"));
+        let metrics = node.read("node.prom");
+        let mut lines = metrics.lines();
+        let value = lines.find_map(|line| line.strip_prefix("blob_snapshot_recoverable "));
+        (value.map(str::to_owned), outcome)
+    };
+
+    let (value, outcome) = gauge("--peer b --peer retired");
+    assert_eq!((value.as_deref(), outcome.code), (Some("0"), Some(0)));
+    let cause = "retired has epoch 10 and has stopped publishing";
+    assert!(outcome.stderr.contains(cause), "{outcome:?}");
+
+    let (value, outcome) = gauge("--peer b --peer c --peer retired");
+    assert_eq!((value.as_deref(), &*outcome.stderr), (Some("1"), ""));
+    assert!(outcome.text().contains(&format!("2 of 3 peers; {cause}")));
+
+    let (value, outcome) = gauge("");
+    assert_eq!(value, None);
+    outcome.refused(3, &["Without peers"]);
 }

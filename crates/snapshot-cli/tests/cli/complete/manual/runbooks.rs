@@ -125,7 +125,7 @@ fn manual_recovery() {
     play("docs/recovery.md", |page, layout| {
         wrong_tables_and_back(page, &Host::new(layout));
         lost_database(page, &Host::new(layout));
-        without_the_chain(page, &Host::new(layout));
+        without_peers(page, &Host::new(layout));
         page.skip("Start the node", 0, "curl", "needs a running Walrus node");
     });
 }
@@ -188,14 +188,14 @@ fn lost_database(page: &mut Page, host: &Host) {
     assert_eq!(host.succeeds("files_in db"), restored);
 }
 
-fn without_the_chain(page: &mut Page, host: &Host) {
+fn without_peers(page: &mut Page, host: &Host) {
     host.stop_certifying();
     host.succeeds(
         "cp $V1 db/blob_info_snapshots/snapshot_epoch_11.bin; cp $V1 snapshot_epoch_11.bin",
     );
     page.run(host, "Invalid blobs", 0);
     host.succeeds("empty_disk");
-    let output = page.run(host, "Without the chain", 0);
+    let output = page.run(host, "Without peers", 0);
     assert!(!output.contains("warning"), "{output}");
     // Version 1 with its list gives the rows and marks of version 2.
     host.succeeds("has_rows_of $V2");

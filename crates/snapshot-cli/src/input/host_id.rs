@@ -1,12 +1,14 @@
-//! The ID with which `publish --config` marks a store, so that the node does not take its own store for a peer's.
+//! The ID of a node's host, which identifies a node whose configuration does not.
 
 use std::fs;
 use std::path::Path;
 
 use crate::mount::resolved;
 
-/// The ID of the node with the database `db` on this host. It survives a repair and a new disk. It is public, so it is a hash.
-pub(crate) fn node_id(db: &Path) -> String {
+/// The ID of the database `db` on this host. It is public, so it is a hash.
+///
+/// Stores that release 0.3 wrote have only this ID, so its value must not change.
+pub(crate) fn host_id(db: &Path) -> String {
     let read = |path: &Path| fs::read(path).unwrap_or_default();
     let host = match read("/etc/machine-id".as_ref()) {
         // A container usually has no machine ID.

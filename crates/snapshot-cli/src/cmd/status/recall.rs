@@ -1,0 +1,70 @@
+//! What `status` remembers of sources that fail. Nothing here does I/O.
+//!
+//! A source that fails for one run must not resolve an alert, nor raise one. A peer that answers
+//! and no longer lists a snapshot has withdrawn it, and is not remembered.
+
+use snapshot_format::Epoch;
+
+use super::facts::{Claim, Claimant, Facts, Reference, Rows};
+use super::record::DigestRecord;
+
+/// Adds to `facts` those of the `earlier` claims about `epoch` that still count. Then compares all
+/// claims about that epoch with the node's `record`, and returns them for the next run.
+pub(super) fn weigh_claims(
+    facts: &mut Facts,
+    epoch: Epoch,
+    record: &DigestRecord,
+    earlier: Vec<Claim>,
+) -> Vec<Claim> {
+    let recalled: Vec<Claim> = earlier
+        .into_iter()
+        .filter(|claim| still_counts(claim, facts, record))
+        .collect();
+    for mut claim in recalled {
+        claim.is_recalled = true;
+        facts.claims.push(claim);
+    }
+
+    compare_claims(facts, epoch, record);
+    facts.claims_about(epoch).cloned().collect()
+}
+
+/// Compares each claim about `epoch` with the node's `record`.
+pub(super) fn compare_claims(facts: &mut Facts, epoch: Epoch, record: &DigestRecord) {
+    for claim in &mut facts.claims {
+        if claim.epoch == epoch {
+            claim.rows = Some(record.rows_of(claim));
+        }
+    }
+}
+
+fn still_counts(claim: &Claim, facts: &Facts, record: &DigestRecord) -> bool {
+    // An emptied file, and a full node that has not seen the certification yet, answer without an
+    // error. Their silence must not clear `differs`.
+    let contradicts_node = record.rows_of(claim) == Rows::Different;
+
+    match &claim.source {
+        Claimant::Chain => {
+            let lags = facts.chain.is_some() && !facts.is_certified(claim.epoch);
+            facts.has_chain_failed || (lags && contradicts_node)
+        }
+        Claimant::Reference(_) if facts.newest_in_reference().is_some() => false,
+        Claimant::Reference(_) => match facts.reference {
+            Reference::NotGiven => false,
+            Reference::Read => contradicts_node,
+            Reference::Unread => true,
+        },
+        Claimant::Peer(name) => facts.peers.has_failed(name) && !is_repeated(claim, facts),
+    }
+}
+
+/// Whether another store of the same node makes `claim` in this run. A node has only one vote.
+fn is_repeated(claim: &Claim, facts: &Facts) -> bool {
+    let is_same_node = |other: &Claim| {
+        let mut nodes = claim.nodes.iter();
+        nodes.any(|node| other.nodes.iter().any(|id| id.is_same_node(node)))
+    };
+    facts
+        .claims_about(claim.epoch)
+        .any(|other| other.id == claim.id && is_same_node(other))
+}

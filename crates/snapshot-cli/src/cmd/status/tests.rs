@@ -1,0 +1,604 @@
+//! The pure part of `status` in every combination of a small world.
+//!
+//! `status` runs in two epochs, and a third time with one source failing. Each run passes through
+//! the peers' count, `rows_of`, the recall of earlier claims, the verdict and the readiness.
+
+use std::collections::BTreeMap;
+
+use snapshot_format::{ContentDigest, Epoch, FormatVersion};
+use snapshot_transport::Catalog;
+
+use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
+use super::readiness::{Readiness, readiness};
+use super::recall::weigh_claims;
+use super::record::DigestRecord;
+use super::verdict::{Difference, Status, Verdict, verdict};
+use crate::peers::Peers;
+use crate::peers::tests::{answer, blob_id, publish};
+
+/// The epoch in which a wrong node gets its error, and a repaired node its tables.
+const FIRST: u32 = 10;
+const SHARDS: u16 = 10;
+
+/// What a snapshot contains.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Tables {
+    Right,
+    /// The error of the wrong node.
+    Wrong,
+    OtherWrong,
+    /// The right rows in another framing, which is not downloaded.
+    Sealed,
+    /// Any rows, in a file whose header does not arrive.
+    Slow,
+}
+
+const COMPARABLE: [Tables; 3] = [Tables::Right, Tables::Wrong, Tables::OtherWrong];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Chain {
+    Absent,
+    /// Certifies, but cannot be read in the second epoch.
+    Failing,
+    NotCertifying,
+    /// Certifies each epoch only after `status` has run in it.
+    Voting,
+    NoQuorum,
+    Certified,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Peer {
+    Dead,
+    StoppedAt(u32),
+    Late(Tables),
+    Has(Tables),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Node {
+    Right,
+    Wrong,
+    Stopped,
+    Repaired,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum ReferenceFile {
+    NotGiven,
+    Has(Tables),
+    Empty,
+    Missing,
+}
+
+#[derive(Clone, Debug)]
+struct World {
+    chain: Chain,
+    peers: Vec<Peer>,
+    reference: ReferenceFile,
+    node: Node,
+    now: u32,
+}
+
+/// The claims that `status` keeps between runs.
+type State = BTreeMap<u32, Vec<Claim>>;
+
+fn id(tables: Tables, epoch: u32) -> SnapshotId {
+    SnapshotId::Blob(blob_id(tables as u8, epoch), SHARDS)
+}
+
+fn content(tables: Tables) -> ContentDigest {
+    format!("{:064x}", tables as u8).parse().expect("a digest")
+}
+
+impl Peer {
+    fn has(self, epoch: u32, now: u32) -> Option<Tables> {
+        match self {
+            Self::Dead => None,
+            Self::StoppedAt(last) => (epoch <= last.min(now)).then_some(Tables::Right),
+            Self::Late(tables) => (epoch < now).then_some(tables),
+            Self::Has(tables) => (epoch <= now).then_some(tables),
+        }
+    }
+}
+
+/// Every group of up to four peers. Their order does not matter.
+fn groups() -> Vec<Vec<Peer>> {
+    let mut kinds = vec![Peer::Dead, Peer::Has(Tables::Slow)];
+    kinds.extend((FIRST - 2..=FIRST).map(Peer::StoppedAt));
+    for tables in COMPARABLE.into_iter().chain([Tables::Sealed]) {
+        kinds.extend([Peer::Late(tables), Peer::Has(tables)]);
+    }
+
+    let mut groups = vec![Vec::new()];
+    for kind in kinds {
+        for mut group in groups.clone() {
+            while group.len() < 4 {
+                group.push(kind);
+                groups.push(group.clone());
+            }
+        }
+    }
+    groups
+}
+
+impl World {
+    /// Every world, in the epoch `FIRST`. Only those with at most two peers have a reference.
+    fn all() -> Vec<Self> {
+        use Chain::{Absent, Certified, Failing, NoQuorum, NotCertifying, Voting};
+
+        let mut worlds = Vec::new();
+        for peers in groups() {
+            let mut references = vec![ReferenceFile::NotGiven];
+            if peers.len() <= 2 {
+                references.extend([Tables::Right, Tables::Wrong].map(ReferenceFile::Has));
+            }
+            // A certifying chain decides whatever the peers say, so a fourth peer adds nothing.
+            let chains: &[Chain] = match peers.len() {
+                4 => &[NotCertifying],
+                _ => &[Absent, Failing, NotCertifying, Voting, NoQuorum, Certified],
+            };
+            for node in [Node::Right, Node::Wrong, Node::Stopped, Node::Repaired] {
+                for &chain in chains {
+                    worlds.extend(references.iter().map(|&reference| Self {
+                        chain,
+                        peers: peers.clone(),
+                        reference,
+                        node,
+                        now: FIRST,
+                    }));
+                }
+            }
+        }
+        assert_eq!(worlds.len(), 4 * (6 * (3 * 105 + 455) + 1820));
+        worlds
+    }
+
+    fn next(&self) -> Self {
+        Self {
+            now: self.now + 1,
+            ..self.clone()
+        }
+    }
+
+    /// The node's snapshot of `epoch`, if `status` has seen it.
+    fn own(&self, epoch: u32) -> Option<Tables> {
+        let (epochs, tables) = match self.node {
+            Node::Right => (FIRST..=self.now, Tables::Right),
+            Node::Wrong => (FIRST..=self.now, Tables::Wrong),
+            Node::Stopped => (FIRST - 2..=FIRST - 2, Tables::Right),
+            Node::Repaired => (FIRST + 1..=self.now, Tables::Right),
+        };
+        epochs.contains(&epoch).then_some(tables)
+    }
+
+    fn is_chain_down(&self) -> bool {
+        self.chain == Chain::Failing && self.now > FIRST
+    }
+
+    fn is_certified(&self, epoch: u32) -> bool {
+        match self.chain {
+            Chain::Certified => epoch <= self.now,
+            Chain::Failing => epoch <= FIRST,
+            Chain::Voting => epoch < self.now,
+            _ => false,
+        }
+    }
+
+    fn peers_with(&self, tables: Tables, epoch: u32) -> usize {
+        let has_them = |peer: &&Peer| peer.has(epoch, self.now) == Some(tables);
+        self.peers.iter().filter(has_them).count()
+    }
+
+    /// Whether more than half of the named peers and the node have these `tables`.
+    fn wins(&self, tables: Tables, epoch: u32) -> bool {
+        let holders = self.peers_with(tables, epoch) + usize::from(self.own(epoch) == Some(tables));
+        holders > self.peers.len() + 1 - holders
+    }
+
+    /// Whether the node and at least one peer like it are most of those who have `epoch`.
+    fn leads_answers(&self, epoch: u32) -> bool {
+        let same = self.own(epoch).map_or(0, |own| self.peers_with(own, epoch));
+        let answers = self
+            .peers
+            .iter()
+            .filter_map(|peer| peer.has(epoch, self.now));
+        !self.is_certified(epoch) && same > 0 && same + 1 > answers.count() - same
+    }
+
+    fn reference_contradicts(&self, own: Tables) -> bool {
+        matches!(self.reference, ReferenceFile::Has(tables) if tables != own)
+    }
+
+    /// Whether the specification lets the node agree in `epoch`.
+    fn confirms(&self, epoch: u32) -> bool {
+        let Some(own) = self.own(epoch) else {
+            return false;
+        };
+        if self.is_certified(epoch) {
+            return own == Tables::Right;
+        }
+        let has_source = !self.peers.is_empty() || self.reference != ReferenceFile::NotGiven;
+        has_source && self.wins(own, epoch) && !self.reference_contradicts(own)
+    }
+
+    fn chain_facts(&self) -> Option<ChainFacts> {
+        if self.chain == Chain::Absent || self.is_chain_down() {
+            return None;
+        }
+        let weights: &[u16] = match self.chain {
+            Chain::Voting => &[3, 1],
+            Chain::NoQuorum => &[5, 5],
+            _ => &[],
+        };
+        let weights = weights.iter().zip(0..).map(|(&weight, rows)| Weight {
+            blob_id: blob_id(rows, self.now),
+            weight,
+        });
+        let vote = ChainVote {
+            quorum: 7,
+            own_weight: None,
+            weights: weights.collect(),
+        };
+        Some(ChainFacts {
+            network: "testnet".to_owned(),
+            epoch: Epoch(self.now),
+            n_shards: SHARDS,
+            last_certified_epoch: (0..=self.now).rfind(|it| self.is_certified(*it)).map(Epoch),
+            vote: (!vote.weights.is_empty()).then_some(vote),
+        })
+    }
+
+    fn named_peers(&self) -> Peers {
+        let answers = self.peers.iter().enumerate().map(|(number, peer)| {
+            let mut catalog = Catalog::default();
+            for epoch in FIRST - 2..=self.now {
+                if let Some(tables) = peer.has(epoch, self.now) {
+                    publish(&mut catalog, None, &[(epoch, tables as u8)]);
+                }
+            }
+            answer(
+                &format!("peer {number}"),
+                (*peer != Peer::Dead).then_some(catalog),
+            )
+        });
+        Peers::new(answers.collect(), None).0
+    }
+
+    fn record(own: Tables, epoch: u32) -> DigestRecord {
+        let mut is_comparable = BTreeMap::from([(blob_id(Tables::Sealed as u8, epoch), false)]);
+        is_comparable.extend(COMPARABLE.map(|tables| (blob_id(tables as u8, epoch), true)));
+        DigestRecord {
+            content: content(own),
+            tables: content(own),
+            version: FormatVersion::V1,
+            rows: 1,
+            digests: Vec::new(),
+            blob_ids: BTreeMap::from([(SHARDS, vec![blob_id(own as u8, epoch)])]),
+            has_cursor: true,
+            diffs: Vec::new(),
+            is_comparable,
+        }
+    }
+
+    /// The facts of a run that begins with `state`, which it updates.
+    fn facts(&self, state: &mut State) -> Facts {
+        let epochs = FIRST - 2..=self.now;
+        let mut facts = Facts {
+            epoch: epochs
+                .clone()
+                .rfind(|it| self.own(*it).is_some())
+                .map(Epoch),
+            restored: (self.node == Node::Repaired).then_some(Epoch(FIRST)),
+            age: if self.node == Node::Stopped { 31 } else { 0 },
+            chain: self.chain_facts(),
+            has_chain_failed: self.is_chain_down(),
+            reference: match self.reference {
+                ReferenceFile::NotGiven => Reference::NotGiven,
+                ReferenceFile::Missing => Reference::Unread,
+                _ => Reference::Read,
+            },
+            ..Facts::default()
+        };
+        facts.set_peers(self.named_peers());
+
+        for epoch in epochs.clone() {
+            if self.is_certified(epoch) && !self.is_chain_down() {
+                let certified = id(Tables::Right, epoch);
+                facts
+                    .claims
+                    .push(Claim::new(Epoch(epoch), certified, Claimant::Chain));
+            }
+            if let ReferenceFile::Has(tables) = self.reference {
+                let line = Claimant::Reference(format!("line {epoch}"));
+                let value = SnapshotId::Content(content(tables));
+                facts.claims.push(Claim::new(Epoch(epoch), value, line));
+            }
+        }
+        for epoch in epochs {
+            if let Some(own) = self.own(epoch) {
+                let earlier = state.remove(&epoch).unwrap_or_default();
+                let record = Self::record(own, epoch);
+                state.insert(
+                    epoch,
+                    weigh_claims(&mut facts, Epoch(epoch), &record, earlier),
+                );
+            }
+        }
+        facts
+    }
+
+    /// This world with each source failing in turn.
+    fn with_one_failure(&self) -> Vec<Self> {
+        let mut worlds = Vec::new();
+        for index in 0..self.peers.len() {
+            let mut world = self.clone();
+            world.peers[index] = Peer::Dead;
+            worlds.push(world);
+        }
+        if self.reference != ReferenceFile::NotGiven {
+            for reference in [ReferenceFile::Empty, ReferenceFile::Missing] {
+                worlds.push(Self {
+                    reference,
+                    ..self.clone()
+                });
+            }
+        }
+        worlds
+    }
+}
+
+/// One run of `status`.
+struct Run {
+    world: World,
+    facts: Facts,
+    verdict: Verdict,
+    state: State,
+}
+
+impl Run {
+    fn new(world: World, mut state: State) -> Self {
+        let facts = world.facts(&mut state);
+        Self {
+            verdict: verdict(&facts),
+            world,
+            facts,
+            state,
+        }
+    }
+
+    fn then(&self, world: World) -> Self {
+        Self::new(world, self.state.clone())
+    }
+
+    fn succeeds(&self) -> bool {
+        matches!(self.verdict.status, Status::Agrees | Status::Pending)
+    }
+}
+
+/// Calls `check` with the runs of each world in both epochs.
+fn for_each_history(mut check: impl FnMut(&Run, &Run)) {
+    for world in World::all() {
+        let first = Run::new(world, State::new());
+        check(&first, &first.then(first.world.next()));
+    }
+}
+
+fn assert_agrees_only_if_confirmed(run: &Run) {
+    let world = &run.world;
+    let agrees = run.verdict.status == Status::Agrees;
+    assert_eq!(agrees, world.confirms(world.now), "{world:?}");
+}
+
+fn assert_differs_only_if_contradicted(run: &Run) {
+    let world = &run.world;
+    if world.node == Node::Wrong && world.is_certified(world.now) {
+        assert_eq!(run.verdict.status, Status::Differs, "{world:?}");
+    }
+    if run.verdict.status != Status::Differs {
+        return;
+    }
+
+    let epoch = run.verdict.compared.expect("an epoch").0;
+    let own = world.own(epoch).expect("a snapshot of the present tables");
+    if world.is_certified(epoch) {
+        assert_ne!(own, Tables::Right, "{world:?}");
+        return;
+    }
+    let others = COMPARABLE.into_iter().filter(|tables| *tables != own);
+    let against: usize = others.map(|tables| world.peers_with(tables, epoch)).sum();
+    let with_epoch = world
+        .peers
+        .iter()
+        .filter_map(|peer| peer.has(epoch, world.now));
+    let is_outnumbered = against > with_epoch.count() - against;
+    assert!(
+        is_outnumbered || world.reference_contradicts(own),
+        "{world:?}"
+    );
+}
+
+/// Returns whether the peers justify a repair in this run.
+fn assert_repairs_only_toward_a_winner(run: &Run) -> bool {
+    let world = &run.world;
+    let Some(Difference::Rows { other, is_winner }) = run.verdict.difference else {
+        assert_ne!(run.verdict.status, Status::Differs, "{world:?}");
+        return false;
+    };
+
+    let epoch = run.verdict.compared.expect("an epoch").0;
+    let is_target = |tables: &Tables| {
+        if world.is_certified(epoch) {
+            return *tables == Tables::Right;
+        }
+        Some(*tables) != world.own(epoch) && world.wins(*tables, epoch)
+    };
+    let expected = COMPARABLE.iter().copied().find(is_target);
+    let target = is_winner.then_some(other);
+    assert_eq!(
+        target,
+        expected.map(|tables| id(tables, epoch)),
+        "{world:?}"
+    );
+    is_winner && !world.is_certified(epoch)
+}
+
+fn assert_ready_only_if_bootstrap_finds_a_snapshot(run: &Run) {
+    let world = &run.world;
+    if run.facts.chain.is_none() {
+        return;
+    }
+    let has_winner = |epoch: u32| {
+        let mut all = COMPARABLE.into_iter().chain([Tables::Sealed, Tables::Slow]);
+        world.is_certified(epoch)
+            || all.any(|tables| 2 * world.peers_with(tables, epoch) > world.peers.len())
+    };
+
+    match readiness(&run.facts) {
+        Readiness::NoPeers => assert!(world.peers.is_empty()),
+        found => assert_eq!(
+            found == Readiness::Recoverable,
+            has_winner(world.now) || has_winner(world.now - 1),
+            "{world:?}"
+        ),
+    }
+}
+
+#[test]
+fn verdict_follows_the_count_in_every_world() {
+    let mut repairs_by_peers = 0;
+    for_each_history(|first, second| {
+        for run in [first, second] {
+            assert_agrees_only_if_confirmed(run);
+            assert_differs_only_if_contradicted(run);
+            assert_ready_only_if_bootstrap_finds_a_snapshot(run);
+            repairs_by_peers += usize::from(assert_repairs_only_toward_a_winner(run));
+            assert!(
+                run.world.node != Node::Stopped || !run.succeeds(),
+                "{:?}",
+                run.world
+            );
+        }
+    });
+    assert!(repairs_by_peers > 0);
+}
+
+#[test]
+fn verdict_is_not_changed_for_the_better_or_the_worse_by_a_source_that_fails() {
+    let mut kept_differences = 0;
+    for world in World::all() {
+        if !matches!(world.node, Node::Right | Node::Wrong) {
+            continue;
+        }
+        let before = Run::new(world, State::new());
+        for world in before.world.with_one_failure() {
+            let is_emptied = world.reference == ReferenceFile::Empty;
+            let after = before.then(world);
+            let world = &after.world;
+
+            let differed = before.verdict.status == Status::Differs;
+            assert_eq!(
+                after.verdict.status == Status::Differs,
+                differed,
+                "{world:?}"
+            );
+            kept_differences += usize::from(differed);
+            if after.verdict.status == Status::Agrees {
+                assert_eq!(before.verdict.status, Status::Agrees, "{world:?}");
+                assert!(
+                    world.confirms(FIRST) && (!is_emptied || !differed),
+                    "{world:?}"
+                );
+            }
+            // A remembered vote justifies no repair.
+            if let Some(Difference::Rows {
+                is_winner: true, ..
+            }) = after.verdict.difference
+            {
+                assert_repairs_only_toward_a_winner(&after);
+            }
+        }
+    }
+    assert!(kept_differences > 0);
+}
+
+#[test]
+fn verdict_forgets_a_snapshot_that_a_peer_has_withdrawn() {
+    let mut world = World {
+        chain: Chain::NotCertifying,
+        peers: vec![Peer::Has(Tables::Wrong)],
+        reference: ReferenceFile::NotGiven,
+        node: Node::Right,
+        now: FIRST,
+    };
+    let before = Run::new(world.clone(), State::new());
+    assert_eq!(before.verdict.status, Status::Differs);
+
+    world.peers = vec![Peer::StoppedAt(0)];
+    assert_eq!(before.then(world).verdict.status, Status::Unchecked);
+}
+
+#[test]
+fn verdict_of_a_repaired_node_is_pending_until_it_misses_a_boundary() {
+    for mut world in World::all() {
+        if world.node != Node::Repaired {
+            continue;
+        }
+        let repaired = Run::new(world.clone(), State::new()).verdict;
+        assert_eq!(repaired.status, Status::Pending, "{world:?}");
+        assert!(repaired.reason.contains("repaired"), "{world:?}");
+
+        world.now += 2;
+        let mut facts = world.facts(&mut State::new());
+        facts.epoch = None;
+        facts.age = 31;
+        for claim in &mut facts.claims {
+            claim.rows = None;
+        }
+        assert_eq!(verdict(&facts).status, Status::Behind, "{world:?}");
+    }
+}
+
+#[test]
+fn verdict_is_pending_only_while_an_answer_is_due_and_can_be_compared() {
+    let mut pending = 0;
+    for_each_history(|first, second| {
+        for run in [first, second] {
+            let world = &run.world;
+            if run.verdict.status != Status::Pending || run.facts.epoch.is_none() {
+                continue;
+            }
+            pending += 1;
+            let is_late = |peer: &Peer| {
+                peer.has(world.now, world.now).is_none()
+                    && peer.has(world.now - 1, world.now).is_some()
+            };
+            assert!(
+                world.chain == Chain::Voting || world.peers.iter().any(is_late),
+                "{world:?}"
+            );
+
+            let mut facts = run.facts.clone();
+            facts.is_state_lost = true;
+            assert_ne!(verdict(&facts).status, Status::Pending, "{world:?}");
+            facts.is_state_lost = false;
+            facts.reference = Reference::Unread;
+            assert_ne!(verdict(&facts).status, Status::Pending, "{world:?}");
+        }
+    });
+    assert!(pending > 0);
+}
+
+#[test]
+fn verdict_of_a_wrong_node_is_no_success_twice_unless_a_majority_shares_its_error() {
+    let mut shared = 0;
+    for_each_history(|first, second| {
+        if first.world.node == Node::Wrong && first.succeeds() && second.succeeds() {
+            let world = &second.world;
+            let is_shared = |epoch| world.confirms(epoch) || world.leads_answers(epoch);
+            assert!(is_shared(FIRST) || is_shared(FIRST + 1), "{world:?}");
+            shared += 1;
+        }
+    });
+    assert!(shared > 0);
+}

@@ -1,0 +1,142 @@
+//! The reason for each verdict, in an operator's words.
+
+use snapshot_format::Epoch;
+
+use super::facts::{Claim, Claimant, Facts, Rows};
+use crate::output::{counted, joined};
+
+/// The source from which an answer is due.
+#[derive(Clone, Copy)]
+pub(super) enum Due {
+    Chain,
+    Peers,
+    Reference,
+}
+
+/// For example, "agrees with 2 of 3 peers; C has not answered".
+pub(super) fn agrees(facts: &Facts, epoch: Epoch) -> String {
+    let mut claims = facts.deciding(epoch);
+    // `agrees` rests on the answers of this run, unless the chain has decided.
+    claims.retain(|claim| !claim.is_recalled || claim.source == Claimant::Chain);
+    format!(
+        "agrees with {}",
+        sources(facts, epoch, &claims, Rows::Equal)
+    )
+}
+
+pub(super) fn differs(facts: &Facts, epoch: Epoch) -> String {
+    let claims = facts.deciding(epoch);
+    format!(
+        "differs from {}",
+        sources(facts, epoch, &claims, Rows::Different)
+    )
+}
+
+pub(super) fn lacks_marks(facts: &Facts) -> String {
+    let marks = facts.marks.as_ref();
+    let missing = marks.map_or(0, |marks| marks.count.missing.len());
+    format!(
+        "differs: its rows are right, but it has no mark for {} that most nodes have marked",
+        counted(missing as u64, "invalid blob")
+    )
+}
+
+pub(super) fn pending(facts: &Facts, ours: Epoch, due: Due) -> String {
+    let waiting_for = match due {
+        Due::Chain => "the chain does not have this epoch yet".to_owned(),
+        Due::Reference => "the reference does not have this epoch yet".to_owned(),
+        Due::Peers => missing_answers(facts, ours).unwrap_or_default(),
+    };
+    format!("is pending: {waiting_for}")
+}
+
+/// Says what each source has in place of a usable answer about `ours`.
+pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
+    let mut parts = Vec::new();
+    if let Some(chain) = &facts.chain {
+        if let Some(vote) = &chain.vote
+            && !chain.can_certify()
+        {
+            let weights: Vec<u16> = vote.weights.iter().map(|cast| cast.weight).collect();
+            parts.push(format!("the vote failed with the weights {weights:?}"));
+        }
+        match chain.last_certified_epoch {
+            Some(epoch) => parts.push(format!("the chain has epoch {epoch}")),
+            None if parts.is_empty() => {
+                parts.push("the chain has certified no snapshot".to_owned());
+            }
+            None => {}
+        }
+    }
+    if let Some(epoch) = facts.newest_in_reference() {
+        parts.push(format!("the reference has epoch {epoch}"));
+    }
+    for claim in facts.claims_about(ours) {
+        if claim.is_of_peer() && claim.is(Rows::Unknown) {
+            parts.push(format!(
+                "the snapshot of {} cannot be compared",
+                claim.source
+            ));
+        }
+    }
+    parts.extend(missing_answers(facts, ours));
+
+    if parts.is_empty() {
+        return "no chain, peer or reference has a snapshot".to_owned();
+    }
+    parts.join(", and ")
+}
+
+/// Names the sources among `claims` whose snapshot of `epoch` has these `rows`.
+fn sources(facts: &Facts, epoch: Epoch, claims: &[&Claim], rows: Rows) -> String {
+    if facts.is_certified(epoch) {
+        return "the certified snapshot".to_owned();
+    }
+
+    let mut matching = claims.to_vec();
+    matching.retain(|claim| claim.is(rows));
+    let (peers, lines): (Vec<&Claim>, Vec<&Claim>) =
+        matching.iter().partition(|claim| claim.is_of_peer());
+    let voters = facts.peers.snapshots(epoch).votes().len();
+
+    let mut parts = Vec::new();
+    match (&peers[..], voters) {
+        ([], _) => {}
+        ([only], 1) => parts.push(only.source.to_string()),
+        ([_, _], 2) => parts.push("both peers".to_owned()),
+        (some, _) if some.len() == voters => parts.push(format!("all {voters} peers")),
+        (some, _) => parts.push(format!("{} of {voters} peers", some.len())),
+    }
+    match &lines[..] {
+        [] => {}
+        [only] => parts.push(only.source.to_string()),
+        some => parts.push(format!("{} values in the reference", some.len())),
+    }
+
+    let mut text = parts.join(" and ");
+    for absence in absences(facts, epoch) {
+        text += &format!("; {absence}");
+    }
+    text
+}
+
+/// How many peers have no vote in `epoch`, and why; `None` if all have one.
+fn missing_answers(facts: &Facts, epoch: Epoch) -> Option<String> {
+    let absences = absences(facts, epoch);
+    let voters = facts.peers.snapshots(epoch).votes().len();
+    let how_many = match absences.len() {
+        0 => return None,
+        1 if voters == 1 => "the only peer's answer is".to_owned(),
+        1 => format!("1 of {voters} answers is"),
+        missing => format!("{missing} of {voters} answers are"),
+    };
+    Some(format!("{how_many} missing: {}", joined(absences, "; ")))
+}
+
+/// A sentence for each peer that has no vote in `epoch`.
+pub(super) fn absences(facts: &Facts, epoch: Epoch) -> Vec<String> {
+    let absent = facts.peers.absent(epoch).into_iter();
+    absent
+        .map(|(name, absence)| format!("{name} {absence}"))
+        .collect()
+}

@@ -1,0 +1,63 @@
+//! Repeats the running command line in advice.
+
+use std::env;
+
+use snapshot_format::BlobId;
+
+use crate::hint::quoted;
+
+/// The flags that say what happens to an existing database.
+pub(crate) const DATABASE_FLAGS: [&str; 4] =
+    ["--replace-tables", "--keep-old", "--if-absent", "--dry-run"];
+
+/// This command line without the `flags`, and without the `options` and their values. A URL that
+/// may contain a secret is left to fill in.
+pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
+    let mut words = env::args_os()
+        .skip(1)
+        .map(|word| word.to_string_lossy().into_owned());
+    let mut line = vec!["blob-snapshot".to_owned()];
+    let mut last_option = String::new();
+
+    while let Some(word) = words.next() {
+        if !word.starts_with('-') {
+            line.push(shown(&word, &last_option));
+            continue;
+        }
+
+        let (name, attached) = match word.split_once('=') {
+            Some((name, value)) if name.starts_with("--") => (name, Some(value)),
+            _ => (word.as_str(), None),
+        };
+        if options.contains(&name) && attached.is_none() {
+            words.next();
+        }
+        if options.contains(&name) || flags.contains(&name) {
+            continue;
+        }
+
+        name.clone_into(&mut last_option);
+        line.push(match attached {
+            Some(value) => format!("{name}={}", shown(value, name)),
+            None => name.to_owned(),
+        });
+    }
+    line.join(" ")
+}
+
+/// The `value` of `option`, as it can be printed in a command.
+fn shown(value: &str, option: &str) -> String {
+    if let Some((_, address)) = value.split_once("://") {
+        let address = address.trim_end_matches('/');
+        // Providers of full nodes put tokens into the path.
+        let has_token_in_path = option == "--sui-rpc" && address.contains('/');
+        if has_token_in_path || address.contains(['@', '?', '#']) {
+            return "URL".to_owned();
+        }
+    }
+    // A blob ID may begin with a hyphen, which `quoted` takes for a path.
+    if value.parse::<BlobId>().is_ok() {
+        return value.to_owned();
+    }
+    quoted(value)
+}

@@ -1,0 +1,168 @@
+//! Reads the catalogs and the lists of invalid blobs of the named stores.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use percent_encoding::percent_decode_str;
+use snapshot_file::{Cancelled, Progress};
+use snapshot_format::{Epoch, InvalidBlobsDigest};
+use snapshot_transport::{
+    FetchError, FetchOptions, FetchedInvalidBlobs, Location, fetch_invalid_blobs,
+    read_catalog_and_location,
+};
+
+use super::identity::NodeId;
+use super::voters::{Address, Answer, Peers};
+use crate::interrupt;
+use crate::mount::resolved;
+use crate::output::one_line;
+
+/// How long one peer may take to send its catalog or its list.
+pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
+
+/// The number of requests at a time. Each thread reserves tens of MiB of address space.
+const MAX_THREADS: usize = 6;
+
+/// Asks the `named` stores for their catalogs, and gives each one the time `limit`. The stores of
+/// the node `own` are left out. Also returns warnings about stores that do not count separately.
+pub(crate) fn catalogs(
+    named: &[Location],
+    own: Option<&NodeId>,
+    limit: Duration,
+) -> (Peers, Vec<String>) {
+    let mut addresses = Vec::new();
+    let mut distinct = Vec::new();
+    let mut warnings = Vec::new();
+    for location in named {
+        let address = address_of(location);
+        if addresses.contains(&address) {
+            warnings.push(format!(
+                "the peer {location} is named twice, and counts as one node"
+            ));
+        } else {
+            addresses.push(address);
+            distinct.push(location);
+        }
+    }
+
+    let answers = in_parallel(&distinct, |location| answer_of(location, limit));
+    let (peers, about_nodes) = Peers::new(answers, own);
+    warnings.extend(about_nodes);
+    (peers, warnings)
+}
+
+fn answer_of(location: &Location, limit: Duration) -> Answer {
+    let start = Instant::now();
+    let is_late = move || start.elapsed() >= limit;
+    let progress = Progress::cancelled_when(move || is_late() || interrupt::received().is_some());
+
+    let (catalog, address) = match read_catalog_and_location(location, &progress) {
+        Ok((catalog, answered)) => (Ok(catalog), address_of(&answered)),
+        Err(error) => {
+            let cause = match &error {
+                FetchError::Nothing { sources } if !sources.is_empty() => {
+                    one_line(&sources[0].reason)
+                }
+                _ if is_late() && Cancelled::is_cause_of(&error) => {
+                    format!("no answer within {} s", limit.as_secs_f64())
+                }
+                _ => one_line(&error),
+            };
+            (Err(cause), address_of(location))
+        }
+    };
+    Answer {
+        location: location.clone(),
+        address,
+        catalog,
+    }
+}
+
+fn address_of(location: &Location) -> Address {
+    let (service, url) = match location {
+        Location::Directory(path) => {
+            return match fs::metadata(path) {
+                Ok(found) => Address::Directory(found.dev(), found.ino()),
+                Err(_) => Address::MissingDirectory(resolved(path)),
+            };
+        }
+        Location::Http(url) | Location::Walrus(url) => ("http", url),
+        Location::Bucket(url) => (url.scheme(), url),
+    };
+
+    let host = url.host_str().unwrap_or_default().to_ascii_lowercase();
+    let host = match host.trim_end_matches('.') {
+        "127.0.0.1" | "[::1]" => "localhost",
+        host => host,
+    };
+    let path = url
+        .path()
+        .split('/')
+        .filter(|segment| !segment.is_empty())
+        .map(|segment| percent_decode_str(segment).decode_utf8_lossy().into_owned());
+    Address::Server {
+        service: service.to_owned(),
+        host: host.to_owned(),
+        port: url.port(),
+        path: path.collect(),
+    }
+}
+
+/// Downloads the lists of `epoch` with these `digests`. Each comes from the peers that list it, or
+/// from a source in `options`. An error says why none of them sent the list.
+pub(crate) fn lists(
+    peers: &Peers,
+    epoch: Epoch,
+    digests: BTreeSet<InvalidBlobsDigest>,
+    options: &FetchOptions,
+) -> BTreeMap<InvalidBlobsDigest, Result<FetchedInvalidBlobs, String>> {
+    let download = |digest: &InvalidBlobsDigest| {
+        let mut options = options.clone();
+        let holders = peers.locations(|catalog| catalog.invalid_blobs(epoch) == Some(*digest));
+        options.sources.extend(holders);
+        options.timeout = Some(options.timeout.unwrap_or(TIME_LIMIT).min(TIME_LIMIT));
+
+        let progress = interrupt::cancellable_progress();
+        match fetch_invalid_blobs(&options, epoch, Some(*digest), &progress, &|_| {}) {
+            Ok(Some(fetched)) => Ok(fetched),
+            Ok(None) => Err("the file is missing or corrupt".to_owned()),
+            Err(error) => Err(one_line(&error)),
+        }
+    };
+
+    let digests: Vec<_> = digests.into_iter().collect();
+    let downloads = in_parallel(&digests, download);
+    digests.into_iter().zip(downloads).collect()
+}
+
+/// Runs `job` for each of `items` on a few threads, and returns the results in the same order.
+pub(crate) fn in_parallel<T: Sync, R: Send>(items: &[T], job: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let next_index = AtomicUsize::new(0);
+    let results = Mutex::new(BTreeMap::new());
+    let work = || {
+        loop {
+            let index = next_index.fetch_add(1, Ordering::Relaxed);
+            let Some(item) = items.get(index) else {
+                return;
+            };
+            let result = job(item);
+            if let Ok(mut results) = results.lock() {
+                results.insert(index, result);
+            }
+        }
+    };
+
+    thread::scope(|scope| {
+        // This thread works too, so the job is done even if no other thread can be started.
+        for _ in 1..items.len().min(MAX_THREADS) {
+            let _ = thread::Builder::new().spawn_scoped(scope, work);
+        }
+        work();
+    });
+    let results = results.into_inner().unwrap_or_default();
+    results.into_values().collect()
+}

@@ -1,0 +1,173 @@
+//! Which node a configuration or a catalog stands for.
+//!
+//! A catalog records the snapshots of each publishing node under a key. The key is a few words:
+//!
+//! ```text
+//! cap:HASH address:HASH HOST_ID tables:HASH
+//! ```
+//!
+//! `cap` and `address` come from the node's configuration, and either one identifies the node. A
+//! bare word is a host ID, which is the whole key in release 0.3. `tables` names the restore that
+//! the snapshots descend from, and is not part of the identity. Catalogs are public, so every
+//! value is a hash.
+
+use std::collections::BTreeSet;
+use std::fmt::{self, Display, Formatter};
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use snapshot_file::RestoreRecord;
+use snapshot_transport::Catalog;
+
+use crate::input::NodeNames;
+
+/// The number of hex digits in a hash.
+const HASH_DIGITS: usize = 32;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct NodeId {
+    cap: Option<String>,
+    address: Option<String>,
+    /// The oldest ID first.
+    hosts: Vec<String>,
+    tables: Option<String>,
+}
+
+impl NodeId {
+    /// The node with these `names` in its configuration, on the host with `host_id`.
+    pub(crate) fn new(names: &NodeNames, host_id: String) -> Self {
+        let cap = names.storage_node_cap.as_deref().and_then(canonical_cap);
+        let host = names.public_host.as_deref().and_then(canonical_host);
+        Self {
+            cap: cap.map(|cap| hash(&format!("cap {cap}"))),
+            address: host.map(|host| hash(&format!("address {host} {}", names.public_port))),
+            hosts: vec![host_id],
+            tables: None,
+        }
+    }
+
+    /// Reads a key of a catalog. Words from later releases are ignored.
+    pub(crate) fn parse(key: &str) -> Self {
+        let mut id = Self::default();
+        for word in key.split_whitespace() {
+            match word.split_once(':') {
+                Some(("cap", hash)) => id.cap = Some(hash.to_owned()),
+                Some(("address", hash)) => id.address = Some(hash.to_owned()),
+                Some(("tables", hash)) => id.tables = Some(hash.to_owned()),
+                Some(_) => {}
+                None => id.hosts.push(word.to_owned()),
+            }
+        }
+        // No release writes more, and a hostile catalog must not make comparisons slow.
+        id.hosts.truncate(2);
+        id
+    }
+
+    /// The nodes that published the newest snapshot in `catalog` that names a node. If no snapshot
+    /// does, these are all nodes that the catalog names.
+    pub(super) fn publishers_of(catalog: &Catalog) -> Vec<Self> {
+        let published: BTreeSet<_> = catalog
+            .nodes()
+            .flat_map(|(_, origins)| origins.keys())
+            .collect();
+        let newest = published
+            .into_iter()
+            .rfind(|epoch| catalog.get(**epoch).is_some());
+
+        catalog
+            .nodes()
+            .filter(|(_, origins)| newest.is_none_or(|epoch| origins.contains_key(epoch)))
+            .map(|(key, _)| Self::parse(key))
+            .collect()
+    }
+
+    /// Whether both IDs stand for one node.
+    pub(crate) fn is_same_node(&self, other: &Self) -> bool {
+        let configured = [(&self.cap, &other.cap), (&self.address, &other.address)];
+        let mut comparable = configured
+            .into_iter()
+            .filter(|(ours, theirs)| ours.is_some() && theirs.is_some())
+            .peekable();
+
+        // Hosts that were cloned from one image can share a host ID, so it is the last resort.
+        if comparable.peek().is_none() {
+            return self.hosts.iter().any(|host| other.hosts.contains(host));
+        }
+        comparable.any(|(ours, theirs)| ours == theirs)
+    }
+
+    /// Whether the ID has nothing from a configuration, like all IDs of release 0.3.
+    pub(crate) const fn is_host_only(&self) -> bool {
+        self.cap.is_none() && self.address.is_none()
+    }
+
+    /// The same node, with the tables that the restore in `record` installed.
+    pub(crate) fn with_tables(mut self, record: Option<&RestoreRecord>) -> Self {
+        // The time only tells two restores of one snapshot apart. It need not be right.
+        self.tables = record.map(|record| {
+            let since_1970 = record.time.duration_since(std::time::UNIX_EPOCH);
+            let nanos = since_1970.unwrap_or_default().as_nanos();
+            hash(&format!(
+                "tables {} {} {nanos}",
+                record.epoch, record.content
+            ))
+        });
+        self
+    }
+
+    /// The restore that the node's tables descend from; `None` if they were never restored.
+    pub(crate) fn tables(&self) -> Option<&str> {
+        self.tables.as_deref()
+    }
+
+    /// Keeps the oldest host ID of the node's `former` key. A late copy of its store may still have
+    /// only that ID.
+    pub(crate) fn succeeding(mut self, former: &Self) -> Self {
+        if let Some(oldest) = former.hosts.first()
+            && !self.hosts.contains(oldest)
+        {
+            self.hosts.insert(0, oldest.clone());
+        }
+        self
+    }
+}
+
+/// Writes the key for a catalog.
+impl Display for NodeId {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut words = Vec::new();
+        words.extend(self.cap.iter().map(|hash| format!("cap:{hash}")));
+        words.extend(self.address.iter().map(|hash| format!("address:{hash}")));
+        words.extend(self.hosts.iter().cloned());
+        words.extend(self.tables.iter().map(|hash| format!("tables:{hash}")));
+        f.write_str(&words.join(" "))
+    }
+}
+
+fn hash(text: &str) -> String {
+    let mut hasher = blake3::Hasher::new_derive_key("walrus blob info snapshots: node ID 2");
+    hasher.update(text.as_bytes());
+    hasher.finalize().to_hex()[..HASH_DIGITS].to_owned()
+}
+
+/// One spelling of an object ID; `None` for zero, and for text that is not an ID.
+fn canonical_cap(text: &str) -> Option<String> {
+    let text = text.trim().to_ascii_lowercase();
+    let digits = text.trim_start_matches("0x").trim_start_matches('0');
+    let is_id = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_id.then(|| digits.to_owned())
+}
+
+/// One spelling of a public host; `None` for a placeholder, which many nodes may have.
+fn canonical_host(text: &str) -> Option<String> {
+    let host = text.trim().trim_end_matches('.').to_lowercase();
+    if let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        let address = address.to_canonical();
+        let is_placeholder = address.is_unspecified() || address.is_loopback();
+        return (!is_placeholder).then(|| address.to_string());
+    }
+
+    let is_allowed = |c: char| c.is_alphanumeric() || "-._".contains(c);
+    let is_name = !host.is_empty() && host.chars().all(is_allowed);
+    (is_name && host != "localhost").then_some(host)
+}

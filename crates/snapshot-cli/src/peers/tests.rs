@@ -1,0 +1,263 @@
+//! Who votes and who wins. The exhaustive test of `status` builds its peers with these helpers.
+
+use std::collections::BTreeMap;
+
+use snapshot_format::{
+    BlobId, ContentHasher, Epoch, EventId, FormatVersion, InvalidBlob, TransactionDigest,
+};
+use snapshot_transport::{Catalog, CatalogEntry, Location, Origin};
+
+use super::voters::{Address, Answer};
+use super::*;
+use crate::input::NodeNames;
+
+const RIGHT: u8 = 1;
+const WRONG: u8 = 2;
+
+pub(crate) fn blob_id(rows: u8, epoch: u32) -> BlobId {
+    let mut bytes = [rows; 32];
+    bytes[..4].copy_from_slice(&epoch.to_le_bytes());
+    BlobId::new(bytes)
+}
+
+/// Adds snapshots, each an epoch and its rows, that the node with this `key` has published.
+pub(crate) fn publish(catalog: &mut Catalog, key: Option<&str>, snapshots: &[(u32, u8)]) {
+    for &(epoch, rows) in snapshots {
+        catalog.insert(CatalogEntry {
+            epoch: Epoch(epoch),
+            size: 1,
+            blob_id: blob_id(rows, epoch),
+            n_shards: 10,
+            certified: false,
+        });
+        if let Some(key) = key {
+            let origin = Origin {
+                modified: 0,
+                content: ContentHasher::new().finish(),
+                version: FormatVersion::V1,
+            };
+            catalog.add_node(key).insert(Epoch(epoch), origin);
+        }
+    }
+}
+
+/// The answer of the directory `name`; a failure if there is no `catalog`.
+pub(crate) fn answer(name: &str, catalog: Option<Catalog>) -> Answer {
+    Answer {
+        location: Location::Directory(name.into()),
+        address: Address::MissingDirectory(name.into()),
+        catalog: catalog.ok_or_else(|| "it is down".to_owned()),
+    }
+}
+
+fn store(name: &str, key: &str, snapshots: &[(u32, u8)]) -> Answer {
+    let mut catalog = Catalog::default();
+    publish(&mut catalog, Some(key), snapshots);
+    answer(name, Some(catalog))
+}
+
+fn winner(answers: Vec<Answer>, epoch: u32) -> Option<u8> {
+    let count = Peers::new(answers, None).0.snapshots(Epoch(epoch));
+    count
+        .winner()
+        .map(|snapshot| snapshot.blob_id.as_bytes()[31])
+}
+
+fn node(cap: Option<&str>, host: Option<&str>, port: u16, host_id: &str) -> NodeId {
+    let names = NodeNames {
+        storage_node_cap: cap.map(str::to_owned),
+        public_host: host.map(str::to_owned),
+        public_port: port,
+    };
+    // Each ID passes through a catalog.
+    NodeId::parse(&NodeId::new(&names, host_id.to_owned()).to_string())
+}
+
+#[test]
+fn identity_is_either_the_cap_or_the_public_address() {
+    let own = node(Some("0x0A1"), Some("a.example.com"), 9185, "old");
+    for (other, is_same) in [
+        (node(Some("0xa1"), Some("b.example.com"), 9185, "new"), true),
+        (
+            node(Some("0xb2"), Some("A.example.com."), 9185, "new"),
+            true,
+        ),
+        (node(None, Some("a.example.com"), 9185, "new"), true),
+        (node(None, Some("a.example.com"), 9186, "new"), false),
+        // Hosts that were cloned from one image.
+        (
+            node(Some("0xb2"), Some("b.example.com"), 9185, "old"),
+            false,
+        ),
+        // Keys of release 0.3.
+        (NodeId::parse("old"), true),
+        (NodeId::parse("new"), false),
+    ] {
+        assert_eq!(own.is_same_node(&other), is_same, "{other}");
+        assert_eq!(other.is_same_node(&own), is_same, "{other}");
+    }
+}
+
+#[test]
+fn identity_ignores_placeholders() {
+    for host in [
+        "0.0.0.0",
+        "::",
+        "[::1]",
+        "127.0.0.1",
+        "localhost",
+        "",
+        "<HOST>",
+    ] {
+        let id = node(Some("0x000"), Some(host), 9185, "host");
+        assert_eq!(id.to_string(), "host", "{host}");
+    }
+}
+
+#[test]
+fn count_needs_more_than_half_of_all_named_peers() {
+    let right = |name| store(name, name, &[(6, RIGHT)]);
+    assert_eq!(winner(vec![right("b")], 6), Some(RIGHT));
+    assert_eq!(winner(vec![right("b"), answer("c", None)], 6), None);
+    assert_eq!(
+        winner(vec![right("b"), store("c", "c", &[(5, RIGHT)])], 6),
+        None
+    );
+    assert_eq!(
+        winner(vec![right("b"), right("c"), answer("d", None)], 6),
+        Some(RIGHT)
+    );
+}
+
+#[test]
+fn count_takes_a_late_copy_for_the_same_node() {
+    // The copy is from before the node was upgraded and renamed.
+    let key = node(Some("0xb"), None, 9185, "renamed").succeeding(&NodeId::parse("b"));
+    let answers = vec![
+        store("copy", "b", &[(5, WRONG)]),
+        store("b", &key.to_string(), &[(5, WRONG), (6, WRONG)]),
+        store("c", "c", &[(5, RIGHT), (6, RIGHT)]),
+    ];
+    assert_eq!(winner(answers.clone(), 5), None);
+    assert_eq!(winner(answers[..2].to_vec(), 6), Some(WRONG));
+}
+
+#[test]
+fn count_gives_a_copied_store_to_the_node_that_published_last() {
+    let mut copied = Catalog::default();
+    publish(&mut copied, Some("a"), &[(5, WRONG)]);
+    publish(&mut copied, Some("b"), &[(6, RIGHT)]);
+    let answers = vec![answer("b", Some(copied)), store("a", "a", &[(5, WRONG)])];
+    assert_eq!(winner(answers.clone(), 5), None);
+
+    let (peers, warnings) = Peers::new(answers, Some(&NodeId::parse("a")));
+    assert_eq!(
+        warnings,
+        ["a is this node's own store, so it is not a peer"]
+    );
+    assert!(peers.snapshots(Epoch(6)).winner().is_some());
+}
+
+#[test]
+fn count_gives_an_impostor_no_more_than_a_liar() {
+    let keys = ["cap:b address:b", "cap:c address:c", "cap:d address:d"];
+    let forged_keys = [keys[0], keys[1], "cap:b address:c"];
+    let values = [RIGHT, WRONG, 3];
+
+    let mut wins = 0;
+    for pattern in 0..27_usize {
+        let honest = |index: usize| {
+            let rows = values[pattern / 3_usize.pow(index as u32) % 3];
+            store(&format!("honest {index}"), keys[index], &[(6, rows)])
+        };
+        let with = |key: &str, lie: Option<u8>, position: usize| {
+            let mut answers = vec![honest(0), honest(1), honest(2)];
+            let snapshots: Vec<_> = lie.map(|rows| (6, rows)).into_iter().collect();
+            answers.insert(position, store("liar", key, &snapshots));
+            winner(answers, 6)
+        };
+        let lies = [Some(RIGHT), Some(WRONG), Some(3), None];
+        let by_lying = lies.map(|lie| with("cap:liar", lie, 0));
+
+        for key in forged_keys {
+            for (lie, position) in values.into_iter().flat_map(|lie| [(lie, 0), (lie, 3)]) {
+                let outcome = with(key, Some(lie), position);
+                assert!(by_lying.contains(&outcome), "{pattern} {key} {lie}");
+                wins += usize::from(outcome.is_some());
+            }
+        }
+    }
+    assert!(wins > 0);
+}
+
+#[test]
+fn count_warns_of_stores_of_one_node_that_contradict_each_other() {
+    let answers = vec![
+        store("b", "b", &[(6, RIGHT)]),
+        store("x", "b", &[(6, WRONG)]),
+    ];
+    let (peers, warnings) = Peers::new(answers, None);
+    assert!(warnings[0].contains("contradict each other in epoch 6"));
+    assert_eq!(peers.snapshots(Epoch(6)).votes().len(), 2);
+}
+
+#[test]
+fn winner_is_due_only_if_the_late_peers_can_decide() {
+    let is_due = |answers| Peers::new(answers, None).0.is_winner_due(Epoch(6));
+    let current = || store("b", "b", &[(6, RIGHT)]);
+    let late = || store("c", "c", &[(5, RIGHT)]);
+    assert!(is_due(vec![current(), late()]));
+    assert!(!is_due(vec![current(), store("c", "c", &[(4, RIGHT)])]));
+    assert!(!is_due(vec![current(), answer("c", None)]));
+    assert!(!is_due(vec![
+        current(),
+        late(),
+        answer("d", None),
+        answer("e", None)
+    ]));
+}
+
+fn mark(number: u8) -> InvalidBlob {
+    InvalidBlob {
+        blob_id: BlobId::new([number; 32]),
+        epoch: Epoch(1),
+        event_id: EventId {
+            tx_digest: TransactionDigest::new([number; 32]),
+            event_seq: 0,
+        },
+    }
+}
+
+#[test]
+fn marks_are_counted_one_by_one() {
+    let lists = BTreeMap::from([
+        ("b", Some(vec![mark(1), mark(2), mark(3)])),
+        ("c", Some(vec![mark(2), mark(3), mark(4)])),
+        ("d", None),
+    ]);
+    let votes = lists.iter().map(|(name, list)| Vote {
+        voter: (*name).to_owned(),
+        value: list.as_deref(),
+    });
+    let lists = Count::new(votes.collect());
+    let own = [mark(3), mark(4), mark(5)];
+    let disputed = |count: &MarkCount| -> Vec<(InvalidBlob, bool)> {
+        let all = count.disputed.iter();
+        all.map(|dispute| (dispute.mark, dispute.node_has_it))
+            .collect()
+    };
+
+    let restoring = MarkCount::new(&lists, OwnMarks::Kept(&own));
+    assert_eq!(restoring.winners, [mark(2), mark(3)]);
+    assert_eq!(restoring.missing, [mark(2)]);
+    assert_eq!(
+        disputed(&restoring),
+        [(mark(1), false), (mark(4), true), (mark(5), true)]
+    );
+
+    // With the node as a fourth voter, two peers are only half.
+    let judging = MarkCount::new(&lists, OwnMarks::Voting(&own));
+    assert_eq!(judging.winners, [mark(3)]);
+    assert_eq!(judging.missing, []);
+    assert_eq!(judging.disputed[1].peers, ["b", "c"]);
+}

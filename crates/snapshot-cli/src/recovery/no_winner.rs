@@ -1,0 +1,103 @@
+//! The error if no snapshot wins among the peers: what each peer has, and what to do next.
+
+use snapshot_format::Epoch;
+use snapshot_transport::{Catalog, ChainState, FetchOptions};
+
+use super::proof::is_requested;
+use crate::command_line;
+use crate::error::{CliError, Exit};
+use crate::input::location_options;
+use crate::output::{Escaped, counted, joined};
+use crate::peers::{Absence, Peers};
+
+/// The number of epochs that are shown for each peer.
+const SHOWN_EPOCHS: usize = 3;
+
+pub(super) fn error(peers: &Peers, options: &FetchOptions, chain: Option<&ChainState>) -> CliError {
+    if peers.is_empty() {
+        return CliError::usage(
+            "no other operator's store was named: pass one with --peer, or pass this node's own \
+             store with --from and a blob ID that you trust with --expect-blob-id",
+        );
+    }
+
+    let mut message =
+        "no requested epoch has a snapshot that more than half of the peers list:".to_owned();
+    for answer in peers.answers() {
+        let has = match &answer.catalog {
+            Ok(catalog) => newest_snapshots(catalog),
+            Err(cause) => cause.clone(),
+        };
+        message += &format!("\n  - {}: {has}", Escaped(&answer.location));
+    }
+    let error = CliError::new("transport", message);
+
+    // If no peer has answered, nothing was checked.
+    if peers.answers().all(|answer| answer.catalog.is_err()) {
+        return error.advise(
+            "no peer can be read: correct the cause and run the command again, or name other \
+             operators that you trust with --peer",
+        );
+    }
+    let advice = advice(peers, options, chain.map(|chain| chain.epoch));
+    error.exiting(Exit::CheckFailed).advise(advice)
+}
+
+fn newest_snapshots(catalog: &Catalog) -> String {
+    if catalog.entries().next().is_none() {
+        return "no snapshot".to_owned();
+    }
+    let newest = catalog.entries().rev().take(SHOWN_EPOCHS);
+    let described = newest.map(|entry| format!("{} in epoch {}", entry.blob_id, entry.epoch));
+    joined(described, ", ")
+}
+
+fn advice(peers: &Peers, options: &FetchOptions, chain_epoch: Option<Epoch>) -> String {
+    let mut listed = peers.epochs().into_iter();
+    let newest_listed = listed.rfind(|epoch| is_requested(options, *epoch));
+    let awaited = options.epoch.or(chain_epoch).or(newest_listed);
+
+    if let Some(epoch) = awaited.or(options.min_epoch)
+        && peers.is_winner_due(epoch)
+    {
+        let mut late = peers.absent(epoch);
+        late.retain(|(_, absence)| *absence == Absence::Late);
+        let names = joined(late.iter().map(|(name, _)| Escaped(name)), ", ");
+        return format!("epoch {epoch} is not published yet by {names}: retry later");
+    }
+
+    let Some(epoch) = newest_listed else {
+        return "no peer lists a requested epoch: choose another epoch, or name other operators \
+                that you trust with --peer"
+            .to_owned();
+    };
+    advice_without_absent_peers(peers, epoch)
+}
+
+/// Offers the command with only the peers that list `epoch`, if a snapshot wins among them.
+fn advice_without_absent_peers(peers: &Peers, epoch: Epoch) -> String {
+    let remaining = peers.snapshots(epoch).among_answers();
+    let Some(winner) = remaining.winner() else {
+        return format!(
+            "the peers disagree about epoch {epoch}, and either side may be wrong: name more \
+             operators that you trust with --peer, or find the wrong node as in docs/divergence.md"
+        );
+    };
+
+    let absent = peers.absent(epoch);
+    let reasons = absent
+        .iter()
+        .map(|(name, absence)| format!("{} {absence}", Escaped(name)));
+    let trusted = remaining.holders(|snapshot| snapshot == winner);
+    let stores = peers.locations(|catalog| catalog.get(epoch).is_some());
+    format!(
+        "a peer without epoch {epoch} counts against every snapshot: {}; this command leaves out \
+         such peers, and trusts the word of only {} ({}), whose errors the node would inherit: \
+         `{}{}`",
+        joined(reasons, ", "),
+        counted(trusted.len() as u64, "peer"),
+        Escaped(joined(&trusted, ", ")),
+        command_line::without(&["--json"], &["--peer"]),
+        location_options("--peer", &stores)
+    )
+}

@@ -1,0 +1,133 @@
+//! Builds the list of invalid blobs of one epoch from the peers' lists, mark by mark.
+
+use std::collections::BTreeMap;
+
+use snapshot_format::{Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
+use snapshot_transport::{FetchOptions, FetchedInvalidBlobs};
+
+use super::Reporter;
+use crate::error::{CliError, Result};
+use crate::output::{Escaped, joined};
+use crate::peers::{Count, Dispute, MarkCount, OwnMarks, Peers, ask, describe_disputes};
+
+/// The result of counting the peers' lists.
+#[derive(Default)]
+pub(super) struct PeerLists {
+    /// The marks that win. `None` unless more than half of the peers have a list.
+    pub(super) list: Option<InvalidBlobs>,
+    /// The shards that signed a certificate of exactly that list.
+    pub(super) signed: Option<u16>,
+    /// The digests of the peers' lists that would add marks which the node does not get.
+    pub(super) with_more_marks: Vec<InvalidBlobsDigest>,
+    /// Whether a peer has a mark that the node neither keeps nor gets.
+    pub(super) lacks_disputed_marks: bool,
+}
+
+type Downloads = BTreeMap<InvalidBlobsDigest, FetchedInvalidBlobs>;
+
+/// Downloads and counts the peers' lists of `epoch`, and warns of disputed marks. The node keeps
+/// the marks `kept`. `options` has the mirrors that are not peers.
+pub(super) fn count(
+    peers: &Peers,
+    epoch: Epoch,
+    kept: &[InvalidBlob],
+    options: &FetchOptions,
+    reporter: Reporter<'_>,
+) -> Result<PeerLists> {
+    let digests = peers.lists(epoch);
+    let downloads = download(peers, epoch, &digests, options, reporter)?;
+    let lists = digests.map(|vote| Some(&downloads.get(&vote.value?)?.list));
+
+    let marks = lists.map(|vote| vote.value.map(InvalidBlobs::blobs));
+    let count = MarkCount::new(&marks, OwnMarks::Kept(kept));
+    for warning in describe_disputes(&count.disputed) {
+        reporter.warn(warning);
+    }
+    let mut with_more_marks = covering(&count.disputed, &digests, &downloads);
+    let lacks_disputed_marks = !with_more_marks.is_empty();
+
+    if !lists.has_majority(|_| true) {
+        // Even a list without a disputed mark would show that the node has all marks.
+        if with_more_marks.is_empty() {
+            with_more_marks.extend(downloads.keys().next());
+        }
+        return Ok(PeerLists {
+            with_more_marks,
+            lacks_disputed_marks,
+            ..PeerLists::default()
+        });
+    }
+
+    let list = if lists.has_majority(|list| list.is_complete()) {
+        InvalidBlobs::complete(epoch, count.winners)
+    } else {
+        InvalidBlobs::new(epoch, count.winners)
+    };
+    let list = list.map_err(CliError::unsound)?;
+    let same_list = downloads.get(&list.digest());
+    Ok(PeerLists {
+        signed: same_list.and_then(|download| download.signed),
+        list: Some(list),
+        with_more_marks,
+        lacks_disputed_marks,
+    })
+}
+
+/// Downloads each list once. A peer whose list cannot be downloaded holds no mark, but the list of
+/// a majority is required.
+fn download(
+    peers: &Peers,
+    epoch: Epoch,
+    digests: &Count<InvalidBlobsDigest>,
+    options: &FetchOptions,
+    reporter: Reporter<'_>,
+) -> Result<Downloads> {
+    let mut downloads = Downloads::new();
+    let wanted = digests.values().copied().collect();
+    for (digest, download) in ask::lists(peers, epoch, wanted, options) {
+        let cause = match download {
+            Ok(download) => {
+                downloads.insert(digest, download);
+                continue;
+            }
+            Err(cause) => cause,
+        };
+
+        let holders = Escaped(joined(digests.holders(|other| *other == digest), ", "));
+        let problem = format!(
+            "cannot download the list of invalid blobs for epoch {epoch} from {holders}: {cause}"
+        );
+        if digests.winner() == Some(&digest) {
+            return Err(CliError::new("transport", problem));
+        }
+        reporter.warn(problem);
+    }
+    Ok(downloads)
+}
+
+/// Chooses lists that together have every `disputed` mark that the node lacks.
+fn covering(
+    disputed: &[Dispute],
+    digests: &Count<InvalidBlobsDigest>,
+    downloads: &Downloads,
+) -> Vec<InvalidBlobsDigest> {
+    let mut chosen = Vec::new();
+    for dispute in disputed.iter().filter(|dispute| !dispute.node_has_it) {
+        let candidates: Vec<InvalidBlobsDigest> = digests
+            .votes()
+            .iter()
+            .filter(|vote| dispute.peers.contains(&vote.voter))
+            .filter_map(|vote| vote.value)
+            .collect();
+        if candidates.iter().any(|digest| chosen.contains(digest)) {
+            continue;
+        }
+
+        // The shortest list adds the fewest other marks.
+        let length = |digest: &InvalidBlobsDigest| {
+            downloads.get(digest).map(|found| found.list.blobs().len())
+        };
+        chosen.extend(candidates.into_iter().min_by_key(length));
+    }
+    chosen
+}

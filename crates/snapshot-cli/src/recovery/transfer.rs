@@ -1,0 +1,111 @@
+//! Turns the events of one transfer into warnings, without repeating what its error lists.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use snapshot_file::with_causes;
+use snapshot_transport::{Event, FetchError, SourceFailure};
+
+use super::Reporter;
+use crate::output::Escaped;
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Trouble {
+    Lost,
+    Delayed,
+}
+
+/// The troubles that earlier transfers of this run have reported, each with its mirror.
+#[derive(Default)]
+pub(super) struct Reported(RefCell<BTreeSet<(Trouble, String)>>);
+
+impl Reported {
+    /// Whether `failure` deserves a warning. Wrong bytes deserve one each time.
+    fn is_new(&self, trouble: Trouble, failure: &SourceFailure) -> bool {
+        let is_first = self
+            .0
+            .borrow_mut()
+            .insert((trouble, failure.source_name.clone()));
+        is_first || failure.reason.is_wrong()
+    }
+}
+
+/// Holds warnings back until it is clear that the transfer continues.
+pub(super) struct TransferWarnings<'a> {
+    reporter: Reporter<'a>,
+    reported: &'a Reported,
+    has_several_mirrors: bool,
+    has_found_snapshot: bool,
+    unusable_snapshots: Vec<String>,
+    lost_mirrors: Vec<String>,
+}
+
+impl<'a> TransferWarnings<'a> {
+    pub(super) const fn new(
+        reporter: Reporter<'a>,
+        reported: &'a Reported,
+        mirrors: usize,
+    ) -> Self {
+        Self {
+            reporter,
+            reported,
+            has_several_mirrors: mirrors > 1,
+            has_found_snapshot: false,
+            unusable_snapshots: Vec::new(),
+            lost_mirrors: Vec::new(),
+        }
+    }
+
+    pub(super) fn on_event(&mut self, event: &Event<'_>) {
+        match event {
+            Event::Refused { epoch, reason } => self.unusable_snapshots.push(format!(
+                "the snapshot of epoch {epoch} is unusable: {}",
+                with_causes(*reason)
+            )),
+            Event::Lost(failure) => {
+                if self.reported.is_new(Trouble::Lost, failure) {
+                    self.lost_mirrors.push(with_causes(*failure));
+                }
+                if self.has_found_snapshot && self.has_several_mirrors {
+                    self.flush();
+                }
+            }
+            Event::Delayed(failure) => {
+                if self.reported.is_new(Trouble::Delayed, failure) {
+                    let cause = Escaped(with_causes(*failure));
+                    self.reporter.warn(format_args!("trying again: {cause}"));
+                }
+            }
+            Event::Waiting { source_name } => self.reporter.note(format_args!(
+                "waiting for {}: an aggregator can take minutes to start sending a large blob",
+                Escaped(source_name)
+            )),
+            Event::Found { .. } => {
+                self.has_found_snapshot = true;
+                self.flush();
+            }
+            _ => {}
+        }
+    }
+
+    /// Gives the remaining warnings, except for those that the transfer's `error` lists.
+    pub(super) fn finish(mut self, error: Option<&FetchError>) {
+        if let Some(error) = error {
+            if matches!(error, FetchError::Refused(_)) {
+                self.unusable_snapshots.clear();
+            }
+            let listed = with_causes(error);
+            self.lost_mirrors.retain(|reason| !listed.contains(reason));
+        }
+        self.flush();
+    }
+
+    fn flush(&mut self) {
+        for warning in self.unusable_snapshots.drain(..) {
+            self.reporter.warn(Escaped(warning));
+        }
+        for reason in self.lost_mirrors.drain(..) {
+            self.reporter.warn(Escaped(format!("gave up on {reason}")));
+        }
+    }
+}
