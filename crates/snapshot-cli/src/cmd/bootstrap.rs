@@ -9,7 +9,7 @@ use snapshot_store::restore::Action;
 use snapshot_transport::Found;
 
 use super::fetching::FetchingArgs;
-use super::restore::{RecoveryArgs, RestoreResult, preflight_passed};
+use super::restore::{RecoveryArgs, RestoreResult, describe_wal, preflight_passed};
 use crate::command_line::{self, DATABASE_FLAGS};
 use crate::error::{Result, with_exit_codes};
 use crate::input::Proof;
@@ -128,10 +128,16 @@ fn print_plan(
     };
     if outcome.action == Action::Create || args.recovery.replace_tables {
         out.line(format_args!(
-            "would {verb} the database {shown}: about {needed} needed, {free} free\n\
-             the real run also checks, before it changes anything: every byte of the download, the consistency of its rows{blobs}\n{}",
-            preflight_passed(out.warning_count())
+            "would {verb} the database {shown}: about {needed} needed, {free} free"
         ))?;
+        if let Some(wal_cost) = describe_wal(outcome.wal, args.recovery.keep_old) {
+            out.line(wal_cost)?;
+        }
+        out.line(format_args!(
+            "the real run also checks, before it changes anything: every byte of the download, the \
+             consistency of its rows{blobs}"
+        ))?;
+        out.line(preflight_passed(out.warning_count()))?;
     } else {
         out.line(format_args!(
             "{shown} already has a database, which would not be changed: without --replace-tables, the command \

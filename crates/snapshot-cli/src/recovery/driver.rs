@@ -13,7 +13,7 @@ use snapshot_store::restore::{
 use super::checks::{self, Warning};
 use super::keep::{self, Restored};
 use super::list::{self, Marks};
-use super::{Notice, Origin, Outcome, Reporter, Request, Times, target};
+use super::{Notice, Origin, Outcome, Reporter, Request, Times, Wal, target};
 use crate::error::{CliError, Result};
 use crate::input::{Blob, Claim, Source as Input, Summary};
 use crate::interrupt;
@@ -26,7 +26,9 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     if !request.dry_run {
         restore::recover(request.origin.files(), request.db, &request.options)?;
     }
-    let destination = Destination::examine(request.db, &request.options)?;
+    let destination = reporter
+        .meter
+        .stages(|progress| Destination::examine_with(request.db, &request.options, progress))?;
     match &request.origin {
         Origin::Files(files, claim) => {
             let claim = claim.as_ref().map(|(_, claim)| &**claim);
@@ -62,6 +64,7 @@ impl<'a> Recovery<'a> {
             },
             needed: 0,
             free: None,
+            wal: Wal::default(),
             seconds: Times::default(),
             obstacles: None,
             actions: Vec::new(),
@@ -224,6 +227,10 @@ impl<'a> Recovery<'a> {
         self.warn(target::owned_by_root(request.db, preflight));
         self.outcome.action = preflight.action;
         (self.outcome.needed, self.outcome.free) = (preflight.needed, preflight.available);
+        self.outcome.wal = Wal {
+            size: preflight.wal_bytes,
+            read_time: preflight.wal_time,
+        };
         self.outcome.seconds.preflight += self.lap();
         Ok(plan)
     }

@@ -35,7 +35,7 @@ pub(crate) use self::mirrors::{ChainSource, ListSearch, Mirrors, require_resumab
 #[cfg(feature = "transport")]
 pub(crate) use self::proof::{Authority, ignore_future_epochs};
 #[cfg(feature = "database")]
-pub(crate) use self::request::{LIST_OPTIONS, ListRequest, Origin, Outcome, Request, Times};
+pub(crate) use self::request::{LIST_OPTIONS, ListRequest, Origin, Outcome, Request, Times, Wal};
 #[cfg(all(feature = "database", feature = "transport"))]
 pub(crate) use self::target::is_present;
 use crate::output::{Notice, Reporter};

@@ -1,6 +1,7 @@
 //! The input and the result of a recovery.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::Serialize;
 use snapshot_format::{Epoch, InvalidBlobsDigest, Versioned};
@@ -62,11 +63,20 @@ pub(crate) struct Outcome {
     /// The estimated disk space in bytes.
     pub(crate) needed: u64,
     pub(crate) free: Option<u64>,
+    pub(crate) wal: Wal,
     pub(crate) seconds: Times,
     /// In a dry run: everything that prevents the restore, and the error that the real run would end with.
     pub(crate) obstacles: Option<(Vec<String>, CliError)>,
     /// What the operator must do before starting the node.
     pub(crate) actions: Vec<String>,
+}
+
+/// The write-ahead log of the database whose tables are replaced.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Wal {
+    pub(crate) size: u64,
+    /// The time that one pass took.
+    pub(crate) read_time: Duration,
 }
 
 /// Seconds of each stage; 0 if it was not reached.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 pub(super) use self::args::RecoveryArgs;
-pub(super) use self::report::{RestoreResult, preflight_passed};
+pub(super) use self::report::{RestoreResult, describe_wal, preflight_passed};
 use crate::error::{Result, with_exit_codes};
 use crate::input::{ExpectArgs, TrustArgs};
 use crate::output::Output;

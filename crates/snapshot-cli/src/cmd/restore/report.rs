@@ -8,7 +8,7 @@ use snapshot_store::restore::{self, Action, AggregateSummary, BlobCounts, Family
 
 use crate::input::Proof;
 use crate::output::{Escaped, Output, SnapshotReport, bytes, counted, seconds};
-use crate::recovery::{Outcome, Request, Times};
+use crate::recovery::{Outcome, Request, Times, Wal};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct RestoreResult {
@@ -38,6 +38,8 @@ pub(crate) struct RestoreResult {
     actions: Vec<String>,
     #[serde(skip)]
     has_cursor: bool,
+    #[serde(skip)]
+    wal_cost: Option<String>,
     /// The number of warnings that were printed.
     #[serde(skip)]
     warnings: usize,
@@ -64,6 +66,25 @@ pub(crate) fn preflight_passed(warnings: usize) -> String {
             counted(warnings as u64, "warning")
         ),
     }
+}
+
+/// The line of a dry run about the time and space that a large WAL takes.
+pub(crate) fn describe_wal(wal: Wal, keep_old: bool) -> Option<String> {
+    const WORTH_MENTIONING: u64 = 1 << 20;
+
+    if wal.size < WORTH_MENTIONING {
+        return None;
+    }
+    let copy = if keep_old {
+        ", and --keep-old copies it, which the needed space includes"
+    } else {
+        ""
+    };
+    Some(format!(
+        "its write-ahead log has {}, and took {} to read: the restore reads it twice{copy}",
+        bytes(wal.size),
+        seconds(wal.read_time.as_secs_f64())
+    ))
 }
 
 /// What shows that a snapshot is the right one: a word for `--json`, and a sentence.
@@ -164,6 +185,7 @@ impl RestoreResult {
             proof: described.to_owned(),
             actions: outcome.actions.clone(),
             has_cursor: report.next_event_index.is_some(),
+            wal_cost: describe_wal(outcome.wal, options.keep_old),
             warnings: out.warning_count(),
         })
     }
@@ -185,6 +207,9 @@ impl RestoreResult {
             writeln!(f, "would change nothing in {db}: {would}")?;
         } else {
             writeln!(f, "would {would} {db}: about {needed} needed, {free} free")?;
+            if let Some(wal_cost) = &self.wal_cost {
+                writeln!(f, "{wal_cost}")?;
+            }
         }
         if let Some(kept) = &self.previous_db {
             let kept = Escaped(kept);
