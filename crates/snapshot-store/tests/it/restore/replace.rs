@@ -141,14 +141,19 @@ fn a_database_that_keeps_track_of_its_logs_gets_new_tables() {
     }
 }
 
-/// The bytes of every file of a directory but the lock, which has none.
+/// The bytes of every file in and below a directory, except the lock, which has none.
 pub(crate) fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
-    let read = |name: String| {
-        let bytes = fs::read(dir.join(&name)).expect("a file");
-        (name, bytes)
-    };
-    let names = names(dir).into_iter().filter(|name| name != "LOCK");
-    names.map(read).collect()
+    let mut files = Vec::new();
+    for name in names(dir).into_iter().filter(|name| name != "LOCK") {
+        let path = dir.join(&name);
+        if path.is_dir() {
+            let inner = contents(&path).into_iter();
+            files.extend(inner.map(|(file, bytes)| (format!("{name}/{file}"), bytes)));
+        } else {
+            files.push((name, fs::read(path).expect("a file")));
+        }
+    }
+    files
 }
 
 #[test]

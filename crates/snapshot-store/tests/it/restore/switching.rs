@@ -92,6 +92,7 @@ fn a_mount_point_is_as_good_as_any_directory() {
     }
     let outcome = std::panic::catch_unwind(|| {
         restored(&file, &disk, &options(false)).unwrap();
+        fs::remove_dir_all(disk.join(SNAPSHOTS)).unwrap();
         for name in names(&disk) {
             fs::remove_file(disk.join(name)).unwrap();
         }
@@ -443,11 +444,10 @@ fn what_appears_has_the_modes_of_what_was_there() {
     );
     for name in names(&target) {
         let found = fs::metadata(target.join(&name)).unwrap();
-        assert_eq!(
-            (found.mode() & 0o7777, found.uid(), found.gid()),
-            (0o640, owner.0, owner.1),
-            "{name}"
-        );
+        assert_eq!((found.uid(), found.gid()), owner, "{name}");
+        if name != SNAPSHOTS {
+            assert_eq!(found.mode() & 0o7777, 0o640, "{name}");
+        }
     }
     // A new one is like the directory in which it appears.
     let home = tempfile::tempdir().unwrap();
@@ -455,11 +455,14 @@ fn what_appears_has_the_modes_of_what_was_there() {
     let new = home.path().join("new");
     restored(&file, &new, &options(false)).unwrap();
     assert_eq!(fs::metadata(&new).unwrap().mode() & 0o7777, 0o750);
-    for name in names(&new) {
+    for name in names(&new).into_iter().filter(|name| name != SNAPSHOTS) {
         let mode = fs::metadata(new.join(&name)).unwrap().mode() & 0o7777;
         assert_eq!(mode, 0o640, "{name}");
     }
 }
+
+/// The node's snapshot directory, in which a restore notes that marks are missing.
+const SNAPSHOTS: &str = "blob_info_snapshots";
 
 /// The warning about the blobs of `node()`, none of which its snapshot has.
 const UNRELATED: RestoreWarning = RestoreWarning::OtherBlobs {
