@@ -16,10 +16,11 @@ use snapshot_format::{BlobId, Entry, Epoch, InvalidBlob, ObjectId, Table, Versio
 use super::aggregate::{Rebuilt, sort_error};
 use super::error::{RestoreError, cannot};
 use super::preflight::{Preflight, too_little_space, yet_needed};
+use super::previous::Previous;
 use super::report::{AGGREGATING, BUILDING, RestoreWarning};
 use super::source::{Counts, Row, Source};
 use super::sst::{SstDir, SstFile, SstWriter};
-use super::state::{self, Previous};
+use super::state;
 use super::target::Target;
 use crate::database::OpenError;
 use crate::limits;

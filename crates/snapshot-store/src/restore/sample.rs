@@ -8,8 +8,8 @@ use snapshot_format::{
     BlobId, Epoch, PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo, Table,
 };
 
+use super::previous::Previous;
 use super::report::RestoreWarning;
-use super::state::Previous;
 
 /// The number of rows that are read from each table. Keys are hashes, so the first rows are as good as any.
 const ROWS: usize = 4000;

@@ -14,10 +14,12 @@ use snapshot_format::{InvalidBlob, Versioned};
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::options::{MAX_THREADS, RestoreOptions};
 use super::preflight::Preflight;
-use super::report::{Action, RestoreWarning};
+use super::previous::Previous;
+use super::report::{Action, COMPARING, RestoreWarning};
 use super::sample::BlobSample;
-use super::state::{self, BYTEWISE, Previous, REVERSE};
+use super::state::{self, BYTEWISE, REVERSE};
 use super::{logs, staging};
+use crate::check::{CheckOptions, check_versioned};
 use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 use crate::files::{exists, if_exists};
 
@@ -112,7 +114,7 @@ impl Target {
             && !self.has_corrupt_wal
             && self
                 .open_restored()
-                .is_ok_and(|database| state::holds_tables(&database, snapshot, progress))
+                .is_ok_and(|database| holds_tables(&database, snapshot, progress))
     }
 
     /// Opens all tables of the examined database. Few files are open at a time.
@@ -276,6 +278,28 @@ impl Target {
         preflight.note(database::require_known_format(path, newest_format));
         Ok(())
     }
+}
+
+/// Whether `database` has exactly the tables that a restore of this snapshot builds. That is so if
+/// a run was killed after the switch, and is repeated. Nothing is written.
+fn holds_tables(
+    database: &Database,
+    summary: &Versioned<SnapshotSummary>,
+    progress: &Progress,
+) -> bool {
+    progress.enter(COMPARING, summary.counts.total());
+    let options = CheckOptions {
+        epoch: None,
+        // A restore needs space here anyway, and the system's temporary directory may be missing.
+        scratch: database.path().to_path_buf(),
+    };
+
+    // Other violations do not count, because the snapshot itself can have them.
+    let mut has_wrong_aggregate = false;
+    let checked = check_versioned(database, &options, summary.version, progress, |violation| {
+        has_wrong_aggregate |= violation.family == ColumnFamily::AggregateBlobInfo;
+    });
+    !has_wrong_aggregate && checked.is_ok_and(|checked| checked.content == summary.content)
 }
 
 /// The obstacle if the node's own tool is wiping the database in `path`, or was interrupted while it did.
