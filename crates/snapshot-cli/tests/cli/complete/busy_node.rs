@@ -10,10 +10,12 @@ use std::thread;
 use node_tables::{
     BlobInfo, BlobInfoV1, COLLECTION_STARTED_KEY, ColumnFamily, GARBAGE_COLLECTOR_FAMILY,
 };
+use snapshot_file::Progress;
 use snapshot_format::{BlobId, Epoch, InvalidBlob, InvalidBlobs};
 use snapshot_store::merge::MergeFailures;
-use snapshot_store::rocksdb::{ColumnFamilyDescriptor, Options, WriteBatch};
-use snapshot_store::{Db, options};
+use snapshot_store::restore::{Destination, RestoreOptions, Source};
+use snapshot_store::rocksdb::{Cache, ColumnFamilyDescriptor, Env, Options, WriteBatch};
+use snapshot_store::{Db, WalRecovery, options};
 
 use crate::common::{TempDir, cleaned, command, fixture, run, temp_dir};
 
@@ -33,7 +35,15 @@ struct Node {
 impl Node {
     /// Starts a node in `dir/db`. Like a real node, it archives its logs.
     fn start(dir: &Path, memtable_bytes: usize, wal_bytes: u64) -> Self {
-        let mut db_options = Options::default();
+        Self::start_with(Options::default(), dir, memtable_bytes, wal_bytes)
+    }
+
+    fn start_with(
+        mut db_options: Options,
+        dir: &Path,
+        memtable_bytes: usize,
+        wal_bytes: u64,
+    ) -> Self {
         db_options.create_if_missing(true);
         db_options.create_missing_column_families(true);
         db_options.set_wal_ttl_seconds(2);
@@ -216,6 +226,44 @@ fn busy_node_is_read_in_one_pass() {
 }
 
 #[test]
+fn busy_node_with_compressed_or_tracked_logs_gives_an_exact_list() {
+    for option in [
+        "wal_compression=kZSTD",
+        "track_and_verify_wals_in_manifest=true",
+    ] {
+        let dir = temp_dir();
+        let dir = dir.path();
+        // The crate `rocksdb` has no setter for the second option.
+        let text = format!(
+            "[Version]\nrocksdb_version=8.10.0\noptions_file_version=1.1\n\
+             [DBOptions]\n{option}\n[CFOptions \"default\"]\n"
+        );
+        fs::write(dir.join("OPTIONS-000001"), text).expect("written");
+        let env = Env::new().expect("an environment");
+        let loaded = Options::load_latest(dir, env, false, Cache::new_lru_cache(0));
+
+        let node = Node::start_with(loaded.expect("options").0, dir, 64 << 20, u64::MAX);
+        node.live_one_epoch();
+        // The flush syncs the first log, so that the manifest tracks its size.
+        let slivers = node.db.cf_handle(SLIVERS).expect("open");
+        node.db.flush_cf(slivers).expect("flushed");
+        node.live_one_epoch();
+        assert_eq!(
+            assert_exact(&command(dir, LIST).exits(0).stdout),
+            2,
+            "{option}"
+        );
+
+        drop(node);
+        assert_eq!(
+            assert_exact(&command(dir, LIST).exits(0).stdout),
+            2,
+            "{option}"
+        );
+    }
+}
+
+#[test]
 fn busy_node_may_have_more_logs_than_the_soft_limit_on_open_files() {
     let dir = temp_dir();
     let node = Node::start(dir.path(), 64 << 20, u64::MAX);
@@ -297,6 +345,42 @@ fn stopped_node_with_a_torn_log_is_repaired_in_two_passes() {
         2,
     );
     command(dir, "check db --files").exits(0);
+}
+
+#[test]
+fn stopped_node_keeps_a_torn_log_that_has_grown_during_the_repair() {
+    let dir = stopped_node();
+    let last = logs(dir.path()).pop().expect("a log");
+    let complete = fs::read(&last).expect("read");
+    open_for_writing(&last)
+        .set_len(length(&last) - 40_000)
+        .expect("cut");
+
+    let options = RestoreOptions {
+        replace_tables: true,
+        wal_recovery: WalRecovery::TolerateTornTail,
+        ..RestoreOptions::default()
+    };
+    let source = Source::open(&[dir.path().join("snapshot.bin")]).expect("a snapshot");
+    let progress = Progress::new();
+    let destination = Destination::examine_with(&dir.path().join("db"), &options, &progress);
+    let plan = destination.expect("examined").plan(source, None);
+    assert!(plan.preflight().wal_bytes > 20 << 20);
+    assert_eq!(progress.done(), plan.preflight().wal_bytes);
+
+    fs::write(&last, &complete).expect("written");
+    let built = plan
+        .build(&progress)
+        .and_then(|tables| tables.build_aggregate(&progress));
+    let error = built
+        .expect("built")
+        .install(&progress)
+        .expect_err("rejected");
+    assert!(
+        error.to_string().contains("was opened by a node"),
+        "{error}"
+    );
+    assert!(fs::read(&last).expect("read") == complete);
 }
 
 #[test]
