@@ -277,9 +277,10 @@ fn reconcile(
     let mut withdrawn = BTreeSet::new();
     if holdings.is_outdated(&catalog) {
         apply(&mut catalog, &mut |catalog| {
-            withdrawn = holdings.withdrawals(catalog);
-            for epoch in &withdrawn {
-                catalog.remove(*epoch);
+            // A bucket applies a change again, to confirm that it has taken effect.
+            for epoch in holdings.withdrawals(catalog) {
+                catalog.remove(epoch);
+                withdrawn.insert(epoch);
             }
         })?;
         if !dry_run {
