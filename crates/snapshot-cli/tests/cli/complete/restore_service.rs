@@ -197,7 +197,7 @@ fn bootstrap_dry_run_warns_of_snapshots_that_root_owns() {
     let dir = with_snapshot();
     let bootstrap = publish(dir.path(), "s.bin");
     let script = format!(
-        "cp \"$0\" tool; ./tool {bootstrap}; chown -R 4321:4321 .; mkdir db/blob_info_snapshots
+        "cp \"$0\" tool; ./tool {bootstrap}; chown -R 4321:4321 .; chown 0:0 db/blob_info_snapshots
          setpriv --reuid=4321 --regid=4321 --clear-groups ./tool {bootstrap} --replace-tables --dry-run"
     );
     let mut shell = cleaned(Command::new("sh"));

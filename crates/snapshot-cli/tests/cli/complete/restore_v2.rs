@@ -182,7 +182,6 @@ fn restore_reports_a_renamed_snapshot() {
     let dir = snapshots();
     command(dir.path(), "restore v1.bin --db db").exits(0);
     let own = dir.path().join("db/blob_info_snapshots");
-    fs::create_dir(&own).expect("created");
     fs::copy(fixture("counted.bin"), own.join("snapshot_epoch_11.bin")).expect("copied");
     for (option, words) in [(" --dry-run", "would be renamed to"), ("", "is renamed to")] {
         let stderr = command(
