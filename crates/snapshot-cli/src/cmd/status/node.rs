@@ -39,7 +39,7 @@ pub(super) struct Kept {
     /// The inode, size and times of the file that the record was derived from.
     stamp: String,
     network: Option<String>,
-    /// The restore that the node's tables descended from. Releases before 0.4 did not record it.
+    /// The restore that the node's tables descended from. Release 0.3 did not record it.
     #[serde(default)]
     restored: Option<RestoreRecord>,
     pub(super) record: DigestRecord,
