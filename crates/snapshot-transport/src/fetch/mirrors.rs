@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{Stream, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::interface::{Event, FetchOptions, SourceFailure};
@@ -234,33 +234,23 @@ impl<'a> Mirrors<'a> {
         enough: impl Fn(&T) -> bool,
         stop: impl Future<Output = ()>,
     ) -> BTreeMap<usize, Result<T, SourceError>> {
-        let (ask, is_stopped) = (&ask, Cell::new(false));
-        let remotes = (0..self.len()).filter_map(|index| Some((index, self.get(index)?)));
-        let waiting: FuturesUnordered<_> = remotes
+        let ask = &ask;
+        let waiting: FuturesUnordered<_> = (0..self.len())
+            .filter_map(|index| Some((index, self.get(index)?)))
             .map(|(index, remote)| async move {
                 let work = async || ask(index, remote).await;
                 (index, self.with_retries(index, work).await)
             })
             .collect();
-        let stop = async {
+        let is_stopped = Cell::new(false);
+        let mut waiting = pin!(waiting.take_until(async {
             stop.await;
             is_stopped.set(true);
-        };
-        let mut waiting = pin!(waiting.take_until(stop));
+        }));
+
         let mut answers = BTreeMap::new();
         let mut deadline = None;
-        loop {
-            let next = waiting.next();
-            let next = match deadline {
-                Some(deadline) => timeout_at(deadline, next).await.unwrap_or_default(),
-                None => next.await,
-            };
-            let Some((index, answer)) = next else {
-                let silent =
-                    (0..self.len()).filter(|it| is_stopped.get() && !answers.contains_key(it));
-                silent.for_each(|index| self.lose(index, SourceError::Slow));
-                return answers;
-            };
+        while let Some((index, answer)) = next_before(deadline, &mut waiting).await {
             if deadline.is_none() && answer.as_ref().is_ok_and(&enough) {
                 deadline = Some(Instant::now() + GRACE);
             }
@@ -271,6 +261,13 @@ impl<'a> Mirrors<'a> {
                 answers.insert(index, answer);
             }
         }
+
+        if is_stopped.get() {
+            for index in (0..self.len()).filter(|index| !answers.contains_key(index)) {
+                self.lose(index, SourceError::Slow);
+            }
+        }
+        answers
     }
 
     pub(super) const fn backoff(&self) -> Backoff {
@@ -295,6 +292,17 @@ impl<'a> Mirrors<'a> {
             source_name: self.name(index).to_owned(),
             reason,
         }
+    }
+}
+
+/// The next item of `stream`; `None` at its end, or once `deadline` has passed.
+async fn next_before<T>(
+    deadline: Option<Instant>,
+    stream: &mut (impl Stream<Item = T> + Unpin),
+) -> Option<T> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, stream.next()).await.ok().flatten(),
+        None => stream.next().await,
     }
 }
 

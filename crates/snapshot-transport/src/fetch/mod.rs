@@ -31,7 +31,7 @@ pub use self::interface::{
 use self::part::Part;
 pub use self::prefix::{Prefix, PrefixReader};
 use self::select::Candidate;
-use self::session::{Arrived, Session};
+use self::session::{Arrived, Identity, Session};
 use crate::catalog::{Catalog, Files, MAX_CERTIFICATE, MAX_LIST};
 use crate::location::Location;
 use crate::remote::{Remote, Role, SourceError};
@@ -168,25 +168,7 @@ pub fn fetch_invalid_blobs(
         ..options.clone()
     };
     let session = Session::new(options, progress, on_event)?;
-    let names = Files::of(epoch);
-    let ask = async |_, remote: &Remote| {
-        if remote.has_only_blobs() {
-            return Ok(None);
-        }
-        let Some(list) = read(remote, &names.list, MAX_LIST).await? else {
-            return Ok(None);
-        };
-        let list = InvalidBlobs::decode(&list);
-        let list = list.map_err(|error| SourceError::Wrong(with_causes(&error)))?;
-        if list.epoch() != epoch {
-            let got = list.epoch();
-            let error = format!("its list of invalid blobs is for epoch {got}");
-            return Err(SourceError::Wrong(error));
-        }
-        let certificate = read(remote, &names.list_certificate, MAX_CERTIFICATE).await?;
-        let signed = certificate.and_then(|it| signed(options, &list, &it));
-        Ok(Some(FetchedInvalidBlobs { list, signed }))
-    };
+    let ask = async |_, remote: &Remote| read_list(remote, epoch, options).await;
     let is_proven = |found: &FetchedInvalidBlobs| match expected {
         Some(expected) => found.list.digest() == expected,
         None => found.signed.is_some(),
@@ -225,6 +207,32 @@ pub fn fetch_invalid_blobs(
     Ok(lists.pop())
 }
 
+/// Reads the list of invalid blobs of `epoch`, and its certificate, if the source has the list.
+async fn read_list(
+    remote: &Remote,
+    epoch: Epoch,
+    options: &FetchOptions,
+) -> Result<Option<FetchedInvalidBlobs>, SourceError> {
+    if remote.has_only_blobs() {
+        return Ok(None);
+    }
+    let names = Files::of(epoch);
+    let Some(bytes) = read(remote, &names.list, MAX_LIST).await? else {
+        return Ok(None);
+    };
+
+    let list =
+        InvalidBlobs::decode(&bytes).map_err(|error| SourceError::Wrong(with_causes(&error)))?;
+    if list.epoch() != epoch {
+        let error = format!("its list of invalid blobs is for epoch {}", list.epoch());
+        return Err(SourceError::Wrong(error));
+    }
+
+    let certificate = read(remote, &names.list_certificate, MAX_CERTIFICATE).await?;
+    let signed = certificate.and_then(|certificate| signed(options, &list, &certificate));
+    Ok(Some(FetchedInvalidBlobs { list, signed }))
+}
+
 impl Session<'_> {
     fn arrive(
         &self,
@@ -254,23 +262,30 @@ impl Session<'_> {
             return Ok((finish(existing)?, Vec::new()));
         }
         let part = Part::open(path, replace)?;
-        let (error, can_continue) = match self.arrive(candidate, metadata.as_ref(), &part) {
-            Ok(arrived) => match finish(arrived) {
-                Ok(finished) if self.options.keep_partial => {
+        let arrived = match self.arrive(candidate, metadata.as_ref(), &part) {
+            Ok(arrived) => arrived,
+            Err(error) => {
+                // The next run continues with the bytes that have arrived.
+                if self.progress.done() > 0 {
                     part.keep();
-                    return Ok((finished, Vec::new()));
                 }
-                Ok(finished) => return Ok((finished, part.commit()?)),
-                // All bytes have arrived. They are of use to the next run, unless they are no snapshot.
-                Err(error @ FetchError::Unsound { .. }) => (error, false),
-                Err(error) => (error, true),
-            },
-            Err(error) => (error, self.progress.done() > 0),
+                return Err(error);
+            }
         };
-        if can_continue {
-            part.keep();
+
+        match finish(arrived) {
+            Ok(finished) if self.options.keep_partial => {
+                part.keep();
+                Ok((finished, Vec::new()))
+            }
+            Ok(finished) => Ok((finished, part.commit()?)),
+            // All bytes have arrived. They are of use to the next run, unless they are no snapshot.
+            Err(error @ FetchError::Unsound { .. }) => Err(error),
+            Err(error) => {
+                part.keep();
+                Err(error)
+            }
         }
-        Err(error)
     }
 
     /// Looks whether the file at `path` is the blob already: an earlier run may have been killed after it had named the file.
@@ -292,7 +307,7 @@ impl Session<'_> {
             return Ok(None);
         };
         let shards = metadata.map_or(candidate.shards, BlobMetadata::shards);
-        let Ok(prefix) = self.prove(candidate, &file, shards, path)? else {
+        let Identity::Expected(prefix) = self.identify(candidate, &file, shards, path)? else {
             return Ok(None);
         };
         let size = existing.len();
@@ -308,12 +323,15 @@ impl Session<'_> {
     /// Reads all of a proven blob as a snapshot.
     fn finish(&self, arrived: Arrived) -> Result<Fetched, FetchError> {
         self.enter("verifying", arrived.found.size);
-        let (reader, hashing) = (arrived.prefix.reader(), Hashing::FileAndContent);
-        let summary = decode_versioned(reader, hashing, self.progress, |_| {});
-        let summary = summary.map_err(|error| match error.is_verdict() {
-            true => FetchError::unsound(arrived.found.blob_id, error),
-            false => io::Error::other(error).into(),
-        })?;
+        let reader = arrived.prefix.reader();
+        let summary = match decode_versioned(reader, Hashing::FileAndContent, self.progress, |_| {})
+        {
+            Ok(summary) => summary,
+            Err(error) if error.is_verdict() => {
+                return Err(FetchError::unsound(arrived.found.blob_id, error));
+            }
+            Err(error) => return Err(io::Error::other(error).into()),
+        };
         Ok(Fetched {
             found: arrived.found,
             summary: summary.base,

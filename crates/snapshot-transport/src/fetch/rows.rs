@@ -21,7 +21,7 @@ use super::interface::{Event, FetchError, Refusal};
 use super::part::{Part, failed};
 use super::prefix::{Checksums, Prefix};
 use super::select::Candidate;
-use super::session::{Arrived, HEADER_LENGTH, Session, refuse_if_damaged};
+use super::session::{Arrived, HEADER_LENGTH, Place, Session, TransferError, refuse_if_damaged};
 use crate::remote::SourceError;
 
 /// Bytes that a request asks for at least. With a request for each row, connections would mostly wait.
@@ -39,8 +39,19 @@ const MEMORY: u64 = 48 << 20;
 /// Memory of such a thread beside the row, in bytes.
 const BESIDE_ROW: u64 = 5 << 20;
 
-/// The checksums of rows that are right. The outer error is one of this machine.
-type Verdict = Result<Result<Checksums, RowError>, PublishError>;
+/// Whether rows in the unfinished file match the blob's metadata.
+enum Verdict {
+    Right(Checksums),
+    Wrong(RowError),
+}
+
+/// How a connection's attempt to receive a piece ended.
+enum Attempt {
+    Complete,
+    /// A faster source takes over, or this one was given up.
+    Abandoned,
+    Failed(SourceError),
+}
 
 /// Consecutive rows of a blob.
 struct Piece {
@@ -101,9 +112,12 @@ impl Session<'_> {
         };
         thread::scope(|scope| {
             let rows = RowVerifier::new(metadata);
-            let (mut first, threads) = (pieces(&rows), Semaphore::new(threads(&rows)));
-            verifiers.idle().push((rows, Vec::new()));
+            let threads = Semaphore::new(threads(&rows));
+            // The first piece has the header, and is fetched alone.
+            let mut first = pieces(&rows);
             let others = first.split_off(first.len().min(1));
+            verifiers.idle().push((rows, Vec::new()));
+
             let starts = first.iter().chain(&others).map(|piece| piece.bytes.start);
             let source = || Source {
                 connections: Cell::new(self.options.parallel.get()),
@@ -124,15 +138,17 @@ impl Session<'_> {
                 has_grown: Notify::new(),
                 resumed: Cell::new(0),
             };
+
             // As long as the first piece is missing, a certified snapshot can still give way to an older one.
             let arrived = self.wait(download.run(first))?;
             arrived.map_err(|error| match error {
-                FetchError::Sources { sources, .. } if candidate.certified.is_some() => {
+                FetchError::Sources { sources, .. } if candidate.is_certified() => {
                     FetchError::Unfit(Refusal::Sources(sources))
                 }
                 error => error,
             })?;
             let found = self.describe(candidate, &download.prefix, size, true)?;
+
             if !part.is_for_beginning() {
                 (self.on_event)(Event::Found {
                     found: &found,
@@ -190,11 +206,14 @@ impl Download<'_, '_> {
         let (leftover, wanted): (Vec<_>, Vec<_>) = pieces.into_iter().partition(is_leftover);
         let wanted = wanted.into_iter().map(|piece| (piece.bytes.start, piece));
         self.waiting.borrow_mut().extend(wanted);
+
         let leftover = leftover.into_iter().map(|piece| self.verify(piece));
         let connections = self.sources.iter().enumerate().flat_map(|(index, source)| {
             (0..source.connections.get()).map(move |_| self.connection(index, source))
         });
         let work = try_join(try_join_all(leftover), try_join_all(connections));
+
+        // The connections wait for further pieces, so `work` ends only if all sources are lost.
         let arrived = async {
             while self.verified() < end {
                 self.has_grown.notified().await;
@@ -221,11 +240,12 @@ impl Download<'_, '_> {
     /// Verifies a piece in the unfinished file, which its sender sent or an earlier run left. A wrong piece is fetched again,
     /// and no more from that sender.
     async fn verify(&self, piece: Piece) -> Result<(), FetchError> {
-        let (start, sender) = (piece.bytes.start, piece.sender);
-        match self.judge(piece.rows.clone()).await?? {
-            Ok(checksums) => self.prefix.grow(checksums),
-            Err(error) => {
-                self.waiting.borrow_mut().insert(start, piece);
+        let start = piece.bytes.start;
+        let sender = piece.sender;
+        match self.judge(piece.rows.clone()).await? {
+            Verdict::Right(checksums) => self.prefix.grow(checksums),
+            Verdict::Wrong(error) => {
+                self.put_back(piece);
                 if let Some(sender) = sender {
                     let error = SourceError::Wrong(format!("it sent wrong bytes: {error}"));
                     self.session.mirrors.lose(sender, error);
@@ -233,6 +253,7 @@ impl Download<'_, '_> {
                 return Ok(());
             }
         }
+
         let length = piece.bytes.end - start;
         let counter = match sender {
             Some(sender) => &self.sources[sender].verified,
@@ -241,6 +262,7 @@ impl Download<'_, '_> {
         counter.update(|bytes| bytes + length);
         self.missing.borrow_mut().remove(&start);
         self.has_grown.notify_one();
+
         let progress = self.session.progress;
         progress.advance(length);
         let mut senders = self.senders();
@@ -253,19 +275,21 @@ impl Download<'_, '_> {
     }
 
     /// Verifies rows in the file on another thread.
-    async fn judge(&self, rows: Range<usize>) -> io::Result<Verdict> {
+    async fn judge(&self, rows: Range<usize>) -> Result<Verdict, FetchError> {
         let _permit = self.threads.acquire().await.map_err(io::Error::other)?;
-        let (verifiers, part) = (self.verifiers, self.part);
+        let verifiers = self.verifiers;
+        let part = self.part;
         let work = move || verifiers.verify(part, rows);
         let on_thread = work.clone();
         let (sender, verdict) = oneshot::channel();
         let thread = thread::Builder::new().name("verify".to_owned());
         // Sending fails if the download has ended meanwhile.
-        match thread.spawn_scoped(self.scope, move || _ = sender.send(on_thread())) {
-            Ok(_) => verdict.await.map_err(io::Error::other),
+        let verdict = match thread.spawn_scoped(self.scope, move || _ = sender.send(on_thread())) {
+            Ok(_) => verdict.await.map_err(io::Error::other)?,
             // The system grants no more threads, so this one does the work.
-            Err(_) => Ok(work()),
-        }
+            Err(_) => work(),
+        };
+        Ok(verdict?)
     }
 
     /// The sources, and how many verified bytes each one sent.
@@ -282,55 +306,86 @@ impl Download<'_, '_> {
             source.connections.set(0);
             return Ok(());
         };
-        let (part, size) = (self.part, self.metadata.length());
+
         let mut backoff = mirrors.backoff();
         while mirrors.get(index).is_some() {
-            // A slow source would only hold up what a faster one can send.
-            let is_needed = !source.is_slow.get() || !self.has_faster(index);
-            let next = is_needed.then(|| self.waiting.borrow_mut().pop_first());
-            let Some((start, mut piece)) = next.flatten() else {
+            let Some(piece) = self.take_piece(index) else {
                 sleep(TICK).await;
                 continue;
             };
-            if piece.sender.replace(index) != Some(index) {
-                piece.position.set(start);
-            }
-            let from = piece.position.get();
-            let count = |bytes| source.received.update(|received| received + bytes);
-            let received = place.receive(part, &piece.position, piece.bytes.end, size, count);
-            let received = match select(pin!(received), pin!(self.too_slow(index))).await {
-                Either::Left((received, _)) => Some(received?),
-                Either::Right(_) => None,
+            let position_before = piece.position.get();
+            let error = match self.receive(&place, &piece).await? {
+                Attempt::Complete => {
+                    backoff.reset();
+                    self.verify(piece).await?;
+                    continue;
+                }
+                Attempt::Abandoned => {
+                    self.put_back(piece);
+                    continue;
+                }
+                Attempt::Failed(error) => error,
             };
-            if let Some(Ok(())) = received {
-                backoff.reset();
-                self.verify(piece).await?;
-                continue;
-            }
-            let has_received = piece.position.get() > from;
-            self.waiting.borrow_mut().insert(start, piece);
-            // Any source may now take the piece. Without an error, this one was only too slow.
-            let Some(Err(error)) = received else { continue };
-            if has_received {
+
+            if piece.position.get() > position_before {
                 backoff.reset();
             }
-            let Err(error) = mirrors.pause(index, &mut backoff, error).await else {
-                continue;
-            };
-            // Only this connection ends: the source may serve fewer than were opened.
-            source.connections.update(|connections| connections - 1);
-            if source.connections.get() == 0 {
-                mirrors.lose(index, error);
+            self.put_back(piece);
+            if let Err(error) = mirrors.pause(index, &mut backoff, error).await {
+                // Only this connection ends: the source may serve fewer than were opened.
+                source.connections.update(|connections| connections - 1);
+                if source.connections.get() == 0 {
+                    mirrors.lose(index, error);
+                }
+                break;
             }
-            break;
         }
         Ok(())
+    }
+
+    /// Assigns the first waiting piece to the source `index`.
+    fn take_piece(&self, index: usize) -> Option<Piece> {
+        // A slow source would only hold up what a faster one can send.
+        if self.is_dispensable(index) {
+            return None;
+        }
+        let (start, mut piece) = self.waiting.borrow_mut().pop_first()?;
+        if piece.sender != Some(index) {
+            piece.sender = Some(index);
+            piece.position.set(start);
+        }
+        Some(piece)
+    }
+
+    /// Lets any source take `piece`.
+    fn put_back(&self, piece: Piece) {
+        self.waiting.borrow_mut().insert(piece.bytes.start, piece);
+    }
+
+    async fn receive(&self, place: &Place<'_>, piece: &Piece) -> Result<Attempt, FetchError> {
+        let source = &self.sources[place.source];
+        let count = |bytes| source.received.update(|received| received + bytes);
+        let size = self.metadata.length();
+        let received = place.receive(self.part, &piece.position, piece.bytes.end, size, count);
+
+        match select(pin!(received), pin!(self.too_slow(place.source))).await {
+            Either::Left((Ok(()), _)) => Ok(Attempt::Complete),
+            Either::Left((Err(TransferError::Source(error)), _)) => Ok(Attempt::Failed(error)),
+            Either::Left((Err(TransferError::Local(error)), _)) => Err(error),
+            Either::Right(_) => Ok(Attempt::Abandoned),
+        }
+    }
+
+    fn is_dispensable(&self, index: usize) -> bool {
+        self.sources[index].is_slow.get() && self.has_faster(index)
     }
 
     /// Ends when a source was given up, or is slow while there is a faster one.
     async fn too_slow(&self, index: usize) {
         let source = &self.sources[index];
-        let (options, mirrors) = (self.session.options, &self.session.mirrors);
+        let Session {
+            options, mirrors, ..
+        } = self.session;
         let least = options.min_speed.saturating_mul(SPEED_WINDOW.as_secs());
         loop {
             let before = source.received.get();
@@ -338,8 +393,7 @@ impl Download<'_, '_> {
             if source.received.get() - before < least {
                 source.is_slow.set(true);
             }
-            let is_dispensable = source.is_slow.get() && self.has_faster(index);
-            if is_dispensable || mirrors.get(index).is_none() {
+            if self.is_dispensable(index) || mirrors.get(index).is_none() {
                 return;
             }
         }
@@ -368,7 +422,7 @@ impl Verifiers<'_> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn verify(&self, part: &Part, rows: Range<usize>) -> Verdict {
+    fn verify(&self, part: &Part, rows: Range<usize>) -> Result<Verdict, PublishError> {
         let idle = self.idle().pop();
         let (mut verifier, mut buffer) =
             idle.unwrap_or_else(|| (RowVerifier::new(self.metadata), Vec::new()));
@@ -379,7 +433,7 @@ impl Verifiers<'_> {
             let read = part.file.read_exact_at(&mut buffer, start);
             read.map_err(failed("read back the unfinished file of", &part.path))?;
             if let Err(error) = verifier.verify(row, &buffer) {
-                return Ok(Err(error));
+                return Ok(Verdict::Wrong(error));
             }
             if end <= part.leftover {
                 // A disk error may have kept the earlier run's bytes from the disk, although they can be read from memory. Bytes
@@ -389,6 +443,6 @@ impl Verifiers<'_> {
             checksums.add(start, &buffer);
         }
         self.idle().push((verifier, buffer));
-        Ok(Ok(checksums))
+        Ok(Verdict::Right(checksums))
     }
 }

@@ -1,8 +1,9 @@
 //! Selects the snapshot to fetch, by what catalogs list and certificates prove.
 
 use std::collections::BTreeMap;
-use std::error::Error;
+use std::fmt::Display;
 use std::future::pending;
+use std::slice;
 
 use snapshot_file::with_causes;
 use snapshot_format::{BlobId, Epoch, FormatVersion, Framing, Header};
@@ -11,7 +12,7 @@ use tokio::time::sleep;
 
 use super::interface::{FetchError, FetchOptions, Found, Refusal, are_permanent};
 use super::mirrors::{Mirrors, PATIENCE};
-use crate::catalog::{CATALOG, Catalog, Files, MAX_CATALOG, MAX_CERTIFICATE};
+use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, MAX_CATALOG, MAX_CERTIFICATE};
 use crate::remote::{Asked, Remote, SourceError, blob_name};
 
 /// How many epochs without a committee are reported to the operator.
@@ -22,14 +23,21 @@ const MAX_UNKNOWN: u32 = 10;
 pub(super) struct Candidate {
     pub(super) blob_id: BlobId,
     pub(super) shards: ShardCount,
-    /// The certified epoch, and the framing if a certificate states it; `None` if the caller named this one blob.
-    pub(super) certified: Option<(Epoch, Option<Framing>)>,
-    /// The weight of those who signed the certificate.
-    signed: Option<u16>,
+    /// The epoch for which the chain or a certificate names this blob; `None` if the caller did.
+    certified_epoch: Option<Epoch>,
+    /// What a certificate adds, if one is the proof.
+    signed: Option<Signed>,
     /// The size that the certificate states, or else a catalog.
     pub(super) size: Option<u64>,
     /// The names of its files at each source, none for a source that does not have it.
     places: Vec<Option<Files>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Signed {
+    /// The weight of the signers.
+    weight: u16,
+    framing: Framing,
 }
 
 /// An epoch whose snapshot may do, and the committee whose signatures prove it.
@@ -64,32 +72,18 @@ impl Mirrors<'_> {
         blob_id: BlobId,
         shards: ShardCount,
     ) -> Result<Candidate, FetchError> {
-        let entry_in = |catalog: &Catalog| {
-            let entry = catalog.entries().rev().find(|it| it.blob_id == blob_id)?;
-            Some((entry.epoch, entry.size))
-        };
-        // A silent store must not hold up an aggregator that has the blob.
-        let stop = async {
-            sleep(PATIENCE).await;
-            let places = self.aggregators(blob_id, Remote::has_only_blobs).await;
-            if places.iter().all(Option::is_none) {
-                pending::<()>().await;
-            }
-        };
-        let catalogs = self.catalogs(|it| entry_in(it).is_some(), stop).await;
-        let entry_of = |index| entry_in(catalogs.get(&index)?.as_ref().ok()?);
-        let size = (0..self.len()).filter_map(|it| Some(entry_of(it)?.1)).min();
-        let epoch_of = |index| Some(entry_of(index)?.0);
-        let epochs: Vec<Option<Epoch>> = (0..self.len()).map(epoch_of).collect();
-        // A source whose catalog lacks the blob may still have it under the name that it has elsewhere.
-        let newest = epochs.iter().copied().flatten().max();
-        let elsewhere = self.options.epoch.or(newest);
-        let places = epochs.iter().enumerate().map(|(index, epoch)| {
-            let finds_by_id = self.get(index).is_some_and(Remote::has_only_blobs);
-            let epoch = epoch.or(elsewhere).or(finds_by_id.then_some(Epoch(0)));
-            epoch.map(Files::of)
-        });
-        let mut places: Vec<_> = places.collect();
+        let lists_blob = |catalog: &Catalog| newest_entry(catalog, blob_id).is_some();
+        let stop = self.until_aggregator_has(blob_id);
+        let catalogs = self.catalogs(lists_blob, stop).await;
+        let entries: Vec<Option<&CatalogEntry>> = (0..self.len())
+            .map(|index| match catalogs.get(&index) {
+                Some(Ok(catalog)) => newest_entry(catalog, blob_id),
+                _ => None,
+            })
+            .collect();
+        let size = entries.iter().flatten().map(|entry| entry.size).min();
+
+        let mut places = self.places_by_catalogs(&entries);
         if places.iter().all(Option::is_none) {
             places = self.aggregators(blob_id, |_| true).await;
         }
@@ -101,14 +95,42 @@ impl Mirrors<'_> {
             }
             return Err(FetchError::Nothing { sources });
         }
+
         Ok(Candidate {
             blob_id,
             shards,
-            certified: None,
+            certified_epoch: None,
             signed: None,
             size,
             places,
         })
+    }
+
+    /// Ends if the stores take long and an aggregator has the blob, which a silent store must not
+    /// hold up. Otherwise it never ends.
+    async fn until_aggregator_has(&self, blob_id: BlobId) {
+        sleep(PATIENCE).await;
+        let places = self.aggregators(blob_id, Remote::has_only_blobs).await;
+        if places.iter().all(Option::is_none) {
+            pending::<()>().await;
+        }
+    }
+
+    /// The names of a blob's files at each source, from the blob's entry in each catalog.
+    fn places_by_catalogs(&self, entries: &[Option<&CatalogEntry>]) -> Vec<Option<Files>> {
+        // A source whose catalog lacks the blob may still have it under the name that it has elsewhere.
+        let newest = entries.iter().flatten().map(|entry| entry.epoch).max();
+        let likely_epoch = self.options.epoch.or(newest);
+
+        let place = |(index, entry): (usize, &Option<&CatalogEntry>)| {
+            if let Some(epoch) = entry.map(|entry| entry.epoch).or(likely_epoch) {
+                return Some(Files::of(epoch));
+            }
+            // An aggregator finds a blob by its ID, so any epoch will do.
+            let is_aggregator = self.get(index).is_some_and(Remote::has_only_blobs);
+            is_aggregator.then(|| Files::of(Epoch(0)))
+        };
+        entries.iter().enumerate().map(place).collect()
     }
 
     /// Finds where sources have the blob that the chain has certified for `epoch`.
@@ -120,7 +142,7 @@ impl Mirrors<'_> {
     ) -> Result<Candidate, FetchError> {
         match self.locate(blob_id, shards).await {
             Ok(mut candidate) => {
-                candidate.certified = Some((epoch, None));
+                candidate.certified_epoch = Some(epoch);
                 Ok(candidate)
             }
             Err(FetchError::Nothing { sources }) if are_permanent(&sources) => {
@@ -140,38 +162,56 @@ impl Mirrors<'_> {
             snapshot: blob_name(blob_id),
             ..Files::of(Epoch(0))
         };
-        let name = &files.snapshot;
-        let ask = async |index, remote: &Remote| match is_asked(remote) {
-            true => (self.request(index, remote, name, Some(0..1)).await).map(|_| true),
-            false => Ok(false),
+        let ask = async |index, remote: &Remote| {
+            if !is_asked(remote) {
+                return Ok(false);
+            }
+            self.request(index, remote, &files.snapshot, Some(0..1))
+                .await?;
+            Ok(true)
         };
         let answers = self.ask(ask, |has_blob| *has_blob).await;
-        let has_blob = |index| matches!(answers.get(&index), Some(Ok(true)));
-        let places = (0..self.len()).map(|index| has_blob(index).then(|| files.clone()));
-        places.collect()
+
+        (0..self.len())
+            .map(|index| match answers.get(&index) {
+                Some(Ok(true)) => Some(files.clone()),
+                _ => None,
+            })
+            .collect()
     }
 
     /// The epochs that may do, newest first.
     pub(super) async fn choices<'c>(&self, committees: &'c [Committee]) -> Vec<Choice<'c>> {
-        let of_committees = committees.iter().rev().map(|it| (it.epoch(), Some(it)));
-        let mut epochs: BTreeMap<Epoch, Option<&Committee>> = of_committees.collect();
-        let oldest = epochs.keys().next().copied();
+        let mut epochs: BTreeMap<Epoch, Option<&Committee>> = BTreeMap::new();
+        for committee in committees {
+            epochs.entry(committee.epoch()).or_insert(Some(committee));
+        }
+
         // Newer epochs without a committee are included, to be refused with a message to the operator.
+        let oldest = epochs.keys().next().copied();
         let catalogs = self.catalogs(|_| true, pending()).await;
         for catalog in catalogs.into_values().flatten() {
-            let listed = catalog.entries().map(|entry| entry.epoch);
-            for epoch in listed.filter(|epoch| Some(*epoch) > oldest) {
-                epochs.entry(epoch).or_default();
+            for entry in catalog.entries() {
+                if oldest.is_none_or(|oldest| entry.epoch > oldest) {
+                    epochs.entry(entry.epoch).or_insert(None);
+                }
             }
         }
         epochs.retain(|epoch, _| self.options.accepts(*epoch));
+
         // A catalog may list any number of epochs.
+        let mut choices = Vec::new();
         let mut unknown = 0;
-        let is_reported = |(_, committee): &Choice<'_>| {
-            unknown += u32::from(committee.is_none());
-            committee.is_some() || unknown <= MAX_UNKNOWN
-        };
-        epochs.into_iter().rev().filter(is_reported).collect()
+        for (epoch, committee) in epochs.into_iter().rev() {
+            if committee.is_none() {
+                unknown += 1;
+                if unknown > MAX_UNKNOWN {
+                    continue;
+                }
+            }
+            choices.push((epoch, committee));
+        }
+        choices
     }
 
     /// Finds a valid certificate of an epoch's snapshot. Valid certificates that contradict each other are refused.
@@ -184,47 +224,72 @@ impl Mirrors<'_> {
         let committee = committee.ok_or(Refusal::NoCommittee)?;
         let files = Files::of(epoch);
         let ask = async |_, remote: &Remote| {
-            let document = remote.read(&files.certificate, MAX_CERTIFICATE).await?;
-            let certificate = Certificate::from_json(&document);
-            let certificate =
-                certificate.map_err(|error| SourceError::Wrong(with_causes(&error)))?;
-            let tally = judge(committee, threshold, std::slice::from_ref(&certificate))?;
-            Ok((certificate, tally.support.weight))
+            read_certificate(remote, &files.certificate, committee, threshold).await
         };
-        let mut valid = Vec::new();
+
         // Sources that were given up are not asked again, so their failures are listed with the new ones.
         let mut failures = self.failures();
-        let mut signed = None;
+        let mut valid = Vec::new();
         for (index, answer) in self.ask(ask, |_| true).await {
             match answer {
-                Ok((certificate, weight)) => {
-                    signed = signed.or(Some(weight));
-                    valid.push(certificate);
-                }
+                Ok(certificate_and_weight) => valid.push(certificate_and_weight),
                 Err(SourceError::Absent(asked)) if self.mirrors[index].lacks_catalog.get() => {
                     failures.push(self.named(index, SourceError::NoStore(asked)));
                 }
                 Err(error) => failures.push(self.named(index, error)),
             }
         }
-        let Some(first) = valid.first() else {
+        let Some((first, weight)) = valid.first() else {
             return Err(Refusal::Certificate(failures));
         };
         let statement = *first.statement();
+        let signed = Signed {
+            weight: *weight,
+            framing: statement.framing,
+        };
+
         // A mirror may have the certificate of the same rows in the other framing.
-        valid.retain(|other| other.statement().framing == statement.framing);
-        let contradiction = |error: &dyn Error| Refusal::Contradiction(error.to_string());
-        judge(committee, threshold, &valid).map_err(|error| contradiction(&error))?;
-        let shards = ShardCount::new(statement.n_shards);
+        let comparable: Vec<Certificate> = valid
+            .into_iter()
+            .map(|(certificate, _)| certificate)
+            .filter(|certificate| certificate.statement().framing == statement.framing)
+            .collect();
+        judge(committee, threshold, &comparable).map_err(contradiction)?;
+
         Ok(Candidate {
             blob_id: statement.blob_id(),
-            shards: shards.map_err(|error| contradiction(&error))?,
-            certified: Some((epoch, Some(statement.framing))),
-            signed,
+            shards: ShardCount::new(statement.n_shards).map_err(contradiction)?,
+            certified_epoch: Some(epoch),
+            signed: Some(signed),
             size: Some(statement.size),
             places: vec![Some(files); self.len()],
         })
     }
+}
+
+fn newest_entry(catalog: &Catalog, blob_id: BlobId) -> Option<&CatalogEntry> {
+    catalog
+        .entries()
+        .rev()
+        .find(|entry| entry.blob_id == blob_id)
+}
+
+/// Reads the certificate `name`, and returns it with the weight of its signers if that is enough.
+async fn read_certificate(
+    remote: &Remote,
+    name: &str,
+    committee: &Committee,
+    threshold: Threshold,
+) -> Result<(Certificate, u16), SourceError> {
+    let document = remote.read(name, MAX_CERTIFICATE).await?;
+    let certificate = Certificate::from_json(&document)
+        .map_err(|error| SourceError::Wrong(with_causes(&error)))?;
+    let tally = judge(committee, threshold, slice::from_ref(&certificate))?;
+    Ok((certificate, tally.support.weight))
+}
+
+fn contradiction(reason: impl Display) -> Refusal {
+    Refusal::Contradiction(reason.to_string())
 }
 
 fn absent(blob_id: BlobId) -> SourceError {
@@ -238,6 +303,11 @@ impl Candidate {
         files.ok_or_else(|| self.absent())
     }
 
+    /// Whether the blob is one of several certified ones, so that an older one may replace it.
+    pub(super) const fn is_certified(&self) -> bool {
+        self.certified_epoch.is_some()
+    }
+
     /// The size of the blob, if a certificate proves it.
     pub(super) fn signed_size(&self) -> Option<u64> {
         self.signed.and(self.size)
@@ -249,7 +319,7 @@ impl Candidate {
     }
 
     /// Describes the blob to the caller, with what its header says.
-    pub(super) const fn found(
+    pub(super) fn found(
         &self,
         size: u64,
         (header, version): (Header, FormatVersion),
@@ -261,7 +331,7 @@ impl Candidate {
             header,
             version,
             rows,
-            signed: self.signed,
+            signed: self.signed.map(|signed| signed.weight),
         }
     }
 
@@ -271,25 +341,28 @@ impl Candidate {
         (header, _): &(Header, FormatVersion),
         options: &FetchOptions,
     ) -> Result<(), FetchError> {
-        let refuse = |refusal| Err(FetchError::Unfit(refusal));
-        let got = header.epoch();
-        let (certified, framing) = self.certified.unzip();
-        let is_wanted = certified.or(options.epoch).is_none_or(|epoch| epoch == got)
-            && options.min_epoch.is_none_or(|least| least <= got);
-        if !is_wanted {
-            let reason = format!("its header has epoch {got}");
-            return refuse(Refusal::Contradiction(reason));
+        let epoch = header.epoch();
+        let required_epoch = self.certified_epoch.or(options.epoch);
+        let is_other_epoch = required_epoch.is_some_and(|required| required != epoch);
+        let is_too_old = options.min_epoch.is_some_and(|oldest| epoch < oldest);
+        if is_other_epoch || is_too_old {
+            let reason = format!("its header has epoch {epoch}");
+            return Err(FetchError::Unfit(contradiction(reason)));
         }
-        let got = header.framing();
-        if framing.flatten().is_some_and(|framing| framing != got) {
-            let reason = format!("its framing is {got}, which does not match its certificate");
-            return refuse(Refusal::Contradiction(reason));
+
+        let framing = header.framing();
+        if self.signed.is_some_and(|signed| signed.framing != framing) {
+            let reason = format!("its framing is {framing}, which does not match its certificate");
+            return Err(FetchError::Unfit(contradiction(reason)));
         }
+
         // A node replays the event that began the epoch.
         let next = header.event_cursor().element_index.saturating_sub(1);
-        match options.first_available_event {
-            Some(first) if first > next => refuse(Refusal::EventsGone { first, next }),
-            _ => Ok(()),
+        if let Some(first) = options.first_available_event
+            && first > next
+        {
+            return Err(FetchError::Unfit(Refusal::EventsGone { first, next }));
         }
+        Ok(())
     }
 }

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
+use snapshot_file::publish::PublishError;
 use snapshot_file::{Progress, ReadError, encode_blob, filesystem};
 use snapshot_format::{
     BlobId, Epoch, Event as Element, FormatVersion, Header, Item, VersionedDecoder,
@@ -54,6 +55,45 @@ pub(super) struct Arrived {
     pub(super) sources: Vec<(String, u64)>,
 }
 
+/// Which blob a file is.
+pub(super) enum Identity {
+    /// The candidate, whose bytes can now be read.
+    Expected(Prefix),
+    Other(BlobId),
+}
+
+/// Why bytes did not get from a source into the unfinished file.
+pub(super) enum TransferError {
+    /// The source failed. A retry, or another source, may succeed.
+    Source(SourceError),
+    /// This machine failed, or the caller has ended the fetch.
+    Local(FetchError),
+}
+
+impl From<SourceError> for TransferError {
+    fn from(error: SourceError) -> Self {
+        Self::Source(error)
+    }
+}
+
+impl From<FetchError> for TransferError {
+    fn from(error: FetchError) -> Self {
+        Self::Local(error)
+    }
+}
+
+impl From<PublishError> for TransferError {
+    fn from(error: PublishError) -> Self {
+        Self::Local(error.into())
+    }
+}
+
+impl From<io::Error> for TransferError {
+    fn from(error: io::Error) -> Self {
+        Self::Local(error.into())
+    }
+}
+
 /// Where a source has a blob.
 pub(super) struct Place<'a> {
     mirrors: &'a Mirrors<'a>,
@@ -65,12 +105,13 @@ pub(super) struct Place<'a> {
 impl Place<'_> {
     /// Asks for the blob, or a part of it.
     pub(super) async fn get(&self, range: Option<Range<u64>>) -> Result<Body, SourceError> {
-        let (mirrors, name) = (self.mirrors, &self.name);
-        mirrors.request(self.source, self.remote, name, range).await
+        self.mirrors
+            .request(self.source, self.remote, &self.name, range)
+            .await
     }
 
     /// Fetches the bytes from `position` to `end` of a blob of `size` bytes into the unfinished file. `position` moves on as
-    /// they arrive, and `count` is told how many. The inner error is one of the source, the outer one of this machine.
+    /// they arrive, and `count` is told how many.
     pub(super) async fn receive(
         &self,
         part: &Part,
@@ -78,32 +119,24 @@ impl Place<'_> {
         end: u64,
         size: u64,
         count: impl Fn(u64),
-    ) -> Result<Result<(), SourceError>, FetchError> {
+    ) -> Result<(), TransferError> {
+        // A cache may end its answer before `end`, where its own block ends. The loop then asks for the rest.
         while position.get() < end {
-            let mut body = match self.get(Some(position.get()..end)).await {
-                Ok(body) => body,
-                Err(error) => return Ok(Err(error)),
-            };
-            // A cache may end its answer before `end`, where its own block ends. The loop then asks for the rest.
+            let mut body = self.get(Some(position.get()..end)).await?;
             let is_other = body.part.length.is_some_and(|length| length != size);
             if is_other || body.part.range.end <= position.get() {
-                return Ok(Err(body.wrong_length(size)));
+                return Err(body.wrong_length(size).into());
             }
-            loop {
-                match body.next().await {
-                    Ok(Some(bytes)) => {
-                        part.write(&bytes, position.get())?;
-                        position.update(|position| position + bytes.len() as u64);
-                        count(bytes.len() as u64);
-                    }
-                    Ok(None) => break,
-                    Err(error) => return Ok(Err(error)),
-                }
+
+            while let Some(bytes) = body.next().await? {
+                part.write(&bytes, position.get())?;
+                position.update(|position| position + bytes.len() as u64);
+                count(bytes.len() as u64);
                 // Reading a local source never waits, so other sources would get no turn.
                 yield_now().await;
             }
         }
-        Ok(Ok(()))
+        Ok(())
     }
 }
 
@@ -262,11 +295,11 @@ impl<'a> Session<'a> {
 
     /// Fails if every source was given up: nobody can say then whether there is a certificate.
     fn require_source(&self) -> Result<(), FetchError> {
-        let mut sources = 0..self.mirrors.len();
-        match sources.any(|index| self.mirrors.get(index).is_some()) {
-            true => Ok(()),
-            false => Err(self.nothing()),
+        let all_are_lost = (0..self.mirrors.len()).all(|index| self.mirrors.get(index).is_none());
+        if all_are_lost {
+            return Err(self.nothing());
         }
+        Ok(())
     }
 
     /// Whether any source may send a range of the blob.
@@ -354,22 +387,24 @@ impl<'a> Session<'a> {
         Ok(*found)
     }
 
-    /// Returns the bytes of `file` if it has the candidate's blob ID, or else the blob ID that it has. Temporary files lie
-    /// beside `path`.
-    pub(super) fn prove(
+    /// Computes the blob ID of `file`, with temporary files next to `path`.
+    pub(super) fn identify(
         &self,
         candidate: &Candidate,
         file: &File,
         shards: ShardCount,
         path: &Path,
-    ) -> Result<Result<Prefix, BlobId>, FetchError> {
+    ) -> Result<Identity, FetchError> {
         self.enter("verifying", 0);
         let prefix = Prefix::of_whole(file)?;
         let threads = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scratch = filesystem::parent(path);
         let metadata = encode_blob(file, shards, scratch, threads, self.progress);
         let got = metadata.map_err(io::Error::other)?.blob_id();
-        Ok((got == candidate.blob_id).then_some(prefix).ok_or(got))
+        if got != candidate.blob_id {
+            return Ok(Identity::Other(got));
+        }
+        Ok(Identity::Expected(prefix))
     }
 }
 
@@ -378,7 +413,7 @@ impl<'a> Session<'a> {
 pub(super) fn refuse_if_damaged(candidate: &Candidate, error: FetchError) -> FetchError {
     match error {
         FetchError::Sources { sources, .. }
-            if candidate.certified.is_some() && are_permanent(&sources) =>
+            if candidate.is_certified() && are_permanent(&sources) =>
         {
             FetchError::Unfit(Refusal::Sources(sources))
         }

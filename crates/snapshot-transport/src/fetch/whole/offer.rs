@@ -38,12 +38,12 @@ pub(super) struct Offer<'a> {
 }
 
 impl Session<'_> {
-    /// Takes the first source that makes an offer from `turns`. A silent source may be dead or filling its cache, so it is
+    /// Takes the first source that makes an offer from `queue`. A silent source may be dead or filling its cache, so it is
     /// not dropped, but the next one is asked too. `needs_all` says that the entire blob is to be downloaded.
     pub(super) async fn next_offer<'a>(
         &'a self,
         candidate: &Candidate,
-        turns: &mut VecDeque<usize>,
+        queue: &mut VecDeque<usize>,
         known: Option<u64>,
         needs_all: bool,
     ) -> Option<Offer<'a>> {
@@ -51,20 +51,24 @@ impl Session<'_> {
             let offer = self.ask_for_offer(candidate, source, known, needs_all);
             (source, offer.await)
         };
-        let (mut answers, mut silent) = (FuturesUnordered::new(), Vec::new());
+
+        let mut answers = FuturesUnordered::new();
+        let mut silent = Vec::new();
         loop {
-            if let Some(source) = turns.pop_front() {
+            if let Some(source) = queue.pop_front() {
                 answers.push(ask(source));
                 silent.push(source);
             }
             let Ok(answer) = timeout(HEAD_START, answers.next()).await else {
                 continue;
             };
+            // There is no answer left once every source has failed.
             let (source, offer) = answer?;
+
             silent.retain(|other| *other != source);
             match offer {
                 Ok(offer) => {
-                    turns.extend(silent);
+                    queue.extend(silent);
                     return Some(offer);
                 }
                 Err(error) => self.mirrors.lose(source, error),
@@ -89,8 +93,10 @@ impl Session<'_> {
                 header => header,
             };
             let size = check_size(candidate, &place, &body, known).await?;
-            Ok((size, header, as_stream.get().then_some((beginning, body))))
+            let stream = as_stream.get().then_some((beginning, body));
+            Ok((size, header, stream))
         };
+
         let (size, header, stream) = self.mirrors.with_retries(source, ask).await?;
         Ok(Offer {
             place,
@@ -104,21 +110,28 @@ impl Session<'_> {
 /// Reads the beginning of a blob. With `as_stream`, the request is for the entire blob: an aggregator then rebuilds it once,
 /// whereas each further request would miss a cache that is still filling. Clears `as_stream` if that does not work.
 async fn open(place: &Place<'_>, as_stream: &Cell<bool>) -> Result<(Bytes, Body), SourceError> {
-    use SourceError::{Absent, Silent, Status, Unreachable};
     if as_stream.get() {
         match head(place, None).await {
-            Ok(head) if head.1.part.length.is_some() => return Ok(head),
-            // A range would fail in the same way.
-            Err(error @ (Absent(_) | Silent(_) | Unreachable(_))) => return Err(error),
-            Err(
-                error @ Status {
-                    status: 429 | 503, ..
-                },
-            ) => return Err(error),
+            Ok((beginning, body)) if body.part.length.is_some() => return Ok((beginning, body)),
+            Err(error) if fails_ranges_too(&error) => return Err(error),
             _ => as_stream.set(false),
         }
     }
     head(place, Some(0..HEADER_LENGTH)).await
+}
+
+/// Whether a range request would fail as the request for the entire blob did.
+const fn fails_ranges_too(error: &SourceError) -> bool {
+    matches!(
+        error,
+        SourceError::Absent(_)
+            | SourceError::Silent(_)
+            | SourceError::Unreachable(_)
+            | SourceError::Status {
+                status: 429 | 503,
+                ..
+            }
+    )
 }
 
 /// Requests a blob or a `range` at its start, and reads the bytes that contain the header.
@@ -173,9 +186,12 @@ async fn decode(
     range: Option<Range<u64>>,
     most: u64,
 ) -> Result<u64, SourceError> {
-    let (mut body, mut decoder, mut length) = (place.get(range).await?, VersionedDecoder::new(), 0);
+    let mut body = place.get(range).await?;
+    let mut decoder = VersionedDecoder::new();
+    let mut length = 0;
     while let Some(bytes) = body.next().await? {
         length += bytes.len() as u64;
+        // A newer format cannot be decoded, so only its length can show that it is no snapshot.
         if let Err(error) = decoder.push(&bytes, |_| {}).map_err(ReadError::from)
             && (!is_newer_format(&error) || length > PLAUSIBLE)
         {
