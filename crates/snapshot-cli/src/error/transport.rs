@@ -64,7 +64,7 @@ fn advice_on_address(failure: &SourceFailure, from: &[Location], proof: &str) ->
         SourceError::Open(_) if Path::new(name).is_file() => false,
         _ => return None,
     };
-    let (path, query) = match from.iter().find(|it| it.to_string() == *name)? {
+    let (path, query) = match location_of(failure, from)? {
         Location::Http(url) | Location::Bucket(url) => (url.path(), url.query()),
         _ => (name.as_str(), None),
     };
@@ -96,19 +96,12 @@ fn advice_on_address(failure: &SourceFailure, from: &[Location], proof: &str) ->
 
 /// What to do when nothing was fetched. Of several mirrors, the one with the clearest mistake decides.
 fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> String {
-    let failures: Vec<&SourceFailure> = match error {
-        FetchError::Nothing { sources } | FetchError::Sources { sources, .. } => {
-            sources.iter().collect()
-        }
-        FetchError::Refused(refusals) => {
-            let refusals = refusals.iter().filter_map(|(_, refusal)| match refusal {
-                Refusal::Certificate(sources) | Refusal::Sources(sources) => Some(sources),
-                _ => None,
-            });
-            refusals.flatten().collect()
-        }
-        _ => return String::new(),
+    let Some(failures) = failures_in(error) else {
+        return String::new();
     };
+    let has_reason =
+        |is: fn(&SourceError) -> bool| failures.iter().any(|failure| is(&failure.reason));
+
     let other_committee = failures.iter().find_map(|failure| match &failure.reason {
         SourceError::Judge(JudgeError::Unfit { difference, .. }) => advice_on_committee(difference),
         _ => None,
@@ -116,17 +109,8 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> Str
     if let Some(advice) = other_committee {
         return advice;
     }
-    let has_reason = |is: fn(&SourceError) -> bool| failures.iter().any(|it| is(&it.reason));
-    if has_reason(|it| matches!(it, SourceError::Partial { .. })) {
-        let other = match error {
-            FetchError::Refused(refusals) => {
-                let oldest = refusals.iter().map(|(epoch, _)| epoch.0).min();
-                let older = oldest.unwrap_or_default().saturating_sub(1);
-                format!("add the --committee of epoch {older}")
-            }
-            _ => "use other mirrors with --from".to_owned(),
-        };
-        return format!("the mirror's copy is incomplete: wait until it is complete, or {other}");
+    if has_reason(|reason| matches!(reason, SourceError::Partial { .. })) {
+        return advice_on_incomplete_copy(error);
     }
     let own_advice = failures.iter().find_map(|failure| match failure.reason {
         // A certificate says the number of shards, and an expected blob ID does not.
@@ -138,58 +122,144 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> Str
     if let Some(advice) = own_advice {
         return advice;
     }
-    let has_name = |is: fn(&str) -> bool| failures.iter().any(|it| is(&it.source_name));
-    let ends_in_epoch = |address: &str| {
-        let last = address.trim_end_matches('/').rsplit('/').next();
-        last.is_some_and(|last| last.parse::<Epoch>().is_ok())
-    };
+
+    let failed: Vec<&Location> = failures
+        .iter()
+        .filter_map(|failure| location_of(failure, from))
+        .collect();
     let advice = if has_reason(SourceError::is_wrong) {
         "use other mirrors with --from, and omit those that sent wrong bytes"
-    } else if has_reason(|it| {
-        matches!(
-            it,
-            SourceError::Unreachable(_) | SourceError::Open(_) | SourceError::Denied(_)
-        )
-    }) {
-        // The message says what to do.
+    } else if has_reason(has_advice_in_message) {
         ""
-    } else if has_reason(|it| matches!(it, SourceError::Network { .. }))
-        && has_name(|name| name.contains("http://"))
+    } else if has_reason(|reason| matches!(reason, SourceError::Network { .. }))
+        && failed.iter().copied().any(is_unencrypted)
     {
         "retry later, or use other mirrors with --from; a TLS server needs https://"
-    } else if has_reason(|it| {
-        !matches!(
-            it,
-            SourceError::Absent(_) | SourceError::NoStore(_) | SourceError::Catalog(_)
-        )
-    }) {
-        let has_query = |it: &Location| matches!(it, Location::Http(url) if url.query().is_some());
-        if from.iter().any(has_query) {
-            "check the mirror URLs (quote a URL that contains &), or use other mirrors with --from"
-        } else {
-            "check the mirror URLs, or use other mirrors with --from"
-        }
-    } else if has_name(ends_in_epoch) {
-        "a mirror's URL does not include the epoch: remove the last number"
-    } else if has_name(|name| name.starts_with("walrus+")) && proof.starts_with("--expect-blob-id")
+    } else if failures
+        .iter()
+        .all(|failure| is_missing_file(&failure.reason))
     {
-        "Walrus does not have this blob, or it has expired: check its ID, or use another mirror with --from"
-    } else if has_name(|name| name.starts_with("walrus+") || name.contains("aggregator")) {
-        "an aggregator serves no certificates: pass the blob ID with --expect-blob-id; if the URL is a store that `publish` \
-         wrote, remove walrus+"
-    } else if has_reason(|it| matches!(it, SourceError::NoStore(_))) {
-        "check the mirror URLs: each must be the directory or bucket with catalog.json; prefix an aggregator with walrus+"
-    } else if let FetchError::Refused(refusals) = error {
-        if !proof.starts_with("--certificate") {
-            "no mirror has this snapshot: retry later, or add a mirror with --from"
-        } else if (refusals.iter()).all(|(_, refusal)| matches!(refusal, Refusal::NoCommittee)) {
-            "pass a --committee for each epoch that may be used"
-        } else {
-            "the mirrors have no certificate for these epochs: use other mirrors with --from, or pass --expect-blob-id with a \
-             blob ID from operators you trust"
-        }
+        advice_on_missing_files(error, &failures, &failed, proof)
+    } else if from.iter().any(has_query) {
+        "check the mirror URLs (quote a URL that contains &), or use other mirrors with --from"
     } else {
-        "check the blob ID and the mirror URLs, or add mirrors with --from; prefix an aggregator's URL with walrus+; for a mirror without catalog.json, pass --epoch"
+        "check the mirror URLs, or use other mirrors with --from"
     };
     advice.to_owned()
+}
+
+/// The failures of the mirrors; `None` if the error is not about the mirrors.
+fn failures_in(error: &FetchError) -> Option<Vec<&SourceFailure>> {
+    match error {
+        FetchError::Nothing { sources } | FetchError::Sources { sources, .. } => {
+            Some(sources.iter().collect())
+        }
+        FetchError::Refused(refusals) => {
+            let per_epoch = refusals.iter().filter_map(|(_, refusal)| match refusal {
+                Refusal::Certificate(sources) | Refusal::Sources(sources) => Some(sources),
+                _ => None,
+            });
+            Some(per_epoch.flatten().collect())
+        }
+        _ => None,
+    }
+}
+
+fn advice_on_incomplete_copy(error: &FetchError) -> String {
+    let alternative = match error {
+        FetchError::Refused(refusals) => {
+            let oldest = refusals.iter().map(|(epoch, _)| epoch.0).min();
+            let older = oldest.unwrap_or_default().saturating_sub(1);
+            format!("add the --committee of epoch {older}")
+        }
+        _ => "use other mirrors with --from".to_owned(),
+    };
+    format!("the mirror's copy is incomplete: wait until it is complete, or {alternative}")
+}
+
+/// What to do when every mirror in `failed` answers, but does not have the files.
+fn advice_on_missing_files(
+    error: &FetchError,
+    failures: &[&SourceFailure],
+    failed: &[&Location],
+    proof: &str,
+) -> &'static str {
+    if failures
+        .iter()
+        .any(|failure| ends_in_epoch(&failure.source_name))
+    {
+        return "a mirror's URL does not include the epoch: remove the last number";
+    }
+
+    let has_aggregator = failed
+        .iter()
+        .any(|location| matches!(location, Location::Walrus(_)));
+    if has_aggregator && proof.starts_with("--expect-blob-id") {
+        return "Walrus does not have this blob, or it has expired: check its ID, or use another \
+                mirror with --from";
+    }
+    // The operator may have left out `walrus+`.
+    if has_aggregator
+        || failures
+            .iter()
+            .any(|failure| failure.source_name.contains("aggregator"))
+    {
+        return "an aggregator serves no certificates: pass the blob ID with --expect-blob-id; if \
+                the URL is a store that `publish` wrote, remove walrus+";
+    }
+    if failures
+        .iter()
+        .any(|failure| matches!(failure.reason, SourceError::NoStore(_)))
+    {
+        return "check the mirror URLs: each must be the directory or bucket with catalog.json; \
+                prefix an aggregator with walrus+";
+    }
+
+    let FetchError::Refused(refusals) = error else {
+        return "check the blob ID and the mirror URLs, or add mirrors with --from; prefix an \
+                aggregator's URL with walrus+; for a mirror without catalog.json, pass --epoch";
+    };
+    if !proof.starts_with("--certificate") {
+        return "no mirror has this snapshot: retry later, or add a mirror with --from";
+    }
+    if refusals
+        .iter()
+        .all(|(_, refusal)| matches!(refusal, Refusal::NoCommittee))
+    {
+        return "pass a --committee for each epoch that may be used";
+    }
+    "the mirrors have no certificate for these epochs: use other mirrors with --from, or pass \
+     --expect-blob-id with a blob ID from operators you trust"
+}
+
+fn location_of<'a>(failure: &SourceFailure, from: &'a [Location]) -> Option<&'a Location> {
+    from.iter()
+        .find(|location| location.to_string() == failure.source_name)
+}
+
+const fn has_advice_in_message(reason: &SourceError) -> bool {
+    matches!(
+        reason,
+        SourceError::Unreachable(_) | SourceError::Open(_) | SourceError::Denied(_)
+    )
+}
+
+const fn is_missing_file(reason: &SourceError) -> bool {
+    matches!(
+        reason,
+        SourceError::Absent(_) | SourceError::NoStore(_) | SourceError::Catalog(_)
+    )
+}
+
+fn is_unencrypted(location: &Location) -> bool {
+    matches!(location, Location::Http(url) | Location::Walrus(url) if url.scheme() == "http")
+}
+
+fn has_query(location: &Location) -> bool {
+    matches!(location, Location::Http(url) if url.query().is_some())
+}
+
+fn ends_in_epoch(address: &str) -> bool {
+    let last = address.trim_end_matches('/').rsplit('/').next();
+    last.is_some_and(|last| last.parse::<Epoch>().is_ok())
 }
