@@ -133,11 +133,16 @@ impl Resolve for BlockingResolver {
 /// Builds a client. On a machine without CA certificates, encrypted connections fail and others work.
 pub(crate) fn client(options: ClientBuilder) -> reqwest::Result<Client> {
     // TLS libraries skip a certificate that follows a byte order mark, and read a file of any size.
-    let named = env::var_os(AUTHORITIES).filter(|path| !path.is_empty());
-    let named = named.map(|path| read_text(path.as_ref()));
-    let pem = named.as_ref().and_then(|it| it.as_deref().ok());
-    let certificates = Certificate::from_pem_bundle(pem.unwrap_or_default()).unwrap_or_default();
-    let is_too_large = named.is_some_and(|it| it.is_err_and(|it| it.raw_os_error().is_none()));
+    let path = env::var_os(AUTHORITIES).filter(|path| !path.is_empty());
+    let mut certificates = Vec::new();
+    let mut is_too_large = false;
+    match path.map(|path| read_text(path.as_ref())) {
+        Some(Ok(pem)) => certificates = Certificate::from_pem_bundle(&pem).unwrap_or_default(),
+        // Every other error comes from the operating system.
+        Some(Err(error)) => is_too_large = error.raw_os_error().is_none(),
+        None => {}
+    }
+
     if is_too_large || lacks_authorities() {
         options.tls_certs_only(certificates).build()
     } else {
@@ -162,29 +167,43 @@ impl Obstacle {
     ) -> Option<Self> {
         let mut next = Some(request);
         while let Some(error) = next {
-            let io = error.downcast_ref::<io::Error>();
-            let message = match error.downcast_ref() {
-                Some(error) => tls::explain(error, host, plain),
-                None if error.to_string().ends_with("proxy authorization required") => {
-                    Some(PROXY_PASSWORD.to_owned())
-                }
-                None if error.to_string().starts_with("SOCKS error") => Some(explain_socks(error)),
-                None => io.and_then(|error| {
-                    let proxy = proxied.and_then(|scheme| explain_proxy(error, scheme, host));
-                    proxy.or_else(|| explain_connection(error, host, plain))
-                }),
-            };
-            if message.is_some() {
-                return message.map(Self);
+            if let Some(message) = explain_cause(error, proxied, host, plain) {
+                return Some(Self(message));
             }
             // The source of an I/O error is not the error that it holds, but the source of that one.
-            next = match io.and_then(io::Error::get_ref) {
+            next = match error.downcast_ref().and_then(io::Error::get_ref) {
                 Some(held) => Some(held),
                 None => error.source(),
             };
         }
         None
     }
+}
+
+/// Explains one link of a chain of errors. The arguments are as for [`Obstacle::find`].
+fn explain_cause(
+    error: &(dyn Error + 'static),
+    proxied: Option<&str>,
+    host: &str,
+    plain: &str,
+) -> Option<String> {
+    if let Some(error) = error.downcast_ref() {
+        return tls::explain(error, host, plain);
+    }
+
+    // The HTTP library does not export the types of these errors.
+    let message = error.to_string();
+    if message.ends_with("proxy authorization required") {
+        return Some(PROXY_PASSWORD.to_owned());
+    }
+    if message.starts_with("SOCKS error") {
+        return Some(explain_socks(error));
+    }
+
+    let error: &io::Error = error.downcast_ref()?;
+    proxied
+        .and_then(|scheme| explain_proxy(error, scheme, host))
+        .or_else(|| explain_connection(error, host, plain))
 }
 
 /// Names the proxy and its variables, if `error` is a failure to connect and requests to `host` go through a proxy.
@@ -197,16 +216,21 @@ fn explain_proxy(error: &io::Error, scheme: &str, host: &str) -> Option<String> 
     let server = format!("{scheme}://{host}").parse().ok()?;
     let select = |matcher: Matcher| Some(matcher.intercept(&server)?.uri().clone());
     let used = select(Matcher::from_system())?;
-    let is_used =
-        |value: &String| select(Matcher::builder().all(value).build()).as_ref() == Some(&used);
-    let set = PROXIES.map(|name| Some((name, env::var(name).ok().filter(is_used)?)));
-    let (names, values): (Vec<_>, Vec<_>) = set.into_iter().flatten().unzip();
+
+    let mut names = Vec::new();
+    let mut first_value = None;
+    for name in PROXIES {
+        if let Ok(value) = env::var(name)
+            && select(Matcher::builder().all(&value).build()).as_ref() == Some(&used)
+        {
+            names.push(name);
+            first_value.get_or_insert(value);
+        }
+    }
+
     // The parsed host is a part of the password if that has a #.
-    let proxy = values
-        .first()?
-        .trim_end_matches('/')
-        .rsplit(['@', '/'])
-        .next()?;
+    let value = first_value?;
+    let proxy = value.trim_end_matches('/').rsplit(['@', '/']).next()?;
     let names = names.join(" ");
     Some(format!(
         "cannot connect to the proxy {proxy}, which is set in {names}: correct it, or run `unset {names}` to connect directly"

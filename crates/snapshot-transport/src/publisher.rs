@@ -272,21 +272,26 @@ impl Request<'_> {
         };
         let reason: String = secrets.hide(&reason).chars().take(300).collect();
         let message = format!("{} answered {}: {reason}", self.name, answer.status);
-        let is_about_token = wants_token(answer.status, &reason);
-        PublisherError::Refused(match (answer.status.as_u16(), earlier) {
-            (_, Some(earlier)) if is_about_token && self.token.is_some() => format!(
-                "{earlier}; that attempt used up the single-use token ({message}): set {TOKEN} to a new token and run the \
-                 command again"
-            ),
-            _ if is_about_token => format!(
-                "{message}: set {TOKEN} to a valid, unused bearer token from the publisher's operator"
-            ),
-            (300..=399, _) => format!(
+
+        if wants_token(answer.status, &reason) {
+            return PublisherError::Refused(match earlier {
+                Some(earlier) if self.token.is_some() => format!(
+                    "{earlier}; that attempt used up the single-use token ({message}): set \
+                     {TOKEN} to a new token and run the command again"
+                ),
+                _ => format!(
+                    "{message}: set {TOKEN} to a valid, unused bearer token from the publisher's \
+                     operator"
+                ),
+            });
+        }
+        match answer.status.as_u16() {
+            300..=399 => PublisherError::Refused(format!(
                 "{message}: an upload does not follow redirects, so use the publisher's final URL"
-            ),
-            (429 | 502..=504, _) => return PublisherError::Transient(message),
-            _ => message,
-        })
+            )),
+            429 | 502..=504 => PublisherError::Transient(message),
+            _ => PublisherError::Refused(message),
+        }
     }
 
     fn failed(&self, source: io::Error) -> PublisherError {

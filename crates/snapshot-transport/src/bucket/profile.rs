@@ -17,15 +17,15 @@ pub(super) struct Profile {
     pub(super) unreadable: Vec<String>,
 }
 
-/// The settings of an access key, and those of a web identity. The first setting of each is required.
-const CREDENTIALS: [[&str; 3]; 2] = [
-    [
-        "aws_access_key_id",
-        "aws_secret_access_key",
-        "aws_session_token",
-    ],
-    ["web_identity_token_file", "role_arn", "role_session_name"],
+/// The settings of an access key. The first one is required.
+const ACCESS_KEY: [&str; 3] = [
+    "aws_access_key_id",
+    "aws_secret_access_key",
+    "aws_session_token",
 ];
+
+/// The settings of a web identity. The first one is required.
+const WEB_IDENTITY: [&str; 3] = ["web_identity_token_file", "role_arn", "role_session_name"];
 
 /// Settings by which a profile gets its credentials from a login, a program or another profile.
 const EXTERNAL_CREDENTIALS: [&str; 5] = [
@@ -84,8 +84,10 @@ impl Profile {
     /// The profile's own access key or web identity, under the names of the environment variables for them.
     pub(super) fn credentials(&self) -> Option<Vec<(String, String)>> {
         // With a role, the profile's own key is only the means to assume that role.
-        let names = CREDENTIALS[usize::from(self.get("role_arn").is_some())];
+        let has_role = self.get("role_arn").is_some();
+        let names = if has_role { WEB_IDENTITY } else { ACCESS_KEY };
         self.get(names[0])?;
+
         let settings = names.iter().filter_map(|name| {
             let variable = format!("aws_{}", name.trim_start_matches("aws_"));
             Some((variable, self.get(name)?.to_owned()))

@@ -62,6 +62,7 @@ impl Settings {
             retries,
             values: values.collect(),
         };
+
         if let ("az", Some(signature)) = (url.scheme(), url.query()) {
             settings.set("azure_storage_sas_key", signature);
         }
@@ -69,6 +70,7 @@ impl Settings {
             "s3" => settings.add_profile(&Profile::read())?,
             _ => Some(format!("a public bucket needs {prefix}SKIP_SIGNATURE=true")),
         };
+
         for (name, value) in settings.values.clone() {
             // The provider's tools have many other variables, whose values do not matter here.
             let is_read = match url.scheme() {
@@ -92,6 +94,10 @@ impl Settings {
 
     fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.values.contains_key(name)
     }
 
     pub(super) fn set(&mut self, name: &str, value: &str) {
@@ -130,11 +136,16 @@ impl Settings {
             Some(value) => is_true(value),
             None => profile.get("s3.addressing_style") == Some("virtual"),
         };
-        let endpoint = (self.get("aws_endpoint_url_s3")).or(self.get("aws_endpoint_url"));
-        let Some(mut url) = endpoint.and_then(|it| Url::parse(it).ok().filter(|_| is_virtual))
-        else {
+        if !is_virtual {
+            return;
+        }
+        let endpoint = self
+            .get("aws_endpoint_url_s3")
+            .or(self.get("aws_endpoint_url"));
+        let Some(mut url) = endpoint.and_then(|endpoint| Url::parse(endpoint).ok()) else {
             return;
         };
+
         let bucket = self.url.host_str().unwrap_or_default();
         let domain = url.domain().filter(|it| *it != "localhost");
         let has_bucket = domain.is_some_and(|it| it.starts_with(&format!("{bucket}.")))
@@ -142,6 +153,7 @@ impl Settings {
         if has_bucket && self.is_true(VIRTUAL) {
             return;
         }
+
         // An IP address has no subdomains, so the bucket goes into the path.
         let host = domain.map(|domain| format!("{bucket}.{domain}"));
         let is_virtual = host.is_some_and(|host| url.set_host(Some(&host)).is_ok());
@@ -158,50 +170,77 @@ impl Settings {
             }
         }
         self.choose_addressing(profile);
-        let (has, name) = (|name| self.get(name).is_some(), &profile.name);
-        if let Some(services) = profile.get("services").filter(|_| !has("aws_endpoint_url")) {
+
+        if let Some(services) = profile.get("services")
+            && !self.has("aws_endpoint_url")
+        {
             return Err(format!(
-                "the profile {name:?} uses [services {services}], which has no endpoint_url for s3: add it, or set AWS_ENDPOINT_URL"
+                "the profile {:?} uses [services {services}], which has no endpoint_url for s3: \
+                 add it, or set AWS_ENDPOINT_URL",
+                profile.name
             ));
         }
-        let origin = if self.is_anonymous() {
+        self.choose_credentials(profile)
+    }
+
+    /// Takes the first credentials that are set. Returns as [`Self::read`].
+    fn choose_credentials(&mut self, profile: &Profile) -> Result<Option<String>, String> {
+        if self.is_anonymous() {
             return Ok(Some(
                 "without credentials: AWS_SKIP_SIGNATURE is set".into(),
             ));
-        } else if has("aws_access_key_id") || has("aws_secret_access_key") {
+        }
+        if self.has("aws_access_key_id") || self.has("aws_secret_access_key") {
             return Ok(Some("with the credentials in AWS_ACCESS_KEY_ID".into()));
-        } else if has("aws_web_identity_token_file") {
-            "AWS_WEB_IDENTITY_TOKEN_FILE".to_owned()
-        } else if let Some(credentials) = profile.credentials() {
+        }
+        if self.has("aws_web_identity_token_file") {
+            return self.credentials_of("AWS_WEB_IDENTITY_TOKEN_FILE").map(Some);
+        }
+
+        let name = &profile.name;
+        if let Some(credentials) = profile.credentials() {
             self.values.extend(credentials);
-            format!("the profile {name:?}")
-        } else if profile.has_external_credentials() {
+            return self
+                .credentials_of(&format!("the profile {name:?}"))
+                .map(Some);
+        }
+        if profile.has_external_credentials() {
             return Err(format!(
-                "the profile {name:?} gets its credentials from a login, a program or a role, which is not supported: run \
-                 `eval \"$(aws configure export-credentials --profile {name} --format env)\"` first (AWS CLI version 2)"
+                "the profile {name:?} gets its credentials from a login, a program or a role, \
+                 which is not supported: run `eval \"$(aws configure export-credentials \
+                 --profile {name} --format env)\"` first (AWS CLI version 2)"
             ));
-        } else if profile.settings.is_empty() && has("aws_profile") {
+        }
+        if profile.settings.is_empty() && self.has("aws_profile") {
             return Err(format!("AWS_PROFILE: ~/.aws has no profile {name:?}"));
-        } else if has("aws_container_credentials_relative_uri")
-            || has("aws_container_credentials_full_uri")
-                && has("aws_container_authorization_token_file")
+        }
+
+        let has_full_uri = self.has("aws_container_credentials_full_uri");
+        if self.has("aws_container_credentials_relative_uri")
+            || (has_full_uri && self.has("aws_container_authorization_token_file"))
         {
-            "this container's role".to_owned()
-        } else if has("aws_container_credentials_full_uri") {
-            return Err("AWS_CONTAINER_CREDENTIALS_FULL_URI needs a token file, as AWS_CONTAINER_AUTHORIZATION_TOKEN is not \
-                 supported: write the token to a file, and set AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE to its path"
-                .to_owned());
-        } else {
-            return Ok(None);
-        };
+            return self.credentials_of("this container's role").map(Some);
+        }
+        if has_full_uri {
+            let message = "AWS_CONTAINER_CREDENTIALS_FULL_URI needs a token file, as \
+                 AWS_CONTAINER_AUTHORIZATION_TOKEN is not supported: write the token to a file, \
+                 and set AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE to its path";
+            return Err(message.to_owned());
+        }
+        Ok(None)
+    }
+
+    /// Describes the credentials from `origin`. Fails if they are an incomplete web identity.
+    fn credentials_of(&self, origin: &str) -> Result<String, String> {
         if let Some(path) = self.get("aws_web_identity_token_file") {
             // The library would use the machine's role instead, or retry reading the token.
-            self.get("aws_role_arn")
-                .ok_or("a web identity needs a role: set AWS_ROLE_ARN")?;
+            if !self.has("aws_role_arn") {
+                return Err("a web identity needs a role: set AWS_ROLE_ARN".to_owned());
+            }
             File::open(path)
                 .map_err(|error| format!("cannot read {path}, which {origin} names: {error}"))?;
         }
-        Ok(Some(format!("with the credentials of {origin}")))
+        Ok(format!("with the credentials of {origin}"))
     }
 }
 

@@ -90,16 +90,21 @@ pub(super) fn check_age(checkpoint: Duration, date: Option<SystemTime>) -> Resul
     let now = since_1970(SystemTime::now()).unwrap_or_default();
     let is_near = |time: Duration| time.abs_diff(checkpoint) <= MAX_LAG;
     let minutes = now.abs_diff(checkpoint).as_secs() / 60;
-    let age = format!("its latest checkpoint is {minutes} minutes old");
-    Err(match date.and_then(since_1970).map(is_near) {
-        _ if is_near(now) => return Ok(()),
-        _ if checkpoint > now => ChainFault::Clock.because(format!(
+    if is_near(now) {
+        return Ok(());
+    }
+    if checkpoint > now {
+        return Err(ChainFault::Clock.because(format!(
             "the clock of this machine is {minutes} minutes behind the chain"
-        )),
-        Some(true) => ChainFault::Clock.because(format!(
+        )));
+    }
+
+    let age = format!("its latest checkpoint is {minutes} minutes old");
+    Err(match date.and_then(since_1970) {
+        Some(server) if is_near(server) => ChainFault::Clock.because(format!(
             "the clock of this machine is {minutes} minutes ahead of the server and the chain"
         )),
-        Some(false) => ChainFault::Unavailable.because(format!("the node lags: {age}")),
+        Some(_) => ChainFault::Unavailable.because(format!("the node lags: {age}")),
         None => ChainFault::Unavailable.because(format!(
             "the node lags, or the clock of this machine is ahead: {age}"
         )),

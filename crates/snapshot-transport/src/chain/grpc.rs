@@ -108,8 +108,10 @@ impl<'a> FullNode<'a> {
             .body([&frame_prefix(request)[..], request].concat());
         let response = request.send().await.map_err(|error| self.explain(error))?;
         self.has_answered.set(true);
+
         let mut headers = response.headers().clone();
-        let (retry_after, date) = (net::retry_after(&headers), net::date(&headers, DATE));
+        let retry_after = net::retry_after(&headers);
+        let date = net::date(&headers, DATE);
         let refused = |failure| Failure {
             retry_after,
             ..failure
@@ -117,6 +119,7 @@ impl<'a> FullNode<'a> {
         if !response.status().is_success() {
             return Err(refused(Failure::of_http(response.status())));
         }
+
         let body = Limited::new(Body::from(response), MAX_ANSWER)
             .collect()
             .await;
@@ -124,6 +127,7 @@ impl<'a> FullNode<'a> {
             Ok(error) => self.explain(*error),
             Err(_) => "the answer exceeds the limit of 4 MiB".to_owned().into(),
         })?;
+
         // An immediate error has its status in the headers.
         headers.extend(body.trailers().cloned().unwrap_or_default());
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
@@ -136,16 +140,20 @@ impl<'a> FullNode<'a> {
         if let Some(time) = text("x-sui-timestamp-ms").and_then(|it| it.parse().ok()) {
             check_age(Duration::from_millis(time), date)?;
         }
-        let message = match body.to_bytes().split_first_chunk() {
-            _ if status == NOT_FOUND => None,
-            Some((prefix, message)) if *prefix == frame_prefix(message) => Some(message.to_vec()),
-            _ => {
-                return Err(
-                    ChainFault::Other.because("the answer is not one uncompressed gRPC message")
-                );
-            }
-        };
-        Ok(Answer { message, date })
+
+        if status == NOT_FOUND {
+            return Ok(Answer {
+                message: None,
+                date,
+            });
+        }
+        match body.to_bytes().split_first_chunk() {
+            Some((prefix, message)) if *prefix == frame_prefix(message) => Ok(Answer {
+                message: Some(message.to_vec()),
+                date,
+            }),
+            _ => Err(ChainFault::Other.because("the answer is not one uncompressed gRPC message")),
+        }
     }
 
     fn explain(&self, error: reqwest::Error) -> Failure {
@@ -197,7 +205,9 @@ pub(super) fn fields(mut message: &[u8], number: u32) -> Result<Vec<&[u8]>, Stri
         if wire_type == WireType::LengthDelimited {
             encoding::decode_varint(&mut value).map_err(invalid)?;
         }
-        values.extend((found == number).then_some(value));
+        if found == number {
+            values.push(value);
+        }
     }
     Ok(values)
 }

@@ -192,8 +192,10 @@ impl Chain {
         on_fault: &mut dyn FnMut(ChainFault),
     ) -> Result<ChainState, ChainError> {
         let runtime = net::runtime()?;
-        let (mut causes, mut headers) = (String::new(), self.headers.clone());
+        let mut causes = String::new();
+        let mut headers = self.headers.clone();
         for (url, host) in self.endpoints.iter().zip(self.hosts()) {
+            // Only the first endpoint gets the headers.
             let headers = std::mem::take(&mut headers);
             let reading = self.read_endpoint(url, &headers);
             match runtime.block_on(net::wait(reading, || progress.check()))? {
@@ -250,14 +252,14 @@ impl Chain {
     fn check_service(&self, answer: Answer) -> Result<(), Failure> {
         let info = answer.message.ok_or_else(|| Failure::of_grpc(NOT_FOUND))?;
         if let Some(public) = public(self.network)
-            && field(&info, &[1])? != public.chain_id.as_bytes()
+            && field(&info, CHAIN_ID)? != public.chain_id.as_bytes()
         {
             return Err(ChainFault::Other.because(format!(
                 "the full node belongs to another chain, not to {}",
                 self.network
             )));
         }
-        let seconds = prost::encoding::decode_varint(&mut field(&info, &[5, 1])?)
+        let seconds = prost::encoding::decode_varint(&mut field(&info, CHECKPOINT_SECONDS)?)
             .map_err(|error| error.to_string())?;
         check_age(Duration::from_secs(seconds), answer.date)
     }
@@ -278,10 +280,20 @@ fn public(network: Network) -> Option<&'static PublicNetwork> {
         .find(|public| public.network == network)
 }
 
+// The paths of fields in a `GetServiceInfoResponse`.
+const CHAIN_ID: &[u32] = &[1];
+const CHECKPOINT_SECONDS: &[u32] = &[5, 1];
+
 // The paths of fields in a `GetObjectResponse`.
 const OBJECT_TYPE: &[u32] = &[1, 6];
 const CONTENTS: &[u32] = &[1, 8, 2];
 const PACKAGE: &[u32] = &[1, 9];
+
+// The repeated field of a `Package`, and the paths in each of its `TypeOrigin`s.
+const TYPE_ORIGINS: u32 = 5;
+const ORIGIN_MODULE: &[u32] = &[1];
+const ORIGIN_TYPE: &[u32] = &[2];
+const ORIGIN_PACKAGE: &[u32] = &[3];
 
 async fn object(
     node: &FullNode<'_>,
@@ -312,26 +324,34 @@ async fn read_snapshots(
 ) -> Result<Option<SnapshotState>, Failure> {
     let package = object(node, system.package_id, &["package.type_origins"]).await?;
     let package = package.ok_or_else(|| missing("package of the contract"))?;
-    let origins = fields(field(&package, PACKAGE)?, 5)?;
+    let Some(key_package) = package_of_key(field(&package, PACKAGE)?)? else {
+        return Ok(None);
+    };
+
+    let id = system.snapshot_state_id(&key_package);
+    let object = object(node, id, &["contents"]).await?;
+    let object = object.ok_or_else(|| missing("snapshot state"))?;
+    let state = SnapshotState::decode(id, field(&object, CONTENTS)?);
+    Ok(Some(state.map_err(|error| error.to_string())?))
+}
+
+/// The version of the contract that introduced the key of the snapshot state, if any did.
+fn package_of_key(package: &[u8]) -> Result<Option<ObjectId>, Failure> {
+    let origins = fields(package, TYPE_ORIGINS)?;
     if origins.is_empty() {
         // Every version of the contract defines types.
         return Err(missing("type origins of the contract"));
     }
+
     for origin in origins {
-        if field(origin, &[1])? == KEY_MODULE.as_bytes()
-            && field(origin, &[2])? == KEY_TYPE.as_bytes()
-        {
-            let origin = str::from_utf8(field(origin, &[3])?)
-                .ok()
-                .and_then(|id| id.parse().ok());
-            let invalid = || "the answer has an invalid package ID".to_owned();
-            let id = system.snapshot_state_id(&origin.ok_or_else(invalid)?);
-            let object = object(node, id, &["contents"])
-                .await?
-                .ok_or_else(|| missing("snapshot state"))?;
-            return SnapshotState::decode(id, field(&object, CONTENTS)?)
-                .map(Some)
-                .map_err(|error| error.to_string().into());
+        let is_key = field(origin, ORIGIN_MODULE)? == KEY_MODULE.as_bytes()
+            && field(origin, ORIGIN_TYPE)? == KEY_TYPE.as_bytes();
+        if is_key {
+            let id = str::from_utf8(field(origin, ORIGIN_PACKAGE)?).ok();
+            return match id.and_then(|id| id.parse().ok()) {
+                Some(id) => Ok(Some(id)),
+                None => Err("the answer has an invalid package ID".to_owned().into()),
+            };
         }
     }
     Ok(None)

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use reqwest::header::{ACCEPT_ENCODING, CONTENT_RANGE, LOCATION, RANGE};
+use reqwest::header::{ACCEPT_ENCODING, LOCATION, RANGE};
 use reqwest::{Client, Response, StatusCode};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -14,10 +14,11 @@ use url::{Position, Url};
 use super::answer::{Encoding, Part, Stream};
 use super::cache::{self, Freshness};
 use super::error::{Asked, SourceError};
+use super::range::part_in;
 use super::{Role, is_blob};
 use crate::catalog::CATALOG;
 use crate::location::{Location, is_authenticated};
-use crate::net::{self, Obstacle, retry_after};
+use crate::net::{self, Obstacle};
 use crate::secrets::Secrets;
 
 /// How long an aggregator may take to start its answer. Behind a cold cache, it first rebuilds the whole blob: about 30
@@ -116,18 +117,10 @@ impl Http {
         if is_beginning && response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
             response = self.send(asked, None).await?;
         }
-        if response.status() == StatusCode::BAD_REQUEST
-            && self.base.scheme() == "http"
-            // nginx, Apache and servers in Go name the protocol that they expect.
-            && mentions(&mut response, b"HTTPS").await
-        {
-            let address = self.plain.replacen("http://", "https://", 1);
-            let message = format!("the server only accepts TLS: use {address}");
-            return Err(SourceError::Unreachable(message));
+        if let Some(advice) = self.advice_on_setup(&mut response).await {
+            return Err(SourceError::Unreachable(advice));
         }
-        if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
-            return Err(SourceError::Unreachable(net::PROXY_PASSWORD.to_owned()));
-        }
+
         let mut encoding = Encoding::of(asked, &response)?;
         // A part of a compressed file cannot be decompressed without the beginning.
         if encoding.is_some() && response.status() == StatusCode::PARTIAL_CONTENT {
@@ -137,15 +130,33 @@ impl Http {
             response = self.send(asked, None).await?;
             encoding = Encoding::of(asked, &response)?;
         }
-        let part = accept(asked, &response, encoding.is_some())?;
-        let mut stream = match is_blob(&asked.name) {
-            true => body(response, AGGREGATOR_SILENCE),
-            false => body(response, net::SILENCE),
+
+        let part = part_in(&response, asked, encoding.is_some())?;
+        let silence = if is_blob(&asked.name) {
+            AGGREGATOR_SILENCE
+        } else {
+            net::SILENCE
         };
+        let mut stream = body(response, silence);
         if let Some(encoding) = encoding {
             stream = encoding.decode(stream).await;
         }
         Ok((part, stream))
+    }
+
+    /// What to correct, if `response` shows that the URL's scheme or the proxy's setting is wrong.
+    async fn advice_on_setup(&self, response: &mut Response) -> Option<String> {
+        if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
+            return Some(net::PROXY_PASSWORD.to_owned());
+        }
+        let may_expect_tls =
+            response.status() == StatusCode::BAD_REQUEST && self.base.scheme() == "http";
+        // nginx, Apache and servers in Go name the protocol that they expect.
+        if may_expect_tls && mentions(response, b"HTTPS").await {
+            let address = self.plain.replacen("http://", "https://", 1);
+            return Some(format!("the server only accepts TLS: use {address}"));
+        }
+        None
     }
 
     /// Asks for the catalog, and asks again if a cache answers with an old copy.
@@ -172,19 +183,24 @@ impl Http {
 
     /// Asks for a blob, and for ever shorter ranges while the aggregator answers that they are too large.
     async fn send_to_aggregator(&self, asked: &Asked) -> Result<Response, SourceError> {
-        let mut turn = Some(self.warm.lock().await).filter(|warm| **warm != asked.name);
+        // The lock is held only while the blob is not yet in the aggregator's cache.
+        let warm = self.warm.lock().await;
+        let mut warming = (*warm != asked.name).then_some(warm);
         loop {
-            let shorten = |it: Range<u64>| {
-                it.start..it.end.min(it.start.saturating_add(self.max_range.get()))
-            };
-            let wanted = asked.bytes.clone().map(shorten);
+            let wanted = asked.bytes.as_ref().map(|range| {
+                let limit = range.start.saturating_add(self.max_range.get());
+                range.start..range.end.min(limit)
+            });
             let mut response = self.send(asked, wanted.as_ref()).await?;
-            if let Some(warm) = turn.as_mut().filter(|_| response.status().is_success()) {
+            if response.status().is_success()
+                && let Some(warm) = &mut warming
+            {
                 warm.clone_from(&asked.name);
             }
-            if !response.status().is_client_error()
-                || !mentions(&mut response, b"BLOB_TOO_LARGE").await
-            {
+
+            let is_too_large = response.status().is_client_error()
+                && mentions(&mut response, b"BLOB_TOO_LARGE").await;
+            if !is_too_large {
                 return Ok(response);
             }
             let half = wanted.map_or(0, |range| (range.end - range.start) / 2);
@@ -202,15 +218,15 @@ impl Http {
         asked: &Asked,
         wanted: Option<&Range<u64>>,
     ) -> Result<Response, SourceError> {
-        // The other files of a store are small, and some of them cannot be verified.
-        let is_snapshot = is_blob(&asked.name) || asked.name.ends_with(".bin");
+        // Some of the small files cannot be verified, so an old copy would go unnoticed.
         let freshness = match self.freshness.get() {
-            Freshness::Cached if !is_snapshot => Freshness::Revalidated,
+            Freshness::Cached if !is_snapshot(&asked.name) => Freshness::Revalidated,
             freshness => freshness,
         };
         self.send_as(freshness, asked, wanted).await
     }
 
+    /// Sends a request, and follows its redirects.
     async fn send_as(
         &self,
         freshness: Freshness,
@@ -222,29 +238,9 @@ impl Http {
         // The query can be a secret that gives access to all files under the address.
         url.set_query(self.base.query());
         freshness.mark_url(&mut url);
-        let patience = match is_blob(&asked.name) {
-            true => AGGREGATOR_START,
-            false => net::SILENCE,
-        };
+
         for redirects in 0..MAX_REDIRECTS {
-            let mut request = self
-                .client
-                .get(url.clone())
-                .header(ACCEPT_ENCODING, "identity");
-            request = freshness.mark_request(request);
-            if let Some(Range { start, end }) = wanted {
-                // Aggregators refuse a range without an end.
-                request = request.header(RANGE, format!("bytes={start}-{}", end.saturating_sub(1)));
-            }
-            let response = timeout(patience, request.send()).await;
-            let response = response.map_err(|_| SourceError::Silent(asked.clone()))?;
-            let response = response.map_err(|error| {
-                let host = &url[Position::BeforeHost..Position::AfterPort];
-                match Obstacle::find(&error, Some(url.scheme()), host, &self.plain) {
-                    Some(Obstacle(message)) => SourceError::Unreachable(message),
-                    None => SourceError::network(asked, error.without_url().into()),
-                }
-            })?;
+            let response = self.send_once(&url, freshness, asked, wanted).await?;
             let Some(next) = self.redirect(&url, &response) else {
                 if asked.name == CATALOG {
                     let redirected = (redirects > 0).then_some(url);
@@ -252,6 +248,7 @@ impl Http {
                 }
                 return Ok(response);
             };
+
             if self.reveals_secret(&next) {
                 return Err(
                     asked.answered("a redirect that would send the URL's query to another host")
@@ -263,6 +260,40 @@ impl Http {
             url = next;
         }
         Err(asked.answered(format!("more than {MAX_REDIRECTS} redirects")))
+    }
+
+    async fn send_once(
+        &self,
+        url: &Url,
+        freshness: Freshness,
+        asked: &Asked,
+        wanted: Option<&Range<u64>>,
+    ) -> Result<Response, SourceError> {
+        let request = self
+            .client
+            .get(url.clone())
+            .header(ACCEPT_ENCODING, "identity");
+        let mut request = freshness.mark_request(request);
+        if let Some(Range { start, end }) = wanted {
+            // Aggregators refuse a range without an end.
+            request = request.header(RANGE, format!("bytes={start}-{}", end.saturating_sub(1)));
+        }
+
+        let patience = if is_blob(&asked.name) {
+            AGGREGATOR_START
+        } else {
+            net::SILENCE
+        };
+        let Ok(response) = timeout(patience, request.send()).await else {
+            return Err(SourceError::Silent(asked.clone()));
+        };
+        response.map_err(|error| {
+            let host = &url[Position::BeforeHost..Position::AfterPort];
+            match Obstacle::find(&error, Some(url.scheme()), host, &self.plain) {
+                Some(Obstacle(message)) => SourceError::Unreachable(message),
+                None => SourceError::network(asked, error.without_url().into()),
+            }
+        })
     }
 
     /// Whether `url` is on the mirror's own server.
@@ -286,11 +317,13 @@ impl Http {
 
     /// The target of a redirect. Only the mirror's own server gets the password and the query of the mirror's URL.
     fn redirect(&self, from: &Url, response: &Response) -> Option<Url> {
-        let location = response
-            .headers()
-            .get(LOCATION)
-            .filter(|_| response.status().is_redirection())?;
-        let (base, mut next) = (&self.base, from.join(location.to_str().ok()?).ok()?);
+        if !response.status().is_redirection() {
+            return None;
+        }
+        let location = response.headers().get(LOCATION)?.to_str().ok()?;
+        let mut next = from.join(location).ok()?;
+
+        let base = &self.base;
         if self.is_own(&next) {
             next.set_username(base.username()).ok()?;
             next.set_password(base.password()).ok()?;
@@ -332,79 +365,7 @@ async fn mentions(response: &mut Response, word: &[u8]) -> bool {
     page.windows(word.len()).any(|it| it == word)
 }
 
-/// Finds out from status and headers which bytes of the file an answer has. The length of a compressed file is not known.
-fn accept(asked: &Asked, response: &Response, is_compressed: bool) -> Result<Part, SourceError> {
-    let (status, headers) = (response.status(), response.headers());
-    let sent = response.content_length().filter(|_| !is_compressed);
-    let stated_range = headers.get(CONTENT_RANGE).and_then(|it| it.to_str().ok());
-    let stated_range = stated_range.unwrap_or_default();
-    let other_range = || asked.answered(format!("the range {stated_range:?}"));
-    match (status, asked.bytes.as_ref(), content_range(stated_range)) {
-        // Some servers send a part of a file with the status of a whole one: the length tells which it is.
-        (StatusCode::PARTIAL_CONTENT | StatusCode::OK, Some(wanted), Some((got, length)))
-            if status == StatusCode::PARTIAL_CONTENT || sent.is_none() || sent != length =>
-        {
-            let is_whole = sent.is_none_or(|sent| sent == got.end - got.start);
-            if !is_whole || !got.contains(&wanted.start) {
-                return Err(other_range());
-            }
-            // A cache may send the whole block that contains the range, or end where that block does.
-            Ok(Part {
-                before: wanted.start - got.start,
-                range: wanted.start..wanted.end.min(got.end),
-                length,
-            })
-        }
-        (StatusCode::PARTIAL_CONTENT, Some(_), None) => Err(other_range()),
-        (StatusCode::OK, wanted, _) => {
-            let end = sent.unwrap_or(u64::MAX);
-            let range = match wanted {
-                None => 0..end,
-                // The source sends the whole file, of which the rest is not read.
-                Some(wanted) if wanted.start == 0 => 0..end.min(wanted.end),
-                Some(_) => return Err(SourceError::NoRanges(asked.clone())),
-            };
-            Ok(Part::of(range, sent))
-        }
-        (StatusCode::NOT_FOUND | StatusCode::GONE, ..) => Err(SourceError::Absent(asked.clone())),
-        (status, ..) => Err(SourceError::Status {
-            asked: asked.clone(),
-            status: status.as_u16(),
-            retry_after: retry_after(headers),
-        }),
-    }
-}
-
-/// Reads `bytes 0-99/1234`.
-fn content_range(header: &str) -> Option<(Range<u64>, Option<u64>)> {
-    let (range, length) = header.strip_prefix("bytes ")?.split_once('/')?;
-    let (first, last) = range.split_once('-')?;
-    let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
-    let length = match length {
-        "*" => None,
-        length => Some(length.parse().ok()?),
-    };
-    let end = last.checked_add(1)?;
-    (first < end && length.is_none_or(|length| end <= length)).then_some((first..end, length))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_content_range_is_read_strictly() {
-        assert_eq!(content_range("bytes 0-9/20"), Some((0..10, Some(20))));
-        assert_eq!(content_range("bytes 5-9/*"), Some((5..10, None)));
-        for wrong in [
-            "",
-            "bytes */20",
-            "bytes 9-5/20",
-            "bytes 0-20/20",
-            "0-9/20",
-            "bytes 0-18446744073709551615/*",
-        ] {
-            assert_eq!(content_range(wrong), None, "{wrong}");
-        }
-    }
+/// Whether `name` is a snapshot. The other files of a store are small.
+fn is_snapshot(name: &str) -> bool {
+    is_blob(name) || name.ends_with(".bin")
 }

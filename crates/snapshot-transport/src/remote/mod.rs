@@ -4,6 +4,7 @@ mod answer;
 mod cache;
 mod error;
 mod http;
+mod range;
 
 use std::fs::{self, File};
 use std::ops::Range;

@@ -294,9 +294,14 @@ impl Store for BucketStore<'_> {
         &self,
         change: &mut dyn FnMut(&mut Catalog) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let (mut rejected, mut rejections) = (None, 0);
-        let mut what =
-            "was modified concurrently during every attempt: run the command again later";
+        let unusable = |what: &str| StoreError::Unusable {
+            name: format!("{self}/{CATALOG}"),
+            what: what.to_owned(),
+        };
+        // The version that the last write was meant to replace, and how often it has come back.
+        let mut last_version = None;
+        let mut rejections = 0;
+
         for attempt in 0..UPDATE_ATTEMPTS {
             let (document, mut version) = self.fetch(CATALOG, MAX_CATALOG + 1)?.unzip();
             let before = parse_catalog(self, document)?;
@@ -307,23 +312,23 @@ impl Store for BucketStore<'_> {
             if catalog == before {
                 return Ok(());
             }
-            let is_unchanged = rejected.as_ref() == Some(&version);
-            rejections = if is_unchanged { rejections + 1 } else { 0 };
+
+            // If no other writer has replaced the catalog, the store rejected the condition itself.
+            let was_rejected = attempt > 0 && last_version == version;
+            rejections = if was_rejected { rejections + 1 } else { 0 };
             if rejections == MAX_REJECTIONS {
-                what = "cannot be replaced because the store rejects conditional writes: set AWS_CONDITIONAL_PUT=disabled, and \
-                        publish from one machine at a time";
-                break;
+                return Err(unusable(
+                    "cannot be replaced because the store rejects conditional writes: set \
+                     AWS_CONDITIONAL_PUT=disabled, and publish from one machine at a time",
+                ));
             }
-            rejected = Some(version.clone());
+            last_version.clone_from(&version);
+
             // Some stores, such as those on Ceph, send an ETag with quotes and match it only without them, or the reverse.
-            let tag = version.as_mut().and_then(|it| it.e_tag.as_mut());
-            if let Some(tag) = tag.filter(|_| rejections % 2 == 1) {
-                let bare = tag.trim_start_matches("W/").trim_matches('"');
-                *tag = if bare == tag {
-                    format!("\"{bare}\"")
-                } else {
-                    bare.to_owned()
-                };
+            if rejections % 2 == 1
+                && let Some(version) = &mut version
+            {
+                version.e_tag = version.e_tag.as_deref().map(with_other_quoting);
             }
             if !self.replace_catalog(&catalog, version)? {
                 self.run("wait for", CATALOG, async |_| {
@@ -331,10 +336,19 @@ impl Store for BucketStore<'_> {
                 })?;
             }
         }
-        Err(StoreError::Unusable {
-            name: format!("{self}/{CATALOG}"),
-            what: what.to_owned(),
-        })
+        Err(unusable(
+            "was modified concurrently during every attempt: run the command again later",
+        ))
+    }
+}
+
+/// Adds quotes to an ETag that has none, and removes them otherwise.
+fn with_other_quoting(tag: &str) -> String {
+    let bare = tag.trim_start_matches("W/").trim_matches('"');
+    if bare == tag {
+        format!("\"{bare}\"")
+    } else {
+        bare.to_owned()
     }
 }
 
