@@ -72,7 +72,72 @@ fn content_range(header: &str) -> Option<(Range<u64>, Option<u64>)> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
+
+    /// Mostly small numbers, so that ranges overlap, and those at which arithmetic overflows.
+    fn offset() -> impl Strategy<Value = u64> {
+        prop_oneof![8 => 0_u64..12, 1 => u64::MAX - 2..=u64::MAX]
+    }
+
+    fn header() -> impl Strategy<Value = String> {
+        let numbers = (offset(), offset(), prop::option::of(offset()));
+        let well_formed = numbers.prop_map(|(first, last, length)| match length {
+            Some(length) => format!("bytes {first}-{last}/{length}"),
+            None => format!("bytes {first}-{last}/*"),
+        });
+        prop_oneof![3 => well_formed, 1 => "(bytes )?[-0-9/*+ ]{0,24}", 1 => "[ -~]{0,24}"]
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 10_000,
+            rng_seed: RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn content_range_accepts_exactly_the_ranges_inside_the_file(
+            first in offset(),
+            last in offset(),
+            length in offset(),
+        ) {
+            let expected = (first <= last && last < length).then(|| (first..last + 1, Some(length)));
+            prop_assert_eq!(content_range(&format!("bytes {first}-{last}/{length}")), expected);
+        }
+
+        #[test]
+        fn content_range_never_yields_bytes_from_another_offset(
+            header in header(),
+            status in prop::sample::select(&[200_u16, 206]),
+            body_length in 0_u64..12,
+            is_compressed: bool,
+            (start, count) in (0_u64..12, 1_u64..12),
+        ) {
+            let response = http::Response::builder()
+                .status(status)
+                .header(CONTENT_RANGE, &header)
+                .body(vec![0; body_length as usize])
+                .expect("a valid response");
+            let asked = Asked { name: "file".to_owned(), bytes: Some(start..start + count) };
+            let Ok(part) = part_in(&response.into(), &asked, is_compressed) else {
+                return Ok(());
+            };
+
+            prop_assert_eq!(part.range.start, start);
+            prop_assert!((start..=start + count).contains(&part.range.end));
+            prop_assert!(part.length.is_none_or(|length| part.range.end <= length));
+            if !is_compressed {
+                prop_assert!(part.before + (part.range.end - start) <= body_length);
+            }
+            // The body starts where the header says, or else it is the entire file.
+            let body_start = start - part.before;
+            let stated_start = content_range(&header).map(|(range, _)| range.start);
+            prop_assert!(stated_start == Some(body_start) || (status, body_start) == (200, 0));
+        }
+    }
 
     #[test]
     fn a_content_range_is_read_strictly() {
