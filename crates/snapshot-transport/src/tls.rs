@@ -71,7 +71,8 @@ fn explain_certificate(reason: &CertificateError, host: &str) -> String {
     format!("the TLS certificate of {host} {problem}")
 }
 
-const RENEW: &str = "the server's operator must renew it and reload the server, unless this machine's clock is wrong";
+const RENEW: &str = "the server's operator must renew it and reload the server, unless this \
+                     machine's clock is wrong";
 
 const REPLACE: &str = "the server's operator must replace it";
 

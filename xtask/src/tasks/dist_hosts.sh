@@ -88,7 +88,8 @@ boot() {
     mkdir "$cgroup/$1"
     (
         echo "$BASHPID" > "$cgroup/$1/cgroup.procs"
-        exec unshare --pid --fork --mount --net --uts --ipc --cgroup "$here/dist_hosts.sh" --host "$1"
+        exec unshare --pid --fork --mount --net --uts --ipc --cgroup \
+            "$here/dist_hosts.sh" --host "$1"
     ) < /dev/null &
     # Before systemd runs, the process still sees this machine's files.
     wait_for "systemd on host $1" pgrep --parent $! --exact systemd
