@@ -167,6 +167,8 @@ for _ in 1 2; do
 done
 wait_for "host c to prune" test ! -e "$scratch/c/root/var/lib/blob-snapshot-store/$((epoch - 2))"
 wait_for "no alert" has_alerts 'firing|pending' ""
+is_recoverable() { get "$1" http://localhost:9100/metrics | grep -x 'blob_snapshot_recoverable 1'; }
+wait_for "host a to be recoverable" is_recoverable a
 
 step "a publisher that fails raises its alert"
 on a 'chown root /var/lib/blob-snapshot-store/catalog.json; chmod 600 /var/lib/blob-snapshot-store/catalog.json'
@@ -175,7 +177,6 @@ on a 'chmod 644 /var/lib/blob-snapshot-store/catalog.json'
 wait_for "no alert" has_alerts 'firing|pending' ""
 
 step "the tables of host a become wrong"
-store=$scratch/a/root/var/lib/blob-snapshot-store
 on a "cp /var/lib/blob-snapshot-store/$epoch/*.{bin,invalid-blobs} ."
 # Copies 20 rows to new object IDs. No event touches those, and some of them outlive the next boundary.
 python3 - "$scratch/shared/snapshot_epoch_$epoch.bin" << 'END'
@@ -212,7 +213,14 @@ repair=$(printed_repair)
 echo "$repair"
 on a "$repair"
 wait_for "the alert to resolve" has_alerts 'firing|pending' ""
-wait_for "host a to withdraw its wrong snapshot" jq --exit-status '.snapshots == []' "$store/catalog.json"
+# Prints the newest snapshot and the newest list in the catalog of the host $1.
+newest_of() {
+    jq --compact-output '[.snapshots[-1], .invalid_blobs[-1]]' \
+        "$scratch/$1/root/var/lib/blob-snapshot-store/catalog.json"
+}
+publishes_as_b() { diff <(newest_of "$1") <(newest_of b); }
+wait_for "host a to publish the restored snapshot" publishes_as_b a
+cmp {"$scratch/a","$scratch/b"}"/root/var/lib/blob-snapshot-store/$epoch/snapshot_epoch_$epoch.bin"
 wait_for "no failed unit" on a 'systemctl list-units --failed --no-legend "blob-snapshot-*" | tee /dev/stderr | wc -l | grep -x 0'
 pass_boundary
 all_agree
