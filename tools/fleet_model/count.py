@@ -63,6 +63,7 @@ class Count:
             named = [store for store in operator.locations if str(store.path) in words]
             if named:
                 self.peers.append(Peer(operator, named))
+        self.names_blob_id = any(word.startswith("--expect-blob-id") for word in words)
         self.fewest_voters = len(self.peers)
         self.most_voters = sum(peer.most_voters for peer in self.peers)
 

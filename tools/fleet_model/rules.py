@@ -159,7 +159,10 @@ class Judge:
         self, who: Operator, count: Count, before: Snapshot | None, after: Snapshot, asked: int
     ) -> None:
         epoch = after.epoch
-        wins = after.rows in count.rows_that_may_win(epoch)
+        # A repair of marks names the snapshot that won in `status`, where the node voted too.
+        written = who.newest if count.names_blob_id else None
+        own = [written.rows] if written and written.epoch == epoch else []
+        wins = after.rows in count.rows_that_may_win(epoch, own)
         self.require(wins, Rule.BOOTSTRAP_WITHOUT_MAJORITY, who, f"epoch {epoch} of {count}")
         is_newest = epoch >= asked or not count.rows_that_must_win(asked)
         self.require(is_newest, Rule.BOOTSTRAP_TOO_OLD, who, f"epoch {epoch} of {count}")
