@@ -96,6 +96,7 @@ impl<'a> Recovery<'a> {
         if self.request.dry_run {
             return self.verify(plan);
         }
+
         interrupt::clean_up_on_signals();
         let tables = self.stage(|progress| plan.build(progress))?;
         self.outcome.seconds.build = self.lap();
@@ -147,7 +148,10 @@ impl<'a> Recovery<'a> {
         let summary = blob.verify(meter)?;
         let metadata = blob.encode(claim.shards, meter)?;
         let differences = claim.differences(&blob.source.name(), &summary, &metadata);
-        (differences.into_iter().next_back()).map_or(Ok((blob, summary)), Err)
+        if let Some(difference) = differences.into_iter().next_back() {
+            return Err(difference);
+        }
+        Ok((blob, summary))
     }
 
     #[cfg(feature = "transport")]
@@ -170,16 +174,19 @@ impl<'a> Recovery<'a> {
             self.warn(target::unwritable_snapshots(plan.preflight()));
             return Ok(());
         }
-        let mut destination = Some(destination);
+
+        let mut examined = Some(destination);
         let tables = download.build(mirrors, reporter, |source, found| {
-            // If the download falls back to an older snapshot, the abandoned build has released the lock.
-            let examine = || Destination::examine(request.db, &request.options);
-            let destination = destination.take().map_or_else(examine, Ok)?;
+            let destination = match examined.take() {
+                Some(destination) => destination,
+                // The download has fallen back to an older snapshot, and the abandoned build has
+                // released the lock.
+                None => Destination::examine(request.db, &request.options)?,
+            };
             self.plan_download(destination, source, found, mirrors)
         });
         self.outcome.seconds.build = self.lap();
-        let needed = self.outcome.needed;
-        let tables = tables.and_then(|it| it.map_err(|it| CliError::restoring(it, bytes(needed))));
+
         let installed = tables.and_then(|tables| self.install(tables));
         if installed.is_ok() {
             self.keep(&download.as_restored());
@@ -201,7 +208,9 @@ impl<'a> Recovery<'a> {
             "found the snapshot of epoch {epoch}: {size} bytes, blob ID {blob_id}"
         ));
         mirrors.warn_of_peers(&found, self.reporter);
-        (self.outcome.found, self.outcome.proof) = (Some(found), Some(mirrors.proof_of(&found)));
+        self.outcome.found = Some(found);
+        self.outcome.proof = Some(mirrors.proof_of(&found));
+
         let mut plan = self.plan(destination, source, found.version)?;
         plan.require_clear()?;
         self.outcome.needed += size;
@@ -222,11 +231,15 @@ impl<'a> Recovery<'a> {
         let (plan, marks) = list::add(plan, request, epoch, version, self.reporter)?;
         let preflight = plan.preflight();
         self.marks = marks;
+
+        // Earlier actions were for a snapshot that the download has abandoned.
         self.outcome.actions.clear();
         self.warn(age);
         self.warn(target::owned_by_root(request.db, preflight));
+
         self.outcome.action = preflight.action;
-        (self.outcome.needed, self.outcome.free) = (preflight.needed, preflight.available);
+        self.outcome.needed = preflight.needed;
+        self.outcome.free = preflight.available;
         self.outcome.wal = Wal {
             size: preflight.wal_bytes,
             read_time: preflight.wal_time,
@@ -242,6 +255,7 @@ impl<'a> Recovery<'a> {
         let report = verified.snapshot_versioned().map(|_| verified.report());
         self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
         let rejections = checks::rejections(self.request, self.outcome.proof, &report);
+
         let preflight = verified.preflight();
         let findings = preflight.findings.iter().map(|it| one_line(it));
         let findings: Vec<_> = findings
@@ -249,8 +263,12 @@ impl<'a> Recovery<'a> {
             .collect();
         self.outcome.action = preflight.action;
         self.conclude(report, findings.is_empty());
-        let error = verified.require_clear().err().map(CliError::from);
-        self.outcome.obstacles = (error.or(rejections.into_iter().next())).map(|it| (findings, it));
+
+        let first_obstacle = match verified.require_clear() {
+            Err(error) => Some(error.into()),
+            Ok(()) => rejections.into_iter().next(),
+        };
+        self.outcome.obstacles = first_obstacle.map(|error| (findings, error));
         Ok(())
     }
 
@@ -260,9 +278,14 @@ impl<'a> Recovery<'a> {
         let report = snapshot.map(|_| tables.report());
         self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
         let rejections = checks::rejections(self.request, self.outcome.proof, &report);
-        rejections.into_iter().next().map_or(Ok(()), Err)?;
+        if let Some(rejection) = rejections.into_iter().next() {
+            return Err(rejection);
+        }
+
         let built = self.stage(|progress| tables.build_aggregate(progress))?;
-        (self.outcome.seconds.aggregate, self.outcome.blobs) = (self.lap(), built.blobs());
+        self.outcome.seconds.aggregate = self.lap();
+        self.outcome.blobs = built.blobs();
+
         let on_notice = self.reporter.on_notice;
         let report = if matches!(self.request.origin, Origin::Files(..)) {
             // `restore` is the way to install a snapshot in spite of its violations.
@@ -273,7 +296,9 @@ impl<'a> Recovery<'a> {
             self.outcome.check = Some(check);
             report
         };
-        (self.outcome.seconds.install, self.outcome.action) = (self.lap(), report.action);
+        self.outcome.seconds.install = self.lap();
+        self.outcome.action = report.action;
+
         let report = snapshot.map(|_| report);
         if self.outcome.check.is_some_and(|it| it.violations > 0) {
             self.outcome.report = Some(report);

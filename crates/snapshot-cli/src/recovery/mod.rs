@@ -3,6 +3,8 @@
 //! `driver` has the steps in order: lock and examine, find, build while verifying, check, switch.
 //! `fetch` shares `mirrors`, `proof` and `peer_lists`.
 
+#[cfg(all(feature = "database", feature = "transport"))]
+mod builder;
 #[cfg(feature = "database")]
 mod checks;
 #[cfg(all(feature = "database", feature = "transport"))]
