@@ -161,7 +161,7 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
 fn check_files(db: &Path, out: &mut Output) -> Result<()> {
     let files = input::check_files(db, out.meter())?;
     out.warn_all(&files.warnings);
-    let ok = files.condition == "complete";
+    let ok = files.condition == input::FilesCondition::Complete;
     let db = db.display().to_string();
     out.line(format_args!("{}: {}", Escaped(&db), Escaped(&files.text)))?;
     out.json_result(&json!({

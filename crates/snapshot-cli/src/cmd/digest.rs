@@ -58,6 +58,8 @@ pub(crate) struct DigestArgs {
 struct InputReport {
     path: String,
     kind: &'static str,
+    #[serde(skip)]
+    is_database: bool,
     /// `null` if the input is a list of invalid blobs, or cannot be used.
     #[serde(flatten)]
     snapshot: Option<SnapshotReport>,
@@ -88,6 +90,7 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
         let mut input = InputReport {
             path: source.name(),
             kind: source.kind(),
+            is_database: matches!(source, Source::Database(_)),
             ..InputReport::default()
         };
         match args.read(source, like, &mut input, out) {
@@ -211,7 +214,7 @@ impl DigestArgs {
             return format!("{digest}  {name}");
         }
         let file = match &input.snapshot {
-            Some(snapshot) if input.kind != "database" => snapshot.digest.to_string(),
+            Some(snapshot) if !input.is_database => snapshot.digest.to_string(),
             _ => "-".to_owned(),
         };
         let epoch = input.epoch.map_or("-".to_owned(), |it| it.to_string());

@@ -17,6 +17,8 @@ use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::publish::PublishError;
 use snapshot_file::{OutputError, ReadBackError, VerifyError};
 
+#[cfg(feature = "transport")]
+pub(crate) use self::transport::VerifyOptions;
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
 
@@ -72,6 +74,8 @@ pub(crate) struct CliError {
     pub(crate) exit: Exit,
     /// Whether an input was read and is not a sound snapshot. For `verify`, that is an answer and no failure.
     pub(crate) is_unsound: bool,
+    /// Whether a sound snapshot or list was rejected, as it would be again.
+    pub(crate) is_rejection: bool,
     pub(crate) advice: Advice,
     /// The output that is complete although the command failed. It is printed in place of the advice.
     pub(crate) completed: Option<String>,
@@ -85,6 +89,7 @@ impl CliError {
             kind,
             exit: Exit::Unusable,
             is_unsound: false,
+            is_rejection: false,
             advice: Advice::default(),
             completed: None,
         }
@@ -105,7 +110,14 @@ impl CliError {
 
     /// A sound snapshot, or a list of invalid blobs, is not what was expected.
     pub(crate) fn unexpected(message: impl Into<Cause>) -> Self {
-        Self::new("unexpected", message).exiting(Exit::CheckFailed)
+        Self::rejection("unexpected", message).exiting(Exit::CheckFailed)
+    }
+
+    pub(crate) fn rejection(kind: &'static str, message: impl Into<Cause>) -> Self {
+        Self {
+            is_rejection: true,
+            ..Self::new(kind, message)
+        }
     }
 
     /// The command line, or an input, takes a feature that this build was made without: it does not `do_this`.

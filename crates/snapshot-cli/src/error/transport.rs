@@ -1,17 +1,44 @@
 //! Why a snapshot cannot be published or fetched, and what the operator can do.
 
+use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
 use snapshot_file::compression::is_named_compressed;
-use snapshot_format::Epoch;
+use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{
     FetchError, Location, PublisherError, Refusal, SourceError, SourceFailure, StoreError,
 };
-use snapshot_trust::JudgeError;
+use snapshot_trust::{JudgeError, ShardCount};
 
 use super::{CliError, Exit};
 use crate::hint::{Advice, advice_on_access, advice_on_publishing};
 use crate::input::{advice_on_committee, advice_on_shards};
+
+/// The options with which `verify` checks the proof of a fetch.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum VerifyOptions {
+    BlobId(BlobId, ShardCount),
+    BlobIdOfPeers,
+    Certificate,
+    Certified,
+}
+
+impl VerifyOptions {
+    const fn is_blob_id(self) -> bool {
+        matches!(self, Self::BlobId(..) | Self::BlobIdOfPeers)
+    }
+}
+
+impl Display for VerifyOptions {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::BlobId(id, shards) => write!(f, "--expect-blob-id={id} --n-shards {shards}"),
+            Self::BlobIdOfPeers => f.write_str("--expect-blob-id=BLOB_ID"),
+            Self::Certificate => f.write_str("--certificate CERTIFICATE --committee COMMITTEE"),
+            Self::Certified => f.write_str("--certified"),
+        }
+    }
+}
 
 impl CliError {
     /// The error of the store at `location`, which the library does not name.
@@ -38,7 +65,7 @@ impl CliError {
     }
 
     /// The error of a fetch from the mirrors `from`. With the options `proof`, `verify` checks a file that was to be fetched.
-    pub(crate) fn fetch(error: FetchError, from: &[Location], proof: &str) -> Self {
+    pub(crate) fn fetch(error: FetchError, from: &[Location], proof: VerifyOptions) -> Self {
         let exit = Exit::of_error(error.is_verdict());
         let advice = match &error {
             FetchError::Publish(error) => advice_on_publishing(error),
@@ -56,7 +83,11 @@ impl From<PublisherError> for CliError {
 }
 
 /// The advice about a mirror whose address shows why it refuses or lacks what every store has.
-fn advice_on_address(failure: &SourceFailure, from: &[Location], proof: &str) -> Option<String> {
+fn advice_on_address(
+    failure: &SourceFailure,
+    from: &[Location],
+    proof: VerifyOptions,
+) -> Option<String> {
     let name = &failure.source_name;
     let is_unauthorized = match failure.reason {
         SourceError::Status { status, .. } if status < 500 => status == 401,
@@ -95,7 +126,7 @@ fn advice_on_address(failure: &SourceFailure, from: &[Location], proof: &str) ->
 }
 
 /// What to do when nothing was fetched. Of several mirrors, the one with the clearest mistake decides.
-fn advice_on_fetching(error: &FetchError, from: &[Location], proof: &str) -> String {
+fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOptions) -> String {
     let Some(failures) = failures_in(error) else {
         return String::new();
     };
@@ -182,7 +213,7 @@ fn advice_on_missing_files(
     error: &FetchError,
     failures: &[&SourceFailure],
     failed: &[&Location],
-    proof: &str,
+    proof: VerifyOptions,
 ) -> &'static str {
     if failures
         .iter()
@@ -194,7 +225,7 @@ fn advice_on_missing_files(
     let has_aggregator = failed
         .iter()
         .any(|location| matches!(location, Location::Walrus(_)));
-    if has_aggregator && proof.starts_with("--expect-blob-id") {
+    if has_aggregator && proof.is_blob_id() {
         return "Walrus does not have this blob, or it has expired: check its ID, or use another \
                 mirror with --from";
     }
@@ -219,7 +250,7 @@ fn advice_on_missing_files(
         return "check the blob ID and the mirror URLs, or add mirrors with --from; prefix an \
                 aggregator's URL with walrus+; for a mirror without catalog.json, pass --epoch";
     };
-    if !proof.starts_with("--certificate") {
+    if proof != VerifyOptions::Certificate {
         return "no mirror has this snapshot: retry later, or add a mirror with --from";
     }
     if refusals

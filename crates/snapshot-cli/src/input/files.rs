@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 
+use serde::Serialize;
 use snapshot_store::restore::{Condition, Inspection, RestoreError, unfinished_wipe};
 use snapshot_store::{OpenError, OpenWarning};
 
@@ -10,9 +11,20 @@ use crate::error::Result;
 use crate::file_kind::{FileKind, WrongKind};
 use crate::output::{Meter, one_line};
 
+/// The state of a database's files, as `--json` names it.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum FilesCondition {
+    Complete,
+    Damaged,
+    Missing,
+    Restoring,
+    Wiping,
+    Interrupted,
+}
+
 pub(crate) struct FilesCheck {
-    /// The word that `--json` prints.
-    pub(crate) condition: &'static str,
+    pub(crate) condition: FilesCondition,
     /// The condition for people: `problem`, if there is one.
     pub(crate) text: String,
     pub(crate) problem: Option<String>,
@@ -30,7 +42,11 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
     let inspection = match meter.stages(|progress| Inspection::of(db, progress)) {
         Ok(inspection) => inspection,
         Err(RestoreError::Open(error)) if error.is_verdict() => {
-            return Ok(FilesCheck::new("damaged", "", Some(one_line(&error))));
+            return Ok(FilesCheck::new(
+                FilesCondition::Damaged,
+                "",
+                Some(one_line(&error)),
+            ));
         }
         Err(error) => return Err(error.into()),
     };
@@ -41,32 +57,32 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
             FilesCheck {
                 warnings: warnings.clone(),
                 complete: Some(inspection),
-                ..FilesCheck::new("complete", "complete", None)
+                ..FilesCheck::new(FilesCondition::Complete, "complete", None)
             }
         }
         Condition::Absent => {
             let kind = FileKind::of(db).filter(|_| db.is_file());
             let wrong = WrongKind::new(db, kind, FileKind::Database);
             let problem = wrong.map(|wrong| wrong.to_string());
-            FilesCheck::new("missing", "there is no database", problem)
+            FilesCheck::new(FilesCondition::Missing, "there is no database", problem)
         }
         Condition::Restoring => {
             let text = "a restore is running: wait until it has finished";
-            FilesCheck::new("restoring", text, None)
+            FilesCheck::new(FilesCondition::Restoring, text, None)
         }
         Condition::Wiping => {
             let problem = unfinished_wipe(db).map(|finding| finding.to_string());
-            FilesCheck::new("wiping", "", problem)
+            FilesCheck::new(FilesCondition::Wiping, "", problem)
         }
         _ => {
             let text = "a restore was interrupted: run the same command again";
-            FilesCheck::new("interrupted", text, None)
+            FilesCheck::new(FilesCondition::Interrupted, text, None)
         }
     })
 }
 
 impl FilesCheck {
-    fn new(condition: &'static str, text: &str, problem: Option<String>) -> Self {
+    fn new(condition: FilesCondition, text: &str, problem: Option<String>) -> Self {
         Self {
             condition,
             text: problem.clone().unwrap_or_else(|| text.to_owned()),

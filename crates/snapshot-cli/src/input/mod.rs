@@ -55,7 +55,7 @@ pub(crate) use self::expect::{
     ExpectArgs, LIST_DIGEST, list_for_snapshot, mismatch, snapshot_for_list,
 };
 #[cfg(feature = "database")]
-pub(crate) use self::files::check_files;
+pub(crate) use self::files::{FilesCondition, check_files};
 pub(crate) use self::header::{
     ASSUMED_VERSION, CursorArgs, HeaderArgs, epoch_of_checkpoint, recorded_version,
 };

@@ -113,7 +113,7 @@ pub(super) fn rejections(
             }
             _ => continue,
         };
-        rejections.push(CliError::new("restore", format!("nothing was installed: {problem}")).advise(
+        rejections.push(CliError::rejection("restore", format!("nothing was installed: {problem}")).advise(
             "check that the snapshot and the database belong to the same network; if they do, pass --allow-other-blobs",
         ));
     }

@@ -85,7 +85,7 @@ impl Download {
     pub(super) fn clean_up(&self, error: Option<&CliError>, reporter: Reporter<'_>) {
         let is_final = |error: &CliError| match error.cause::<RestoreError>() {
             Some(cause) => cause.is_verdict() || matches!(cause, RestoreError::Refused { .. }),
-            None => error.kind == "restore" || error.kind == "unexpected",
+            None => error.is_rejection,
         };
         if error.is_none_or(is_final) {
             self.remove(reporter);

@@ -20,7 +20,7 @@ use super::peer_lists::{self, PeerLists};
 use super::proof::{self, Availability};
 use super::transfer::{Reported, TransferWarnings};
 use super::{Authority, Reporter};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, Result, VerifyOptions};
 use crate::hint::advice_on_access;
 use crate::input::Proof;
 use crate::interrupt;
@@ -37,8 +37,7 @@ pub(crate) struct Mirrors {
     peers: Peers,
     /// How the progress of transfers is shown.
     meter: Meter,
-    /// The options with which `verify` checks the same proof.
-    verify_options: String,
+    verify_options: VerifyOptions,
     reported: Reported,
 }
 
@@ -332,19 +331,19 @@ impl Mirrors {
             *after = limit;
         }
         warnings.into_inner().finish(result.as_ref().err());
-        result.map_err(|error| CliError::fetch(error, &self.options.sources, &self.verify_options))
+        result.map_err(|error| CliError::fetch(error, &self.options.sources, self.verify_options))
     }
 }
 
 /// The options with which `verify` checks the proof of `authority`.
-fn verify_options(authority: &Authority) -> String {
+const fn verify_options(authority: &Authority) -> VerifyOptions {
     match authority {
         Authority::Given(snapshot_transport::Proof::BlobId { blob_id, shards }) => {
-            format!("--expect-blob-id={blob_id} --n-shards {shards}")
+            VerifyOptions::BlobId(*blob_id, *shards)
         }
-        Authority::Given(_) => "--certificate CERTIFICATE --committee COMMITTEE".to_owned(),
-        Authority::Chain => "--certified".to_owned(),
-        Authority::Peers => "--expect-blob-id=BLOB_ID".to_owned(),
+        Authority::Given(_) => VerifyOptions::Certificate,
+        Authority::Chain => VerifyOptions::Certified,
+        Authority::Peers => VerifyOptions::BlobIdOfPeers,
     }
 }
 

@@ -15,7 +15,7 @@ use super::checks::Warning;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::hint::{chown, quoted_path};
-use crate::input::check_files;
+use crate::input::{FilesCondition, check_files};
 use crate::mount;
 use crate::output::{Escaped, one_line};
 
@@ -63,7 +63,7 @@ pub(crate) fn is_present(
         }
         Err(error) if !matches!(error.cause(), Some(RestoreError::Open(_))) => return Err(error),
         Err(error) => one_line(&error),
-        Ok(files) if files.condition == "restoring" => {
+        Ok(files) if files.condition == FilesCondition::Restoring => {
             return Err(CliError::new("restore", files.text).context(db.display()));
         }
         Ok(files) => match files.complete.map(|database| database.next_event_index()) {
