@@ -12,6 +12,7 @@ use rustix::process::geteuid;
 use snapshot_file::compression::ZstdError;
 use snapshot_file::publish::PublishError;
 use snapshot_file::{ReadError, VerifyError};
+use snapshot_trust::{Difference, ShardCount};
 
 use crate::mount;
 
@@ -117,10 +118,38 @@ pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
     match (error, nearest_existing(path)) {
         (io::ErrorKind::ReadOnlyFilesystem, Some(path)) => advice_on_read_only(&path),
         (io::ErrorKind::PermissionDenied, Some(found)) => match mount::missing(path) {
-            Some(point) => mount::advice(&point),
+            Some(point) => advice_on_mounting(&point),
             None => advice_on_owner(&found).unwrap_or_default(),
         },
         _ => String::new(),
+    }
+}
+
+/// The advice for a mount `point` whose disk is missing.
+pub(crate) fn advice_on_mounting(point: &Path) -> String {
+    format!(
+        "mount the disk that /etc/fstab lists with `sudo mount {}`, or remove its line if it is no longer used",
+        quoted_path(point)
+    )
+}
+
+/// The advice about a blob ID that may differ because `--n-shards` is wrong.
+pub(crate) fn advice_on_shards(shards: ShardCount) -> Option<String> {
+    let advice = format!("--n-shards {shards} may be wrong: omit it for Mainnet and Testnet");
+    (shards != ShardCount::MAINNET).then_some(advice)
+}
+
+pub(crate) fn advice_on_committee(difference: &Difference) -> Option<String> {
+    let Difference { expected, got, .. } = difference;
+    match difference.field {
+        "n_shards" => Some(
+            "if the committee is a group of operators with one vote each, pass --threshold: the attestations stay valid"
+                .to_owned(),
+        ),
+        "network" => Some(format!(
+            "the committee is for {expected}, but the snapshot is for {got}: use a committee and a snapshot of the same network"
+        )),
+        _ => None,
     }
 }
 

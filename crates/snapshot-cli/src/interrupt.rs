@@ -4,6 +4,7 @@
 //! which removes its temporary files. A second signal, or the end of the grace period, ends the process wherever it is
 //! blocked. That is as safe as SIGKILL, which every command must survive.
 
+use std::error::Error;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Once, OnceLock};
 use std::time::Duration;
@@ -12,8 +13,6 @@ use std::{fs, process, thread};
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::{flag, low_level};
 use snapshot_file::{Cancelled, Progress};
-
-use crate::error::CliError;
 
 /// How long a cancelled job may take to stop. With two ticks, this leaves 0.4 s of the two seconds to the kernel.
 const GRACE: Duration = Duration::from_millis(1400);
@@ -108,7 +107,7 @@ pub(crate) fn cancellable_progress() -> Progress {
 }
 
 /// The signal that caused `error`, if one did.
-pub(crate) fn signal_behind(error: &CliError) -> Option<i32> {
+pub(crate) fn signal_behind(error: &(dyn Error + 'static)) -> Option<i32> {
     received().filter(|_| Cancelled::is_cause_of(error))
 }
 

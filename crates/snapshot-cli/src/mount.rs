@@ -7,8 +7,6 @@ use std::path::{self, Path, PathBuf};
 
 use snapshot_file::filesystem::is_mount_point;
 
-use crate::hint::quoted_path;
-
 /// The mount point at or above `path` whose disk is missing.
 pub(crate) fn missing(path: &Path) -> Option<PathBuf> {
     let table = fs::read("/etc/fstab").ok()?;
@@ -25,13 +23,6 @@ pub(crate) fn missing(path: &Path) -> Option<PathBuf> {
     let point =
         on_this_disk.find(|it| it.parent().is_some() && points.iter().any(|point| point == it));
     point.map(Path::to_path_buf)
-}
-
-pub(crate) fn advice(point: &Path) -> String {
-    format!(
-        "mount the disk that /etc/fstab lists with `sudo mount {}`, or remove its line if it is no longer used",
-        quoted_path(point)
-    )
 }
 
 /// `path` without symlinks, as far as it exists.

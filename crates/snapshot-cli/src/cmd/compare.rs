@@ -23,7 +23,9 @@ use snapshot_tools::table::AnyTable;
 use crate::cmd::fingerprint::fingerprint_of;
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::file_kind::FileKind;
-use crate::input::{Input, ReadArgs, Source, note_not_compared, open_each, require_whole};
+use crate::input::{
+    Input, ReadArgs, Source, distinct_nodes, note_not_compared, open_each, require_whole,
+};
 use crate::output::{Escaped, Output, UnreadableInput, counted, joined, quoted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -117,7 +119,7 @@ enum OpenedInput {
 
 pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     args.read.check(&args.sources, out)?;
-    let sources = Source::distinct(&args.sources, out);
+    let sources = distinct_nodes(&args.sources, out);
     let version = |opened: &OpenedInput| match opened {
         OpenedInput::Fingerprint(fingerprint) => fingerprint.version(),
         OpenedInput::Snapshot(input) => input.version,

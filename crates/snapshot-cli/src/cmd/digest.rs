@@ -12,8 +12,8 @@ use snapshot_tools::header::{HeaderFacts, Origin};
 
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
-    ASSUMED_VERSION, ExpectArgs, InputsArgs, ListReport, Source, epoch_of_checkpoint,
-    known_version, read_if_list, require_whole,
+    ASSUMED_VERSION, ExpectArgs, InputsArgs, ListReport, Source, distinct_nodes,
+    epoch_of_checkpoint, known_version, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport, joined};
 
@@ -107,7 +107,7 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
             inputs.push(input);
         }
     }
-    let mut nodes = Source::distinct(sources, out).into_iter().peekable();
+    let mut nodes = distinct_nodes(sources, out).into_iter().peekable();
     let mut distinct = Vec::new();
     for (source, input) in sources.iter().zip(&inputs) {
         distinct.extend(nodes.next_if_eq(source).map(|_| input));

@@ -18,8 +18,8 @@ use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError};
 use super::{CliError, Exit};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{
-    Advice, advice_on_access, advice_on_publishing, advice_on_verifying, nearest_existing,
-    quoted_path,
+    Advice, advice_on_access, advice_on_mounting, advice_on_publishing, advice_on_verifying,
+    nearest_existing, quoted_path,
 };
 use crate::mount;
 
@@ -160,7 +160,7 @@ fn as_node(path: &Path) -> String {
     const RUN: &str =
         "run this command as the node's user (`sudo -u walrus` in the official installation)";
     if let Some(point) = mount::missing(path) {
-        return mount::advice(&point);
+        return advice_on_mounting(&point);
     }
     // The path is canonical, because `chown -R` does not follow a symlink. It must never be a directory above the database.
     let found = nearest_existing(path).unwrap_or_default();

@@ -11,8 +11,9 @@ use snapshot_transport::{
 use snapshot_trust::{JudgeError, ShardCount};
 
 use super::{CliError, Exit};
-use crate::hint::{Advice, advice_on_access, advice_on_publishing};
-use crate::input::{advice_on_committee, advice_on_shards};
+use crate::hint::{
+    Advice, advice_on_access, advice_on_committee, advice_on_publishing, advice_on_shards,
+};
 
 /// The options with which `verify` checks the proof of a fetch.
 #[derive(Clone, Copy, PartialEq)]

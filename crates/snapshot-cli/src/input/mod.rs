@@ -19,9 +19,9 @@ mod invalid_blobs;
 mod node_config;
 #[cfg(feature = "database")]
 pub(crate) mod node_marks;
+mod notes;
 mod row_diff;
 pub(crate) mod select;
-mod source;
 #[cfg(feature = "transport")]
 mod transport;
 mod trust;
@@ -66,23 +66,24 @@ pub(crate) use self::invalid_blobs::{
 };
 #[cfg(feature = "transport")]
 pub(crate) use self::node_config::NodeNames;
+pub(crate) use self::notes::{
+    distinct_nodes, note_not_compared, note_unproven, require_whole, warn_of_chunk,
+};
 pub(crate) use self::row_diff::{
     CauseReport, Causes, DiffEvent, Others, diff_rows, not_comparable, open_each,
-};
-pub(crate) use self::source::{
-    Proof, Source, Summary, note_not_compared, note_unproven, require_whole, warn_of_chunk,
 };
 #[cfg(feature = "transport")]
 pub(crate) use self::transport::{location, location_options, note_delay, with_store};
 pub(crate) use self::trust::{
-    CertificateArgs, Claim, Signers, TrustArgs, advice_on_committee, advice_on_shards,
-    is_about_list, judge_list, judge_snapshot, parse_blob_id, parse_expected_blob_id,
-    read_committee, unknown_keys, unusable, warn_of_low_threshold,
+    CertificateArgs, Claim, Signers, TrustArgs, is_about_list, judge_list, judge_snapshot,
+    parse_blob_id, parse_expected_blob_id, read_committee, unknown_keys, unusable,
+    warn_of_low_threshold,
 };
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, read_limited};
 use crate::output::{OUTPUT_DISK, Output};
+pub(crate) use crate::source::{Proof, Source, Summary};
 
 /// One input. Flatten this last: clap puts the options that follow under the headings of these.
 #[derive(Debug, Args)]

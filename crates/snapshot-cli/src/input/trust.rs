@@ -12,7 +12,7 @@ use snapshot_file::statement_versioned;
 use snapshot_format::{BlobId, Epoch, Framing, InvalidBlobs, ParseIdError};
 use snapshot_trust::chain::SnapshotState;
 use snapshot_trust::{
-    Alarm, Attestation, BlobMetadata, Certificate, CertificateError, Committee, Difference,
+    Alarm, Attestation, BlobMetadata, Certificate, CertificateError, Committee,
     InvalidBlobsCertificate, InvalidBlobsStatement, InvalidBlobsTally, JudgeError, KeyedSignature,
     MAX_DOCUMENT, Network, PublicKey, ShardCount, Statement, Tally, Threshold, judge,
     judge_invalid_blobs, plain_text,
@@ -21,6 +21,7 @@ use snapshot_trust::{
 use crate::decimal;
 use crate::error::{Cause, CliError, Exit, Result};
 use crate::file_kind::{FileKind, read_limited};
+use crate::hint::{advice_on_committee, advice_on_shards};
 use crate::input::{
     LIST_DIGEST, Proof, Summary, list_for_snapshot, mismatch, shards, snapshot_for_list,
 };
@@ -81,12 +82,6 @@ pub(crate) fn parse_expected_blob_id(text: &str) -> Result<BlobId, String> {
         Ok(_) => "this is a decimal number: pass it with --expect-blob-id-decimal".to_owned(),
         Err(_) => error,
     })
-}
-
-/// The advice about a blob ID that may differ because `--n-shards` is wrong.
-pub(crate) fn advice_on_shards(shards: ShardCount) -> Option<String> {
-    let advice = format!("--n-shards {shards} may be wrong: omit it for Mainnet and Testnet");
-    (shards != ShardCount::MAINNET).then_some(advice)
 }
 
 impl TrustArgs {
@@ -410,20 +405,6 @@ fn judge_files<C, T>(
             None => error.context("verification failed"),
         }
     })
-}
-
-pub(crate) fn advice_on_committee(difference: &Difference) -> Option<String> {
-    let Difference { expected, got, .. } = difference;
-    match difference.field {
-        "n_shards" => Some(
-            "if the committee is a group of operators with one vote each, pass --threshold: the attestations stay valid"
-                .to_owned(),
-        ),
-        "network" => Some(format!(
-            "the committee is for {expected}, but the snapshot is for {got}: use a committee and a snapshot of the same network"
-        )),
-        _ => None,
-    }
 }
 
 fn advice_on_signatures(error: &JudgeError) -> String {

@@ -22,9 +22,9 @@ use snapshot_file::publish::{Destination as Kind, PublishError, PublishWarning, 
 use snapshot_file::{Progress, Unit, read_back};
 
 use crate::error::{CliError, Result};
-use crate::input::{Source, Summary};
 use crate::interrupt;
 use crate::output::{Escaped, Output, WrittenReport, one_line};
+use crate::source::{Source, Summary};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Destination {

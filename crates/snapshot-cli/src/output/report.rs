@@ -5,8 +5,8 @@ use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::input::{Proof, Summary};
 use crate::output::{Escaped, counted};
+use crate::source::{Proof, Summary};
 use indicatif::HumanCount;
 use serde::Serialize;
 use snapshot_format::{

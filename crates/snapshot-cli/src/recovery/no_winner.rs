@@ -3,7 +3,6 @@
 use snapshot_format::Epoch;
 use snapshot_transport::{Catalog, ChainState, FetchOptions};
 
-use super::proof::is_requested;
 use crate::command_line;
 use crate::error::{CliError, Exit};
 use crate::input::location_options;
@@ -12,6 +11,12 @@ use crate::peers::{Absence, Peers};
 
 /// The number of epochs that are shown for each peer.
 const SHOWN_EPOCHS: usize = 3;
+
+/// Whether `--epoch` and `--min-epoch` allow `epoch`.
+pub(super) fn is_requested(options: &FetchOptions, epoch: Epoch) -> bool {
+    options.epoch.is_none_or(|only| epoch == only)
+        && options.min_epoch.is_none_or(|oldest| epoch >= oldest)
+}
 
 pub(super) fn error(peers: &Peers, options: &FetchOptions, chain: Option<&ChainState>) -> CliError {
     if peers.is_empty() {

@@ -6,7 +6,8 @@ use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{CatalogEntry, ChainState, FetchError, FetchOptions, Proof};
 use snapshot_trust::ShardCount;
 
-use super::{Reporter, no_winner};
+use super::Reporter;
+use super::no_winner::{self, is_requested};
 use crate::error::{CliError, Result};
 use crate::output::Escaped;
 use crate::peers::Peers;
@@ -115,12 +116,6 @@ pub(super) fn choose(
         return Ok(Availability::OnWalrus);
     }
     Ok(Availability::OnMirrorsOnly)
-}
-
-/// Whether `--epoch` and `--min-epoch` allow `epoch`.
-pub(super) fn is_requested(options: &FetchOptions, epoch: Epoch) -> bool {
-    options.epoch.is_none_or(|only| epoch == only)
-        && options.min_epoch.is_none_or(|oldest| epoch >= oldest)
 }
 
 /// Adds the snapshot that wins among the peers in each epoch.

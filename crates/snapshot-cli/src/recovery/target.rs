@@ -14,7 +14,7 @@ use super::Reporter;
 use super::checks::Warning;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
-use crate::hint::{chown, quoted_path};
+use crate::hint::{advice_on_mounting, chown, quoted_path};
 use crate::input::{FilesCondition, check_files};
 use crate::mount;
 use crate::output::{Escaped, one_line};
@@ -32,7 +32,7 @@ pub(super) fn require_mounted(db: &Path) -> Result<()> {
         "{} is listed in /etc/fstab, but is not mounted",
         point.display()
     );
-    Err((CliError::new("restore", cause).context(message)).advise(mount::advice(&point)))
+    Err((CliError::new("restore", cause).context(message)).advise(advice_on_mounting(&point)))
 }
 
 /// Implements `--if-absent`: whether `db` has a database. A database that no node can resume from is an error, whose

@@ -17,8 +17,10 @@ use snapshot_transport::{
 };
 use snapshot_trust::ShardCount;
 
+use super::args::PublishArgs;
 use super::plan::{Holdings, SnapshotFile, Writer};
-use super::{Publication, PublishArgs, require_mounted};
+use super::publication::{Publication, require_mounted};
+use super::report::report;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::input::artifacts::{restore_record, restored_snapshot};
@@ -61,7 +63,7 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
             }
             holdings = latest;
         };
-        locations.push(args.report(location, published, out)?);
+        locations.push(report(location, published, args.dry_run, out)?);
     }
 
     let epoch = holdings.snapshot.map(|file| file.epoch);

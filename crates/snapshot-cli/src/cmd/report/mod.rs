@@ -23,8 +23,8 @@ use self::findings::{Findings, InputFindings, PairComparison, SuspiciousRows, pa
 use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
-    DiffEvent, Input, InputsArgs, Others, Source, blob_id, diff_rows, not_comparable,
-    note_unproven, open_each, shards,
+    DiffEvent, Input, InputsArgs, Others, Source, blob_id, diff_rows, distinct_nodes,
+    not_comparable, note_unproven, open_each, shards,
 };
 use crate::output::{
     Content, Destination, Escaped, ForceArg, Output, SnapshotReport, UnreadableInput,
@@ -110,7 +110,7 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         let path = args.output.path.clone();
         return Err(PublishError::Exists { path }.into());
     }
-    let sources = &Source::distinct(sources, out);
+    let sources = &distinct_nodes(sources, out);
     let (mut inputs, mut found, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
     let inspected = open_each(
         sources,

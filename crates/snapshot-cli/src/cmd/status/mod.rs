@@ -11,6 +11,7 @@ mod database;
 mod explain;
 mod facts;
 mod gather;
+mod kept_marks;
 mod marks;
 mod node;
 mod other;

@@ -15,7 +15,7 @@ use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
 use super::facts::{Claim, Facts};
-use super::marks::KeptMarks;
+use super::kept_marks::KeptMarks;
 use super::record::DigestRecord;
 use super::state_dir::StateDir;
 use crate::args::SNAPSHOTS;

@@ -12,12 +12,11 @@ use clap::builder::{
 use serde::Serialize;
 use snapshot_file::filesystem::is_same_file;
 use snapshot_file::{ReadError, SnapshotSummary, VerifyError};
-use snapshot_format::{Framing, Header, Versioned};
+use snapshot_format::{Framing, Versioned};
 
 use crate::error::{CliError, Result};
 use crate::file_kind::WrongKind;
-use crate::hint::{Advice, advice_on_reading};
-use crate::output::{Escaped, Output, one_line};
+use crate::hint::advice_on_reading;
 
 /// The properties of a snapshot that was read or written to its end.
 pub(crate) type Summary = Versioned<SnapshotSummary>;
@@ -63,23 +62,6 @@ impl Source {
             }
         }
         Ok(())
-    }
-
-    /// The sources that count as nodes: a file or directory with several names counts once, with a warning.
-    pub(crate) fn distinct(sources: &[Self], out: &mut Output) -> Vec<Self> {
-        let mut distinct: Vec<Self> = Vec::new();
-        for source in sources {
-            let is_same = |other: &&Self| is_same_file(other.path(), source.path());
-            match distinct.iter().find(is_same) {
-                Some(first) => out.warn(format_args!(
-                    "{} is the same file as {}, so it counts as one node",
-                    Escaped(source.name()),
-                    Escaped(first.name())
-                )),
-                None => distinct.push(source.clone()),
-            }
-        }
-        distinct
     }
 
     /// Whether the source can be read only once.
@@ -179,38 +161,5 @@ impl Proof {
             (_, Framing::Sealed) => Some(Self::Checksum),
             (_, Framing::Counted) => Some(Self::Rules),
         }
-    }
-}
-
-pub(crate) fn note_unproven(source: &Source, framing: Framing, out: &Output) {
-    if Proof::of(source, framing) == Some(Proof::Rules) {
-        out.note(format_args!(
-            "{} is a counted file, which has no checksum: its structure is checked, but corrupt values \
-             cannot be detected; compare its content digest with other nodes, or its file digest with the one that \
-             its node logged",
-            Escaped(source.name())
-        ));
-    }
-}
-
-pub(crate) fn note_not_compared(name: &str, fields: &[&str], out: &Output) {
-    if !fields.is_empty() {
-        let (fields, name) = (fields.join(", "), Escaped(name));
-        out.note(format_args!("not comparing {fields}: missing from {name}"));
-    }
-}
-
-pub(crate) fn require_whole(header: &Header, name: &str) -> Result<()> {
-    header.require_whole().map_err(|source| {
-        CliError::unsound(source)
-            .context(name)
-            .advise(Advice::with("chunk", "--chunk accepts a single chunk"))
-    })
-}
-
-pub(crate) fn warn_of_chunk(header: &Header, name: &str, out: &mut Output) {
-    if let Err(error) = require_whole(header, name) {
-        let error = one_line(&error);
-        out.warn(format!("only the rows in this chunk were read: {error}"));
     }
 }

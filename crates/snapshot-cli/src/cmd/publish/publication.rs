@@ -1,0 +1,200 @@
+//! A verified snapshot with what goes with it, and sending it to one location.
+
+use snapshot_format::Epoch;
+use snapshot_transport::{
+    CATALOG, Enclosures, Files, Location, Options, Origin, Parcel, Published, Sent, Snapshot,
+    Store, StoreError, Url, foreign_blobs, publish_with, store_blob,
+};
+use snapshot_trust::{BlobMetadata, Certificate, ShardCount};
+
+use super::args::{CertifiedList, PublishArgs};
+use crate::error::{CliError, Result};
+use crate::hint::advice_on_mounting;
+use crate::input::{Blob, Source, Summary, note_delay, require_whole, with_store};
+use crate::mount;
+use crate::output::{Escaped, Output, replace_if};
+
+pub(super) struct Publication<'a> {
+    args: &'a PublishArgs,
+    pub(super) summary: Summary,
+    blob: Blob,
+    pub(super) metadata: BlobMetadata,
+    pub(super) certificate: Option<Certificate>,
+    pub(super) list: Option<CertifiedList>,
+    /// With --config, the node's ID and its file.
+    pub(super) origin: Option<(String, Origin)>,
+}
+
+impl<'a> Publication<'a> {
+    /// Verifies and encodes a snapshot.
+    pub(super) fn read(
+        args: &'a PublishArgs,
+        source: &Source,
+        shards: ShardCount,
+        out: &Output,
+    ) -> Result<Self> {
+        let mut blob = Blob::open(source, shards, out.meter())?;
+        let summary = blob.verify(out.meter())?;
+        require_whole(&summary.header, &source.name())?;
+        Ok(Self {
+            args,
+            summary,
+            metadata: blob.encode(shards, out.meter())?,
+            blob,
+            certificate: None,
+            list: None,
+            origin: None,
+        })
+    }
+
+    pub(super) fn epoch(&self) -> Epoch {
+        self.summary.header.epoch()
+    }
+
+    pub(super) fn introduce(&self, out: &mut Output) -> Result<()> {
+        let (name, blob_id) = (self.blob.source.name(), self.metadata.blob_id());
+        let (name, epoch) = (Escaped(name), self.epoch());
+        out.line(format_args!("{name}: epoch {epoch}, blob ID {blob_id}"))
+    }
+
+    pub(super) fn warn_of_foreign_list(&self, out: &mut Output) -> Result<()> {
+        let Some((list, _)) = &self.list else {
+            return Ok(());
+        };
+        let foreign =
+            (out.meter()).stages(|progress| foreign_blobs(list, &self.blob.file, progress));
+        let foreign = foreign.map_err(|error| self.blob.source.unreadable(error))?;
+        if let Some(first) = foreign.first() {
+            let (command, option) = self.args.list_command(self.epoch());
+            out.warn(format_args!(
+                "the list of invalid blobs belongs to another network or snapshot: this snapshot has no certified object for {} of \
+                 its {} blobs (first: {first}); run `{command} --force`, then publish again{option}",
+                foreign.len(),
+                list.blobs().len()
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn send(&self, location: &Location, out: &mut Output) -> Result<Published> {
+        require_mounted(location)?;
+        let (higher, published) = match location {
+            Location::Walrus(publisher) => (None, self.store_on_walrus(publisher, out)?),
+            location => with_store(location, out, |store| {
+                let catalog = store.catalog()?;
+                let higher = catalog.ahead_of(self.epoch(), self.metadata.blob_id());
+                Ok((higher, self.publish(store)?))
+            })?,
+        };
+        if let Some(higher) = higher {
+            out.warn(format_args!(
+                "{} already has the higher epoch {higher}: if the network was reset, publish to a new, empty store",
+                Escaped(location)
+            ));
+        }
+        // The snapshot was verified before it was sent: a change in between would have gone out unverified.
+        self.blob.require_unchanged()?;
+        let lacks_list = self.list.is_none() && !self.summary.version.has_marks();
+        if let Some(replaced) = published.replaced
+            && (lacks_list || self.certificate.is_none())
+            && self.args.config.is_none()
+        {
+            out.warn(format_args!(
+                "any certificate and list of invalid blobs of the replaced snapshot {replaced} are removed too: publish new \
+                 ones with --certificate and --invalid-blobs"
+            ));
+        }
+        Ok(published)
+    }
+
+    /// What a store without this epoch would get.
+    pub(super) fn all_files(&self) -> Published {
+        let files = Files::of(self.epoch());
+        let file = |name: &str, size: Option<usize>| Sent {
+            name: name.to_owned(),
+            size: size.map(|size| size as u64),
+        };
+
+        let mut sent = vec![
+            file(&files.snapshot, Some(self.metadata.length() as usize)),
+            file(&files.metadata, Some(self.metadata.to_bytes().len())),
+        ];
+        if let Some((list, _)) = &self.list {
+            sent.push(file(&files.list, Some(list.encode().len())));
+        }
+        sent.push(file(CATALOG, None));
+        Published {
+            sent,
+            replaced: None,
+        }
+    }
+
+    fn publish(&self, store: &dyn Store) -> Result<Published, StoreError> {
+        let parcel = Parcel {
+            epoch: self.epoch(),
+            snapshot: &self.blob.file,
+            metadata: &self.metadata,
+            certificate: self.certificate.as_ref(),
+        };
+        let options = Options {
+            replace: replace_if(self.args.force),
+            dry_run: self.args.dry_run,
+        };
+
+        let mut enclosures = Enclosures::default();
+        if let Some((list, certificate)) = &self.list {
+            enclosures.list = Some(list);
+            enclosures.list_certificate = certificate.as_ref();
+        }
+        if let Some((node, origin)) = &self.origin {
+            enclosures.origin = Some((node, *origin));
+        }
+        publish_with(store, &parcel, enclosures, options)
+    }
+
+    fn store_on_walrus(&self, publisher: &Url, out: &Output) -> Result<Published> {
+        let (blob_id, size) = (self.metadata.blob_id(), self.metadata.length());
+        let mut published = Published {
+            sent: vec![Sent {
+                name: blob_id.to_string(),
+                size: Some(size),
+            }],
+            replaced: None,
+        };
+        if self.args.dry_run {
+            return Ok(published);
+        }
+        let snapshot = Snapshot {
+            file: &self.blob.file,
+            size,
+            blob_id,
+        };
+        let (epochs, on_delay) = (self.args.epochs, note_delay(out));
+        let stored = (out.meter())
+            .stages(|progress| store_blob(publisher, &snapshot, epochs, progress, &on_delay))?;
+        if let Some(end) = stored.end_epoch {
+            out.note(format_args!("Walrus stores the snapshot until epoch {end}"));
+        }
+        if !stored.is_new {
+            published.sent.clear();
+        }
+        Ok(published)
+    }
+}
+
+/// Rejects a store whose disk is not mounted: the files would fill another disk, and vanish when
+/// the disk is mounted.
+pub(super) fn require_mounted(location: &Location) -> Result<()> {
+    if let Location::Directory(store) = location
+        && let Some(point) = mount::missing(store)
+    {
+        let cause = format!(
+            "{} is listed in /etc/fstab, but is not mounted",
+            point.display()
+        );
+        return Err(CliError::new("transport", cause)
+            .context(format_args!("cannot publish to {location}"))
+            .advise(advice_on_mounting(&point)));
+    }
+    Ok(())
+}

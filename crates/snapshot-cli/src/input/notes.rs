@@ -1,0 +1,59 @@
+//! What commands say about an input that proves less than it seems to.
+
+use snapshot_file::filesystem::is_same_file;
+use snapshot_format::{Framing, Header};
+
+use crate::error::{CliError, Result};
+use crate::hint::Advice;
+use crate::output::{Escaped, Output, one_line};
+use crate::source::{Proof, Source};
+
+/// The sources that count as nodes: a file or directory with several names counts once, with a warning.
+pub(crate) fn distinct_nodes(sources: &[Source], out: &mut Output) -> Vec<Source> {
+    let mut distinct: Vec<Source> = Vec::new();
+    for source in sources {
+        let is_same = |other: &&Source| is_same_file(other.path(), source.path());
+        match distinct.iter().find(is_same) {
+            Some(first) => out.warn(format_args!(
+                "{} is the same file as {}, so it counts as one node",
+                Escaped(source.name()),
+                Escaped(first.name())
+            )),
+            None => distinct.push(source.clone()),
+        }
+    }
+    distinct
+}
+
+pub(crate) fn note_unproven(source: &Source, framing: Framing, out: &Output) {
+    if Proof::of(source, framing) == Some(Proof::Rules) {
+        out.note(format_args!(
+            "{} is a counted file, which has no checksum: its structure is checked, but corrupt values \
+             cannot be detected; compare its content digest with other nodes, or its file digest with the one that \
+             its node logged",
+            Escaped(source.name())
+        ));
+    }
+}
+
+pub(crate) fn note_not_compared(name: &str, fields: &[&str], out: &Output) {
+    if !fields.is_empty() {
+        let (fields, name) = (fields.join(", "), Escaped(name));
+        out.note(format_args!("not comparing {fields}: missing from {name}"));
+    }
+}
+
+pub(crate) fn require_whole(header: &Header, name: &str) -> Result<()> {
+    header.require_whole().map_err(|source| {
+        CliError::unsound(source)
+            .context(name)
+            .advise(Advice::with("chunk", "--chunk accepts a single chunk"))
+    })
+}
+
+pub(crate) fn warn_of_chunk(header: &Header, name: &str, out: &mut Output) {
+    if let Err(error) = require_whole(header, name) {
+        let error = one_line(&error);
+        out.warn(format!("only the rows in this chunk were read: {error}"));
+    }
+}
