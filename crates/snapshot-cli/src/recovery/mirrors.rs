@@ -16,6 +16,7 @@ use snapshot_transport::{
     ignored_settings,
 };
 
+use super::no_winner;
 use super::peer_lists::{self, PeerLists};
 use super::proof::{self, Availability};
 use super::transfer::{Reported, TransferWarnings};
@@ -195,6 +196,12 @@ impl Mirrors {
                 "the chain has certified another snapshot for epoch {epoch}, with blob ID \
                  {certified}: use --certified as the proof"
             ));
+        }
+
+        if self.proof_of(found) == Proof::Peers
+            && let Some(warning) = no_winner::of_newer_epoch(&self.peers, &self.options, epoch)
+        {
+            reporter.warn(warning);
         }
 
         let has_one_peer = self.peers.snapshots(epoch).votes().len() == 1;

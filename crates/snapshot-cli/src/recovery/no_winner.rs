@@ -1,4 +1,4 @@
-//! The error if no snapshot wins among the peers: what each peer has, and what to do next.
+//! What to say if no snapshot wins among the peers: what each peer has, and what to do next.
 
 use snapshot_format::Epoch;
 use snapshot_transport::{Catalog, ChainState, FetchOptions};
@@ -22,7 +22,8 @@ pub(super) fn error(peers: &Peers, options: &FetchOptions, chain: Option<&ChainS
     if peers.is_empty() {
         return CliError::usage(
             "no other operator's store was named: pass one with --peer, or pass this node's own \
-             store with --from and a blob ID that you trust with --expect-blob-id",
+             store with --from and values that you trust with --expect-blob-id and \
+             --expect-invalid-blobs (docs/recovery.md, \"Without peers\")",
         );
     }
 
@@ -46,6 +47,35 @@ pub(super) fn error(peers: &Peers, options: &FetchOptions, chain: Option<&ChainS
     }
     let advice = advice(peers, options, chain.map(|chain| chain.epoch));
     error.exiting(Exit::CheckFailed).advise(advice)
+}
+
+/// The warning that the snapshot of `taken` is used because a newer epoch has no winner. There is
+/// none just after a boundary, while the peers are still publishing.
+pub(super) fn of_newer_epoch(
+    peers: &Peers,
+    options: &FetchOptions,
+    taken: Epoch,
+) -> Option<String> {
+    let mut listed = peers.epochs().into_iter();
+    let newest = listed.rfind(|epoch| *epoch > taken && is_requested(options, *epoch))?;
+    let is_being_published = newest.0 - taken.0 == 1 && peers.is_winner_due(newest);
+    if is_being_published || peers.snapshots(newest).winner().is_some() {
+        return None;
+    }
+
+    let mut causes: Vec<String> = peers
+        .absent(newest)
+        .iter()
+        .map(|(name, absence)| format!("{} {absence}", Escaped(name)))
+        .collect();
+    if peers.snapshots(newest).among_answers().winner().is_none() {
+        causes.push("the peers disagree".to_owned());
+    }
+    Some(format!(
+        "epoch {taken} is used, because no snapshot of epoch {newest} has more than half of the \
+         peers: {}; for a newer epoch, name more peers, and remove any that has retired",
+        causes.join("; ")
+    ))
 }
 
 fn newest_snapshots(catalog: &Catalog) -> String {

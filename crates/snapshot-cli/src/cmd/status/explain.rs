@@ -6,12 +6,12 @@ use std::time::Duration;
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch};
 
-use super::database;
 use super::facts::SnapshotId;
 use super::gather::Check;
 use super::record::Diff;
 use super::repair::Repair;
 use super::verdict::{Difference, Status, Verdict};
+use super::{database, wording};
 use crate::output::{Escaped, Output};
 
 /// How long the download of the other snapshot may take.
@@ -27,10 +27,6 @@ const SAME_ROWS: &str = "the three tables are equal, and only the framings or fo
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
 const REPAIR_IF_ROWS: &str = "the rows were not compared. If both snapshots have the same format \
                               version, run these commands to repair the node and keep its slivers:";
-const NO_WINNER: &str = "no snapshot has more than half of the nodes, so either side may be wrong: \
-                         add more operators with --peer (an http:// peer cannot justify a repair), \
-                         or compare fingerprints with them (docs/divergence.md, \"Find the wrong \
-                         node\")";
 const MARKS_UNCONFIRMED: &str = "a repair is printed once the peers that have these marks answer \
                                  over an authenticated channel";
 
@@ -39,7 +35,7 @@ pub(super) struct Explanation {
     diff: Option<Diff>,
     /// The invalid blobs that most nodes have marked, and this node has not.
     missing_marks: Vec<BlobId>,
-    advice: Option<&'static str>,
+    advice: Option<String>,
     repair: Vec<String>,
 }
 
@@ -51,7 +47,7 @@ impl Explanation {
             }
             (Some(epoch), Some(Difference::Marks)) => Self::of_marks(check, epoch, out),
             _ if verdict.status == Status::Behind && check.facts.epoch.is_none() => Self {
-                advice: Some(NO_SNAPSHOT),
+                advice: Some(NO_SNAPSHOT.to_owned()),
                 ..Self::default()
             },
             _ => Self::default(),
@@ -79,13 +75,14 @@ impl Explanation {
             ..Self::default()
         };
         if own.matches(id) || id == SnapshotId::Content(own.tables) {
-            explanation.advice = Some(SAME_ROWS);
+            explanation.advice = Some(SAME_ROWS.to_owned());
         } else if !is_winner {
-            explanation.advice = Some(NO_WINNER);
+            explanation.advice = Some(wording::no_winner(&check.facts, epoch));
         } else {
             // For the peers, `differs` already rests on the header.
             let is_certain = explanation.diff.is_some() || !own.needs_header(id);
-            explanation.advice = Some(if is_certain { REPAIR } else { REPAIR_IF_ROWS });
+            let advice = if is_certain { REPAIR } else { REPAIR_IF_ROWS };
+            explanation.advice = Some(advice.to_owned());
             explanation.repair = repair(check, epoch, out);
         }
         explanation
@@ -102,11 +99,11 @@ impl Explanation {
                 .iter()
                 .map(|mark| mark.blob_id)
                 .collect(),
-            advice: Some(MARKS_UNCONFIRMED),
+            advice: Some(MARKS_UNCONFIRMED.to_owned()),
             ..Self::default()
         };
         if marks.can_repair {
-            explanation.advice = Some(REPAIR);
+            explanation.advice = Some(REPAIR.to_owned());
             explanation.repair = repair(check, epoch, out);
         }
         explanation
@@ -144,7 +141,7 @@ impl Display for Explanation {
         for blob_id in self.missing_marks.iter().take(MAX_MARKS) {
             writeln!(f, "no mark for the invalid blob {blob_id}")?;
         }
-        if let Some(advice) = self.advice {
+        if let Some(advice) = &self.advice {
             writeln!(f, "{advice}")?;
         }
         for command in &self.repair {

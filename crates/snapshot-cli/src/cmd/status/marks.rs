@@ -33,7 +33,7 @@ pub(super) fn compare(
         value => value,
     });
     if node.db.join("CURRENT").exists() {
-        warn_of_peers_without_list(&digests, epoch, out);
+        warn_of_peers_without_list(peers, &digests, epoch, out);
     }
     if digests.values().next().is_none() {
         return Ok(None);
@@ -63,12 +63,20 @@ pub(super) fn compare(
     Ok(Some(MarkFacts { count, can_repair }))
 }
 
-/// A peer without a list may be the one that knows a mark which the others lack.
-fn warn_of_peers_without_list(digests: &Count<InvalidBlobsDigest>, epoch: Epoch, out: &mut Output) {
+/// A peer without a list may be the one that knows a mark which the others lack. A peer without
+/// a snapshot is already reported as absent.
+fn warn_of_peers_without_list(
+    peers: &Peers,
+    digests: &Count<InvalidBlobsDigest>,
+    epoch: Epoch,
+    out: &mut Output,
+) {
+    let absent = peers.absent(epoch);
+    let is_absent = |voter: &str| absent.iter().any(|(name, _)| name == voter);
     let without_list: Vec<_> = digests
         .votes()
         .iter()
-        .filter(|vote| vote.value.is_none())
+        .filter(|vote| vote.value.is_none() && !is_absent(&vote.voter))
         .map(|vote| Escaped(&vote.voter))
         .collect();
     if !without_list.is_empty() {

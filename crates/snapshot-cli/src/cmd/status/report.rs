@@ -131,10 +131,16 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
             "add --peer or --reference; if no other operator publishes snapshots, see \
              docs/operations.md, \"Without peers\"",
         )
+    } else if facts.peers.is_empty() {
+        (
+            "there is nothing to compare with",
+            "the reference needs a line for this epoch: see docs/operations.md, \"Without peers\"",
+        )
     } else {
         (
             "there is nothing to compare with",
-            "add --peer or --reference; a peer counts once it has published this epoch",
+            "check each peer's URL, or add --peer or --reference; a peer counts once it has \
+             published this epoch",
         )
     };
     let message = format!("{problem}: {}", Escaped(&verdict.reason));

@@ -73,7 +73,11 @@ fn first_row(
 ) -> (Status, String) {
     let overdue = overdue(facts);
     let Some(ours) = facts.epoch else {
-        if facts.restored.is_some() && overdue.is_none() {
+        if let Some(reason) = overdue {
+            let reason = format!("is behind: it has no snapshot since its restore, and {reason}");
+            return (Status::Behind, reason);
+        }
+        if facts.restored.is_some() {
             let reason = "was repaired, and is pending until its next epoch boundary";
             return (Status::Pending, reason.to_owned());
         }

@@ -4,6 +4,7 @@ use snapshot_format::Epoch;
 
 use super::facts::{Claim, Claimant, Facts, Rows};
 use crate::output::{counted, joined};
+use crate::peers::Absence;
 
 /// The source from which an answer is due.
 #[derive(Clone, Copy)]
@@ -72,7 +73,9 @@ pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
         parts.push(format!("the reference has epoch {epoch}"));
     }
     for claim in facts.claims_about(ours) {
-        if claim.is_of_peer() && claim.is(Rows::Unknown) {
+        if claim.is_of_peer() && claim.is(Rows::Different) {
+            parts.push(format!("{} has other rows", claim.source));
+        } else if claim.is_of_peer() && claim.is(Rows::Unknown) {
             parts.push(format!(
                 "the snapshot of {} cannot be compared",
                 claim.source
@@ -85,6 +88,37 @@ pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
         return "no chain, peer or reference has a snapshot".to_owned();
     }
     parts.join(", and ")
+}
+
+/// Why a node that differs in `epoch` gets no repair, and how to find out which side is wrong.
+pub(super) fn no_winner(facts: &Facts, epoch: Epoch) -> String {
+    let mut claims = facts.claims_about(epoch);
+    if !claims.any(|claim| claim.is_of_peer() && claim.is(Rows::Different)) {
+        return "the lines of a reference are not votes, so either side may be wrong: ask for the \
+                other snapshot, and compare the two (docs/operations.md, \"Without peers\")"
+            .to_owned();
+    }
+
+    let mut steps = Vec::new();
+    let absent = facts.peers.absent(epoch);
+    let has_stopped = |(_, absence): &(String, Absence)| matches!(absence, Absence::Stopped(_));
+    if absent.iter().any(has_stopped) {
+        steps.push("remove any peer that has retired");
+    }
+    if !absent.iter().all(has_stopped) {
+        steps.push("wait for the missing answers");
+    }
+    let mut answers = facts.peers.answers();
+    if answers.any(|answer| !answer.location.is_authenticated()) {
+        steps.push("use https://, because an http:// peer cannot justify a repair");
+    }
+    steps.push("add more operators with --peer");
+
+    format!(
+        "no snapshot has more than half of the nodes, counting this one, so either side may be \
+         wrong: {}, or compare fingerprints with them (docs/divergence.md, \"Find the wrong node\")",
+        steps.join(", ")
+    )
 }
 
 /// Names the sources among `claims` whose snapshot of `epoch` has these `rows`.

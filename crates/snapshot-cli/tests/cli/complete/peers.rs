@@ -331,3 +331,19 @@ fn peers_on_loopback_are_not_asked_through_a_proxy() {
     let [fetched, good] = ["new.bin", "good.bin"].map(|name| fs::read(dir.path().join(name)).ok());
     assert!(fetched == good);
 }
+
+#[test]
+fn peers_that_leave_a_newer_epoch_without_a_winner_are_named() {
+    let dir = &stores();
+    let mut newest = fs::read(dir.path().join("good.bin")).expect("read");
+    newest[9] = 8;
+    fs::write(dir.path().join("newest.bin"), newest).expect("written");
+    command(dir.path(), "publish newest.bin --n-shards 10 --to ahead").exits(0);
+
+    let outcome = bootstrap(dir.path(), "ahead b", "").exits(0);
+    let warning = "epoch 6 is used, because no snapshot of epoch 8 has more than half of the \
+                   peers: b has epoch 6 and has stopped publishing;";
+    assert!(outcome.stderr.contains(warning), "{outcome:?}");
+    let outcome = bootstrap(dir.path(), "ahead b", " --epoch 6").exits(0);
+    assert!(!outcome.stderr.contains("warning"), "{outcome:?}");
+}

@@ -356,3 +356,21 @@ fn status_does_not_differ_by_a_format_version_that_the_catalog_states() {
         "{report}"
     );
 }
+
+#[test]
+fn status_without_a_winner_gives_only_advice_that_applies() {
+    let node = Node::new();
+    for (file, peer) in [("wrong.bin", "b"), ("wrong.bin", "c"), ("11.bin", "same")] {
+        node.publish(file, peer);
+    }
+    let advice = text(&node.is("differs", "--peer b --peer c --peer gone")["advice"]);
+    assert!(advice.contains("wait for the missing answers"), "{advice}");
+    assert!(!advice.contains("http://"), "{advice}");
+
+    let outcome = node.status("--peer b --peer same --peer gone").exits(3);
+    assert!(outcome.stderr.contains("b has other rows"), "{outcome:?}");
+
+    node.write("reference", format!("11 {}", node.content("wrong.bin")));
+    let advice = text(&node.is("differs", "--reference reference")["advice"]);
+    assert!(advice.contains("Without peers"), "{advice}");
+}
