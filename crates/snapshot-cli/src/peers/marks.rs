@@ -60,8 +60,7 @@ impl MarkCount {
 
         let mut count = Self::default();
         for variants in by_blob.values() {
-            let wins = |mark: &&InvalidBlob| voters.has_majority(|list| contains(list, mark));
-            if let Some(winner) = variants.iter().find(wins) {
+            if let Some(winner) = variants.iter().find(|mark| wins(mark, &voters)) {
                 count.winners.push(*winner);
                 if !contains(own_marks, winner) {
                     count.missing.push(*winner);
@@ -79,6 +78,14 @@ impl MarkCount {
         }
         count
     }
+}
+
+/// Two stores of one node can have different lists, and still agree about `mark`.
+fn wins(mark: &InvalidBlob, lists: &Count<&[InvalidBlob]>) -> bool {
+    lists
+        .map(|vote| Some(contains(vote.value?, mark)))
+        .once_per_node()
+        .has_majority(|has_mark| *has_mark)
 }
 
 fn contains(list: &[InvalidBlob], mark: &InvalidBlob) -> bool {

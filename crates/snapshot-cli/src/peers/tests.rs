@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use snapshot_format::{
-    BlobId, ContentHasher, Epoch, EventId, FormatVersion, InvalidBlob, TransactionDigest,
+    BlobId, ContentHasher, Epoch, EventId, FormatVersion, InvalidBlob, InvalidBlobs,
+    TransactionDigest,
 };
 use snapshot_transport::{Catalog, CatalogEntry, Location, Origin};
 
@@ -235,7 +236,8 @@ fn marks_are_counted_one_by_one() {
         ("c", Some(vec![mark(2), mark(3), mark(4)])),
         ("d", None),
     ]);
-    let votes = lists.iter().map(|(name, list)| Vote {
+    let votes = lists.iter().enumerate().map(|(node, (name, list))| Vote {
+        node,
         voter: (*name).to_owned(),
         value: list.as_deref(),
     });
@@ -260,4 +262,56 @@ fn marks_are_counted_one_by_one() {
     assert_eq!(judging.winners, [mark(3)]);
     assert_eq!(judging.missing, []);
     assert_eq!(judging.disputed[1].peers, ["b", "c"]);
+}
+
+/// A store of the node with this `key`, which has epoch 6 and the list of these `marks`.
+fn store_with_list(name: &str, key: &str, marks: &[InvalidBlob]) -> Answer {
+    let list = InvalidBlobs::complete(Epoch(6), marks.to_vec()).expect("a list");
+    let mut answer = store(name, key, &[(6, RIGHT)]);
+    let catalog = answer.catalog.as_mut().expect("a catalog");
+    catalog.insert_invalid_blobs(Epoch(6), list.digest());
+    answer
+}
+
+#[test]
+fn marks_of_one_node_count_once_although_its_lists_differ() {
+    let [true_mark, false_mark] = [mark(1, 0), mark(2, 0)];
+    let (repaired, late, right) = ([true_mark, false_mark], [false_mark], [true_mark]);
+    let answers = vec![
+        store_with_list("a", "a", &repaired),
+        store_with_list("mirror", "a", &late),
+        store_with_list("b", "b", &right),
+    ];
+
+    let lists = Peers::new(answers, None)
+        .0
+        .lists(Epoch(6))
+        .map(|vote| match &*vote.voter {
+            "a" => Some(&repaired[..]),
+            "mirror" => Some(&late[..]),
+            _ => Some(&right[..]),
+        });
+    let count = MarkCount::new(&lists, OwnMarks::Kept(&[]));
+    assert_eq!(count.winners, [true_mark]);
+}
+
+#[test]
+fn lists_count_as_before_while_a_store_of_a_node_fails() {
+    let names = ["a", "mirror"];
+    let peers = |failing: &[&str]| {
+        let answers = names.map(|name| {
+            if failing.contains(&name) {
+                return answer(name, None);
+            }
+            store_with_list(name, "a", &[mark(1, 0)])
+        });
+        Peers::new(answers.into(), None).0
+    };
+
+    let earlier = peers(&[]).lists_of_stores(Epoch(6), &[]);
+    for failing in [&names[..1], &names[1..], &names[..]] {
+        let count = Count::new(peers(failing).lists_of_stores(Epoch(6), &earlier)).once_per_node();
+        assert_eq!(count.votes().len(), 1, "{failing:?}");
+        assert_eq!(count.winner(), earlier[0].value.as_ref(), "{failing:?}");
+    }
 }

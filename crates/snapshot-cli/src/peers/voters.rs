@@ -146,6 +146,13 @@ impl Peers {
         self.store(name).map_or(&[], |store| &store.publishers)
     }
 
+    /// The names of all stores of the node that has the store with this `name`.
+    pub(crate) fn stores_of_node(&self, name: &str) -> Vec<String> {
+        let has_store = |node: &&Vec<Store>| node.iter().any(|store| store.name() == name);
+        let stores = self.nodes.iter().find(has_store).into_iter().flatten();
+        stores.map(Store::name).collect()
+    }
+
     fn store(&self, name: &str) -> Option<&Store> {
         let mut stores = self.nodes.iter().flatten();
         stores.find(|store| store.name() == name)
@@ -162,37 +169,50 @@ impl Peers {
 
     /// The votes on the snapshot of `epoch`.
     pub(crate) fn snapshots(&self, epoch: Epoch) -> Count<Snapshot> {
-        self.count(|store| store.snapshot(epoch))
+        Count::new(self.votes_of_stores(|store| store.snapshot(epoch))).once_per_node()
     }
 
     /// The votes on the list of invalid blobs of `epoch`.
     pub(crate) fn lists(&self, epoch: Epoch) -> Count<InvalidBlobsDigest> {
-        self.count(|store| store.list(epoch))
+        Count::new(self.lists_of_stores(epoch, &[])).once_per_node()
     }
 
-    /// One vote for each node.
-    ///
-    /// If the stores of a node contradict each other, one of them may be an impostor. Each value
-    /// then gets a vote, as if the stores were separate peers. So an impostor cannot silence or
-    /// replace a peer, and gets no more than the one vote that any liar has.
-    fn count<T: PartialEq>(&self, value_of: impl Fn(&Store) -> Option<T>) -> Count<T> {
-        let mut votes = Vec::new();
-        for node in &self.nodes {
-            let mut of_node: Vec<Vote<T>> = Vec::new();
-            for store in node {
-                let value = value_of(store);
-                if value.is_some() && of_node.iter().all(|vote| vote.value != value) {
-                    let voter = store.name();
-                    of_node.push(Vote { voter, value });
-                }
-            }
-            if of_node.is_empty() {
-                let voter = node[0].name();
-                of_node.push(Vote { voter, value: None });
-            }
-            votes.append(&mut of_node);
+    /// The list of `epoch` that each store has. A store that fails has its `earlier` list, and still
+    /// belongs to its earlier node, so that a failure changes no count.
+    pub(crate) fn lists_of_stores(
+        &self,
+        epoch: Epoch,
+        earlier: &[Vote<InvalidBlobsDigest>],
+    ) -> Vec<Vote<InvalidBlobsDigest>> {
+        let present = self.votes_of_stores(|store| store.list(epoch));
+        let earlier_vote = |voter: &str| earlier.iter().find(|vote| vote.voter == voter);
+
+        let mut votes = present.clone();
+        for vote in votes.iter_mut().filter(|vote| self.has_failed(&vote.voter)) {
+            let Some(before) = earlier_vote(&vote.voter) else {
+                continue;
+            };
+            // Of the stores of its earlier node, one that answers knows best which node that is now.
+            let sibling = present
+                .iter()
+                .filter(|other| earlier_vote(&other.voter).is_some_and(|it| it.node == before.node))
+                .min_by_key(|other| self.has_failed(&other.voter));
+            vote.node = sibling.map_or(vote.node, |sibling| sibling.node);
+            vote.value = before.value;
         }
-        Count::new(votes)
+        votes
+    }
+
+    fn votes_of_stores<T>(&self, value_of: impl Fn(&Store) -> Option<T>) -> Vec<Vote<T>> {
+        let mut votes = Vec::new();
+        for (node, stores) in self.nodes.iter().enumerate() {
+            votes.extend(stores.iter().map(|store| Vote {
+                voter: store.name(),
+                node,
+                value: value_of(store),
+            }));
+        }
+        votes
     }
 
     /// The peers that have no vote on the snapshot of `epoch`, each with the reason.
@@ -211,15 +231,16 @@ impl Peers {
         let is_late = |voter: &str| absent.contains(&(voter.to_owned(), Absence::Late));
         let count = self.snapshots(epoch);
 
+        let can_win = |candidate: Option<Snapshot>| {
+            let supporters = count.map(|vote| {
+                let is_for_candidate = vote.value.is_some() && vote.value == candidate;
+                Some(is_for_candidate || is_late(&vote.voter))
+            });
+            supporters.has_majority(|supports| *supports)
+        };
+
         // The late peers may vote for any listed snapshot, or for one that no peer lists yet.
-        let mut candidates = count.values().map(Some).chain([None]);
-        candidates.any(|candidate| {
-            let is_supported = |vote: &Vote<Snapshot>| match &vote.value {
-                Some(snapshot) => Some(Some(snapshot) == candidate),
-                None => Some(is_late(&vote.voter)),
-            };
-            count.map(is_supported).has_majority(|supports| *supports)
-        })
+        count.values().any(|listed| can_win(Some(*listed))) || can_win(None)
     }
 }
 

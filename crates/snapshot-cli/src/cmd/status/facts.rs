@@ -80,6 +80,9 @@ pub(super) struct Claim {
     /// The nodes that a peer's store speaks for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) nodes: Vec<NodeId>,
+    /// All named stores of that peer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) stores: Vec<String>,
     /// `None` if the node's snapshot of that epoch was not looked at.
     #[serde(skip)]
     pub(super) rows: Option<Rows>,
@@ -124,6 +127,7 @@ impl Facts {
                 let source = Claimant::Peer(vote.voter.clone());
                 let mut claim = Claim::new(epoch, snapshot.into(), source);
                 claim.nodes = peers.publishers(&vote.voter).to_vec();
+                claim.stores = peers.stores_of_node(&vote.voter);
                 self.claims.push(claim);
             }
         }
@@ -201,6 +205,7 @@ impl Claim {
             id,
             source,
             nodes: Vec::new(),
+            stores: Vec::new(),
             rows: None,
             is_recalled: false,
         }

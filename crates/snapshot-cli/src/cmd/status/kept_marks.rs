@@ -14,7 +14,7 @@ use snapshot_trust::ShardCount;
 use super::database;
 use crate::error::Result;
 use crate::output::{Escaped, Output, joined};
-use crate::peers::{Count, MarkCount, OwnMarks, Peers, ask};
+use crate::peers::{Count, MarkCount, OwnMarks, Peers, Vote, ask};
 
 /// The length of the longest list of a peer that is kept in the state. A network has a few marks.
 const MAX_KEPT_MARKS: usize = 10_000;
@@ -30,8 +30,8 @@ pub(super) struct KeptMarks {
     own: InvalidBlobsDigest,
     /// The node's list and the peers' lists.
     lists: BTreeMap<InvalidBlobsDigest, Vec<StoredMark>>,
-    /// The list that each peer had in the last run.
-    pub(super) votes: BTreeMap<String, InvalidBlobsDigest>,
+    /// The list that each peer's store had in the last run.
+    pub(super) votes: Vec<Vote<InvalidBlobsDigest>>,
 }
 
 /// The `earlier` marks if they are from the present tables of `db`, and otherwise the marks of `db`.
@@ -54,7 +54,7 @@ pub(super) fn own_marks(
         tables_id,
         own: list.digest(),
         lists: BTreeMap::from([(list.digest(), to_stored(&list))]),
-        votes: BTreeMap::new(),
+        votes: Vec::new(),
     })
 }
 
@@ -108,14 +108,10 @@ impl KeptMarks {
     }
 
     /// Keeps the peers' votes and lists for the next run.
-    pub(super) fn remember(&mut self, digests: &Count<InvalidBlobsDigest>) {
-        self.votes = digests
-            .votes()
-            .iter()
-            .filter_map(|vote| Some((vote.voter.clone(), vote.value?)))
-            .collect();
+    pub(super) fn remember(&mut self, votes: Vec<Vote<InvalidBlobsDigest>>) {
+        self.votes = votes;
         self.lists.retain(|digest, marks| {
-            let is_listed = digests.values().any(|listed| listed == digest);
+            let is_listed = self.votes.iter().any(|vote| vote.value == Some(*digest));
             *digest == self.own || (is_listed && marks.len() <= MAX_KEPT_MARKS)
         });
     }

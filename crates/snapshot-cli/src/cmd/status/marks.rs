@@ -26,12 +26,9 @@ pub(super) fn compare(
     }
 
     // A peer that fails counts with its earlier list, as it does with its earlier snapshot.
-    let earlier_votes = kept.marks.as_ref().map(|marks| marks.votes.clone());
-    let earlier_votes = earlier_votes.unwrap_or_default();
-    let digests = peers.lists(epoch).map(|vote| match vote.value {
-        None if peers.has_failed(&vote.voter) => earlier_votes.get(&vote.voter).copied(),
-        value => value,
-    });
+    let earlier_votes = kept.marks.as_ref().map_or(&[][..], |marks| &marks.votes);
+    let votes = peers.lists_of_stores(epoch, earlier_votes);
+    let digests = Count::new(votes.clone()).once_per_node();
     if node.db.join("CURRENT").exists() {
         warn_of_peers_without_list(peers, &digests, epoch, out);
     }
@@ -57,7 +54,7 @@ pub(super) fn compare(
     let count = marks.count(&digests);
     let trusted = peers.without_forgeable_answers().lists(epoch);
     let can_repair = !marks.count(&trusted).missing.is_empty();
-    marks.remember(&digests);
+    marks.remember(votes);
 
     out.warn_all(describe_disputes(&count.disputed));
     Ok(Some(MarkFacts { count, can_repair }))

@@ -62,7 +62,8 @@ fn still_counts(claim: &Claim, facts: &Facts, record: &DigestRecord) -> bool {
 fn is_repeated(claim: &Claim, facts: &Facts) -> bool {
     let is_same_node = |other: &Claim| {
         let mut nodes = claim.nodes.iter();
-        nodes.any(|node| other.nodes.iter().any(|id| id.is_same_node(node)))
+        let shares_identity = nodes.any(|node| other.nodes.iter().any(|id| id.is_same_node(node)));
+        shares_identity || other.stores.iter().any(|name| claim.stores.contains(name))
     };
     facts
         .claims_about(claim.epoch)

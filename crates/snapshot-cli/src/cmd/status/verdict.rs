@@ -144,7 +144,8 @@ pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
 /// Whether the node's side is not more than half of those who have the epoch. A snapshot that
 /// cannot be compared may be on the node's side.
 fn is_outnumbered(of_peers: &[&Claim]) -> bool {
-    let votes = of_peers.iter().map(|claim| Vote {
+    let votes = of_peers.iter().enumerate().map(|(node, claim)| Vote {
+        node,
         voter: claim.source.to_string(),
         value: Some(claim.rows.unwrap_or(Rows::Unknown)),
     });
