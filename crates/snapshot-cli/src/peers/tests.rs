@@ -315,3 +315,18 @@ fn lists_count_as_before_while_a_store_of_a_node_fails() {
         assert_eq!(count.winner(), earlier[0].value.as_ref(), "{failing:?}");
     }
 }
+
+#[test]
+fn voters_include_a_node_that_continues_a_copy_of_another_store() {
+    let mut copy = Catalog::default();
+    publish(&mut copy, Some("cap:a"), &[(5, RIGHT), (6, RIGHT)]);
+    publish(&mut copy, Some("cap:c"), &[(6, RIGHT)]);
+    let answers = vec![
+        answer("c", Some(copy)),
+        store("a", "cap:a", &[(5, RIGHT), (6, RIGHT)]),
+    ];
+
+    let peers = Peers::new(answers, None).0;
+    assert_eq!(peers.snapshots(Epoch(6)).holders(|_| true), ["c", "a"]);
+    assert_eq!(peers.snapshots(Epoch(5)).holders(|_| true), ["a"]);
+}

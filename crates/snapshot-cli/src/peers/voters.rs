@@ -77,8 +77,10 @@ impl Peers {
     pub(crate) fn new(answers: Vec<Answer>, own: Option<&NodeId>) -> (Self, Vec<String>) {
         let mut nodes: Vec<Vec<Store>> = Vec::new();
         let mut warnings = Vec::new();
-        for answer in answers {
-            let store = Store::new(answer);
+        let mut stores: Vec<Store> = answers.into_iter().map(Store::new).collect();
+        assign_shared_stores(&mut stores, own);
+
+        for store in stores {
             let name = store.name();
             if own.is_some_and(|own| store.belongs_to(own)) {
                 warnings.push(format!(
@@ -241,6 +243,29 @@ impl Peers {
 
         // The late peers may vote for any listed snapshot, or for one that no peer lists yet.
         count.values().any(|listed| can_win(Some(*listed))) || can_win(None)
+    }
+}
+
+/// Lets a store that several nodes have published to speak only for the nodes that have no other
+/// voice. Such a store often began as a copy of another node's store, and must not merge with it.
+fn assign_shared_stores(stores: &mut [Store], own: Option<&NodeId>) {
+    let mut heard: Vec<NodeId> = own.into_iter().cloned().collect();
+    for store in stores.iter() {
+        if let [only] = &store.publishers[..] {
+            heard.push(only.clone());
+        }
+    }
+
+    for store in stores {
+        // Several host IDs may be one node, whose host was renamed.
+        if store.publishers.iter().any(NodeId::is_host_only) {
+            continue;
+        }
+        let mut unheard = store.publishers.clone();
+        unheard.retain(|id| !heard.iter().any(|other| other.is_same_node(id)));
+        if !unheard.is_empty() {
+            store.publishers = unheard;
+        }
     }
 }
 
