@@ -106,7 +106,21 @@ fn advice(peers: &Peers, options: &FetchOptions, chain_epoch: Option<Epoch>) -> 
                 that you trust with --peer"
             .to_owned();
     };
-    advice_without_absent_peers(peers, epoch)
+
+    // The peer that publishes first must not become the only one that remains.
+    let previous = Epoch(epoch.0.saturating_sub(1));
+    let answers = |epoch| peers.snapshots(epoch).values().count();
+    if is_requested(options, previous) && answers(previous) > answers(epoch) {
+        return advice_without_absent_peers(peers, previous);
+    }
+
+    // Only the chain can tell peers that have retired from a peer that lists a false epoch.
+    let mut absent = peers.absent(epoch).into_iter();
+    let advice = advice_without_absent_peers(peers, epoch);
+    if chain_epoch.is_none() && absent.any(|(_, absence)| matches!(absence, Absence::Stopped(_))) {
+        return format!("first check that the network has reached epoch {epoch}; {advice}");
+    }
+    advice
 }
 
 /// Offers the command with only the peers that list `epoch`, if a snapshot wins among them.

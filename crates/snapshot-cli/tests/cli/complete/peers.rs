@@ -347,3 +347,12 @@ fn peers_that_leave_a_newer_epoch_without_a_winner_are_named() {
     let outcome = bootstrap(dir.path(), "ahead b", " --epoch 6").exits(0);
     assert!(!outcome.stderr.contains("warning"), "{outcome:?}");
 }
+
+#[test]
+fn peers_that_remain_are_not_only_the_one_that_publishes_first() {
+    let dir = &stores();
+    command(dir.path(), "publish later.bin --n-shards 10 --to liar").exits(0);
+    let outcome = bootstrap(dir.path(), "liar b c gone gone-2 gone-3", "")
+        .refused(1, &["only 2 peers (b, c)"]);
+    assert_complete(dir.path(), follow(dir.path(), &outcome.stderr));
+}
