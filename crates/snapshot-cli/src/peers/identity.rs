@@ -91,9 +91,13 @@ impl NodeId {
 
         // Hosts that were cloned from one image can share a host ID, so it is the last resort.
         if comparable.peek().is_none() {
-            return self.hosts.iter().any(|host| other.hosts.contains(host));
+            return self.shares_host_with(other);
         }
         comparable.any(|(ours, theirs)| ours == theirs)
+    }
+
+    pub(crate) fn shares_host_with(&self, other: &Self) -> bool {
+        self.hosts.iter().any(|host| other.hosts.contains(host))
     }
 
     /// Whether the ID has nothing from a configuration, like all IDs of release 0.3.

@@ -275,7 +275,7 @@ fn store_with_list(name: &str, key: &str, marks: &[InvalidBlob]) -> Answer {
 
 #[test]
 fn marks_of_one_node_count_once_although_its_lists_differ() {
-    let [true_mark, false_mark] = [mark(1, 0), mark(2, 0)];
+    let [true_mark, false_mark] = [mark(1), mark(2)];
     let (repaired, late, right) = ([true_mark, false_mark], [false_mark], [true_mark]);
     let answers = vec![
         store_with_list("a", "a", &repaired),
@@ -303,7 +303,7 @@ fn lists_count_as_before_while_a_store_of_a_node_fails() {
             if failing.contains(&name) {
                 return answer(name, None);
             }
-            store_with_list(name, "a", &[mark(1, 0)])
+            store_with_list(name, "a", &[mark(1)])
         });
         Peers::new(answers.into(), None).0
     };

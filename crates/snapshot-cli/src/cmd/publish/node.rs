@@ -122,10 +122,10 @@ impl<'a> Node<'a> {
     ) -> Result<Published> {
         require_mounted(location)?;
         let dry_run = self.args.dry_run;
-        let (withdrawn, key, copy) = with_store(location, out, |store| {
+        let (withdrawn, catalog, copy) = with_store(location, out, |store| {
             let (withdrawn, catalog) = reconcile(store, holdings, dry_run)?;
             let copy = examine_copy(store, &catalog, holdings, dry_run)?;
-            Ok((withdrawn, holdings.key(&catalog), copy))
+            Ok((withdrawn, catalog, copy))
         })?;
         if !withdrawn.is_empty() {
             out.warn(format_args!(
@@ -146,7 +146,17 @@ impl<'a> Node<'a> {
             return Ok(Published::default());
         }
 
-        let publication = self.read(holdings, file, key, out)?;
+        let mut publication = self.read(holdings, file, holdings.key(&catalog), out)?;
+        let blob_id = publication.metadata.blob_id();
+        let has_same_snapshot = catalog
+            .get(file.epoch)
+            .is_some_and(|entry| entry.blob_id == blob_id);
+        if has_same_snapshot && holdings.has_former_list(&catalog, file.epoch) {
+            // A list that others have signed is not this node's to replace.
+            let name = Files::of(file.epoch).list_certificate;
+            let files = with_store(location, out, |store| store.list())?;
+            publication.may_replace |= files.iter().all(|(stored, _)| *stored != name);
+        }
         if copy == StoredCopy::Corrupt {
             out.warn(format_args!(
                 "{}: the snapshot of epoch {} is corrupt, and is sent again; check the disk",
@@ -307,7 +317,9 @@ fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreErro
         // A certified snapshot is unlisted only if the catalog was lost.
         if catalog.get(epoch).is_none() && !names.contains(&files.certificate) {
             store.remove(&files.metadata)?;
-            store.remove(&files.list)?;
+            if catalog.invalid_blobs(epoch).is_none() {
+                store.remove(&files.list)?;
+            }
         }
     }
     Ok(())

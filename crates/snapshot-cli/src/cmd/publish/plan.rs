@@ -109,16 +109,25 @@ impl Holdings {
     /// The epochs to withdraw from an outdated `catalog`. An epoch that names no node counts as
     /// this node's.
     pub(super) fn withdrawals(&self, catalog: &Catalog) -> BTreeSet<Epoch> {
-        let vouched_for: BTreeSet<Epoch> = catalog
-            .nodes()
-            .filter(|entry| !self.is_own(*entry) || self.is_of_present_tables(*entry))
-            .flat_map(|(_, origins)| origins.keys().copied())
-            .collect();
         catalog
             .entries()
-            .filter(|entry| !entry.certified && !vouched_for.contains(&entry.epoch))
+            .filter(|entry| !entry.certified && !self.is_vouched_for(catalog, entry.epoch))
             .map(|entry| entry.epoch)
             .collect()
+    }
+
+    /// Whether the list of `epoch` in `catalog` may come from this node's former tables, and from no
+    /// other node. Such a list has stayed with a certified snapshot.
+    pub(super) fn has_former_list(&self, catalog: &Catalog, epoch: Epoch) -> bool {
+        self.restored.is_some() && !self.is_vouched_for(catalog, epoch)
+    }
+
+    /// Whether another node, or this node with its present tables, has published `epoch`.
+    fn is_vouched_for(&self, catalog: &Catalog, epoch: Epoch) -> bool {
+        catalog.nodes().any(|entry @ (_, origins)| {
+            let is_from_former_tables = self.is_own(entry) && !self.is_of_present_tables(entry);
+            origins.contains_key(&epoch) && !is_from_former_tables
+        })
     }
 
     /// The origin that `catalog` has for the node's snapshot, if it was published from that file.
@@ -139,9 +148,14 @@ impl Holdings {
 
     fn is_own(&self, (key, origins): Entry<'_>) -> bool {
         let id = NodeId::parse(key);
-        // A host ID changes with the host's name. The node's very file shows whose ID it was.
-        let is_former_host = id.is_host_only() && self.origin_of_snapshot(origins).is_some();
-        id.is_same_node(&self.id) || is_former_host
+        if id.is_same_node(&self.id) {
+            return true;
+        }
+
+        // A host can get a new name, and a node a new address. The node's very file shows whose
+        // key it was.
+        let may_be_former_key = id.is_host_only() || id.shares_host_with(&self.id);
+        may_be_former_key && self.origin_of_snapshot(origins).is_some()
     }
 
     fn is_of_present_tables(&self, (key, origins): Entry<'_>) -> bool {
@@ -155,7 +169,8 @@ impl Holdings {
         let (Some(record), Some(file)) = (&self.restored, &self.snapshot) else {
             return false;
         };
-        id.tables().is_none()
+        id.is_host_only()
+            && id.tables().is_none()
             && record.precedes(file.epoch)
             && self.origin_of_snapshot(origins).is_some()
     }

@@ -21,6 +21,8 @@ pub(super) struct Publication<'a> {
     pub(super) metadata: BlobMetadata,
     pub(super) certificate: Option<Certificate>,
     pub(super) list: Option<CertifiedList>,
+    /// Whether other files of this epoch in a store are replaced.
+    pub(super) may_replace: bool,
     /// With --config, the node's ID and its file.
     pub(super) origin: Option<(String, Origin)>,
 }
@@ -43,6 +45,7 @@ impl<'a> Publication<'a> {
             blob,
             certificate: None,
             list: None,
+            may_replace: args.force,
             origin: None,
         })
     }
@@ -137,7 +140,7 @@ impl<'a> Publication<'a> {
             certificate: self.certificate.as_ref(),
         };
         let options = Options {
-            replace: replace_if(self.args.force),
+            replace: replace_if(self.may_replace),
             dry_run: self.args.dry_run,
         };
 

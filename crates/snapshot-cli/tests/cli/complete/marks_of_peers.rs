@@ -189,3 +189,25 @@ fn status_warns_of_a_restore_without_a_list() {
     let warnings = fleet.status("pending", "b")["warnings"].to_string();
     assert!(warnings.contains("without a complete list"), "{warnings}");
 }
+
+#[test]
+fn publish_config_replaces_the_list_of_a_certified_snapshot_after_a_repair() {
+    let fleet = Fleet::new();
+    fleet.node(&[1]);
+    fs::create_dir(fleet.path("store")).expect("created");
+    let publish = "publish --config node.yaml --to store";
+    fleet.run(publish).exits(0);
+    let path = fleet.path("store/catalog.json");
+    let mut catalog: Value = serde_json::from_slice(&fs::read(&path).expect("read")).expect("JSON");
+    catalog["snapshots"][0]["certified"] = json!(true);
+    fs::write(&path, catalog.to_string()).expect("written");
+
+    fleet.write_list(&[0, 1]);
+    fleet
+        .run("restore 6.bin --db db --replace-tables --invalid-blobs list")
+        .exits(0);
+    let outcome = fleet.run(publish).exits(0);
+    assert!(!outcome.stderr.contains("withdrawing"), "{outcome:?}");
+    let published = fs::read(fleet.path("store/6/snapshot_epoch_6.invalid-blobs"));
+    assert_eq!(published.ok(), fs::read(fleet.path("list")).ok());
+}

@@ -549,3 +549,16 @@ fn publish_config_works_with_a_bucket() {
     node.assert_has("store", &right(11));
     assert_eq!(node.listed("invalid_blobs"), [11]);
 }
+
+#[test]
+fn publish_config_recognizes_its_store_after_the_public_host_has_changed() {
+    let node = Node::new();
+    node.configure("public_host: old.example.com\n");
+    node.publishes(&wrong(11));
+    node.configure("public_host: new.example.com\n");
+    node.run(PUBLISH).exits(0);
+
+    node.restores(&right(11), " --replace-tables");
+    node.run(PUBLISH).exits(0);
+    node.assert_has("store", &right(11));
+}
