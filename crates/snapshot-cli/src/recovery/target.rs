@@ -51,18 +51,14 @@ pub(crate) fn is_present(
     if let Some(finding) = restore::unfinished_wipe(db) {
         return Err(RestoreError::from(finding).into());
     }
+
     let problem = match check_files(db, reporter.meter) {
-        // Only a database that works can have a running node.
-        Err(error)
-            if matches!(
-                error.cause(),
-                Some(RestoreError::Open(OpenError::InUse { .. }))
-            ) =>
-        {
-            return Ok(true);
-        }
-        Err(error) if !matches!(error.cause(), Some(RestoreError::Open(_))) => return Err(error),
-        Err(error) => one_line(&error),
+        Err(error) => match error.cause() {
+            // Only a database that works can have a running node.
+            Some(RestoreError::Open(OpenError::InUse { .. })) => return Ok(true),
+            Some(RestoreError::Open(_)) => one_line(&error),
+            _ => return Err(error),
+        },
         Ok(files) if files.condition == FilesCondition::Restoring => {
             return Err(CliError::new("restore", files.text).context(db.display()));
         }
@@ -78,6 +74,7 @@ pub(crate) fn is_present(
             Some(Err(error)) => one_line(&error),
         },
     };
+
     let replacing = RestoreOptions {
         replace_tables: true,
         ..RestoreOptions::default()

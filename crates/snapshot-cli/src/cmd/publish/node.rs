@@ -274,21 +274,10 @@ fn reconcile(
     dry_run: bool,
 ) -> Result<(BTreeSet<Epoch>, Catalog), StoreError> {
     let mut catalog = store.catalog()?;
-    let apply = |catalog: &mut Catalog, change: &mut dyn FnMut(&mut Catalog)| {
-        if dry_run {
-            change(catalog);
-            return Ok(());
-        }
-        store.update(&mut |current| {
-            change(current);
-            catalog.clone_from(current);
-            Ok(())
-        })
-    };
 
     let mut withdrawn = BTreeSet::new();
     if holdings.is_outdated(&catalog) {
-        apply(&mut catalog, &mut |catalog| {
+        catalog = updated(store, catalog, dry_run, |catalog| {
             // A bucket applies a change again, to confirm that it has taken effect.
             for epoch in holdings.withdrawals(catalog) {
                 catalog.remove(epoch);
@@ -300,9 +289,30 @@ fn reconcile(
         }
     }
     if !holdings.has_adopted(&catalog) {
-        apply(&mut catalog, &mut |catalog| holdings.adopt(catalog))?;
+        catalog = updated(store, catalog, dry_run, |catalog| holdings.adopt(catalog))?;
     }
     Ok((withdrawn, catalog))
+}
+
+/// Applies `change` to the catalog of `store`, and returns the result. A dry run changes only the
+/// `copy` that was read before.
+fn updated(
+    store: &dyn Store,
+    mut copy: Catalog,
+    dry_run: bool,
+    mut change: impl FnMut(&mut Catalog),
+) -> Result<Catalog, StoreError> {
+    if dry_run {
+        change(&mut copy);
+        return Ok(copy);
+    }
+
+    store.update(&mut |stored| {
+        change(stored);
+        copy.clone_from(stored);
+        Ok(())
+    })?;
+    Ok(copy)
 }
 
 /// Removes the metadata and the list of each epoch that `catalog` does not have, because `prune`

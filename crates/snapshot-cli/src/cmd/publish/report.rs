@@ -36,7 +36,7 @@ pub(super) fn report(
     match published {
         Ok(published) => {
             if let Location::Directory(directory) = location
-                && let Some((closed, command)) = closed(directory)
+                && let Some((closed, command)) = closed_to_others(directory)
             {
                 out.warn(format_args!(
                     "only its owner can read {}, so a web server cannot serve it: run `{command}`",
@@ -64,25 +64,35 @@ fn describe_sent(sent: &[Sent], dry_run: bool) -> String {
     format!("{verb} {names} ({})", bytes(size))
 }
 
-/// The first directory on the way to a store that is closed to all but its owner, as if it was made under a strict umask,
-/// and the commands that open the whole way.
-fn closed(store: &Path) -> Option<(PathBuf, String)> {
-    let (store, mut first, mut commands) = (store.canonicalize().ok()?, None, Vec::new());
+/// The directories on the way to `store` that a web server cannot pass, as under a strict umask.
+/// Returns the outermost one, and the commands that open them all.
+fn closed_to_others(store: &Path) -> Option<(PathBuf, String)> {
+    const READ: u32 = 0o4;
+    const SEARCH: u32 = 0o1;
+
+    let store = store.canonicalize().ok()?;
+    let mut outermost = None;
+    let mut commands = Vec::new();
     for directory in store.ancestors() {
-        let (change, needed) = match directory == store {
-            true => ("-R a+rX", 0o5),
-            false => ("o+x", 0o1),
+        let (needed, change) = if directory == store {
+            (READ | SEARCH, "-R a+rX")
+        } else {
+            (SEARCH, "o+x")
         };
-        let Ok(metadata) = fs::metadata(directory) else {
-            continue;
-        };
-        // A group with the number of the owner is his own, as Debian makes them. Any other may be that of the web server.
-        let is_shared = metadata.gid() != metadata.uid();
-        let group = if is_shared { metadata.mode() >> 3 } else { 0 };
-        if group & needed != needed && metadata.mode() & needed != needed {
+        if fs::metadata(directory).is_ok_and(|metadata| !grants(&metadata, needed)) {
             commands.push(format!("chmod {change} {}", quoted_path(directory)));
-            first = Some(directory.to_path_buf());
+            outermost = Some(directory.to_path_buf());
         }
     }
-    Some((first?, commands.join(" && ")))
+    Some((outermost?, commands.join(" && ")))
+}
+
+/// Whether a user other than the owner may have the `needed` permission bits.
+fn grants(directory: &fs::Metadata, needed: u32) -> bool {
+    let others_have_it = directory.mode() & needed == needed;
+    let group_has_it = (directory.mode() >> 3) & needed == needed;
+    // Debian gives each user a private group with the same number. Any other group may be the web
+    // server's.
+    let is_shared_group = directory.gid() != directory.uid();
+    others_have_it || (is_shared_group && group_has_it)
 }

@@ -59,7 +59,7 @@ impl<'a> Check<'a> {
             if is_newest || !self.facts.deciding(epoch).is_empty() {
                 self.update(epoch, out)?;
             }
-            self.compare_claims(epoch, out);
+            self.evaluate_claims(epoch, out);
 
             let rows = compare_with_network(&self.facts, epoch);
             if rows == Rows::Equal && is_newest && !self.args.as_watch {
@@ -88,8 +88,9 @@ impl<'a> Check<'a> {
         self.node.update(epoch, &shards, out)
     }
 
-    /// Finds out how each claim about `epoch` compares with the node's snapshot.
-    fn compare_claims(&mut self, epoch: Epoch, out: &mut Output) {
+    /// Finds out how each claim about `epoch` compares with the node's snapshot. Where a blob
+    /// ID does not show it, this reads that snapshot's header, or else its rows.
+    fn evaluate_claims(&mut self, epoch: Epoch, out: &mut Output) {
         if !self.args.as_watch
             && let Some(kept) = self.node.kept.get_mut(&epoch)
         {
@@ -101,6 +102,8 @@ impl<'a> Check<'a> {
         if !self.args.no_diff && !self.args.as_watch {
             self.download_incomparable(epoch, out);
         }
+
+        // The record now has what the downloads have shown.
         if let Some(record) = self.node.record(epoch) {
             recall::compare_claims(&mut self.facts, epoch, record);
         }

@@ -122,12 +122,14 @@ impl Node {
         // If the epoch went back, the node was reset or the network was redeployed.
         let went_back = self.kept.keys().next_back().copied() > newest;
 
+        let is_other_network = |kept: &Kept| {
+            self.network.is_some() && kept.network.is_some() && self.network != kept.network
+        };
+        for kept in self.kept.values_mut().filter(|kept| is_other_network(kept)) {
+            kept.claims.clear();
+        }
+
         self.kept.retain(|epoch, kept| {
-            let is_other_network =
-                self.network.is_some() && kept.network.is_some() && self.network != kept.network;
-            if is_other_network {
-                kept.claims.clear();
-            }
             // `update` compares the record with the file.
             if self.present.contains_key(epoch) {
                 return true;
@@ -135,7 +137,8 @@ impl Node {
 
             let age = newest.map(|newest| newest.0.saturating_sub(epoch.0));
             let is_recent = age.is_some_and(|age| age < KEPT_EPOCHS);
-            is_recent && kept.restored == self.restored && !went_back && !is_other_network
+            let is_of_present_tables = kept.restored == self.restored && !went_back;
+            is_recent && is_of_present_tables && !is_other_network(kept)
         });
     }
 
@@ -178,8 +181,10 @@ impl Node {
         }
 
         if let Some(old) = old {
+            // What others have said does not depend on the node's file.
             kept.claims = old.claims;
             if old.stamp == kept.stamp {
+                // The file is the same, and was read only for another number of shards.
                 kept.record.blob_ids.extend(old.record.blob_ids);
                 kept.record.is_comparable = old.record.is_comparable;
                 kept.record.diffs = old.record.diffs;

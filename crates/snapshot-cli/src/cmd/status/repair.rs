@@ -101,7 +101,8 @@ pub(super) fn proof_options(facts: &Facts, epoch: Epoch) -> String {
         }
     }
 
-    // `bootstrap` takes the newest winner. In a later epoch, that may be one side of a tie.
+    // `bootstrap` takes the newest winner. In a later epoch, a snapshot may win among the peers
+    // alone, and be only one side of a tie once this node counts as a voter too.
     let is_tie = |later: &Epoch| {
         let count = peers.snapshots(*later);
         count.winner().is_some() && count.with_own_vote(None).winner().is_none()
