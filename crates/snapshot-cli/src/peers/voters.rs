@@ -329,7 +329,7 @@ impl Store {
 
     /// The newest epoch for which both stores list a snapshot or a list, and not the same one.
     fn contradiction_with(&self, other: &Self) -> Option<Epoch> {
-        fn differ<T: PartialEq>(ours: Option<T>, theirs: Option<T>) -> bool {
+        fn differ<T: Copy + PartialEq>(ours: Option<T>, theirs: Option<T>) -> bool {
             ours.is_some() && theirs.is_some() && ours != theirs
         }
 

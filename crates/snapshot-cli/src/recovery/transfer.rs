@@ -70,11 +70,9 @@ impl<'a> TransferWarnings<'a> {
                     self.flush();
                 }
             }
-            Event::Delayed(failure) => {
-                if self.reported.is_new(Trouble::Delayed, failure) {
-                    let cause = Escaped(with_causes(*failure));
-                    self.reporter.warn(format_args!("trying again: {cause}"));
-                }
+            Event::Delayed(failure) if self.reported.is_new(Trouble::Delayed, failure) => {
+                let cause = Escaped(with_causes(*failure));
+                self.reporter.warn(format_args!("trying again: {cause}"));
             }
             Event::Waiting { source_name } => self.reporter.note(format_args!(
                 "waiting for {}: an aggregator can take minutes to start sending a large blob",
