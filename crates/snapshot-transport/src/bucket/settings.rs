@@ -207,8 +207,9 @@ impl Settings {
         if profile.has_external_credentials() {
             return Err(format!(
                 "the profile {name:?} gets its credentials from a login, a program or a role, \
-                 which is not supported: run `eval \"$(aws configure export-credentials \
-                 --profile {name} --format env)\"` first (AWS CLI version 2)"
+                 which is not supported: run \
+                 `eval \"$(aws configure export-credentials --profile {name} --format env)\"` \
+                 first (AWS CLI version 2)"
             ));
         }
         if profile.settings.is_empty() && self.has("aws_profile") {
