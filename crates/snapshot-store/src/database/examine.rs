@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{BlockBasedOptions, DBRecoveryMode, Env, Options};
-use rocksdb_logs::{Extract, Family, Keep, Loss, Manifest, Scan, TableFiles, Wal, WalError};
+use rocksdb_logs::{Extract, Family, Fault, Keep, Loss, Manifest, Scan, TableFiles, Wal, WalError};
 
 use super::error::{OpenError, OpenWarning, OptionsFileError, unreadable};
 use crate::files::numbered_files;
@@ -38,6 +38,12 @@ pub enum WalRecovery {
 const LENIENT: &[DBRecoveryMode] = &[
     DBRecoveryMode::TolerateCorruptedTailRecords,
     DBRecoveryMode::PointInTime,
+];
+
+/// The same modes, for logs that the first would refuse only after it has read all of them.
+const LENIENT_REVERSED: &[DBRecoveryMode] = &[
+    DBRecoveryMode::PointInTime,
+    DBRecoveryMode::TolerateCorruptedTailRecords,
 ];
 
 /// The tolerated damage to the write-ahead logs.
@@ -74,6 +80,7 @@ impl Damage {
                 return None;
             }
             (WalRecovery::PointInTime, _) => &[DBRecoveryMode::PointInTime],
+            _ if has_bytes_after_torn_record(error) => LENIENT_REVERSED,
             (_, WalError::TornTail { .. }) => LENIENT,
             _ => return None,
         };
@@ -81,6 +88,23 @@ impl Damage {
             modes,
             is_torn_tail: matches!(error, WalError::TornTail { .. }),
         })
+    }
+}
+
+/// Whether `error` is an incomplete last record that zeroes follow, as after a power failure.
+fn has_bytes_after_torn_record(error: &WalError) -> bool {
+    let WalError::TornTail {
+        path,
+        offset,
+        fault,
+    } = error
+    else {
+        return false;
+    };
+    match fault {
+        Fault::Overwritten => true,
+        Fault::Unfinished { .. } => fs::metadata(path).is_ok_and(|log| log.len() > *offset),
+        _ => false,
     }
 }
 

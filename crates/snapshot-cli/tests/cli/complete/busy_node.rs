@@ -348,6 +348,22 @@ fn stopped_node_with_a_torn_log_is_repaired_in_two_passes() {
 }
 
 #[test]
+fn stopped_node_with_zeroes_after_a_torn_record_is_read_in_two_passes() {
+    let dir = stopped_node();
+    let dir = dir.path();
+    let last = logs(dir).pop().expect("a log");
+    let digest = "digest db --epoch 11 --wal-recovery tolerate-torn-tail";
+
+    // The zeroes start within a fragment, and then at the border of a block.
+    for kept in [500_000, 10 * 32_768] {
+        let log = open_for_writing(&last);
+        log.set_len(kept).expect("cut");
+        log.set_len(2 << 20).expect("extended");
+        assert_passes(dir, digest, 0, 2);
+    }
+}
+
+#[test]
 fn stopped_node_keeps_a_torn_log_that_has_grown_during_the_repair() {
     let dir = stopped_node();
     let last = logs(dir.path()).pop().expect("a log");
