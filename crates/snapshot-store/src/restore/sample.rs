@@ -32,36 +32,19 @@ struct SampledBlob {
 impl BlobSample {
     /// Samples the blobs of `database` for a snapshot of `epoch`. Unreadable rows are skipped.
     pub(super) fn of(database: &Previous, epoch: Epoch) -> Self {
-        let rows = |table: Table| database.rows(table.name()).take(ROWS);
-        let owned = rows(Table::PerObjectBlobInfo).filter_map(|(_, row)| {
-            let PerObjectBlobInfo::V1(row) = PerObjectBlobInfo::decode(&row).ok()?;
-            (!row.deleted).then_some((row.blob_id, row.end_epoch > epoch))
-        });
-        let pooled = rows(Table::PerObjectPooledBlobInfo).filter_map(|(_, row)| {
-            let PerObjectPooledBlobInfo::V1(row) = PerObjectPooledBlobInfo::decode(&row).ok()?;
-            let pool = database.get(
-                Table::StoragePoolInfo.name(),
-                row.storage_pool_id.as_bytes(),
-            );
-            let StoragePoolInfo::V1(pool) = StoragePoolInfo::decode(&pool?).ok()?;
-            Some((row.blob_id, pool.end_epoch > epoch))
-        });
-        let mut sampled: Vec<(BlobId, bool)> = owned.chain(pooled).collect();
+        let mut sampled: Vec<_> = first_rows(database, Table::PerObjectBlobInfo.into())
+            .filter_map(|(_, row)| owned_blob(&row, epoch))
+            .collect();
+        let pooled = first_rows(database, Table::PerObjectPooledBlobInfo.into());
+        sampled.extend(pooled.filter_map(|(_, row)| pooled_blob(database, &row, epoch)));
+
         if sampled.len() < FEWEST {
             // The tables of objects may be the corrupt ones. These rows have fewer end epochs.
-            let rows = database.rows(ColumnFamily::AggregateBlobInfo.name());
-            sampled.extend(rows.take(ROWS).filter_map(|(key, row)| {
-                let row = BlobInfo::decode(&row).ok()?;
-                let is_due = match row {
-                    BlobInfo::V2(BlobInfoV2::Valid(row)) => {
-                        row.permanent_total.is_some_and(|it| it.end_epoch > epoch)
-                    }
-                    row => row.is_registered_at(epoch),
-                };
-                let id = BlobId::new(<[u8; 32]>::try_from(&*key).ok()?);
-                row.is_registered_at(Epoch(0)).then_some((id, is_due))
-            }));
+            let aggregate = first_rows(database, ColumnFamily::AggregateBlobInfo);
+            sampled.extend(aggregate.filter_map(|(key, row)| aggregate_blob(&key, &row, epoch)));
         }
+
+        // A blob is due if any of its objects is.
         let mut blobs = BTreeMap::new();
         for (id, is_due) in sampled {
             *blobs.entry(id).or_default() |= is_due;
@@ -93,21 +76,62 @@ impl BlobSample {
 
     /// Called after the snapshot was read. Warns if it has fewer than 5% of the blobs.
     pub(super) fn warning(&self) -> Option<RestoreWarning> {
-        let count = |only_due: bool| {
-            let blobs = self.0.iter().filter(|blob| blob.is_due || !only_due);
-            let found = blobs
-                .clone()
-                .filter(|it| it.is_found.load(Ordering::Relaxed));
-            let (known, found) = (blobs.count(), found.count() as u64);
-            (known >= FEWEST).then_some((known as u64, found))
-        };
-        match count(true) {
-            Some((known, found)) => {
-                (found * 20 < known).then_some(RestoreWarning::OtherBlobs { known, found })
-            }
-            None => count(false)
-                .filter(|(_, found)| *found == 0)
-                .map(|_| RestoreWarning::ExpiredBlobs),
+        let due = || self.0.iter().filter(|blob| blob.is_due);
+        let is_found = |blob: &SampledBlob| blob.is_found.load(Ordering::Relaxed);
+
+        if due().count() >= FEWEST {
+            let known = due().count() as u64;
+            let found = due().filter(|blob| is_found(blob)).count() as u64;
+            return (found * 20 < known).then_some(RestoreWarning::OtherBlobs { known, found });
         }
+
+        // Too few blobs should still exist, so their absence is only a weak sign.
+        let has_none = self.0.len() >= FEWEST && !self.0.iter().any(is_found);
+        has_none.then_some(RestoreWarning::ExpiredBlobs)
     }
+}
+
+fn first_rows(
+    database: &Previous,
+    family: ColumnFamily,
+) -> impl Iterator<Item = (Box<[u8]>, Box<[u8]>)> {
+    database.rows(family.name()).take(ROWS)
+}
+
+/// The blob of a row of `per_object_blob_info`, and whether it should still exist in `epoch`.
+fn owned_blob(row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)> {
+    let PerObjectBlobInfo::V1(row) = PerObjectBlobInfo::decode(row).ok()?;
+    if row.deleted {
+        return None;
+    }
+    Some((row.blob_id, row.end_epoch > epoch))
+}
+
+/// As [`owned_blob`], for a row of `per_object_pooled_blob_info`.
+fn pooled_blob(database: &Previous, row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)> {
+    let PerObjectPooledBlobInfo::V1(row) = PerObjectPooledBlobInfo::decode(row).ok()?;
+    let pool = database.get(
+        Table::StoragePoolInfo.name(),
+        row.storage_pool_id.as_bytes(),
+    )?;
+    let StoragePoolInfo::V1(pool) = StoragePoolInfo::decode(&pool).ok()?;
+    Some((row.blob_id, pool.end_epoch > epoch))
+}
+
+/// As [`owned_blob`], for a row of `aggregate_blob_info`.
+fn aggregate_blob(key: &[u8], row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)> {
+    let id = BlobId::new(key.try_into().ok()?);
+    let row = BlobInfo::decode(row).ok()?;
+    let has_objects = row.is_registered_at(Epoch(0));
+    if !has_objects {
+        return None;
+    }
+
+    let is_due = match row {
+        BlobInfo::V2(BlobInfoV2::Valid(row)) => row
+            .permanent_total
+            .is_some_and(|total| total.end_epoch > epoch),
+        row => row.is_registered_at(epoch),
+    };
+    Some((id, is_due))
 }
