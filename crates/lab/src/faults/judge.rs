@@ -147,7 +147,10 @@ impl Trial<'_> {
             && !(kills || hook)
             && ran.ended == Exit::Code(0)
         {
-            let is_output = self.is_output(*inode);
+            // A restore is complete without the snapshot that it keeps, and warns if that is lost.
+            let is_kept_snapshot = path.ancestors().any(|dir| dir.ends_with(STALE));
+            let is_warned = is_kept_snapshot && ran.stderr.contains("cannot keep the snapshot");
+            let is_output = self.is_output(*inode) && !is_warned;
             self.require(!is_output, || {
                 format!("success although the sync of {} failed", path.display())
             });
