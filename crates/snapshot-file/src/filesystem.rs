@@ -14,7 +14,7 @@ use rustix::io::Errno;
 pub use crate::owner::Owner;
 pub(crate) use crate::owner::{create_dir, give_attributes};
 #[doc(hidden)]
-pub use crate::owner::{create_dirs, inherit_owner};
+pub use crate::owner::{create_dir_like_parent, create_dirs, inherit_owner};
 
 /// Checks that `path` is a directory in which this process may create files.
 ///

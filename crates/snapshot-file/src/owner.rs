@@ -115,8 +115,7 @@ pub fn inherit_owner(file: &File, dir: &Path) {
 /// As [`fs::create_dir`], with [`inherit_owner`].
 pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
     fs::create_dir(path)?;
-    let flags = (OFlags::DIRECTORY | OFlags::NOFOLLOW).bits().cast_signed();
-    if let Ok(dir) = File::options().read(true).custom_flags(flags).open(path) {
+    if let Ok(dir) = open_new_dir(path) {
         inherit_owner(&dir, &path.join(".."));
     }
     Ok(())
@@ -135,6 +134,29 @@ pub fn create_dirs(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), create_dirs)?;
     // Another process may have created it concurrently.
     create_dir(path).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
+}
+
+/// Creates the directory `path`, unless it exists, with the owner, group and mode of its parent. So
+/// whoever may write to the parent may write to `path`, whatever this process's umask is.
+///
+/// # Errors
+///
+/// If the directory cannot be created.
+#[doc(hidden)]
+pub fn create_dir_like_parent(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    fs::create_dir(path)?;
+
+    let owner = Owner::of(&fs::metadata(path.join(".."))?);
+    owner.give_if_permitted(&open_new_dir(path)?).map(drop)
+}
+
+/// Opens a directory that this process has created, unless a symlink has replaced it.
+fn open_new_dir(path: &Path) -> io::Result<File> {
+    let flags = (OFlags::DIRECTORY | OFlags::NOFOLLOW).bits().cast_signed();
+    File::options().read(true).custom_flags(flags).open(path)
 }
 
 /// Gives `file` the extended attributes of the file at `path`, which include its ACL and SELinux label, and removes all

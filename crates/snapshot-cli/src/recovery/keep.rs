@@ -48,12 +48,12 @@ fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {
         Restored::File(file) if filesystem::is_same_file(file, path) => return Ok(()),
         Restored::File(file) => {
             remove(path)?;
-            filesystem::create_dirs(dir)?;
+            filesystem::create_dir_like_parent(dir)?;
             copy(file, path)?;
         }
         #[cfg(feature = "transport")]
         Restored::Download(download) => {
-            filesystem::create_dirs(dir)?;
+            filesystem::create_dir_like_parent(dir)?;
             // The node's snapshots may be on another disk.
             if fs::rename(download, path).is_err() {
                 remove(path)?;

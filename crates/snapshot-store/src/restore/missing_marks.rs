@@ -40,7 +40,7 @@ pub(super) fn note(db: &Path, lacks_marks: bool) -> Result<(), RestoreError> {
     if !lacks_marks {
         if_exists(fs::remove_file(&path)).map_err(cannot("remove", &path))?;
     } else if !path.exists() {
-        filesystem::create_dirs(&dir).map_err(cannot("create", &dir))?;
+        filesystem::create_dir_like_parent(&dir).map_err(cannot("create", &dir))?;
         filesystem::sync_dir(db).map_err(cannot("sync", db))?;
         let file = File::create_new(&path).map_err(cannot("create", &path))?;
         filesystem::inherit_owner(&file, &dir);

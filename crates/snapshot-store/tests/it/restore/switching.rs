@@ -445,9 +445,8 @@ fn what_appears_has_the_modes_of_what_was_there() {
     for name in names(&target) {
         let found = fs::metadata(target.join(&name)).unwrap();
         assert_eq!((found.uid(), found.gid()), owner, "{name}");
-        if name != SNAPSHOTS {
-            assert_eq!(found.mode() & 0o7777, 0o640, "{name}");
-        }
+        let mode = if name == SNAPSHOTS { 0o751 } else { 0o640 };
+        assert_eq!(found.mode() & 0o7777, mode, "{name}");
     }
     // A new one is like the directory in which it appears.
     let home = tempfile::tempdir().unwrap();
@@ -455,9 +454,10 @@ fn what_appears_has_the_modes_of_what_was_there() {
     let new = home.path().join("new");
     restored(&file, &new, &options(false)).unwrap();
     assert_eq!(fs::metadata(&new).unwrap().mode() & 0o7777, 0o750);
-    for name in names(&new).into_iter().filter(|name| name != SNAPSHOTS) {
+    for name in names(&new) {
         let mode = fs::metadata(new.join(&name)).unwrap().mode() & 0o7777;
-        assert_eq!(mode, 0o640, "{name}");
+        let expected = if name == SNAPSHOTS { 0o750 } else { 0o640 };
+        assert_eq!(mode, expected, "{name}");
     }
 }
 
