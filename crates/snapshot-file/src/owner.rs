@@ -137,7 +137,7 @@ pub fn create_dirs(path: &Path) -> io::Result<()> {
 }
 
 /// Creates the directory `path`, unless it exists, with the owner, group and mode of its parent. So
-/// whoever may write to the parent may write to `path`, whatever this process's umask is.
+/// a group that may write to the parent may write to `path`, whatever the umask is.
 ///
 /// # Errors
 ///
@@ -149,7 +149,7 @@ pub fn create_dir_like_parent(path: &Path) -> io::Result<()> {
     }
     fs::create_dir(path)?;
 
-    let owner = Owner::of(&fs::metadata(path.join(".."))?);
+    let owner = Owner::of_parent(&fs::metadata(path.join(".."))?, true);
     owner.give_if_permitted(&open_new_dir(path)?).map(drop)
 }
 
