@@ -241,8 +241,8 @@ impl<'a> Recovery<'a> {
         self.outcome.needed = preflight.needed;
         self.outcome.free = preflight.available;
         self.outcome.wal = Wal {
-            size: preflight.wal_bytes,
-            read_time: preflight.wal_time,
+            size: preflight.wal_bytes(),
+            read_time: preflight.wal_time(),
         };
         self.outcome.seconds.preflight += self.lap();
         Ok(plan)

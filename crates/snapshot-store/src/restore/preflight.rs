@@ -28,10 +28,8 @@ pub struct Preflight {
     pub needed: u64,
     /// The free disk space in bytes, if the file system reports it.
     pub available: Option<u64>,
-    /// The size of the target's WAL in bytes.
-    pub wal_bytes: u64,
-    /// The time that one pass over the WAL took.
-    pub wal_time: Duration,
+    pub(super) wal_bytes: u64,
+    pub(super) wal_time: Duration,
     /// All obstacles.
     pub findings: Vec<Finding>,
     /// What the user should know about the database in the target.
@@ -56,6 +54,18 @@ impl Preflight {
             work_findings: Vec::new(),
             target,
         }
+    }
+
+    /// The size of the target's WAL in bytes.
+    #[must_use]
+    pub const fn wal_bytes(&self) -> u64 {
+        self.wal_bytes
+    }
+
+    /// The time that one pass over the WAL took.
+    #[must_use]
+    pub const fn wal_time(&self) -> Duration {
+        self.wal_time
     }
 
     pub(super) fn require_clear(&mut self) -> Result<(), RestoreError> {

@@ -381,8 +381,8 @@ fn stopped_node_keeps_a_torn_log_that_has_grown_during_the_repair() {
     let progress = Progress::new();
     let destination = Destination::examine_with(&dir.path().join("db"), &options, &progress);
     let plan = destination.expect("examined").plan(source, None);
-    assert!(plan.preflight().wal_bytes > 20 << 20);
-    assert_eq!(progress.done(), plan.preflight().wal_bytes);
+    assert!(plan.preflight().wal_bytes() > 20 << 20);
+    assert_eq!(progress.done(), plan.preflight().wal_bytes());
 
     fs::write(&last, &complete).expect("written");
     let built = plan
