@@ -28,6 +28,8 @@ pub(crate) struct MarkCount {
     pub(crate) winners: Vec<InvalidBlob>,
     /// The winners that the node does not have.
     pub(crate) missing: Vec<InvalidBlob>,
+    /// Each peer that has one of the `missing` marks, with that mark's blob.
+    pub(crate) holders_of_missing: Vec<(String, BlobId)>,
     /// All other marks. A node keeps those that it has, and gains none.
     pub(crate) disputed: Vec<Dispute>,
 }
@@ -64,6 +66,11 @@ impl MarkCount {
                 count.winners.push(*winner);
                 if !contains(own_marks, winner) {
                     count.missing.push(*winner);
+                    for peer in lists.holders(|list| contains(list, winner)) {
+                        count
+                            .holders_of_missing
+                            .push((peer.to_owned(), winner.blob_id));
+                    }
                 }
                 continue;
             }

@@ -70,6 +70,7 @@ impl Report {
             && let Some(record) = record_of(epoch)
         {
             comparisons = compare(facts, epoch, record, status, out);
+            comparisons.extend(missing_marks(facts));
         }
 
         let node = facts.epoch.and_then(record_of).map(|record| NodeReport {
@@ -197,6 +198,22 @@ fn compare(
         });
     }
     comparisons
+}
+
+/// A comparison for each mark that the node lacks, with each peer that has shown it in this run.
+fn missing_marks(facts: &Facts) -> impl Iterator<Item = Comparison> {
+    facts
+        .marks
+        .iter()
+        .flat_map(|marks| &marks.count.holders_of_missing)
+        .filter(|(peer, _)| !facts.peers.has_failed(peer))
+        .map(|(peer, blob_id)| Comparison {
+            source: peer.clone(),
+            kind: "mark",
+            value: blob_id.to_string(),
+            own: None,
+            equal: false,
+        })
 }
 
 /// Finds the weight of the blob ID `own`, and warns if it can no longer reach a quorum.

@@ -138,6 +138,12 @@ fn status_differs_without_a_mark_that_wins_and_its_repair_removes_no_mark() {
 
     let report = fleet.status("differs", "b c");
     assert_eq!(report["missing_marks"], json!([fleet.marks[0].blob_id]));
+    let comparisons = report["comparisons"].as_array().expect("a list").iter();
+    let unequal: Vec<_> = comparisons
+        .filter(|it| it["equal"] == false)
+        .map(|it| &it["source"])
+        .collect();
+    assert_eq!(unequal, ["b", "c"]);
 
     // A peer that fails does not clear the verdict, and justifies no repair.
     fs::rename(fleet.path("c"), fleet.path("aside")).expect("renamed");
