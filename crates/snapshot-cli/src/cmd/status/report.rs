@@ -69,8 +69,9 @@ impl Report {
         if let Some(epoch) = verdict.compared
             && let Some(record) = record_of(epoch)
         {
-            comparisons = compare(facts, epoch, record, status, out);
-            comparisons.extend(missing_marks(facts));
+            // Missing marks come first, because they are the cause of the verdict.
+            comparisons = missing_marks(facts, epoch);
+            comparisons.extend(compare(facts, epoch, record, status, out));
         }
 
         let node = facts.epoch.and_then(record_of).map(|record| NodeReport {
@@ -200,13 +201,19 @@ fn compare(
     comparisons
 }
 
-/// A comparison for each mark that the node lacks, with each peer that has shown it in this run.
-fn missing_marks(facts: &Facts) -> impl Iterator<Item = Comparison> {
+/// A comparison for each mark that the node lacks, with each peer that has it. A peer with other
+/// rows is unequal already.
+fn missing_marks(facts: &Facts, epoch: Epoch) -> Vec<Comparison> {
+    let with_same_rows: Vec<String> = facts
+        .claims_about(epoch)
+        .filter(|claim| claim.is(Rows::Equal) && !claim.is_recalled)
+        .map(|claim| claim.source.to_string())
+        .collect();
     facts
         .marks
         .iter()
         .flat_map(|marks| &marks.count.holders_of_missing)
-        .filter(|(peer, _)| !facts.peers.has_failed(peer))
+        .filter(|(peer, _)| with_same_rows.contains(peer))
         .map(|(peer, blob_id)| Comparison {
             source: peer.clone(),
             kind: "mark",
@@ -214,6 +221,7 @@ fn missing_marks(facts: &Facts) -> impl Iterator<Item = Comparison> {
             own: None,
             equal: false,
         })
+        .collect()
 }
 
 /// Finds the weight of the blob ID `own`, and warns if it can no longer reach a quorum.
