@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use snapshot_file::{Progress, filesystem};
-use snapshot_format::{FormatVersion, Versioned};
+use snapshot_format::{ContentDigest, FormatVersion, Versioned};
 use snapshot_store::restore::{
     self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, Source, Tables,
 };
@@ -46,6 +46,8 @@ struct Recovery<'a> {
     /// When the current stage began.
     start: Instant,
     marks: Marks,
+    /// The content digest of the snapshot, once it is verified.
+    content: Option<ContentDigest>,
     outcome: Outcome,
 }
 
@@ -74,6 +76,7 @@ impl<'a> Recovery<'a> {
             reporter,
             start: Instant::now(),
             marks: Marks::default(),
+            content: None,
             outcome,
         }
     }
@@ -126,7 +129,8 @@ impl<'a> Recovery<'a> {
         let has_violations = self.outcome.check.is_some_and(|check| check.violations > 0);
         let may_change_directory =
             self.outcome.action == restore::Action::Create || self.request.options.replace_tables;
-        if may_change_directory && !has_violations {
+        let is_unfinished = keep::is_missing(self.request.db, self.content);
+        if (may_change_directory || is_unfinished) && !has_violations {
             keep::keep(self.request.db, restored, self.reporter);
         }
     }
@@ -275,6 +279,7 @@ impl<'a> Recovery<'a> {
     /// Runs the checks on the verified rows, builds the remaining tables, and switches the database to them.
     fn install(&mut self, tables: Tables) -> Result<()> {
         let snapshot = *tables.snapshot_versioned();
+        self.content = snapshot.content;
         let report = snapshot.map(|_| tables.report());
         self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
         let rejections = checks::rejections(self.request, self.outcome.proof, &report);

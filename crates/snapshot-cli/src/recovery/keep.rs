@@ -7,8 +7,10 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
+use snapshot_file::RestoreRecord;
 use snapshot_file::filesystem::{self, Owner};
 use snapshot_file::publish::{AtomicFile, Replace};
+use snapshot_format::ContentDigest;
 
 use super::Reporter;
 use crate::error::Cause;
@@ -40,6 +42,15 @@ pub(super) fn keep(db: &Path, restored: &Restored<'_>, reporter: Reporter<'_>) {
             one_line(&*error)
         ));
     }
+}
+
+/// Whether `db` was restored from the snapshot with this `content`, by a run that ended before it
+/// had kept that snapshot.
+pub(super) fn is_missing(db: &Path, content: Option<ContentDigest>) -> bool {
+    let Ok(Some(record)) = RestoreRecord::read(db) else {
+        return false;
+    };
+    content == Some(record.content) && !restored_snapshot(db).exists()
 }
 
 fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {

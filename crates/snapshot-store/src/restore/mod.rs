@@ -682,9 +682,13 @@ impl Built {
         let warnings = &verified.preflight().warnings;
         let report = match self.work {
             Work::Unneeded => {
-                if approve(verified, None)? && target.may_change(action) {
+                let is_approved = approve(verified, None)?;
+                if is_approved && target.may_change(action) {
                     stale::record(&target.path, warnings, verified.record())?;
                     stale::rename(&target.path, warnings)?;
+                    verified.note_missing_marks()?;
+                } else if is_approved && verified.run.lacks_marks && lacks_marks(&target.path) {
+                    // The restore that created this database may have ended before its last step.
                     verified.note_missing_marks()?;
                 }
                 verified.report()
