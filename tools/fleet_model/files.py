@@ -11,7 +11,8 @@ from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
-MAGIC = 0xB10B1F05
+from snapshot_decoder import MAGIC
+
 # Begins the keys of the rows and marks that the network never had.
 INVENTED = b"\xfa" * 8
 
