@@ -12,7 +12,7 @@ pub(crate) const HEAD: usize = 12;
 /// The offset of the number of operations in the header.
 const COUNT: usize = 8;
 
-/// What is kept of a column family's operations.
+/// The parts of a column family's operations that an extract keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Keep {
@@ -68,7 +68,7 @@ impl Operation {
     }
 }
 
-/// What the next byte of a batch belongs to.
+/// The part of a batch that its next byte belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Next {
     Tag,
@@ -83,7 +83,7 @@ pub(crate) struct BatchFilter {
     next: Next,
     number: Varint,
     operation: Operation,
-    /// What is kept of the present operation; `None` while bytes are skipped.
+    /// The parts of the current operation to keep; `None` while bytes are skipped.
     keep: Option<Keep>,
     operations: u64,
     kept_operations: u32,

@@ -22,7 +22,7 @@ use crate::wal::Wal;
 
 /// The manifest, the WAL, and the files of some column families, as of one moment.
 ///
-/// They have every write that the node had completed before they were opened.
+/// The files have every write that the node had completed before they were opened.
 #[derive(Debug)]
 pub struct HeldFiles {
     manifest: Manifest,

@@ -58,7 +58,7 @@ pub struct Loss {
     pub log: u64,
     /// Whether the only fault is that the last record is incomplete.
     pub is_torn_tail: bool,
-    /// That log and all later logs.
+    /// The cuts of the damaged log and of all later logs.
     pub cuts: Vec<Cut>,
 }
 

@@ -118,7 +118,7 @@ pub(crate) fn next_index(cursor: Option<Vec<u8>>, handled: Option<Vec<u8>>) -> O
     cursor.map(|cursor| cursor.next_event_index()).max(handled)
 }
 
-/// As [`open_as_node`], for those of the column families `names` that the database has.
+/// As [`open_as_node`], but skips any column family in `names` that the database lacks.
 pub(crate) fn open_existing(
     path: &Path,
     logs: &Logs<'_>,

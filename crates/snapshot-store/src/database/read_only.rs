@@ -114,7 +114,7 @@ fn make_links(
             let bytes = name.as_encoded_bytes();
             let link = links.join(name);
             if is_extract && manifest.path.ends_with(name) {
-                // The sizes in the manifest are those of the original logs, and were checked.
+                // The manifest records the original logs' sizes, which were already checked.
                 let source = File::open(&manifest.path)?;
                 rocksdb_logs::copy_manifest_untracked(&manifest.path, source, &link)?;
             } else if !is_trash(bytes) && !bytes.starts_with(b"OPTIONS-") {

@@ -126,7 +126,7 @@ impl Mirrors<'_> {
             if let Some(epoch) = entry.map(|entry| entry.epoch).or(likely_epoch) {
                 return Some(Files::of(epoch));
             }
-            // An aggregator finds a blob by its ID, so any epoch will do.
+            // An aggregator finds a blob by its ID, so the epoch does not matter.
             let is_aggregator = self.get(index).is_some_and(Remote::has_only_blobs);
             is_aggregator.then(|| Files::of(Epoch(0)))
         };

@@ -76,7 +76,7 @@ struct Node<'a> {
     chain: &'a ChainArgs,
 }
 
-/// What a store has of the node's newest snapshot.
+/// The state of a store's copy of the node's newest snapshot.
 #[derive(PartialEq)]
 enum StoredCopy {
     Complete,

@@ -12,7 +12,7 @@ use snapshot_transport::{Catalog, Origin};
 
 use crate::peers::NodeId;
 
-/// What a node holds.
+/// A node's identity, last restore and newest snapshot.
 #[derive(PartialEq)]
 pub(super) struct Holdings {
     /// The node, with its present tables.

@@ -8,7 +8,7 @@ use snapshot_format::Epoch;
 use super::facts::{Claim, Claimant, Facts, Reference, Rows};
 use super::record::DigestRecord;
 
-/// Adds to `facts` those of the `earlier` claims about `epoch` that still count. Then compares all
+/// Adds to `facts` each `earlier` claim about `epoch` that still counts. Then compares all
 /// claims about that epoch with the node's `record`, and returns them for the next run.
 pub(super) fn weigh_claims(
     facts: &mut Facts,
