@@ -11,10 +11,8 @@ use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
+pub use crate::node::event::FIRST_EPOCH;
 use crate::node::event::{BlobObject, Event, EventKind, Storage};
-
-/// The epoch in which a stream begins.
-pub const FIRST_EPOCH: Epoch = Epoch(1);
 
 /// How many random objects are looked at to find a deletable one. Without success, an object is registered instead.
 const ATTEMPTS: usize = 8;

@@ -9,8 +9,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use lab::follow::{Follow, follow};
 use lab::node::bench_db::{BenchPlan, make_bench_db};
-use lab::node::follow::{Follow, follow};
 use lab::node::make_db::{DemoDb, DemoPlan, make_db, take_empty_dir};
 use lab::simulation::{self, CRASHES, Cluster, FAULTS, Run};
 use serde::Serialize;

@@ -9,10 +9,9 @@ use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
 use rocksdb::WriteBatch;
 use snapshot_format::{BlobId, Epoch};
 
-use crate::node::event::{Event, EventKind};
+use crate::node::event::{Event, EventKind, FIRST_EPOCH};
 use crate::node::shards::ShardStatus;
 use crate::node::{DeferredWork, ReferenceNode};
-use crate::workload::FIRST_EPOCH;
 
 impl ReferenceNode {
     /// Continues the work that the previous process left unfinished, before any event is replayed.

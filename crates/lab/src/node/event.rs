@@ -6,6 +6,9 @@ use node_tables::merge::{
 };
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, Table};
 
+/// The epoch in which a stream begins.
+pub const FIRST_EPOCH: Epoch = Epoch(1);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Event {
     pub index: u64,

@@ -11,7 +11,6 @@ pub mod chain;
 mod epoch_change;
 pub mod event;
 pub mod families;
-pub mod follow;
 pub mod gc;
 pub mod make_db;
 pub mod point;

@@ -262,3 +262,11 @@ fn require_same(what: &str, found: &[u8], expected: &[u8]) -> Result<(), Finding
             .count()
     )))
 }
+
+/// Removes all finished checkpoints.
+pub(super) fn remove_checkpoints(directory: &Path) -> io::Result<()> {
+    Artifacts::list(directory)?
+        .finished()
+        .filter(|name| name.kind == ArtifactKind::Checkpoint)
+        .try_for_each(|name| crate::remove(&directory.join(name.to_string())))
+}

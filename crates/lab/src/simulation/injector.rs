@@ -15,7 +15,8 @@ use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
 use tokio::sync::watch;
 
-use super::mutation::{self, Mutation, PresentView};
+use super::artifacts::remove_checkpoints;
+use super::mutation::{Mutation, PresentView};
 use super::plan::{Effect, PlannedFault, Trigger, Work};
 use super::power::{self, UnsyncedNames};
 use super::report::{CRASHES, FAULTS, Statistics};
@@ -303,7 +304,7 @@ impl Probe for Injector {
         }
         match (self.mutation, step) {
             (Some(Mutation::OlderRemovedEarly), Step::MakeCheckpoint) => {
-                mutation::remove_checkpoints(path.parent().unwrap_or(path))?;
+                remove_checkpoints(path.parent().unwrap_or(path))?;
             }
             (
                 Some(Mutation::NoDirectorySync),

@@ -1,6 +1,5 @@
 //! Plausible bugs in a node, a hook or a restore, which tests inject to show that the simulation detects them.
 
-use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,7 +14,6 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, PerObjectBlobInfo, PerTable, Table};
 use snapshot_store::{Extent, KeyRange, Row, RowCursor, ScanError, TableView};
 
-use super::artifacts::Artifacts;
 use super::oracle::Expected;
 use crate::node::event::Event;
 use crate::node::tables::Tables;
@@ -171,14 +169,6 @@ impl Mutation {
         }
         tables.write(batch)
     }
-}
-
-/// Removes all finished checkpoints.
-pub(super) fn remove_checkpoints(directory: &Path) -> io::Result<()> {
-    Artifacts::list(directory)?
-        .finished()
-        .filter(|name| name.kind == ArtifactKind::Checkpoint)
-        .try_for_each(|name| crate::remove(&directory.join(name.to_string())))
 }
 
 /// Deletes the object rows of invalid blobs, which a correct phase 2 keeps.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use clap::ValueEnum as _;
-use lab::node::follow::Message;
+use lab::follow::Message;
 use lab::node::point::Point;
 use lab::simulation::{self, EventStream, Oracle};
 use node_hook::Step;
