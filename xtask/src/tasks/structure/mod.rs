@@ -3,7 +3,9 @@
 //! Each check gets a shell at the root of a git repository, so that its tests can run it in a repository with mistakes.
 //! [`FORBIDDEN`] lists what is found by a search.
 
+mod cycles;
 mod dependencies;
+mod imports;
 mod interface;
 mod requirements;
 
@@ -46,6 +48,7 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     let mut mistakes = dependencies::check(sh)?;
     mistakes.extend(requirements::check(sh)?);
     mistakes.extend(interface::check(sh)?);
+    mistakes.extend(cycles::check(sh)?);
     mistakes.extend(forbidden(sh)?);
     ensure!(mistakes.is_empty(), "\n{}", mistakes.join("\n"));
     Ok(())

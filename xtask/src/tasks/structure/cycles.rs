@@ -1,0 +1,131 @@
+//! Checks that the modules of a crate do not import each other, directly or through others.
+//!
+//! An import counts for the file that defines the name, even if another file re-exports it. So a
+//! module may define what its children use, or use its children, but not both. Seen from outside, a
+//! directory is one module: if `a::x` uses `b::y`, nothing in `b` may use anything in `a`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use xshell::Shell;
+
+use super::imports::{Crate, ModulePath};
+use crate::repo::search;
+
+/// Arrows between the modules of one parent, each with an example of the import behind it.
+type Arrows = BTreeMap<(ModulePath, ModulePath), String>;
+
+pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
+    let roots = search(sh, &["-l", ""], &["*/src/lib.rs", "*/src/main.rs"])?;
+    let mut mistakes = Vec::new();
+    for root in roots.lines() {
+        let arrows = arrows(&Crate::read(sh, root.as_ref())?);
+        for ((from, to), example) in &arrows {
+            if reaches(&arrows, to, from) {
+                mistakes.push(format!(
+                    "{example}: part of an import cycle; move what both need into a third module"
+                ));
+            }
+        }
+    }
+    Ok(mistakes)
+}
+
+fn arrows(source: &Crate) -> Arrows {
+    let mut arrows = Arrows::new();
+    for (user, module) in &source.modules {
+        for path in &module.imports {
+            let Some(used) = source.definition(user, path) else {
+                continue;
+            };
+            if used == *user {
+                continue;
+            }
+
+            // Cut both paths after the first name in which they differ.
+            let shared = user.iter().zip(&used).take_while(|(a, b)| a == b).count();
+            let cut = |module: &ModulePath| module.iter().take(shared + 1).cloned().collect();
+            let example = format!(
+                "{} uses {} from {}",
+                module.file.display(),
+                path.join("::"),
+                source.modules[&used].file.display()
+            );
+            arrows.entry((cut(user), cut(&used))).or_insert(example);
+        }
+    }
+    arrows
+}
+
+fn reaches(arrows: &Arrows, start: &ModulePath, goal: &ModulePath) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut next = vec![start];
+    while let Some(module) = next.pop() {
+        if seen.insert(module) {
+            let outgoing = arrows.keys().filter(|(from, _)| from == module);
+            next.extend(outgoing.map(|(_, to)| to));
+        }
+    }
+    seen.contains(goal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::mistakes;
+    use super::*;
+
+    /// The files on a cycle, in a crate with the modules `a`, `a::b` and `c`.
+    fn files_on_cycle(root: &str, a: &str, b: &str, c: &str) -> Vec<String> {
+        let root = format!("mod a; mod c; {root}");
+        let a = format!("mod b; {a}");
+        let files = [
+            ("x/src/lib.rs", root.as_str()),
+            ("x/src/a/mod.rs", &a),
+            ("x/src/a/b.rs", b),
+            ("x/src/c.rs", c),
+        ];
+        let found = mistakes(check, &files);
+        let file = |line: &String| line["x/src/".len()..line.find(' ').unwrap()].to_owned();
+        found.iter().map(file).collect()
+    }
+
+    #[test]
+    fn cycle_of_parent_and_child_is_found() {
+        for (a, b) in [
+            ("use b::B;", "use super::A;"),
+            ("fn f() { b::g() }", "use crate::{a::A as Other};"),
+            ("pub use b::B; struct A(B);", "fn g(_: super::A) {}"),
+            ("fn f() { assert!(self::b::g()) }", "use super::*;"),
+            ("use b::B;", "mod inline { use super::super::A; }"),
+        ] {
+            let found = files_on_cycle("", a, b, "");
+            assert_eq!(found, ["a/mod.rs", "a/b.rs"], "{a} {b}");
+        }
+    }
+
+    #[test]
+    fn cycle_through_a_directory_is_found() {
+        let found = files_on_cycle("", "", "use crate::c::C;", "use crate::a::A;");
+        assert_eq!(found, ["a/b.rs", "c.rs"]);
+    }
+
+    #[test]
+    fn cycle_through_a_re_export_is_found() {
+        let found = files_on_cycle(
+            "pub use c::C as D;",
+            "use crate::D;",
+            "",
+            "use crate::a::A;",
+        );
+        assert_eq!(found, ["a/mod.rs", "c.rs"]);
+    }
+
+    #[test]
+    fn cycle_check_ignores_re_exports_tests_and_comments() {
+        let root = "pub use a::{A, B};";
+        assert!(files_on_cycle(root, "pub use b::B;", "use crate::A;", "").is_empty());
+
+        let b = "/// [`super::A`]\npub(super) fn g() {}\n#[cfg(test)] mod t { use crate::a::A; }";
+        assert!(files_on_cycle("", "use b::g;", b, "").is_empty());
+    }
+}
