@@ -46,6 +46,7 @@ fuzz_target!(init: check_seeds(), |data: &[u8]| {
     };
     if let Ok(print) = VersionedFingerprint::parse(data) {
         // The reader for version 1 rejects a document with marks.
+        #[expect(deprecated, reason = "the adapter is tested too")]
         let old = Fingerprint::parse(data).ok().map(Into::into);
         assert_eq!(old.as_ref(), (!print.version().has_marks()).then_some(&print));
         let written = serde_json::to_vec(&print).expect("a document");

@@ -295,6 +295,7 @@ impl SnapshotHook {
     }
 
     /// Like [`on_epoch_boundary_versioned`](Self::on_epoch_boundary_versioned), with format version 1.
+    #[deprecated = "use `on_epoch_boundary_versioned`, which supports every format version"]
     pub async fn on_epoch_boundary(&self, boundary: EpochBoundary) -> Outcome {
         let version = FormatVersion::V1;
         self.on_epoch_boundary_versioned(boundary, version).await

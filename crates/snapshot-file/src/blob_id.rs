@@ -66,6 +66,7 @@ pub fn encode_blob(
 }
 
 /// As [`statement_versioned`], for a snapshot of version 1.
+#[deprecated = "use `statement_versioned`, which supports every format version"]
 #[must_use]
 pub fn statement(
     network: Network,

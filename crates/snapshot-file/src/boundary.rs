@@ -42,30 +42,33 @@ impl BoundaryRecord {
     /// The name of the file in the checkpoint.
     pub const FILE: &str = "BOUNDARY";
 
-    /// Reads the record in the directory `checkpoint`; `None` if there is none. For any version, use [`Self::read_versioned`].
+    /// As [`Self::read_versioned`], without the format version.
     ///
     /// # Errors
     ///
-    /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record.
+    /// As [`Self::read_versioned`].
+    #[deprecated = "use `read_versioned`, which supports every format version"]
     pub fn read(checkpoint: &Path) -> io::Result<Option<Self>> {
         Ok(Self::read_versioned(checkpoint)?.map(|(record, _)| record))
     }
 
-    /// As [`Self::read`], and also returns the format version of the node's snapshot at that boundary.
+    /// Reads the record in the directory `checkpoint`, and the format version of the node's
+    /// snapshot at that boundary; `None` if there is no record.
     ///
     /// # Errors
     ///
-    /// As [`Self::read`].
+    /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record.
     pub fn read_versioned(checkpoint: &Path) -> io::Result<Option<(Self, FormatVersion)>> {
         let stored: Option<Stored> = read_record(&checkpoint.join(Self::FILE))?;
         Ok(stored.map(|it| (it.record, it.format_version.unwrap_or_default())))
     }
 
-    /// The content of the file, for a snapshot of version 1. For any version, use [`Self::encode_versioned`].
+    /// As [`Self::encode_versioned`], for format version 1 only.
     ///
     /// # Errors
     ///
-    /// None: the serializer cannot fail for these fields.
+    /// As [`Self::encode_versioned`].
+    #[deprecated = "use `encode_versioned`, which supports every format version"]
     pub fn encode(&self) -> io::Result<Vec<u8>> {
         self.encode_versioned(FormatVersion::V1)
     }
@@ -74,7 +77,7 @@ impl BoundaryRecord {
     ///
     /// # Errors
     ///
-    /// As [`Self::encode`].
+    /// None: the serializer cannot fail for these fields.
     pub fn encode_versioned(&self, version: FormatVersion) -> io::Result<Vec<u8>> {
         Ok(serde_json::to_vec(&Stored {
             record: *self,

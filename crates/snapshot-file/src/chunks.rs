@@ -124,12 +124,12 @@ pub fn chunks_beside(whole: &Path, count: u32) -> Vec<PathBuf> {
 }
 
 impl ChunkWriter {
-    /// Begins a version 1 snapshot of `count` chunks, a number that a [`ChunkPlan`] computes. The names of the chunks derive from
-    /// `whole`, the path of a snapshot in one file. For any version, use [`Self::new_versioned`].
+    /// As [`Self::new_versioned`], for format version 1 only.
     ///
     /// # Errors
     ///
-    /// If the limit is too small, a chunk exists and must not be replaced, or the first file cannot be made.
+    /// As [`Self::new_versioned`].
+    #[deprecated = "use `new_versioned`, which supports every format version"]
     pub fn new(
         header: &SealedHeader,
         count: u32,
@@ -139,11 +139,13 @@ impl ChunkWriter {
         Self::new_versioned(header, FormatVersion::V1, count, whole, options)
     }
 
-    /// As [`Self::new`], for a snapshot of `version`.
+    /// Begins a snapshot of `version` in `count` chunks, a number that a [`ChunkPlan`] computes.
+    /// The names of the chunks derive from `whole`, the path of a snapshot in one file.
     ///
     /// # Errors
     ///
-    /// As [`Self::new`].
+    /// If the limit is too small, a chunk exists and must not be replaced, or the first file cannot
+    /// be created.
     pub fn new_versioned(
         header: &SealedHeader,
         version: FormatVersion,
@@ -200,22 +202,24 @@ impl ChunkWriter {
         Ok(())
     }
 
-    /// Ends the last chunk, and publishes all of them. For any version, use [`Self::finish_versioned`].
+    /// As [`Self::finish_versioned`], without the numbers of marks.
     ///
     /// # Errors
     ///
-    /// If a file cannot be written, or there are not `count` chunks.
+    /// As [`Self::finish_versioned`].
+    #[deprecated = "use `finish_versioned`, which supports every format version"]
     pub fn finish(self) -> Result<WrittenChunks, ChunkFileError> {
         let (chunks, warnings) = self.finish_versioned()?;
         let chunks = chunks.into_iter().map(|chunk| chunk.base).collect();
         Ok(WrittenChunks { chunks, warnings })
     }
 
-    /// As [`Self::finish`], and also returns the number of marks in each chunk.
+    /// Ends the last chunk, and renames all of them into place. Also returns the number of marks in
+    /// each chunk.
     ///
     /// # Errors
     ///
-    /// As [`Self::finish`].
+    /// If a file cannot be written, or there are not `count` chunks.
     pub fn finish_versioned(
         mut self,
     ) -> Result<(Vec<Versioned<ChunkFile>>, Vec<PublishWarning>), ChunkFileError> {
@@ -303,15 +307,13 @@ fn begin_set(whole: &Path, count: u32, replace: Replace) -> Result<FileSet, Publ
     Ok(set)
 }
 
-/// Joins the version 1 chunks in `files`, given in any order, and writes the snapshot to `out`. After an error, `out` has no
-/// valid snapshot. For any version, use [`join_versioned`].
-///
-/// Each file is verified while it is read. `progress` advances in bytes, and starts over with each file.
+/// As [`join_versioned`], for format version 1 only. `progress` advances in bytes, and starts over
+/// with each file.
 ///
 /// # Errors
 ///
-/// If a file cannot be read or is invalid, the files are not all chunks of one snapshot, or `out` fails.
-#[expect(clippy::disallowed_methods, reason = "this is an adapter too")]
+/// As [`join_versioned`].
+#[deprecated = "use `join_versioned`, which supports every format version"]
 pub fn join(
     files: &[PathBuf],
     out: impl Write,
@@ -322,11 +324,12 @@ pub fn join(
     })
 }
 
-/// As [`join`], with each file read by `decode`. For any version, use [`join_versioned`].
+/// As [`join_versioned`], for format version 1 only.
 ///
 /// # Errors
 ///
-/// As [`join`].
+/// As [`join_versioned`].
+#[deprecated = "use `join_versioned`, which supports every format version"]
 pub fn join_with(
     files: &[PathBuf],
     out: impl Write,
@@ -339,12 +342,16 @@ pub fn join_with(
     Ok(joined.base)
 }
 
-/// As [`join_with`], for chunks of any version. `decode` is usually
+/// Joins the chunks in `files`, given in any order, and writes the snapshot to `out`. After an
+/// error, `out` has no valid snapshot.
+///
+/// `decode` reads and verifies each file. It is usually
 /// [`decode_file_versioned`](crate::decode_file_versioned).
 ///
 /// # Errors
 ///
-/// As [`join`].
+/// If a file cannot be read or is invalid, the files are not all chunks of one snapshot, or `out`
+/// fails.
 pub fn join_versioned(
     files: &[PathBuf],
     out: impl Write,

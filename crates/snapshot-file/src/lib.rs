@@ -37,7 +37,9 @@ mod verify;
 mod version1;
 
 #[cfg(feature = "blob-id")]
-pub use blob_id::{encode_blob, statement, statement_versioned};
+#[expect(deprecated, reason = "earlier programs use this name")]
+pub use blob_id::statement;
+pub use blob_id::{encode_blob, statement_versioned};
 pub use boundary::BoundaryRecord;
 pub use causes::with_causes;
 pub use progress::{Cancelled, Progress, Stage, Unit};
@@ -48,4 +50,5 @@ pub use verify::{
     Hashing, ReadBackError, ReadError, SnapshotReader, VerifyError, decode_file_versioned,
     decode_versioned, read_back, verify_file_versioned,
 };
+#[expect(deprecated, reason = "earlier programs use these names")]
 pub use version1::{decode, decode_file, verify_file};

@@ -17,6 +17,7 @@ use crate::verify::{
 
 impl SnapshotReader {
     /// As [`Self::decode_versioned`], for version 1 only.
+    #[deprecated = "use `decode_versioned`, which supports every format version"]
     pub fn decode(
         self,
         hashing: Hashing,
@@ -34,12 +35,13 @@ impl SnapshotReader {
 }
 
 /// As [`verify_file_versioned`](crate::verify_file_versioned), for version 1 only.
-#[expect(clippy::disallowed_methods, reason = "this is an adapter too")]
+#[deprecated = "use `verify_file_versioned`, which supports every format version"]
 pub fn verify_file(path: &Path, progress: &Progress) -> Result<SnapshotSummary, VerifyError> {
     decode_file(path, Hashing::File, progress, |_| {})
 }
 
 /// As [`decode_file_versioned`](crate::decode_file_versioned), for version 1 only.
+#[deprecated = "use `decode_file_versioned`, which supports every format version"]
 pub fn decode_file(
     path: &Path,
     hashing: Hashing,
@@ -50,6 +52,7 @@ pub fn decode_file(
 }
 
 /// As [`decode_versioned`](crate::decode_versioned), for version 1 only.
+#[deprecated = "use `decode_versioned`, which supports every format version"]
 pub fn decode(
     reader: impl Read,
     hashing: Hashing,

@@ -87,21 +87,22 @@ pub struct ChunkPlan {
 }
 
 impl ChunkPlan {
-    /// Creates a plan for a version 1 snapshot with chunks of at most `limit` bytes. For any version, use
-    /// [`Self::new_versioned`].
+    /// As [`Self::new_versioned`], for format version 1 only.
     ///
     /// # Errors
     ///
-    /// [`ChunkError::Limit`] if even an empty snapshot exceeds the limit.
+    /// As [`Self::new_versioned`].
+    #[deprecated = "use `new_versioned`, which supports every format version"]
     pub fn new(header: &SealedHeader, limit: u64) -> Result<Self, ChunkError> {
         Self::new_versioned(header, FormatVersion::V1, limit)
     }
 
-    /// Like [`Self::new`], for a snapshot of `version`. A mark counts as an entry.
+    /// Creates a plan for a snapshot of `version`, with chunks of at most `limit` bytes. A mark
+    /// counts as an entry.
     ///
     /// # Errors
     ///
-    /// See [`Self::new`].
+    /// [`ChunkError::Limit`] if even an empty snapshot exceeds the limit.
     pub fn new_versioned(
         header: &SealedHeader,
         version: FormatVersion,

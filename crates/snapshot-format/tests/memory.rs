@@ -1,7 +1,7 @@
 //! SF-090: memory is bounded, whatever the size of the snapshot. Alone in its process, because it
 //! looks at the memory of the process.
 #![cfg(target_os = "linux")]
-#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+#![allow(deprecated, reason = "tests may call the adapters")]
 
 use std::convert::Infallible;
 

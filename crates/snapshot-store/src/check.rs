@@ -54,13 +54,12 @@ pub struct CheckReport {
     pub violations: u64,
 }
 
-/// Checks the tables of `database`, which was opened with all of [`ColumnFamily::ALL`], and hands each violation to
-/// `on_violation` when it is found. `progress` advances in rows. For any version, use [`check_versioned`].
+/// As [`check_versioned`], for format version 1 only.
 ///
 /// # Errors
 ///
-/// If a file of any column family is missing or cut, a table cannot be read, or objects cannot be sorted. Violations
-/// are no errors.
+/// As [`check_versioned`].
+#[deprecated = "use `check_versioned`, which supports every format version"]
 pub fn check(
     database: &Database,
     options: &CheckOptions,
@@ -70,11 +69,14 @@ pub fn check(
     check_versioned(database, options, FormatVersion::V1, progress, on_violation)
 }
 
-/// As [`check`], with the content digest of a snapshot of `version`.
+/// Checks the tables of `database`, which was opened with all of [`ColumnFamily::ALL`], and hands
+/// each violation to `on_violation` when it is found. The content digest is for a snapshot of
+/// `version`. `progress` advances in rows.
 ///
 /// # Errors
 ///
-/// As [`check`].
+/// If a file of any column family is missing or truncated, a table cannot be read, or objects
+/// cannot be sorted. Violations are not errors.
 pub fn check_versioned(
     database: &Database,
     options: &CheckOptions,

@@ -51,7 +51,9 @@ mod writer;
 pub mod create {
     pub use crate::blocks::BUFFER_BUDGET;
     pub use crate::create_error::{CreateError, write_error};
-    pub use crate::writer::{CreateOptions, MAX_THREADS, WriteSink, create, create_file, row};
+    pub use crate::writer::{CreateOptions, MAX_THREADS, WriteSink, row};
+    #[expect(deprecated, reason = "earlier programs use these names")]
+    pub use crate::writer::{create, create_file};
 }
 
 /// The old paths of items that are at the root now.
@@ -85,7 +87,10 @@ pub use rocksdb;
 pub use rocksdb_logs as wal;
 pub use scan::{Row, RowCursor, ScanError, TableView};
 #[doc(hidden)]
-pub use snapshot_file::{Progress, ReadError, SnapshotSummary, VerifyError, verify_file};
-pub use writer::{
-    CreateOptions, create, create_file, create_file_versioned, create_in, create_versioned, row,
-};
+#[expect(deprecated, reason = "earlier programs use this name")]
+pub use snapshot_file::verify_file;
+#[doc(hidden)]
+pub use snapshot_file::{Progress, ReadError, SnapshotSummary, VerifyError};
+pub use writer::{CreateOptions, create_file_versioned, create_versioned, row};
+#[expect(deprecated, reason = "earlier programs use these names")]
+pub use writer::{create, create_file, create_in};

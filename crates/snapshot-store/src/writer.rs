@@ -66,14 +66,12 @@ pub fn row(
     })
 }
 
-/// Writes a version 1 snapshot of the rows in `view` to `out`. For any version, use [`create_versioned`].
-///
-/// `progress` counts rows, and estimates their total number. In the counted framing, the number of rows comes before
-/// the rows, so this function reads them twice. [`create_in`] reads them once.
+/// As [`create_versioned`], for format version 1 and without a file.
 ///
 /// # Errors
 ///
-/// If a row cannot be read, a snapshot cannot hold it, or `out` fails. The bytes in `out` are incomplete then.
+/// As [`create_versioned`].
+#[deprecated = "use `create_versioned`, which supports every format version"]
 pub fn create(
     view: &dyn TableView,
     header: &Header,
@@ -85,13 +83,12 @@ pub fn create(
     Ok(create_versioned(view, header, version, out, None, options, progress)?.base)
 }
 
-/// As [`create`], for a stream that ends in a file. After `out` is flushed, `file` must have exactly the bytes written to `out`.
-/// In the counted framing, this function fills in the number of rows afterwards, and reads the file again to compute its digest.
-/// For any version, use [`create_versioned`].
+/// As [`create_versioned`], for format version 1 and with a `file`.
 ///
 /// # Errors
 ///
-/// As [`create`], or if `file` fails or has other bytes.
+/// As [`create_versioned`].
+#[deprecated = "use `create_versioned`, which supports every format version"]
 pub fn create_in(
     view: &dyn TableView,
     header: &Header,
@@ -104,12 +101,19 @@ pub fn create_in(
     Ok(create_versioned(view, header, version, out, file, options, progress)?.base)
 }
 
-/// Writes a snapshot of `version`: as [`create_in`] if there is a `file`, and as [`create`] otherwise. For version 2,
-/// `view` must include `aggregate_blob_info`, which has the marks of invalid blobs.
+/// Writes a snapshot of `version` with the rows in `view` to `out`. For version 2, `view` must
+/// include `aggregate_blob_info`, which has the marks of invalid blobs. `progress` counts rows, and
+/// estimates their total number.
+///
+/// In the counted framing, the number of rows comes before the rows, so this function reads them
+/// twice, unless `out` ends in a `file`. Then it fills in the number afterwards, and reads the file
+/// again to compute its digest. After `out` is flushed, `file` must have exactly the bytes written
+/// to `out`.
 ///
 /// # Errors
 ///
-/// As [`create_in`], or if any row of `aggregate_blob_info` cannot be read for version 2.
+/// If a row cannot be read, a snapshot cannot hold it, `out` fails, or `file` fails or has other
+/// bytes. The bytes in `out` are incomplete then.
 pub fn create_versioned(
     view: &dyn TableView,
     header: &Header,
@@ -203,16 +207,12 @@ fn advance(progress: &Progress, block: &EntryBlock) -> Result<(), CreateError> {
     progress.check().map_err(write_error)
 }
 
-/// Writes a version 1 snapshot of the rows in `view` to the file `path`. The file appears complete and durable, or not at all.
-/// For any version, use [`create_file_versioned`].
-///
-/// A special file such as `/dev/null` or a pipe is written directly. If the name ends in `.zst`, the file is
-/// compressed; digest and size are those of the uncompressed snapshot.
+/// As [`create_file_versioned`], for format version 1 only.
 ///
 /// # Errors
 ///
-/// As [`create`], or if the file cannot be created or made durable, if the disk is full, or if the file exists and must
-/// not be replaced.
+/// As [`create_file_versioned`].
+#[deprecated = "use `create_file_versioned`, which supports every format version"]
 pub fn create_file(
     view: &dyn TableView,
     header: &Header,
@@ -223,11 +223,16 @@ pub fn create_file(
     Ok(create_file_versioned(view, header, FormatVersion::V1, path, options, progress)?.base)
 }
 
-/// As [`create_file`], for a snapshot of `version`.
+/// Writes a snapshot of `version` with the rows in `view` to the file `path`. The file appears
+/// complete and durable, or not at all.
+///
+/// A special file such as `/dev/null` or a pipe is written directly. If the name ends in `.zst`,
+/// the file is compressed; digest and size are those of the uncompressed snapshot.
 ///
 /// # Errors
 ///
-/// As [`create_file`] and [`create_versioned`].
+/// As [`create_versioned`], or if the file cannot be created or made durable, if the disk is full,
+/// or if the file exists and must not be replaced.
 pub fn create_file_versioned(
     view: &dyn TableView,
     header: &Header,

@@ -255,7 +255,8 @@ pub fn compare_versioned(prints: &[VersionedFingerprint]) -> Vec<VersionedEpoch>
         .collect()
 }
 
-/// Compares fingerprints of version 1. For any version, use [`compare_versioned`].
+/// As [`compare_versioned`], for format version 1 only.
+#[deprecated = "use `compare_versioned`, which supports every format version"]
 #[must_use]
 pub fn compare(prints: &[Fingerprint]) -> Comparison {
     let table = |it: VersionedDifference| match it.table {

@@ -87,7 +87,8 @@ impl Statistics {
         }
     }
 
-    /// Returns the statistics of each table. Call this after the last event. For any version, use [`Self::finish_versioned`].
+    /// As [`Self::finish_versioned`], without the marks.
+    #[deprecated = "use `finish_versioned`, which supports every format version"]
     #[must_use]
     pub fn finish(self) -> PerTable<TableStatistics> {
         self.finish_versioned().objects

@@ -2,7 +2,7 @@
 //!
 //! All tests are in one program, since each program has to link RocksDB.
 
-#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+#![allow(deprecated, reason = "tests may call the adapters")]
 
 mod baseline;
 mod bench_db;

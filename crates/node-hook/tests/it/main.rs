@@ -2,7 +2,7 @@
 //!
 //! One program for all of it, since each would link RocksDB again.
 
-#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+#![allow(deprecated, reason = "tests may call the adapters")]
 
 mod again;
 mod attestation;

@@ -3,7 +3,7 @@
 //! One test program, since each would link RocksDB anew. `common` runs the binary and judges how it
 //! ended; the other modules have one subject each. What is not in `complete` holds in every build.
 
-#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+#![allow(deprecated, reason = "tests may call the adapters")]
 
 mod blob_id;
 #[cfg(feature = "transport")]

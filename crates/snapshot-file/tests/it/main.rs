@@ -1,6 +1,6 @@
 //! Snapshot files, tested through the public API on real file systems.
 
-#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+#![allow(deprecated, reason = "tests may call the adapters")]
 
 mod content;
 mod filesystem;

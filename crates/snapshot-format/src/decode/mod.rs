@@ -71,7 +71,8 @@ pub struct FallibleCallback<F, E> {
 }
 
 impl<E, F: FnMut(Event<'_>) -> Result<(), E>> FallibleCallback<F, E> {
-    /// Wraps a `callback` that takes the events of version 1. For any version, use [`Self::of_items`].
+    /// As [`Self::of_items`], for a `callback` that takes the events of format version 1.
+    #[deprecated = "use `of_items`, which supports every format version"]
     pub const fn new(callback: F) -> Self {
         let result = Ok(());
         Self { callback, result }

@@ -21,18 +21,21 @@ impl Default for Decoder {
 #[expect(clippy::missing_errors_doc, reason = "see the linked methods")]
 impl Decoder {
     /// See [`VersionedDecoder::new`].
+    #[deprecated = "use `VersionedDecoder::new`, which supports every format version"]
     #[must_use]
     pub fn new() -> Self {
         Self::over(VersionedDecoder::new())
     }
 
     /// See [`VersionedDecoder::expecting`].
+    #[deprecated = "use `VersionedDecoder::expecting`, which supports every format version"]
     #[must_use]
     pub fn expecting(framing: Framing) -> Self {
         Self::over(VersionedDecoder::expecting(framing))
     }
 
     /// See [`VersionedDecoder::of_validated`].
+    #[deprecated = "use `VersionedDecoder::of_validated`, which supports every format version"]
     #[must_use]
     pub fn of_validated() -> Self {
         Self::over(VersionedDecoder::of_validated())

@@ -89,11 +89,12 @@ enum CountPosition<S: Sink> {
 const MARKS: usize = Table::ALL.len();
 
 impl<S: Sink> Encoder<S> {
-    /// Starts a sealed snapshot of version 1. For any version, use [`Self::sealed_versioned`].
+    /// As [`Self::sealed_versioned`], for format version 1 only.
     ///
     /// # Errors
     ///
-    /// If the header's chunk index is out of range or the sink fails.
+    /// As [`Self::sealed_versioned`].
+    #[deprecated = "use `sealed_versioned`, which supports every format version"]
     pub fn sealed(sink: S, header: &SealedHeader) -> Result<Self, EncodeError<S::Error>> {
         Self::sealed_versioned(sink, header, FormatVersion::V1)
     }
@@ -102,7 +103,7 @@ impl<S: Sink> Encoder<S> {
     ///
     /// # Errors
     ///
-    /// See [`Self::sealed`].
+    /// If the header's chunk index is out of range or the sink fails.
     pub fn sealed_versioned(
         sink: S,
         header: &SealedHeader,
@@ -112,12 +113,12 @@ impl<S: Sink> Encoder<S> {
         Self::begin(sink, Header::Sealed(*header), version, CountPosition::After)
     }
 
-    /// Starts a counted snapshot of version 1, whose tables will have exactly `counts` entries. For any version, use
-    /// [`Self::counted_versioned`].
+    /// As [`Self::counted_versioned`], for format version 1 only.
     ///
     /// # Errors
     ///
     /// If the sink fails.
+    #[deprecated = "use `counted_versioned`, which supports every format version"]
     pub fn counted(
         sink: S,
         header: &CountedHeader,
@@ -126,7 +127,8 @@ impl<S: Sink> Encoder<S> {
         Self::counted_versioned(sink, header, Versioned::v1(counts))
     }
 
-    /// Starts a counted snapshot with the version, entry counts and mark count declared in `counts`.
+    /// Starts a counted snapshot, which will have exactly the version, entries and marks that
+    /// `counts` declares.
     ///
     /// # Errors
     ///
@@ -147,12 +149,12 @@ impl<S: Sink> Encoder<S> {
         )
     }
 
-    /// Starts a counted snapshot of version 1, whose counts are filled in by [`finish`](Self::finish). The digest covers the
-    /// counts, so `finish` reads the entire output back. For any version, use [`Self::counted_later_versioned`].
+    /// As [`Self::counted_later_versioned`], for format version 1 only.
     ///
     /// # Errors
     ///
-    /// If the sink fails.
+    /// As [`Self::counted_later_versioned`].
+    #[deprecated = "use `counted_later_versioned`, which supports every format version"]
     pub fn counted_later(sink: S, header: &CountedHeader) -> Result<Self, EncodeError<S::Error>>
     where
         S: AmendableSink,
@@ -160,7 +162,9 @@ impl<S: Sink> Encoder<S> {
         Self::counted_later_versioned(sink, header, FormatVersion::V1)
     }
 
-    /// Like [`Self::counted_later`], for a snapshot of `version`.
+    /// Starts a counted snapshot of `version`, whose counts are filled in by
+    /// [`Self::finish_versioned`]. The digest covers the counts, so finishing reads the entire
+    /// output back.
     ///
     /// # Errors
     ///
@@ -303,20 +307,22 @@ impl<S: Sink> Encoder<S> {
         })
     }
 
-    /// Closes the remaining sections and completes the snapshot. For any version, use [`Self::finish_versioned`].
+    /// As [`Self::finish_versioned`], without the format version and the marks.
     ///
     /// # Errors
     ///
-    /// If a section does not have the declared number of entries, or the sink fails.
+    /// As [`Self::finish_versioned`].
+    #[deprecated = "use `finish_versioned`, which supports every format version"]
     pub fn finish(self) -> Result<Encoded<S>, EncodeError<S::Error>> {
         self.finish_versioned().map(|encoded| encoded.base)
     }
 
-    /// Like [`Self::finish`], and also returns the version and the number of marks.
+    /// Closes the remaining sections and completes the snapshot. The result has its version and the
+    /// number of marks.
     ///
     /// # Errors
     ///
-    /// See [`Self::finish`].
+    /// If a section does not have the declared number of entries, or the sink fails.
     pub fn finish_versioned(mut self) -> Result<Versioned<Encoded<S>>, EncodeError<S::Error>> {
         if self.poisoned {
             return Err(EncodeError::Poisoned);

@@ -1,6 +1,6 @@
 //! The public interface: bytes, errors and texts, and what holds for any input.
 
-#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+#![allow(deprecated, reason = "tests may call the adapters")]
 
 mod chunks;
 mod common;

@@ -431,7 +431,8 @@ pub struct Verified {
 }
 
 impl Verified {
-    /// The snapshot, without its version and marks. For those, use [`Self::snapshot_versioned`].
+    /// As [`Self::snapshot_versioned`], without the format version and the marks.
+    #[deprecated = "use `snapshot_versioned`, which supports every format version"]
     #[must_use]
     pub const fn snapshot(&self) -> &SnapshotSummary {
         &self.snapshot.base

@@ -215,7 +215,7 @@ impl Irregularities {
     }
 }
 
-/// Counts the differences that [`diff`](super::diff) finds, in bounded memory.
+/// Counts the differences that [`diff_versioned`](super::diff_versioned) finds, in bounded memory.
 #[derive(Clone, Debug)]
 pub struct Collector {
     headers: Sides<HeaderFacts>,
@@ -303,7 +303,8 @@ impl Collector {
         Sides::new(a.unsaid(&[b]), b.unsaid(&[a]))
     }
 
-    /// Returns the counts. Call this after [`diff`](super::diff). For any version, use [`Self::finish_versioned`].
+    /// As [`Self::finish_versioned`], without the marks.
+    #[deprecated = "use `finish_versioned`, which supports every format version"]
     #[must_use]
     pub fn finish(self) -> DiffSummary {
         self.finish_versioned().base

@@ -51,6 +51,7 @@ pub enum DiffError<E, F = Infallible> {
 /// # Errors
 ///
 /// As [`diff_versioned`], and if a side has marks.
+#[deprecated = "use `diff_versioned`, which supports every format version"]
 pub fn diff<E, F>(
     a: &mut impl Rows<Error = E>,
     b: &mut impl Rows<Error = E>,

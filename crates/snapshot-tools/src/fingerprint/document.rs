@@ -82,7 +82,8 @@ pub enum DocumentError {
 }
 
 impl Fingerprint {
-    /// Makes a fingerprint of the digests that a [`super::Fingerprinter`] computed.
+    /// As [`VersionedFingerprint::new`], with the digests of a [`super::Fingerprinter`].
+    #[deprecated = "use `VersionedFingerprint::new`, which supports every format version"]
     #[must_use]
     pub fn new(
         input: String,
@@ -101,11 +102,12 @@ impl Fingerprint {
         }
     }
 
-    /// Reads a document.
+    /// As [`VersionedFingerprint::parse`], for format version 1 only.
     ///
     /// # Errors
     ///
-    /// If the document is too long, is not a fingerprint, has an unknown version or contradicts itself.
+    /// As [`VersionedFingerprint::parse`], and for a document of another version.
+    #[deprecated = "use `VersionedFingerprint::parse`, which supports every format version"]
     pub fn parse(document: &[u8]) -> Result<Self, DocumentError> {
         parse(document, &[FormatVersion::V1])
     }
@@ -161,7 +163,8 @@ impl VersionedFingerprint {
     ///
     /// # Errors
     ///
-    /// As [`Fingerprint::parse`].
+    /// If the document is too long, is not a fingerprint, has an unknown version or contradicts
+    /// itself.
     pub fn parse(document: &[u8]) -> Result<Self, DocumentError> {
         parse(document, FormatVersion::ALL)
     }

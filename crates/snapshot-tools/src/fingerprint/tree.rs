@@ -115,7 +115,8 @@ impl VersionedFingerprinter {
 }
 
 impl Fingerprinter {
-    /// Makes a fingerprinter that examines `focus` closely.
+    /// As [`VersionedFingerprinter::new`], for format version 1 only.
+    #[deprecated = "use `VersionedFingerprinter::new`, which supports every format version"]
     #[must_use]
     pub fn new(focus: Focus) -> Self {
         let rows = VersionedFingerprinter::new(match focus {

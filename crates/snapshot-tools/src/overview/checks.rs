@@ -63,7 +63,8 @@ pub fn worst<'a>(checks: impl IntoIterator<Item = &'a Check>) -> Level {
     levels.max().unwrap_or(Level::Good)
 }
 
-/// Checks a snapshot that was decoded without an error. For any version, use [`checks_versioned`].
+/// As [`checks_versioned`], without the marks.
+#[deprecated = "use `checks_versioned`, which supports every format version"]
 #[must_use]
 pub fn checks(overview: &Overview) -> Vec<Check> {
     vec![
@@ -78,10 +79,10 @@ pub fn checks(overview: &Overview) -> Vec<Check> {
     ]
 }
 
-/// As [`checks`], and checks the marks of a version 2 snapshot.
+/// Checks a snapshot that was decoded without an error, including the marks of format version 2.
 #[must_use]
 pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
-    #[expect(clippy::disallowed_methods, reason = "the marks are checked below")]
+    #[expect(deprecated, reason = "the marks are checked below")]
     let mut all = checks(&overview.base);
     // Marks count as rows, as in every other output.
     let (tables, marks) = (overview.base.rows(), overview.marks.as_ref());

@@ -92,7 +92,8 @@ fn listed(names: &[&str]) -> String {
     }
 }
 
-/// Compares snapshots of one epoch. For any version, use [`divergence_versioned`].
+/// As [`divergence_versioned`], without the marks.
+#[deprecated = "use `divergence_versioned`, which supports every format version"]
 #[must_use]
 pub fn divergence(overviews: &[&Overview]) -> Divergence {
     divergence_with(overviews, &[])

@@ -2,7 +2,7 @@
 //! between snapshots. The command line draws it.
 //!
 //! [`Collector`] makes an [`Overview`] of one snapshot, in memory that grows neither with its rows nor with its pools.
-//! [`checks`](checks::checks) judges one overview, [`divergence`](compare::divergence) compares several of one epoch,
+//! [`checks`](checks::checks_versioned) judges one overview, [`divergence`](compare::divergence_versioned) compares several of one epoch,
 //! and [`growth`](series::growth) those of different epochs.
 
 pub mod checks;
@@ -223,8 +223,8 @@ impl Collector {
         }
     }
 
-    /// Returns the overview; `None` if there was no header, or if the snapshot has marks. Call this after the last event. For any
-    /// version, use [`Self::finish_versioned`].
+    /// As [`Self::finish_versioned`], but `None` if the snapshot has marks.
+    #[deprecated = "use `finish_versioned`, which supports every format version"]
     #[must_use]
     pub fn finish(self) -> Option<Overview> {
         let overview = self.finish_versioned()?;

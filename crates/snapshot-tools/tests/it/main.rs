@@ -1,6 +1,6 @@
 //! Tests of fingerprints, overviews and comparisons through the public interface.
 
-#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+#![allow(deprecated, reason = "tests may call the adapters")]
 
 mod causes;
 mod compare;

@@ -1,7 +1,7 @@
 //! Tests fetching from real servers on loopback, which fail and lie in every way: the file with the final name must be the
 //! right one, or not exist.
 
-#![allow(clippy::disallowed_methods, reason = "tests may call the adapters")]
+#![allow(deprecated, reason = "tests may call the adapters")]
 
 mod aggregators;
 mod answers;
