@@ -14,8 +14,8 @@ fuzz_target!(|data: &[u8]| {
     join(&mut choices, version);
 });
 
-/// Requires that a set is accepted exactly if it has all chunks of one snapshot in order, and their entries ascend.
-/// Marks count as the entries of a fourth table.
+/// Requires that a set is accepted exactly if it has all chunks of one snapshot in order, and their
+/// entries ascend. Marks count as the entries of a fourth table.
 fn join(choices: &mut Choices<'_>, version: FormatVersion) {
     let (mut headers, mut entries, mut versions) = (Vec::new(), Vec::new(), Vec::new());
     let mut set = ChunkSet::new();

@@ -1,4 +1,5 @@
-//! Decodes any bytes as a file of any version. How they are sliced must not matter, and an accepted file must encode to itself.
+//! Decodes any bytes as a file of any version. How they are sliced must not matter, and an accepted
+//! file must encode to itself.
 #![no_main]
 
 use fuzz as _;
@@ -93,7 +94,8 @@ fn encodes_to_itself(file: &[u8], decoded: &Versioned<Decoded>) {
     assert_eq!(unjudged.finish(), content.finish());
 }
 
-/// Replaces wrong bytes by those that the decoder expects, error after error. Returns the new length of the file.
+/// Replaces wrong bytes by those that the decoder expects, error after error. Returns the new
+/// length of the file.
 fn repair(file: &mut [u8], mut size: usize) -> usize {
     for _ in 0..8 {
         let mut decoder = VersionedDecoder::new();

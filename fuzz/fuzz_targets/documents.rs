@@ -1,4 +1,5 @@
-//! Reads any JSON as each kind of document. An accepted document must say the same when it is written again.
+//! Reads any JSON as each kind of document. An accepted document must say the same when it is
+//! written again.
 #![no_main]
 
 #[path = "../../crates/snapshot-transport/src/catalog.rs"]
@@ -18,7 +19,8 @@ use snapshot_trust::{Certificate, Committee, EncodingType, Network, RootHash, bl
 
 use crate::catalog::Catalog;
 
-/// Checks that the seeds are valid documents: with other seeds the target might never get past a refusal.
+/// Checks that the seeds are valid documents: with other seeds the target might never get past a
+/// refusal.
 fn check_seeds() {
     let are_fingerprints = [
         &include_bytes!("../seeds/documents/fingerprint.json")[..],
@@ -73,13 +75,15 @@ fuzz_target!(init: check_seeds(), |data: &[u8]| {
         if members.len() == committee.members().len() {
             is_kept(&written);
         }
-        let field = |member: &Value, name, index: usize| member.get(name).or(member.get(index)).cloned();
+        let field =
+            |member: &Value, name, index: usize| member.get(name).or(member.get(index)).cloned();
         for member in committee.members() {
             let has_key = |it: &&Value| {
                 let key = field(it, "public_key", 1).expect("a key");
                 serde_json::from_value(key).ok() == Some(member.public_key)
             };
-            let weights = members.iter().filter(has_key).filter_map(|it| field(it, "weight", 2)?.as_u64());
+            let weights =
+                members.iter().filter(has_key).filter_map(|it| field(it, "weight", 2)?.as_u64());
             assert_eq!(weights.sum::<u64>(), u64::from(member.weight), "{document}");
         }
         let again = Committee::from_json(&written).expect("its own document");
@@ -224,7 +228,8 @@ fn repair(document: &mut Value) {
     }
 }
 
-/// Returns the number of rows and the digest of a table, after copying them from its range if that is the whole table.
+/// Returns the number of rows and the digest of a table, after copying them from its range if that
+/// is the whole table.
 fn table(table: &mut Value) -> Option<(u64, [u8; 32])> {
     let table: &mut Map<String, Value> = table.as_object_mut()?;
     if let Some(range) = table

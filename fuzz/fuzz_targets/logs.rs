@@ -1,5 +1,5 @@
-//! Reads RocksDB's logs with correct checksums: write-ahead logs, whose records are composed of a list of fragments, and
-//! manifests, whose edits are applied one by one.
+//! Reads RocksDB's logs with correct checksums: write-ahead logs, whose records are composed of a
+//! list of fragments, and manifests, whose edits are applied one by one.
 #![no_main]
 
 #[path = "logs/manifest.rs"]
@@ -121,7 +121,8 @@ fn put_batch(
     }
 }
 
-/// Counts the batches and operations in the fragments. Returns `None` if these are no sequence of valid batches.
+/// Counts the batches and operations in the fragments. Returns `None` if these are no sequence of
+/// valid batches.
 fn batches(mut fragments: &[Fragment]) -> Option<(u64, u64)> {
     let (mut batches, mut operations, mut next) = (0, 0, None);
     while let Some((type_byte, _, block)) = fragments.first() {
@@ -141,7 +142,8 @@ fn batches(mut fragments: &[Fragment]) -> Option<(u64, u64)> {
             .collect();
         let sequence = u64::from_le_bytes(*bytes.first_chunk()?);
         let count = u64::from(u32::from_le_bytes(*bytes.get(8..)?.first_chunk()?));
-        // Only entire blocks get lost, so a gap between two batches that start in the same block is an ingested file.
+        // Only entire blocks get lost, so a gap between two batches that start in the same block is
+        // an ingested file.
         if next
             .is_some_and(|(next, previous)| sequence < next || sequence > next && previous != block)
         {

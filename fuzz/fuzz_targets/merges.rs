@@ -1,4 +1,5 @@
-//! Merges any operands into any row of `aggregate_blob_info`, and compares the result with a second implementation.
+//! Merges any operands into any row of `aggregate_blob_info`, and compares the result with a second
+//! implementation.
 #![no_main]
 
 #[path = "merges/aggregate.rs"]
@@ -25,7 +26,8 @@ fuzz_target!(|data: &[u8]| {
     assert_eq!(merged(row, &operands), expected, "{row:?} {operands:?}");
 });
 
-/// Merges operands. The error is the index of the operand that does not fit, or `None` if there was nothing to merge.
+/// Merges operands. The error is the index of the operand that does not fit, or `None` if there was
+/// nothing to merge.
 fn merged(row: Option<BlobInfo>, operands: &[BlobInfoOperand]) -> Result<Row, Option<usize>> {
     let existing = row.map(|row| row.encode());
     let encoded: Vec<_> = operands.iter().map(BlobInfoOperand::encode).collect();

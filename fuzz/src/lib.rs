@@ -1,4 +1,5 @@
-//! What the targets share: a limit on memory, and a reader that turns the bytes of an input into decisions.
+//! What the targets share: a limit on memory, and a reader that turns the bytes of an input into
+//! decisions.
 
 use std::alloc::System;
 
@@ -13,7 +14,8 @@ static MEMORY: Cap<System> = Cap::new(System, 4 << 20);
 pub struct Choices<'a>(&'a [u8]);
 
 impl<'a> Choices<'a> {
-    /// Reads decisions from an input. Only its first bytes count: they are enough to reach everything, and keep a run quick.
+    /// Reads decisions from an input. Only its first bytes count: they are enough to reach
+    /// everything, and keep a run quick.
     #[must_use]
     pub fn new(input: &'a [u8]) -> Self {
         const MOST: usize = 160;

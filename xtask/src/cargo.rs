@@ -1,5 +1,5 @@
-//! Reads from `cargo metadata`: the members of the workspace, their dependencies, and the target directory. Also has the
-//! options of cargo that several tasks share.
+//! Reads from `cargo metadata`: the members of the workspace, their dependencies, and the target
+//! directory. Also has the options of cargo that several tasks share.
 
 use std::path::PathBuf;
 
@@ -47,9 +47,10 @@ pub(crate) fn metadata_with(sh: &Shell, options: &[&str]) -> Result<Metadata> {
     serde_json::from_str(&printed).context("cannot read what `cargo metadata` printed")
 }
 
-/// The option of cargo for programs that should be compiled quickly. Cargo must run at the root of the repository.
+/// The option of cargo for programs that should be compiled quickly. Cargo must run at the root of
+/// the repository.
 pub(crate) const QUICK: &str = "--config=xtask/quick.toml";
 
-/// The options of every command that builds tests or runs them. With other packages, dependencies would have other features,
-/// and most of the workspace would be compiled again.
+/// The options of every command that builds tests or runs them. With other packages, dependencies
+/// would have other features, and most of the workspace would be compiled again.
 pub(crate) const TESTS: [&str; 4] = [QUICK, "--locked", "--release", "--workspace"];

@@ -1,7 +1,8 @@
 //! Development tasks, run as `cargo xtask <task>` (the alias is in `.cargo/config.toml`).
 //!
-//! This crate never depends on RocksDB, so that a task starts soon on a clean machine and can say what is missing. Without
-//! the feature `checks` it has only a new user's first tasks, and builds itself with the feature for any other.
+//! This crate never depends on RocksDB, so that a task starts soon on a clean machine and can say
+//! what is missing. Without the feature `checks` it has only a new user's first tasks, and builds
+//! itself with the feature for any other.
 //!
 //! The tasks are in `tasks/` and `golden/`. This file only dispatches.
 
@@ -52,8 +53,8 @@ enum Task {
     Demo(tasks::demo::Options),
     /// Simulate clusters with seeded faults, and compare the snapshots of their nodes
     ///
-    /// `--seeds N` runs N clusters, starting at `--seed S`. With `--restore`, nodes lose their databases.
-    /// `--mutate MISTAKE` injects a bug that the simulation must detect.
+    /// `--seeds N` runs N clusters, starting at `--seed S`. With `--restore`, nodes lose their
+    /// databases. `--mutate MISTAKE` injects a bug that the simulation must detect.
     Simulate(tasks::programs::Arguments),
     /// Fail or kill every command at each of its file operations, and check what it leaves
     ///

@@ -1,4 +1,5 @@
-//! Finds the repository, lists and searches its files, and starts this program in the right environment.
+//! Finds the repository, lists and searches its files, and starts this program in the right
+//! environment.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -14,11 +15,11 @@ pub(crate) const DECODER: &str = "tools/snapshot_decoder.py";
 /// The variable that holds the [`root`] once [`prepare_environment`] has run.
 const ROOT: &str = "XTASK_ROOT";
 
-/// Starts this program again without the variables in which cargo described its package, and with `xtask/compiler` in front of
-/// the C++ compiler.
+/// Starts this program again without the variables in which cargo described its package, and with
+/// `xtask/compiler` in front of the C++ compiler.
 ///
-/// Some build scripts read these variables, and cargo would build all that depends on them again for each other checkout, and
-/// after each direct call of cargo.
+/// Some build scripts read these variables, and cargo would build all that depends on them again
+/// for each other checkout, and after each direct call of cargo.
 pub(crate) fn prepare_environment() -> Result<()> {
     let mut of_package: Vec<_> = env::vars_os().map(|(name, _)| name).collect();
     of_package.retain(|name| {
@@ -31,7 +32,8 @@ pub(crate) fn prepare_environment() -> Result<()> {
     let mut again = Command::new(env::current_exe()?);
     let (root, path) = (root()?, env::var_os("PATH").unwrap_or_default());
     let dirs = iter::once(root.join("xtask/compiler")).chain(env::split_paths(&path));
-    // A directory with a colon in its name cannot be in `PATH`. RocksDB then takes longer to compile.
+    // A directory with a colon in its name cannot be in `PATH`. RocksDB then takes longer to
+    // compile.
     again.env("PATH", env::join_paths(dirs).unwrap_or(path));
     again.args(env::args_os().skip(1)).env(ROOT, root);
     for name in of_package {
@@ -53,7 +55,8 @@ pub(crate) fn start_with_checks() -> Result<()> {
 
 /// The root of the checkout that this command was started in.
 ///
-/// The path is found at run time: a shared target directory may have this program from another checkout.
+/// The path is found at run time: a shared target directory may have this program from another
+/// checkout.
 pub(crate) fn root() -> Result<PathBuf> {
     let of_package = env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
     let root = of_package.and_then(|package| Some(package.parent()?.to_owned()));
@@ -68,7 +71,8 @@ pub(crate) fn shell() -> Result<Shell> {
     Ok(sh)
 }
 
-/// Returns what `git grep` prints for `pattern`, which may have options, in files that git would commit.
+/// Returns what `git grep` prints for `pattern`, which may have options, in files that git would
+/// commit.
 pub(crate) fn search(sh: &Shell, pattern: &[&str], files: &[&str]) -> Result<String> {
     let found = cmd!(sh, "git grep --untracked {pattern...} -- {files...}");
     let found = found.env("LC_ALL", "C").ignore_status().quiet().output()?;

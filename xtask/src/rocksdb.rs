@@ -8,7 +8,8 @@ use anyhow::Result;
 
 use crate::{cargo, print, repo};
 
-/// The option of cargo that compiles RocksDB for speed. Cargo must run at the root of the repository.
+/// The option of cargo that compiles RocksDB for speed. Cargo must run at the root of the
+/// repository.
 pub(crate) const OPTIMIZED: &str = "--config=xtask/optimized.toml";
 
 /// The number of source files in the release of RocksDB that `Cargo.lock` names.
@@ -27,7 +28,8 @@ pub(crate) fn report_progress() {
             if let Some(count) = compiled.filter(|_| compiled > before) {
                 if !is_explained {
                     print::note(&format!(
-                        "RocksDB's C++ is compiled once, in 4 to 10 minutes on two cores, and stays in\n    {}.",
+                        "RocksDB's C++ is compiled once, in 4 to 10 minutes on two cores, and \
+                         stays in\n    {}.",
                         target.display()
                     ));
                     is_explained = true;
@@ -37,7 +39,8 @@ pub(crate) fn report_progress() {
             before = compiled;
         }
     };
-    // An error only ends the progress report: cargo itself reports what is wrong with the workspace.
+    // An error only ends the progress report: cargo itself reports what is wrong with the
+    // workspace.
     thread::spawn(move || drop(report()));
 }
 

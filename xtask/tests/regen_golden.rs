@@ -1,4 +1,5 @@
-//! Runs `cargo xtask regen-golden` on copies of the vectors: released vectors never change, and `--check` finds what is wrong.
+//! Runs `cargo xtask regen-golden` on copies of the vectors: released vectors never change, and
+//! `--check` finds what is wrong.
 
 use xshell::{Shell, TempDir, cmd};
 

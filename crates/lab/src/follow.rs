@@ -1,4 +1,5 @@
-//! Runs a node as a process that follows a seeded stream of events, and can kill itself with SIGKILL at a chosen place.
+//! Runs a node as a process that follows a seeded stream of events, and can kill itself with
+//! SIGKILL at a chosen place.
 //!
 //! The process prints one line of JSON for each step.
 
@@ -27,7 +28,8 @@ pub struct Follow {
     pub dir: PathBuf,
     #[command(flatten)]
     pub stream: EventStream,
-    /// The hook's mode: `checkpoint` keeps a checkpoint of each boundary, `snapshot` and `live` write a snapshot file
+    /// The hook's mode: `checkpoint` keeps a checkpoint of each boundary, `snapshot` and `live`
+    /// write a snapshot file
     #[arg(long, default_value = "checkpoint", value_parser = mode)]
     pub mode: Mode,
     /// Write snapshots as released nodes do, without the hook
@@ -58,7 +60,8 @@ fn mode(name: &str) -> Result<Mode, serde_json::Error> {
     serde_json::from_value(name.into())
 }
 
-/// A progress message. `next_event_index` is the next event to handle, and `event_index` is the boundary's event.
+/// A progress message. `next_event_index` is the next event to handle, and `event_index` is the
+/// boundary's event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum Message {
@@ -138,8 +141,8 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
         let near: Vec<_> = later.take(2).map(|event| event.id).collect();
         if !near.is_empty() && !near.contains(&cursor.event_id()) {
             bail!(
-                "the event {} at which the database in {} stands is not in this stream; give the --seed it was made with, \
-                 or another --dir",
+                "the event {} at which the database in {} stands is not in this stream; give the \
+                 --seed it was made with, or another --dir",
                 cursor.event_id(),
                 plan.dir.display()
             );

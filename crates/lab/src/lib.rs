@@ -1,9 +1,10 @@
 //! Programs that test and measure the project; no other crate depends on this one.
 //!
-//! - [`node`] is a small storage node with real databases, [`workload`] makes its events, and [`simulation`]
-//!   runs clusters of such nodes with seeded faults: the program `reference-node`;
+//! - [`node`] is a small storage node with real databases, [`workload`] makes its events, and
+//!   [`simulation`] runs clusters of such nodes with seeded faults: the program `reference-node`;
 //! - [`faults`] fails or kills every command at each of its file operations: `fault-injection`;
-//! - [`mod@bench`] measures the whole job against the way the released node does it: `snapshot-bench`.
+//! - [`mod@bench`] measures the whole job against the way the released node does it:
+//!   `snapshot-bench`.
 
 #![expect(
     missing_docs,
@@ -29,7 +30,8 @@ pub mod node;
 pub mod simulation;
 pub mod workload;
 
-/// Turns a result into an exit code: 0 for `true`, 1 for `false` and for an error, which is printed.
+/// Turns a result into an exit code: 0 for `true`, 1 for `false` and for an error, which is
+/// printed.
 pub fn end(succeeded: Result<bool>) -> ExitCode {
     match succeeded {
         Ok(true) => ExitCode::SUCCESS,
@@ -87,8 +89,8 @@ pub(crate) fn random(seed: u64, stream: u64) -> ChaCha8Rng {
     rng
 }
 
-/// Calls `work` with the number of a thread and each number below `count`, until a call fails. Returns the results in order,
-/// or the error of the lowest number.
+/// Calls `work` with the number of a thread and each number below `count`, until a call fails.
+/// Returns the results in order, or the error of the lowest number.
 pub(crate) fn in_parallel<T: Send, E: Send>(
     threads: usize,
     count: usize,

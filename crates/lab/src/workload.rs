@@ -1,7 +1,8 @@
 //! A random but valid stream of events: the same for the same seed, on any machine.
 //!
-//! The generator knows which objects and pools are alive, so the network could have sent every event: nothing is certified
-//! twice, extended after its end, deleted if permanent, or put into a pool that has ended. It knows no table and no node.
+//! The generator knows which objects and pools are alive, so the network could have sent every
+//! event: nothing is certified twice, extended after its end, deleted if permanent, or put into a
+//! pool that has ended. It knows no table and no node.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;
@@ -14,13 +15,15 @@ use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 pub use crate::node::event::FIRST_EPOCH;
 use crate::node::event::{BlobObject, Event, EventKind, Storage};
 
-/// How many random objects are looked at to find a deletable one. Without success, an object is registered instead.
+/// How many random objects are looked at to find a deletable one. Without success, an object is
+/// registered instead.
 const ATTEMPTS: usize = 8;
 
 /// Events that one transaction emits.
 const EVENTS_PER_TRANSACTION: u64 = 3;
 
-/// How often each operation occurs in a [`Workload`]: first, the weight of each operation in relation to the others.
+/// How often each operation occurs in a [`Workload`]: first, the weight of each operation in
+/// relation to the others.
 ///
 /// An operation that is impossible at the moment (nothing to delete) gives way to a registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +80,8 @@ enum Ids {
     Transactions,
 }
 
-/// The lists of registered objects with their own storage and in pools. The next list has the certified objects of each kind.
+/// The lists of registered objects with their own storage and in pools. The next list has the
+/// certified objects of each kind.
 const OWNED: usize = 0;
 const POOLED: usize = 2;
 
@@ -96,7 +100,8 @@ pub struct Workload {
     /// The live objects, in the lists that [`OWNED`] and [`POOLED`] describe.
     objects: [Vec<BlobObject>; 4],
     live_pools: Vec<ObjectId>,
-    /// Each pool's end epoch, and the number of rows that expire then: the pool's row and its objects' rows.
+    /// Each pool's end epoch, and the number of rows that expire then: the pool's row and its
+    /// objects' rows.
     pools: HashMap<ObjectId, (Epoch, i64)>,
     /// How many rows end with each epoch.
     ending: BTreeMap<Epoch, i64>,
@@ -345,7 +350,8 @@ impl Workload {
         Some(self.pick(OWNED..=POOLED + 1)?.2.blob_id)
     }
 
-    /// A random object of these lists: its list, its index there, and the object as an event of this epoch has it.
+    /// A random object of these lists: its list, its index there, and the object as an event of
+    /// this epoch has it.
     fn pick(&mut self, lists: RangeInclusive<usize>) -> Option<(usize, usize, BlobObject)> {
         let count = self.objects[lists.clone()].iter().map(Vec::len).sum();
         let (mut list, mut index) = (*lists.start(), self.random_index(count)?);

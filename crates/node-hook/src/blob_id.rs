@@ -1,6 +1,8 @@
-//! Computes the Walrus blob ID of a snapshot, and has the node sign an attestation (`docs/lifecycle.md`, "The blob ID").
+//! Computes the Walrus blob ID of a snapshot, and has the node sign an attestation
+//! (`docs/lifecycle.md`, "The blob ID").
 //!
-//! Both run on separate threads that are abandoned on cancellation, so a signer that hangs delays nothing.
+//! Both run on separate threads that are abandoned on cancellation, so a signer that hangs delays
+//! nothing.
 
 use std::error::Error;
 use std::fs::File;
@@ -101,8 +103,8 @@ impl BlobIds {
     }
 }
 
-/// Encodes a snapshot as a Walrus blob, which needs temporary disk space for half the file. The file must still match
-/// `snapshot`, because the node may sign the result.
+/// Encodes a snapshot as a Walrus blob, which needs temporary disk space for half the file. The
+/// file must still match `snapshot`, because the node may sign the result.
 fn encode(
     artifacts: &Artifacts,
     snapshot: &Summary,

@@ -39,7 +39,8 @@ pub enum SkipReason {
     CatchingUp,
     /// Later events were applied already, so the tables no longer match the boundary.
     #[error(
-        "event {boundary} is being replayed, and the node has already handled event {latest_handled}"
+        "event {boundary} is being replayed, and the node has already handled event \
+         {latest_handled}"
     )]
     Reprocessing { latest_handled: u64, boundary: u64 },
 }
@@ -49,8 +50,9 @@ pub enum SkipReason {
 pub enum Outcome {
     /// The hook did nothing.
     Skipped(SkipReason),
-    /// The checkpoint or view was taken in time. In modes `snapshot` and `live`, the file is being written. If the time
-    /// limit expired while the checkpoint was being synced, syncing continues in the background.
+    /// The checkpoint or view was taken in time. In modes `snapshot` and `live`, the file is being
+    /// written. If the time limit expired while the checkpoint was being synced, syncing continues
+    /// in the background.
     Taken,
     /// The boundary has no checkpoint or snapshot. The hook has logged and counted the cause.
     Failed(Stage),

@@ -6,24 +6,26 @@ use std::num::NonZeroU64;
 use serde::{Deserialize, Serialize};
 use snapshot_format::Framing;
 
-/// The section `blob_info_snapshot_hook`, for a node that keeps its own section `blob_info_snapshot`. The defaults suit
-/// a node that votes. Unknown keys are rejected.
+/// The section `blob_info_snapshot_hook`, for a node that keeps its own section
+/// `blob_info_snapshot`. The defaults suit a node that votes. Unknown keys are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct SnapshotHookConfig {
-    /// How to capture each boundary: `snapshot` writes a file from a RocksDB checkpoint, `live` writes it
-    /// from the running database, and `checkpoint` keeps only the checkpoint. A voting node needs a file.
+    /// How to capture each boundary: `snapshot` writes a file from a RocksDB checkpoint, `live`
+    /// writes it from the running database, and `checkpoint` keeps only the checkpoint. A voting
+    /// node needs a file.
     pub mode: Mode,
     /// The file format: `counted` is identical to Walrus's own files, and `sealed` adds a checksum.
     /// A voting node needs `counted`.
     pub framing: Framing,
-    /// The number of seconds after which event processing continues without a snapshot of this epoch.
+    /// The number of seconds after which event processing continues without a snapshot of this
+    /// epoch.
     pub checkpoint_timeout_secs: NonZeroU64,
     /// Whether to compute the content digest after each boundary, in the background.
     pub content_digest: bool,
-    /// Whether the hook computes each file's blob ID, in the background. A node that encodes the file
-    /// itself needs this only to sign attestations.
+    /// Whether the hook computes each file's blob ID, in the background. A node that encodes the
+    /// file itself needs this only to sign attestations.
     pub blob_id: bool,
 }
 
@@ -48,7 +50,8 @@ impl Default for SnapshotHookConfig {
         Self {
             mode: Mode::Snapshot,
             framing: Framing::Counted,
-            // A checkpoint flushes all memtables, which was measured at 20 to 40 s under write load.
+            // A checkpoint flushes all memtables, which was measured at 20 to 40 s under write
+            // load.
             checkpoint_timeout_secs: const { NonZeroU64::new(60).expect("60 is not 0") },
             content_digest: true,
             blob_id: false,
@@ -86,11 +89,11 @@ impl Default for BlobInfoSnapshotConfig {
     }
 }
 
-/// Replaces the type of the same name in a Walrus v1.56 node whose own writer is removed. From v1.58 on, that type also
-/// holds `certify` and must stay: use [`SnapshotHookConfig`] instead.
+/// Replaces the type of the same name in a Walrus v1.56 node whose own writer is removed. From
+/// v1.58 on, that type also holds `certify` and must stay: use [`SnapshotHookConfig`] instead.
 ///
-/// It has the settings of [`BlobInfoSnapshotConfig`] and ignores unknown keys. By default the hook writes a counted file
-/// at each boundary and, with the feature `blob-id`, computes its blob ID.
+/// It has the settings of [`BlobInfoSnapshotConfig`] and ignores unknown keys. By default the hook
+/// writes a counted file at each boundary and, with the feature `blob-id`, computes its blob ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlobInfoSnapshotWriterConfig(#[serde(with = "WriterSection")] BlobInfoSnapshotConfig);
 
@@ -134,10 +137,12 @@ pub enum Mode {
     /// Keeps a RocksDB checkpoint of the entire database.
     #[default]
     Checkpoint,
-    /// Takes a checkpoint, writes a snapshot file from it in the background, and then removes the checkpoint.
+    /// Takes a checkpoint, writes a snapshot file from it in the background, and then removes the
+    /// checkpoint.
     Snapshot,
-    /// Writes a snapshot file in the background from a view of the running database. Event processing pauses only for
-    /// microseconds, but the snapshot is lost if the node stops before the file is complete.
+    /// Writes a snapshot file in the background from a view of the running database. Event
+    /// processing pauses only for microseconds, but the snapshot is lost if the node stops before
+    /// the file is complete.
     Live,
 }
 

@@ -8,7 +8,8 @@ use tokio::sync::watch;
 
 use crate::error::SnapshotFileError;
 
-/// A snapshot file that is complete, verified and durable. The hook removes it once a newer one is durable.
+/// A snapshot file that is complete, verified and durable. The hook removes it once a newer one is
+/// durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DurableSnapshot {
@@ -31,7 +32,8 @@ pub struct DurableSnapshot {
 type FileResult = Result<DurableSnapshot, SnapshotFileError>;
 type Subscription = watch::Receiver<Option<FileResult>>;
 
-/// Carries the result of a boundary or of startup. If every clone is dropped without a result, the work was stopped.
+/// Carries the result of a boundary or of startup. If every clone is dropped without a result, the
+/// work was stopped.
 #[derive(Clone, Default)]
 pub(crate) struct Promise(watch::Sender<Option<FileResult>>);
 

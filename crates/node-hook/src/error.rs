@@ -30,11 +30,13 @@ pub enum BuildError {
     #[error("the node's database does not support snapshots in mode {mode}")]
     Store { mode: Mode, source: StoreError },
     #[error(
-        "cannot compute blob IDs: mode checkpoint writes no snapshot file; set mode to snapshot or live, or blob_id to false"
+        "cannot compute blob IDs: mode checkpoint writes no snapshot file; set mode to snapshot or \
+         live, or blob_id to false"
     )]
     NoFileForBlobId,
     #[error(
-        "cannot compute blob IDs: node-hook was built without the feature `blob-id`; enable it, or set blob_id to false"
+        "cannot compute blob IDs: node-hook was built without the feature `blob-id`; enable it, or \
+         set blob_id to false"
     )]
     BlobIdNotBuilt,
     #[error("n_shards is {n_shards}; set it to the number of shards of the Walrus network")]
@@ -65,15 +67,18 @@ pub enum SnapshotFileError {
     )]
     Stopped,
     #[error(
-        "the hook has no snapshot of this epoch: it is not the latest boundary, or its file was lost"
+        "the hook has no snapshot of this epoch: it is not the latest boundary, or its file was \
+         lost"
     )]
     NotFound,
     #[error(
-        "mode checkpoint writes no snapshot file; set blob_info_snapshot_hook.mode to snapshot or live"
+        "mode checkpoint writes no snapshot file; set blob_info_snapshot_hook.mode to snapshot or \
+         live"
     )]
     CheckpointMode,
     #[error(
-        "the snapshot is sealed, but the committee votes for counted files; set blob_info_snapshot_hook.framing to counted"
+        "the snapshot is sealed, but the committee votes for counted files; set \
+         blob_info_snapshot_hook.framing to counted"
     )]
     Sealed,
 }
@@ -85,7 +90,8 @@ pub(crate) enum BlobIdError {
     #[error("cannot compute the blob ID of {path}")]
     Encode { path: PathBuf, source: EncodeError },
     #[error(
-        "{0} changed after it was written: another process modified it, or the disk is faulty; check the disk"
+        "{0} changed after it was written: another process modified it, or the disk is faulty; \
+         check the disk"
     )]
     Changed(PathBuf),
     #[error("the signer failed")]
@@ -120,7 +126,8 @@ pub(crate) enum HookError {
     #[error(transparent)]
     InvalidBlobs(#[from] Box<InvalidBlobsScanError>),
     #[error(
-        "{0} is complete, but its list of invalid blobs could not be written (see `blob-snapshot help invalid-blobs`)"
+        "{0} is complete, but its list of invalid blobs could not be written (see \
+         `blob-snapshot help invalid-blobs`)"
     )]
     NoInvalidBlobs(PathBuf, #[source] Box<Self>),
     #[error("{path} has no valid boundary record: {cause}")]
@@ -132,7 +139,8 @@ pub(crate) enum HookError {
         got: String,
     },
     #[error(
-        "{0} was discarded because it could not be read back as written; check the disk and the memory"
+        "{0} was discarded because it could not be read back as written; check the disk and the \
+         memory"
     )]
     ReadBack(PathBuf, #[source] Box<ReadBackError>),
     #[error("ignoring {0}, which may belong to another node: {1}; move it away")]
@@ -140,7 +148,8 @@ pub(crate) enum HookError {
     #[error(transparent)]
     Misconfigured(Box<BuildError>),
     #[error(
-        "{0} was not written by this hook: the node's own serializer is still active; remove its call at the epoch boundary"
+        "{0} was not written by this hook: the node's own serializer is still active; remove its \
+         call at the epoch boundary"
     )]
     OtherWriter(PathBuf),
     #[error("cannot write {0}: the path exists and is not a regular file; move it away")]
@@ -154,17 +163,20 @@ pub(crate) enum HookError {
     )]
     NoNameAside(PathBuf),
     #[error(
-        "the checkpoint of epoch {epoch} took longer than {limit:?} and will be discarded; check the disk, or raise checkpoint_timeout_secs"
+        "the checkpoint of epoch {epoch} took longer than {limit:?} and will be discarded; check \
+         the disk, or raise checkpoint_timeout_secs"
     )]
     Timeout { epoch: Epoch, limit: Duration },
     #[error(
-        "cannot take a checkpoint: the checkpoint of epoch {0} is still running; check the disk and RocksDB's LOG"
+        "cannot take a checkpoint: the checkpoint of epoch {0} is still running; check the disk \
+         and RocksDB's LOG"
     )]
     StillRunning(Epoch),
     #[error("epoch {epoch} has no snapshot: epoch {by} started before the file was complete")]
     Overtaken { epoch: Epoch, by: Epoch },
     #[error(
-        "epoch {epoch} has no snapshot: the node stopped while writing it in mode live; use mode snapshot to resume after a restart"
+        "epoch {epoch} has no snapshot: the node stopped while writing it in mode live; use mode \
+         snapshot to resume after a restart"
     )]
     GivenUp { epoch: Epoch },
     #[cfg(feature = "blob-id")]
@@ -181,7 +193,8 @@ pub(crate) enum HookError {
     /// The handler stopped waiting before the tables were captured, and has reported that.
     #[error("abandoned")]
     Abandoned,
-    /// The hook was dropped, or its runtime shut down. This is not a failure, because the next start resumes the work.
+    /// The hook was dropped, or its runtime shut down. This is not a failure, because the next
+    /// start resumes the work.
     #[error("stopped")]
     Stopped,
 }
@@ -196,7 +209,8 @@ impl HookError {
         }
     }
 
-    /// Whether an artifact was read and found invalid. An artifact that cannot be read may be intact.
+    /// Whether an artifact was read and found invalid. An artifact that cannot be read may be
+    /// intact.
     pub(crate) fn is_corruption(&self) -> bool {
         match self {
             Self::Verify(error) => error.is_verdict(),
@@ -206,8 +220,8 @@ impl HookError {
         }
     }
 
-    /// Whether a sync failed. The artifact must then be discarded and made again, as a second sync could succeed
-    /// without the lost pages.
+    /// Whether a sync failed. The artifact must then be discarded and made again, as a second sync
+    /// could succeed without the lost pages.
     pub(crate) fn is_failed_sync(&self) -> bool {
         matches!(self, Self::Publish(PublishError::Sync { .. })) || self.is_unsynced_name()
     }

@@ -1,5 +1,5 @@
-//! The interface that the node calls. It hands each boundary to `pipeline` on a blocking thread, and waits for a limited
-//! time. No error or panic reaches the node.
+//! The interface that the node calls. It hands each boundary to `pipeline` on a blocking thread,
+//! and waits for a limited time. No error or panic reaches the node.
 
 #[cfg(feature = "blob-id")]
 use std::error::Error;
@@ -55,8 +55,8 @@ pub struct SnapshotHookBuilder<'a> {
 }
 
 impl<'a> SnapshotHookBuilder<'a> {
-    /// Prefixes all metric names with `<namespace>_`. The alerts and the dashboard in `ops/` work without a namespace and
-    /// with `walrus`.
+    /// Prefixes all metric names with `<namespace>_`. The alerts and the dashboard in `ops/` work
+    /// without a namespace and with `walrus`.
     pub fn namespace(mut self, namespace: &'a str) -> Self {
         self.namespace = namespace;
         self
@@ -64,25 +64,27 @@ impl<'a> SnapshotHookBuilder<'a> {
 }
 
 impl SnapshotHookBuilder<'_> {
-    /// Declares that the node encodes each snapshot file itself. The hook then never exports `blob_info_snapshot_blob_id`,
-    /// `_encode_duration_seconds` or `_encode_error_total`.
+    /// Declares that the node encodes each snapshot file itself. The hook then never exports
+    /// `blob_info_snapshot_blob_id`, `_encode_duration_seconds` or `_encode_error_total`.
     pub fn node_encodes(mut self) -> Self {
         self.node_encodes = true;
         self
     }
 
-    /// Declares whether the node votes for each file's blob ID on chain. If it does, [`check`](Self::check) rejects
-    /// settings that prevent a correct vote, and [`SnapshotHook::snapshot_file`] never returns a sealed file.
+    /// Declares whether the node votes for each file's blob ID on chain. If it does,
+    /// [`check`](Self::check) rejects settings that prevent a correct vote, and
+    /// [`SnapshotHook::snapshot_file`] never returns a sealed file.
     pub fn node_votes(mut self, votes: bool) -> Self {
         self.node_votes = votes;
         self
     }
 
-    /// Signs an attestation of each snapshot for `network`, and writes it to `snapshot_epoch_<N>.attestation.json`. This
-    /// requires the setting `blob_id: true`.
+    /// Signs an attestation of each snapshot for `network`, and writes it to
+    /// `snapshot_epoch_<N>.attestation.json`. This requires the setting `blob_id: true`.
     ///
-    /// The hook calls the signer once per snapshot and once per start, on a separate thread that may block. If the signer
-    /// fails, panics or takes longer than a minute, only the attestation is lost.
+    /// The hook calls the signer once per snapshot and once per start, on a separate thread that
+    /// may block. If the signer fails, panics or takes longer than a minute, only the attestation
+    /// is lost.
     ///
     /// ```
     /// use node_hook::{Network, PublicKey, Signature, Signer, SnapshotHookBuilder};
@@ -125,12 +127,14 @@ impl SnapshotHookBuilder<'_> {
         self
     }
 
-    /// Checks the configuration, so that a node can refuse to start instead of failing at each boundary.
+    /// Checks the configuration, so that a node can refuse to start instead of failing at each
+    /// boundary.
     ///
     /// # Errors
     ///
-    /// Fails if the settings prevent a voting node from voting correctly. If the hook is enabled, it also fails if the
-    /// storage path is not a writable directory, the store does not support the mode, or blob IDs cannot be computed.
+    /// Fails if the settings prevent a voting node from voting correctly. If the hook is enabled,
+    /// it also fails if the storage path is not a writable directory, the store does not support
+    /// the mode, or blob IDs cannot be computed.
     pub fn check(&self) -> Result<(), BuildError> {
         self.misconfigurations().into_iter().try_for_each(Err)
     }
@@ -151,10 +155,11 @@ impl SnapshotHookBuilder<'_> {
         [storage, blob_ids, vote].into_iter().flatten().collect()
     }
 
-    /// Builds the hook. Errors of [`check`](Self::check) are logged and counted, and do not stop the node from starting.
+    /// Builds the hook. Errors of [`check`](Self::check) are logged and counted, and do not stop
+    /// the node from starting.
     ///
-    /// Call this after the node has registered its own metrics: the hook skips the names of Walrus's snapshot metrics that
-    /// are taken. A disabled hook registers no metrics.
+    /// Call this after the node has registered its own metrics: the hook skips the names of
+    /// Walrus's snapshot metrics that are taken. A disabled hook registers no metrics.
     ///
     /// # Errors
     ///
@@ -198,10 +203,12 @@ impl SnapshotHookBuilder<'_> {
 
 /// Takes blob info snapshots at epoch boundaries (`docs/lifecycle.md`).
 ///
-/// A hook belongs to one tokio runtime, which must have time enabled. Dropping the hook, or shutting down the runtime,
-/// cancels a snapshot that is being written. The next [`start`](Self::start) resumes it, except in mode `live`.
+/// A hook belongs to one tokio runtime, which must have time enabled. Dropping the hook, or
+/// shutting down the runtime, cancels a snapshot that is being written. The next
+/// [`start`](Self::start) resumes it, except in mode `live`.
 ///
-/// To restart within one process, await [`shutdown`](Self::shutdown), drop the hook, and build a new one.
+/// To restart within one process, await [`shutdown`](Self::shutdown), drop the hook, and build a
+/// new one.
 pub struct SnapshotHook {
     pipeline: Arc<Pipeline>,
     store: Arc<dyn NodeStore>,
@@ -217,8 +224,8 @@ pub struct SnapshotHook {
 impl SnapshotHook {
     /// Starts building a hook. Dropping the hook removes its metrics from `registry`.
     ///
-    /// `storage_path` is the node's storage directory. It must be on the same mount as the database, because checkpoints
-    /// consist of hard links.
+    /// `storage_path` is the node's storage directory. It must be on the same mount as the
+    /// database, because checkpoints consist of hard links.
     pub fn builder<'a>(
         config: BlobInfoSnapshotConfig,
         storage_path: &'a Path,
@@ -232,8 +239,9 @@ impl SnapshotHook {
         }
     }
 
-    /// Like [`builder`](Self::builder), for a node that wraps its registry. The hook passes its metrics to `register` and
-    /// cannot remove them, so a node that restarts within one process needs a new registry.
+    /// Like [`builder`](Self::builder), for a node that wraps its registry. The hook passes its
+    /// metrics to `register` and cannot remove them, so a node that restarts within one process
+    /// needs a new registry.
     pub fn builder_with<'a>(
         config: BlobInfoSnapshotConfig,
         storage_path: &'a Path,
@@ -255,8 +263,9 @@ impl SnapshotHook {
         }
     }
 
-    /// Verifies existing files and resumes interrupted work in the background. Call this once, on the node's runtime,
-    /// before the node handles events. A disabled hook only warns about leftover files.
+    /// Verifies existing files and resumes interrupted work in the background. Call this once, on
+    /// the node's runtime, before the node handles events. A disabled hook only warns about
+    /// leftover files.
     pub fn start(&self) {
         let (pipeline, file) = (&self.pipeline, Promise::default());
         lock(&self.sources).startup = Some(file.subscribe());
@@ -273,10 +282,11 @@ impl SnapshotHook {
         }
     }
 
-    /// Starts flushing the memtables, which shortens the checkpoint's pause. This call is optional. Make it when the node
-    /// reaches `EpochChangeStart`, before it waits for earlier events.
+    /// Starts flushing the memtables, which shortens the checkpoint's pause. This call is optional.
+    /// Make it when the node reaches `EpochChangeStart`, before it waits for earlier events.
     ///
-    /// It returns immediately and cannot fail. It does nothing in mode `live`, or if the boundary will be skipped.
+    /// It returns immediately and cannot fail. It does nothing in mode `live`, or if the boundary
+    /// will be skipped.
     pub fn prepare(&self, boundary: EpochBoundary) {
         let (pipeline, store) = (Arc::clone(&self.pipeline), Arc::clone(&self.store));
         let is_flushing = Arc::clone(&self.is_flushing);
@@ -294,18 +304,21 @@ impl SnapshotHook {
         }
     }
 
-    /// Like [`on_epoch_boundary_versioned`](Self::on_epoch_boundary_versioned), with format version 1.
+    /// Like [`on_epoch_boundary_versioned`](Self::on_epoch_boundary_versioned), with format
+    /// version 1.
     #[deprecated = "use `on_epoch_boundary_versioned`, which supports every format version"]
     pub async fn on_epoch_boundary(&self, boundary: EpochBoundary) -> Outcome {
         let version = FormatVersion::V1;
         self.on_epoch_boundary_versioned(boundary, version).await
     }
 
-    /// Captures the tables at an epoch boundary. Await this in the handler of `EpochChangeStart`, after phase 1 of garbage
-    /// collection and before the epoch change is executed, with event processing blocked.
+    /// Captures the tables at an epoch boundary. Await this in the handler of `EpochChangeStart`,
+    /// after phase 1 of garbage collection and before the epoch change is executed, with event
+    /// processing blocked.
     ///
-    /// It returns once the checkpoint or view is taken, or after `checkpoint_timeout_secs`. Failures are logged and
-    /// counted. If the boundary is replayed, an existing checkpoint or snapshot keeps its format version.
+    /// It returns once the checkpoint or view is taken, or after `checkpoint_timeout_secs`.
+    /// Failures are logged and counted. If the boundary is replayed, an existing checkpoint or
+    /// snapshot keeps its format version.
     pub async fn on_epoch_boundary_versioned(
         &self,
         boundary: EpochBoundary,
@@ -338,7 +351,8 @@ impl SnapshotHook {
         outcome
     }
 
-    /// Starts the pipeline, and waits until the checkpoint or view is taken or the time limit expires.
+    /// Starts the pipeline, and waits until the checkpoint or view is taken or the time limit
+    /// expires.
     async fn capture(&self, job: BoundaryJob) -> Result<Outcome, HookError> {
         scheduler::require_runtime()?;
         let (config, epoch) = (self.pipeline.config, job.boundary.epoch);
@@ -371,15 +385,17 @@ impl SnapshotHook {
         }
     }
 
-    /// Waits at most `limit` until the snapshot file of `epoch` is durable. It does not wait for the list of invalid blobs,
-    /// the content digest or the blob ID.
+    /// Waits at most `limit` until the snapshot file of `epoch` is durable. It does not wait for
+    /// the list of invalid blobs, the content digest or the blob ID.
     ///
-    /// Call this after the boundary of `epoch`, or after [`start`](Self::start) for a file that the previous run left or
-    /// did not finish. The future does not borrow the hook, so a spawned task can await it.
+    /// Call this after the boundary of `epoch`, or after [`start`](Self::start) for a file that the
+    /// previous run left or did not finish. The future does not borrow the hook, so a spawned task
+    /// can await it.
     ///
     /// # Errors
     ///
-    /// The future returns the reason why the file does not exist, or why a voting node must not use it.
+    /// The future returns the reason why the file does not exist, or why a voting node must not use
+    /// it.
     pub fn snapshot_file(
         &self,
         epoch: Epoch,
@@ -405,8 +421,9 @@ impl SnapshotHook {
         self.pipeline.scheduler.idle().await;
     }
 
-    /// Cancels all background work and waits for it to end, which takes milliseconds. Await this before the node closes
-    /// its database: in mode `live`, a snapshot that is being written keeps the database open.
+    /// Cancels all background work and waits for it to end, which takes milliseconds. Await this
+    /// before the node closes its database: in mode `live`, a snapshot that is being written keeps
+    /// the database open.
     pub async fn shutdown(&self) {
         self.pipeline.scheduler.stop();
         self.idle().await;

@@ -1,8 +1,10 @@
-//! Takes blob info snapshots at a storage node's epoch boundaries. `docs/lifecycle.md` is the integration guide.
+//! Takes blob info snapshots at a storage node's epoch boundaries. `docs/lifecycle.md` is the
+//! integration guide.
 //!
-//! The node builds a [`SnapshotHook`] at startup and calls [`SnapshotHook::start`] once. Its handler of `EpochChangeStart`
-//! awaits [`SnapshotHook::on_epoch_boundary_versioned`], which pauses event processing for one RocksDB checkpoint, or for
-//! microseconds in mode `live`. The file is written in the background; [`SnapshotHook::snapshot_file`] waits for it.
+//! The node builds a [`SnapshotHook`] at startup and calls [`SnapshotHook::start`] once. Its
+//! handler of `EpochChangeStart` awaits [`SnapshotHook::on_epoch_boundary_versioned`], which pauses
+//! event processing for one RocksDB checkpoint, or for microseconds in mode `live`. The file is
+//! written in the background; [`SnapshotHook::snapshot_file`] waits for it.
 //!
 //! ```
 //! use std::time::Duration;
@@ -21,11 +23,13 @@
 //! # async fn encode_and_vote(_: &std::path::Path) {}
 //! ```
 //!
-//! The hook never fails the epoch change. It logs and counts errors and panics, including those of the node's store. With
-//! `panic = "abort"`, a panic ends the process, and the next start recovers as it does after a crash.
+//! The hook never fails the epoch change. It logs and counts errors and panics, including those of
+//! the node's store. With `panic = "abort"`, a panic ends the process, and the next start recovers
+//! as it does after a crash.
 //!
-//! The hook reads the database through a [`NodeStore`], which [`RocksDbStore`] implements for a RocksDB handle and
-//! [`WrappedStore`] for a node's wrapper around one. A node depends on this crate alone, which builds only on Linux.
+//! The hook reads the database through a [`NodeStore`], which [`RocksDbStore`] implements for a
+//! RocksDB handle and [`WrappedStore`] for a node's wrapper around one. A node depends on this
+//! crate alone, which builds only on Linux.
 
 mod artifacts;
 #[cfg(feature = "blob-id")]

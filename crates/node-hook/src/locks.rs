@@ -1,4 +1,5 @@
-//! Coordinates a boundary with other threads: who may change a checkpoint, and whether a capture was in time.
+//! Coordinates a boundary with other threads: who may change a checkpoint, and whether a capture
+//! was in time.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU8;
@@ -10,9 +11,11 @@ use snapshot_format::Epoch;
 
 use crate::panics::lock;
 
-/// Keeps a boundary, which takes a checkpoint, and background jobs, which remove checkpoints, from changing the same one.
+/// Keeps a boundary, which takes a checkpoint, and background jobs, which remove checkpoints, from
+/// changing the same one.
 ///
-/// A boundary waits only while a checkpoint of its own epoch is being removed. Background jobs never wait.
+/// A boundary waits only while a checkpoint of its own epoch is being removed. Background jobs
+/// never wait.
 #[derive(Debug, Default)]
 pub(crate) struct ArtifactLocks {
     state: Mutex<State>,
@@ -38,8 +41,8 @@ pub(crate) struct ArtifactGuard<'a> {
 }
 
 impl ArtifactLocks {
-    /// Locks the checkpoint of `epoch` for its boundary. Fails with the epoch of an earlier boundary that still holds its
-    /// lock.
+    /// Locks the checkpoint of `epoch` for its boundary. Fails with the epoch of an earlier
+    /// boundary that still holds its lock.
     pub(crate) fn for_boundary(&self, epoch: Epoch) -> Result<ArtifactGuard<'_>, Epoch> {
         let mut state = lock(&self.state);
         if let Some(earlier) = state.boundary {
@@ -104,8 +107,9 @@ impl Drop for ArtifactGuard<'_> {
     }
 }
 
-/// Shared by the worker, which takes a checkpoint or view, and the event handler, which waits for it. The result may be
-/// used only if its content was fixed while the handler waited. After that, the tables may contain later events.
+/// Shared by the worker, which takes a checkpoint or view, and the event handler, which waits for
+/// it. The result may be used only if its content was fixed while the handler waited. After that,
+/// the tables may contain later events.
 #[derive(Debug, Default)]
 pub(crate) struct Claim(AtomicU8);
 
@@ -202,7 +206,8 @@ mod tests {
         assert!(locks.for_boundary(Epoch(9)).is_ok());
     }
 
-    /// Each operation is atomic, so these are all interleavings of a worker that retries once with the handler.
+    /// Each operation is atomic, so these are all interleavings of a worker that retries once with
+    /// the handler.
     #[test]
     fn claim_gives_worker_and_handler_the_same_result() {
         let steps = [Claim::take, Claim::give_back, Claim::take];

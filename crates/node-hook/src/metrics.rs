@@ -14,7 +14,8 @@ pub(crate) struct Metrics {
     pub(crate) checkpoint_duration: Gauge,
     pub(crate) boundary_pause: Gauge,
     pub(crate) view_held: Gauge,
-    /// The failure counters, in the order of [`Stage::ALL`]. With framing `counted`, all stages share one.
+    /// The failure counters, in the order of [`Stage::ALL`]. With framing `counted`, all stages
+    /// share one.
     pub(crate) errors: [IntCounter; Stage::ALL.len()],
     /// Counts the same failures, and is exported only if the node has taken the name of `errors`.
     pub(crate) hook_errors: IntCounterVec,
@@ -54,7 +55,8 @@ impl Metrics {
         );
         let blob_id = options(
             "blob_id",
-            "First 8 bytes of the latest snapshot's blob ID, big-endian, as a signed integer, by epoch modulo 100",
+            "First 8 bytes of the latest snapshot's blob ID, big-endian, as a signed integer, by \
+             epoch modulo 100",
         );
         let encode_errors = options("encode_error_total", "Blob IDs that could not be computed");
         let [mut own, mut shared, mut counted, mut encoding] = <[Group; 4]>::default();
@@ -72,15 +74,24 @@ impl Metrics {
                 "view_held_seconds",
                 "Time the latest view of the database was held, in mode `live`",
             ))?,
-            // Every counter exists from the start, so that a missing series is not mistaken for zero failures.
-            errors: Stage::ALL.map(|stage| errors.with_label_values(&[stage.name()][..labels.len()])),
-            hook_errors: IntCounterVec::new(options("hook_error_total", "Failures of the hook"), &["stage"])?,
+            // Every counter exists from the start, so that a missing series is not mistaken for
+            // zero failures.
+            errors: Stage::ALL
+                .map(|stage| errors.with_label_values(&[stage.name()][..labels.len()])),
+            hook_errors: IntCounterVec::new(
+                options("hook_error_total", "Failures of the hook"),
+                &["stage"],
+            )?,
             serialize_duration: shared.add(gauge(
                 "serialize_duration_seconds",
                 "Time the latest snapshot took to write, in the background",
             ))?,
             size: shared.add(gauge("size_bytes", "Size of the latest snapshot"))?,
-            entries: own.add(gauges("entries", "Rows in the latest snapshot, by table", "table"))?,
+            entries: own.add(gauges(
+                "entries",
+                "Rows in the latest snapshot, by table",
+                "table",
+            ))?,
             last_epoch: own.add(gauge(
                 "last_epoch",
                 "Epoch of the latest snapshot or, in mode `checkpoint`, the latest checkpoint",
@@ -92,21 +103,26 @@ impl Metrics {
             ))?,
             content_digest: own.add(gauges(
                 "content_digest",
-                "First 13 hex digits of the latest content digest, as a number, by epoch modulo 100",
+                "First 13 hex digits of the latest content digest, as a number, by epoch modulo \
+                 100",
                 "epoch_bucket",
             ))?,
             last_success: own.add(gauge(
                 "last_success_timestamp_seconds",
                 "Unix time of the latest snapshot or, in mode `checkpoint`, the latest checkpoint",
             ))?,
-            upstream_digest: counted.add(IntGaugeVec::new(upstream_digest.namespace(namespace), &["epoch"]))?,
+            upstream_digest: counted.add(IntGaugeVec::new(
+                upstream_digest.namespace(namespace),
+                &["epoch"],
+            ))?,
             blob_id: encoding.add(IntGaugeVec::new(blob_id, &["epoch"]))?,
             encode_duration: encoding.add(gauge(
                 "encode_duration_seconds",
                 "Time the latest blob ID took to compute, in the background",
             ))?,
             encode_errors: encoding.add(IntCounter::with_opts(encode_errors))?,
- own, shared,
+            own,
+            shared,
         };
         if framing == Framing::Counted {
             metrics.shared.0.extend(counted.0);
@@ -117,7 +133,8 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Registers the metrics, except for the shared names that the node has taken. Returns the registered groups.
+    /// Registers the metrics, except for the shared names that the node has taken. Returns the
+    /// registered groups.
     pub(crate) fn register(
         &self,
         register: impl Fn(Box<dyn Collector>) -> Result<()>,

@@ -1,7 +1,7 @@
 //! Converts panics to errors, so that none reaches the node.
 //!
-//! A node built with `panic = "abort"` exits on a panic. Nothing may therefore depend on catching one: the next start can
-//! continue from the files on disk at any moment.
+//! A node built with `panic = "abort"` exits on a panic. Nothing may therefore depend on catching
+//! one: the next start can continue from the files on disk at any moment.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,7 +11,8 @@ use std::task::Poll;
 
 use crate::error::{HookError, Result};
 
-/// Runs `work`, and converts a panic to an error. Partial results are harmless, because files are verified before use.
+/// Runs `work`, and converts a panic to an error. Partial results are harmless, because files are
+/// verified before use.
 pub(crate) fn caught<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<&str>().copied();
@@ -29,7 +30,8 @@ pub(crate) async fn caught_async<T>(future: impl Future<Output = Result<T>>) -> 
     .await
 }
 
-/// Locks `mutex` and ignores poisoning: no panic leaves a value in one of the hook's mutexes half changed.
+/// Locks `mutex` and ignores poisoning: no panic leaves a value in one of the hook's mutexes half
+/// changed.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

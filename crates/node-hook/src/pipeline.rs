@@ -1,6 +1,7 @@
 //! One boundary, from top to bottom: decide, capture, serialize, publish, retire, derive.
 //!
-//! Event processing waits only for the first two steps. Everything here blocks, and all errors end here.
+//! Event processing waits only for the first two steps. Everything here blocks, and all errors end
+//! here.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +27,8 @@ use crate::report::{self, Report};
 use crate::retention::{self, Doubt};
 use crate::scheduler::{Queue, Scheduler, Token};
 
-/// The state that all jobs share. It excludes the node's store, because a job must not keep the database open.
+/// The state that all jobs share. It excludes the node's store, because a job must not keep the
+/// database open.
 pub(crate) struct Pipeline {
     pub(crate) config: BlobInfoSnapshotConfig,
     pub(crate) artifacts: Arc<Artifacts>,
@@ -35,10 +37,11 @@ pub(crate) struct Pipeline {
     #[cfg(feature = "blob-id")]
     pub(crate) blob_ids: Option<BlobIds>,
     pub(crate) locks: ArtifactLocks,
-    /// Held while a snapshot or attestation is written, and while the files that it replaces are removed.
+    /// Held while a snapshot or attestation is written, and while the files that it replaces are
+    /// removed.
     pub(crate) writing: Mutex<()>,
-    /// The epoch of the snapshot in the metrics. In mode `live`, a boundary can finish before startup has read the
-    /// previous snapshot, which must then not be exported.
+    /// The epoch of the snapshot in the metrics. In mode `live`, a boundary can finish before
+    /// startup has read the previous snapshot, which must then not be exported.
     pub(crate) exported: Mutex<Option<Epoch>>,
     pub(crate) has_reported_other_writer: AtomicBool,
 }
@@ -77,7 +80,8 @@ impl Pipeline {
 
     // 2. Capture
 
-    /// Flushes the memtables ahead of a checkpoint, which would otherwise do so while event processing waits.
+    /// Flushes the memtables ahead of a checkpoint, which would otherwise do so while event
+    /// processing waits.
     pub(crate) fn flush(&self, store: &dyn NodeStore, event_index: u64) -> Result<()> {
         let is_wanted = || !self.scheduler.is_stopped() && self.locks.boundary().is_none();
         if Self::skip_replay(event_index, store.latest_handled_event_index()?).is_ok() {
@@ -86,8 +90,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Mode `live`: takes a view, calls `resume_node`, and runs the remaining steps on this thread. The view is not durable,
-    /// so the snapshot is lost if writing is cancelled.
+    /// Mode `live`: takes a view, calls `resume_node`, and runs the remaining steps on this thread.
+    /// The view is not durable, so the snapshot is lost if writing is cancelled.
     pub(crate) fn capture_view(
         self: &Arc<Self>,
         store: &dyn NodeStore,
@@ -98,7 +102,8 @@ impl Pipeline {
         let epoch = job.boundary.epoch;
         let token = self.scheduler.start_view(epoch);
         let use_view = |view: &dyn NodeView| {
-            // If the handler no longer waits, the tables may have changed before the view was taken.
+            // If the handler no longer waits, the tables may have changed before the view was
+            // taken.
             if !claim.take() {
                 return Err(HookError::Abandoned);
             }
@@ -132,7 +137,8 @@ impl Pipeline {
     ) -> Outcome {
         let decision = self.stage(&job.file, Stage::Decide, || {
             let latest_handled = store.latest_handled_event_index();
-            // After a timeout the node marks the event as handled, so the index would be misleading.
+            // After a timeout the node marks the event as handled, so the index would be
+            // misleading.
             if !claim.is_open() {
                 return Err(HookError::Abandoned);
             }
@@ -159,7 +165,8 @@ impl Pipeline {
         outcome
     }
 
-    /// Takes the checkpoint, unless the boundary is replayed and already has a checkpoint or snapshot.
+    /// Takes the checkpoint, unless the boundary is replayed and already has a checkpoint or
+    /// snapshot.
     fn take_checkpoint(
         &self,
         store: &dyn NodeStore,
@@ -223,8 +230,8 @@ impl Pipeline {
         self.finish_checkpoint(&job)
     }
 
-    /// Runs the remaining steps for a verified checkpoint. Startup enters the pipeline here. After an error the checkpoint
-    /// stays, so that the next start can retry.
+    /// Runs the remaining steps for a verified checkpoint. Startup enters the pipeline here. After
+    /// an error the checkpoint stays, so that the next start can retry.
     pub(crate) fn finish_checkpoint(self: &Arc<Self>, job: &BoundaryJob) -> Result<()> {
         if self.config.mode != Mode::Checkpoint {
             return self.write_snapshot(job, Rows::Checkpoint, &self.scheduler.token());
@@ -288,8 +295,8 @@ impl Pipeline {
         }
     }
 
-    /// Reports a corrupt artifact and renames it, because its name is needed. An unreadable artifact may be intact, so it
-    /// stays, and the error is returned.
+    /// Reports a corrupt artifact and renames it, because its name is needed. An unreadable
+    /// artifact may be intact, so it stays, and the error is returned.
     fn unless_corrupt<T>(
         &self,
         stage: Stage,
@@ -321,7 +328,8 @@ impl Pipeline {
     pub(crate) fn publish(&self, snapshot: &SnapshotFile, file: &Promise) {
         let SnapshotFile { summary, took, .. } = *snapshot;
         if took.is_none() {
-            // The process that wrote this file may have been killed before it synced the file's name.
+            // The process that wrote this file may have been killed before it synced the file's
+            // name.
             self.stage(file, Stage::Serialize, || self.artifacts.sync());
         }
         let epoch = summary.header.epoch();
@@ -336,7 +344,8 @@ impl Pipeline {
         }));
     }
 
-    /// Writes the list that accompanies a version 1 snapshot. If that fails, the snapshot stays without it.
+    /// Writes the list that accompanies a version 1 snapshot. If that fails, the snapshot stays
+    /// without it.
     fn list_invalid_blobs(&self, epoch: Epoch, rows: Rows<'_>, token: &Token) -> Result<()> {
         match panics::caught(|| self.artifacts.list_invalid_blobs(epoch, rows, token)) {
             // The checkpoint stays, so that the next start can write the list.
@@ -355,7 +364,8 @@ impl Pipeline {
 
     /// Removes temporary artifacts and, for each given kind, the artifacts before the given epoch.
     ///
-    /// Artifacts of future epochs are reported and kept. They may belong to another node, or this node was rolled back.
+    /// Artifacts of future epochs are reported and kept. They may belong to another node, or this
+    /// node was rolled back.
     fn retire(&self, before: &[(ArtifactKind, Epoch)]) {
         let present = match self.artifacts.list() {
             Ok(present) => present,
@@ -374,7 +384,8 @@ impl Pipeline {
         self.remove_orphaned_lists(Stage::Retention);
     }
 
-    /// After a corrupt checkpoint, keeps only the newest valid one before it. Each checkpoint pins deleted SST files.
+    /// After a corrupt checkpoint, keeps only the newest valid one before it. Each checkpoint pins
+    /// deleted SST files.
     fn retire_all_but_one_checkpoint(&self, epoch: Epoch) {
         let mut older = match self.artifacts.list() {
             Ok(present) => retention::older(&present, ArtifactKind::Checkpoint, epoch),
@@ -400,7 +411,8 @@ impl Pipeline {
         }
     }
 
-    /// In the modes that write lists, the caller holds `writing`, because a snapshot is briefly absent while it is replaced.
+    /// In the modes that write lists, the caller holds `writing`, because a snapshot is briefly
+    /// absent while it is replaced.
     pub(crate) fn remove_orphaned_lists(&self, stage: Stage) {
         if let Err(error) = self.artifacts.remove_orphaned_lists() {
             self.report.failed(stage, &error);
@@ -414,8 +426,8 @@ impl Pipeline {
 
     // 6. Derive
 
-    /// Queues the content digest of an artifact and, for a snapshot, its blob ID and attestation. Nothing waits for
-    /// these, and a newer artifact cancels them.
+    /// Queues the content digest of an artifact and, for a snapshot, its blob ID and attestation.
+    /// Nothing waits for these, and a newer artifact cancels them.
     #[cfg_attr(not(feature = "blob-id"), expect(unused_variables))]
     pub(crate) fn derive(self: &Arc<Self>, name: ArtifactName, snapshot: Option<Summary>) {
         if !self.config.content_digest && !self.config.blob_id {
@@ -437,7 +449,8 @@ impl Pipeline {
         let (started, progress) = (Instant::now(), token.progress());
         match panics::caught(|| self.artifacts.content_digest(name, &progress)) {
             Ok(digest) => self.report.content_digest(name.epoch, &digest, started),
-            // The artifact may have been retired. `check` waits for that job, which cancels this one at its end.
+            // The artifact may have been retired. `check` waits for that job, which cancels this
+            // one at its end.
             Err(_) if progress.check().is_err() => report::content_digest_cancelled(name.epoch),
             Err(error) => self.report.failed(Stage::Content, &error),
         }
@@ -469,7 +482,8 @@ impl Pipeline {
         match derived.map_err(|error| token.or(error)) {
             Ok(()) => {}
             Err(HookError::Stopped) => report::blob_id_cancelled(epoch),
-            // The node's own writer replaces the hook's file if it started before that file existed.
+            // The node's own writer replaces the hook's file if it started before that file
+            // existed.
             Err(HookError::OtherWriter(_)) => self.report_other_writer(),
             Err(error) => self.report.failed(stage, &error),
         }
@@ -486,7 +500,8 @@ impl Pipeline {
         self.scheduler.enqueue(queue, move || job(this));
     }
 
-    /// Runs `work`. Its error or panic is reported as a failure of `stage`, and becomes the result of `file`.
+    /// Runs `work`. Its error or panic is reported as a failure of `stage`, and becomes the result
+    /// of `file`.
     pub(crate) fn stage(
         &self,
         file: &Promise,

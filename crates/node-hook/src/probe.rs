@@ -1,5 +1,5 @@
-//! The steps of the hook's work on disk. Tests watch them, and let the hook fail or crash at each. A node has no use
-//! for this.
+//! The steps of the hook's work on disk. Tests watch them, and let the hook fail or crash at each.
+//! A node has no use for this.
 
 use std::io;
 use std::path::Path;
@@ -7,9 +7,9 @@ use std::path::Path;
 /// Declares [`Step`], and lists all of its variants in [`Step::ALL`].
 macro_rules! steps {
     ($($step:ident,)+) => {
-        /// A step of the work on disk. It is reported before it is taken, so the next report also means that it has
-        /// ended. After the last step of a piece of work, [`Removed`](Self::Removed) or a step with the suffix `Done`
-        /// is reported.
+        /// A step of the work on disk. It is reported before it is taken, so the next report also
+        /// means that it has ended. After the last step of a piece of work,
+        /// [`Removed`](Self::Removed) or a step with the suffix `Done` is reported.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         #[expect(
@@ -45,8 +45,8 @@ steps! {
     SyncCheckpointName,
     CheckpointDone,
 
-    // The final path of a snapshot, or of a list of invalid blobs or an attestation, which are not read back.
-    // `ReadSnapshot` is also the step for a snapshot that existed before.
+    // The final path of a snapshot, or of a list of invalid blobs or an attestation, which are not
+    // read back. `ReadSnapshot` is also the step for a snapshot that existed before.
     WriteSnapshot,
     AppendSnapshot,
     SyncSnapshot,
@@ -58,8 +58,8 @@ steps! {
     // A finished checkpoint or snapshot that is read for its content digest or blob ID.
     ReadRows,
 
-    // The path of the artifact before the step. `SetAside` moves a damaged artifact out of the way, and `RenameOld`
-    // gives a finished checkpoint its unfinished name before it is removed.
+    // The path of the artifact before the step. `SetAside` moves a damaged artifact out of the way,
+    // and `RenameOld` gives a finished checkpoint its unfinished name before it is removed.
     SetAside,
     RenameOld,
     SyncOldName,
@@ -70,8 +70,8 @@ steps! {
 
 /// Receives the report of each step, on the thread that takes it.
 ///
-/// The hook changes nothing on the disk without a step. If a probe fails one step and all after it, the disk is
-/// therefore as after a crash at that step.
+/// The hook changes nothing on the disk without a step. If a probe fails one step and all after it,
+/// the disk is therefore as after a crash at that step.
 pub trait Probe: Send + Sync + 'static {
     /// Called before `step` on `path`.
     ///

@@ -1,5 +1,5 @@
-//! Everything that operators see. No other module logs or sets a metric. Operators search for these messages, so they
-//! must not change.
+//! Everything that operators see. No other module logs or sets a metric. Operators search for these
+//! messages, so they must not change.
 
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -86,7 +86,8 @@ impl Report {
         // A float64 holds the top 53 bits exactly.
         let digest = snapshot.digest.0 >> (64 - f64::MANTISSA_DIGITS);
         set_latest(&metrics.digest, epoch, digest as f64);
-        // After a change of `framing` the file may still be sealed, and its digest would differ from Walrus's.
+        // After a change of `framing` the file may still be sealed, and its digest would differ
+        // from Walrus's.
         if snapshot.header.framing() == Framing::Counted {
             let bucket = (epoch.0 % UPSTREAM_EPOCH_BUCKETS).to_string();
             let gauge = metrics
@@ -114,7 +115,8 @@ impl Report {
     ) {
         let (epoch, took) = (snapshot.header.epoch(), started.elapsed());
         info!(%epoch, %blob_id, file = %file.display(), ?took, "blob ID");
-        // After a change of `framing`, the previous file's blob ID would differ from that of other nodes.
+        // After a change of `framing`, the previous file's blob ID would differ from that of other
+        // nodes.
         if snapshot.header.framing() == self.config.framing {
             let (words, _) = blob_id.as_bytes().as_chunks();
             set_latest(&self.metrics.blob_id, epoch, i64::from_be_bytes(words[0]));
@@ -172,7 +174,10 @@ pub(crate) fn resuming(epoch: Epoch) {
 
 pub(crate) fn snapshot(snapshot: &Versioned<SnapshotSummary>, took: Option<Duration>) {
     let SnapshotSummary { digest, size, .. } = **snapshot;
-    info!(epoch = %snapshot.header.epoch(), %digest, size, ?took, version = %snapshot.version, "snapshot");
+    info!(
+        epoch = %snapshot.header.epoch(), %digest, size, ?took, version = %snapshot.version,
+        "snapshot"
+    );
 }
 
 pub(crate) fn content_digest_cancelled(epoch: Epoch) {
@@ -214,8 +219,8 @@ pub(crate) fn leftovers(directory: &Path, names: Result<Vec<String>>) {
         Ok(names) => warn!(
             directory = %directory.display(),
             names = names.join(" "),
-            "blob info snapshots are off, but these are left and take up disk space, a checkpoint more \
-             with each day; remove them, or set blob_info_snapshot.enabled"
+            "blob info snapshots are off, but these are left and take up disk space, a checkpoint \
+             more with each day; remove them, or set blob_info_snapshot.enabled"
         ),
         Err(error) => debug!(error, "cannot tell what is left of blob info snapshots"),
     }

@@ -1,14 +1,17 @@
-//! Plans which artifacts to delete and which to finish, as pure functions of their names and of what was verified.
+//! Plans which artifacts to delete and which to finish, as pure functions of their names and of
+//! what was verified.
 //!
-//! An artifact leads to the removal of older ones only if it was verified. Its name alone is not enough.
+//! An artifact leads to the removal of older ones only if it was verified. Its name alone is not
+//! enough.
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 
 use crate::config::Mode;
 
-/// How many events a boundary may be ahead of the latest event that changed the tables. The events in between change no
-/// table. An epoch has only a few of them, so a boundary that is further ahead is not one of this database.
+/// How many events a boundary may be ahead of the latest event that changed the tables. The events
+/// in between change no table. An epoch has only a few of them, so a boundary that is further ahead
+/// is not one of this database.
 const EVENTS_AHEAD: u64 = 1_000_000;
 
 /// A finished artifact that was verified.
@@ -66,8 +69,8 @@ fn finished(present: &[ArtifactName], kind: ArtifactKind) -> impl Iterator<Item 
 /// What a start does with the artifacts of the run before.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartPlan {
-    /// The artifacts to delete: unfinished ones, those that newer ones replace, and all corrupt checkpoints but the
-    /// newest.
+    /// The artifacts to delete: unfinished ones, those that newer ones replace, and all corrupt
+    /// checkpoints but the newest.
     pub remove: Vec<ArtifactName>,
     /// The newest valid checkpoint without a [`Doubt`], unless it is deleted.
     pub checkpoint: Option<Epoch>,
@@ -77,9 +80,11 @@ pub struct StartPlan {
     pub doubtful: Vec<(ArtifactName, Doubt)>,
 }
 
-/// Plans the start, before anything new is made. `valid` are the verified ones of the artifacts that are `present`.
+/// Plans the start, before anything new is made. `valid` are the verified ones of the artifacts
+/// that are `present`.
 ///
-/// In modes `snapshot` and `live` a checkpoint older than the newest snapshot is of no use any more.
+/// In modes `snapshot` and `live` a checkpoint older than the newest snapshot is of no use any
+/// more.
 #[must_use]
 pub fn at_start(
     present: &[ArtifactName],
@@ -108,8 +113,8 @@ pub fn at_start(
     ] {
         remove.extend(oldest.map_or_else(Vec::new, |epoch| older(present, kind, epoch)));
     }
-    // Each checkpoint keeps all files on disk that the database has deleted since. So only one corrupt checkpoint is
-    // kept, for the operator to look at.
+    // Each checkpoint keeps all files on disk that the database has deleted since. So only one
+    // corrupt checkpoint is kept, for the operator to look at.
     let is_valid = |name: &ArtifactName| valid.iter().any(|valid| valid.name == *name);
     let mut corrupt = finished(present, ArtifactKind::Checkpoint).collect::<Vec<_>>();
     corrupt.retain(|name| !is_valid(name));

@@ -1,4 +1,5 @@
-//! Decides what runs when: a boundary first, then files, then derived values. Also cancels jobs and shuts down.
+//! Decides what runs when: a boundary first, then files, then derived values. Also cancels jobs and
+//! shuts down.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
@@ -51,8 +52,8 @@ impl Scheduler {
         })
     }
 
-    /// Runs `job` after the earlier jobs of `queue`, unless the scheduler has stopped by then. The caller must be on a
-    /// tokio runtime, and the job reports its own errors and panics.
+    /// Runs `job` after the earlier jobs of `queue`, unless the scheduler has stopped by then. The
+    /// caller must be on a tokio runtime, and the job reports its own errors and panics.
     pub(crate) fn enqueue(self: &Arc<Self>, queue: Queue, job: impl FnOnce() + Send + 'static) {
         let running = self.running(queue);
         let scheduler = Arc::clone(self);
@@ -152,8 +153,8 @@ impl Drop for Urgent {
     }
 }
 
-/// An unfinished job. A runtime that shuts down drops it, which stops the scheduler. The runtime would otherwise wait
-/// for minutes until a snapshot is complete.
+/// An unfinished job. A runtime that shuts down drops it, which stops the scheduler. The runtime
+/// would otherwise wait for minutes until a snapshot is complete.
 struct Running {
     interrupted: Option<Arc<Scheduler>>,
     _urgent: Option<Urgent>,
@@ -221,7 +222,8 @@ impl Token {
         error.into()
     }
 
-    /// Runs `work` on a new thread. Abandons the thread and returns `None` after `limit`, or once the job is cancelled.
+    /// Runs `work` on a new thread. Abandons the thread and returns `None` after `limit`, or once
+    /// the job is cancelled.
     #[cfg(feature = "blob-id")]
     pub(crate) fn run_detached<T: Send + 'static>(
         &self,

@@ -1,4 +1,5 @@
-//! Turns what the previous run left into work for the pipeline. Each artifact is verified, then kept, finished or removed.
+//! Turns what the previous run left into work for the pipeline. Each artifact is verified, then
+//! kept, finished or removed.
 
 use std::sync::{Arc, Mutex};
 
@@ -71,7 +72,8 @@ pub(crate) fn run(
         pipeline.remove_orphaned_lists(Stage::Start);
     }
 
-    // Either branch sets the metrics, so that a restarted node does not appear never to have succeeded.
+    // Either branch sets the metrics, so that a restarted node does not appear never to have
+    // succeeded.
     checkpoints.retain(|(boundary, _)| Some(boundary.epoch) == plan.checkpoint);
     snapshots
         .retain(|it| mode != Mode::Checkpoint && Some(it.summary.header.epoch()) == plan.snapshot);
@@ -101,8 +103,8 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Removes temporary files and returns the other artifacts. A replayed boundary waits for this, because it may write files
-/// with the same names.
+/// Removes temporary files and returns the other artifacts. A replayed boundary waits for this,
+/// because it may write files with the same names.
 fn remove_temporary_files(
     pipeline: &Pipeline,
     latest_handled: Option<u64>,
@@ -117,7 +119,8 @@ fn remove_temporary_files(
     let partial = files
         .iter()
         .rfind(|name| name.kind == ArtifactKind::Snapshot);
-    // In mode `live`, the boundary's rows are lost. In mode `snapshot`, its checkpoint still has them.
+    // In mode `live`, the boundary's rows are lost. In mode `snapshot`, its checkpoint still has
+    // them.
     if let Some(&ArtifactName { epoch, .. }) = partial
         && pipeline.config.mode == Mode::Live
         && present.iter().all(|name| name.epoch < epoch)
@@ -143,7 +146,8 @@ pub(crate) fn warn_of_leftovers(pipeline: &Pipeline) {
     report::leftovers(&pipeline.artifacts.path, names);
 }
 
-/// Tracks a snapshot of mode `live` that a crash interrupted, for as long as its boundary may be replayed.
+/// Tracks a snapshot of mode `live` that a crash interrupted, for as long as its boundary may be
+/// replayed.
 #[derive(Debug, Default)]
 pub(crate) struct Interrupted(Mutex<Epochs>);
 

@@ -1,8 +1,8 @@
-//! The value of `aggregate_blob_info`: one row for each blob ID, which sums up all objects of that blob
-//! (`docs/tables.md`, "Merge operands").
+//! The value of `aggregate_blob_info`: one row for each blob ID, which sums up all objects of that
+//! blob (`docs/tables.md`, "Merge operands").
 //!
-//! This file has the types and their bytes. `merge::aggregate` applies merge operands to a row; `tally` rebuilds rows
-//! from the objects of a snapshot.
+//! This file has the types and their bytes. `merge::aggregate` applies merge operands to a row;
+//! `tally` rebuilds rows from the objects of a snapshot.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -23,8 +23,8 @@ pub enum BlobInfo {
 /// Version 1 of [`BlobInfo`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum BlobInfoV1 {
-    /// The network found the blob to be inconsistent with its ID, and this event reported it. A blob ID never becomes
-    /// valid again.
+    /// The network found the blob to be inconsistent with its ID, and this event reported it. A
+    /// blob ID never becomes valid again.
     Invalid { epoch: Epoch, event: EventId },
     /// The blob ID has not been reported as invalid.
     Valid(ValidBlobInfoV1),
@@ -41,8 +41,8 @@ pub enum BlobInfoV2 {
     Valid(ValidBlobInfoV2),
 }
 
-/// The counts of a valid blob ID, version 1: of all its objects (`total`) and of the certified ones, by whether the
-/// owner may delete them.
+/// The counts of a valid blob ID, version 1: of all its objects (`total`) and of the certified
+/// ones, by whether the owner may delete them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ValidBlobInfoV1 {
     pub is_metadata_stored: bool,
@@ -56,8 +56,8 @@ pub struct ValidBlobInfoV1 {
     pub latest_seen_deletable_certified_end_epoch: Option<Epoch>,
 }
 
-/// The counts of a valid blob ID, version 2. Deletable objects have no end epochs here: a node relies on garbage
-/// collection to remove them from the counts.
+/// The counts of a valid blob ID, version 2. Deletable objects have no end epochs here: a node
+/// relies on garbage collection to remove them from the counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ValidBlobInfoV2 {
     pub is_metadata_stored: bool,
@@ -119,7 +119,8 @@ impl BlobInfo {
             .expect("integers, byte strings, options and enums always have a BCS form");
     }
 
-    /// Sets whether this node stores the blob's metadata. An invalid row has no such field and stays as it is.
+    /// Sets whether this node stores the blob's metadata. An invalid row has no such field and
+    /// stays as it is.
     pub const fn set_metadata_stored(&mut self, is_stored: bool) {
         match self {
             Self::V1(BlobInfoV1::Valid(row)) => row.is_metadata_stored = is_stored,
@@ -257,7 +258,8 @@ fn ends_after(permanent: Option<PermanentBlobInfo>, epoch: Epoch) -> bool {
 }
 
 impl From<ValidBlobInfoV1> for ValidBlobInfoV2 {
-    /// Keeps the shared fields, drops the end epochs of deletable objects, and starts with no pooled objects.
+    /// Keeps the shared fields, drops the end epochs of deletable objects, and starts with no
+    /// pooled objects.
     fn from(v1: ValidBlobInfoV1) -> Self {
         Self {
             is_metadata_stored: v1.is_metadata_stored,

@@ -1,4 +1,5 @@
-//! The functions `decode` and `encode`, which are alike for merge operands, the event cursor and the node's status.
+//! The functions `decode` and `encode`, which are alike for merge operands, the event cursor and
+//! the node's status.
 
 /// Implements `decode` and `encode` for types that have a function `read`.
 macro_rules! codec {
@@ -17,7 +18,8 @@ macro_rules! codec {
             /// The canonical BCS of the value.
             #[must_use]
             pub fn encode(&self) -> Vec<u8> {
-                bcs::to_bytes(self).expect("integers, booleans, arrays and enums always have a BCS form")
+                bcs::to_bytes(self).expect("integers, booleans, arrays and enums always have a BCS \
+                    form")
             }
         }
     )+};

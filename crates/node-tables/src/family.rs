@@ -1,5 +1,5 @@
-//! The column families of a node that snapshots are made of or that `restore` rebuilds: their names, keys and merge
-//! operators (`docs/tables.md`).
+//! The column families of a node that snapshots are made of or that `restore` rebuilds: their
+//! names, keys and merge operators (`docs/tables.md`).
 
 use std::fmt;
 
@@ -18,7 +18,8 @@ pub enum ColumnFamily {
     AggregateBlobInfo,
     /// `latest_handled_event_index`: one u64 under [`LATEST_HANDLED_EVENT_INDEX_KEY`].
     LatestHandledEventIndex,
-    /// `event_cursor`: one [`StoredEventCursor`](crate::StoredEventCursor) under [`EVENT_CURSOR_KEY`].
+    /// `event_cursor`: one [`StoredEventCursor`](crate::StoredEventCursor) under
+    /// [`EVENT_CURSOR_KEY`].
     EventCursor,
 }
 
@@ -29,7 +30,8 @@ pub const LATEST_HANDLED_EVENT_INDEX_KEY: &[u8] = b"";
 pub const EVENT_CURSOR_KEY: &[u8] = b"cursor";
 
 impl ColumnFamily {
-    /// All column families: first the three that a snapshot holds, then the three that `restore` rebuilds.
+    /// All column families: first the three that a snapshot holds, then the three that `restore`
+    /// rebuilds.
     pub const ALL: [Self; 6] = [
         Self::PerObjectBlobInfo,
         Self::PerObjectPooledBlobInfo,
@@ -52,7 +54,8 @@ impl ColumnFamily {
         }
     }
 
-    /// The name of the merge operator, `None` for a family without one. RocksDB writes it into every SST file.
+    /// The name of the merge operator, `None` for a family without one. RocksDB writes it into
+    /// every SST file.
     #[must_use]
     pub const fn merge_operator_name(self) -> Option<&'static str> {
         match self {
@@ -65,7 +68,8 @@ impl ColumnFamily {
         }
     }
 
-    /// Formats a key for messages: a key of `aggregate_blob_info` as a blob ID, any other in hex, as object IDs are.
+    /// Formats a key for messages: a key of `aggregate_blob_info` as a blob ID, any other in hex,
+    /// as object IDs are.
     #[must_use]
     pub fn key_text(self, key: &[u8]) -> String {
         match (self, <[u8; 32]>::try_from(key)) {

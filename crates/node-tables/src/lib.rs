@@ -1,8 +1,9 @@
-//! The blob info tables of a Walrus storage node: column families, values, merge operators, and the rules by which
-//! `aggregate_blob_info` is rebuilt (`docs/tables.md`). Everything is a pure function; no database is opened here.
+//! The blob info tables of a Walrus storage node: column families, values, merge operators, and the
+//! rules by which `aggregate_blob_info` is rebuilt (`docs/tables.md`). Everything is a pure
+//! function; no database is opened here.
 //!
-//! [`snapshot_format`] defines the values of the three tables that a snapshot holds, this crate those of the node's
-//! other tables.
+//! [`snapshot_format`] defines the values of the three tables that a snapshot holds, this crate
+//! those of the node's other tables.
 //!
 //! ```
 //! use node_tables::{BlobInfo, ColumnFamily};

@@ -1,6 +1,6 @@
-//! The node's own progress, which it records beside the blob info tables: its position in the event stream, which
-//! `merge::cursor` moves, its status, and the epochs of garbage collection (`docs/tables.md`, "Merge operands" and "The
-//! state of a node").
+//! The node's own progress, which it records beside the blob info tables: its position in the event
+//! stream, which `merge::cursor` moves, its status, and the epochs of garbage collection
+//! (`docs/tables.md`, "Merge operands" and "The state of a node").
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::{Epoch, EventId, Fields, ValueError};
@@ -51,15 +51,17 @@ pub const NODE_STATUS_FAMILY: &str = "node_status";
 /// The only key of [`NODE_STATUS_FAMILY`].
 pub const NODE_STATUS_KEY: &[u8] = b"";
 
-/// The column family of the garbage collector's progress. It has two keys, [`COLLECTION_STARTED_KEY`] and
-/// [`COLLECTION_COMPLETED_KEY`]; the value of each is an epoch, a little-endian u32.
+/// The column family of the garbage collector's progress. It has two keys,
+/// [`COLLECTION_STARTED_KEY`] and [`COLLECTION_COMPLETED_KEY`]; the value of each is an epoch, a
+/// little-endian u32.
 pub const GARBAGE_COLLECTOR_FAMILY: &str = "garbage_collector_last_completed_epoch";
 
-/// The key of the last epoch whose garbage collection began: the length of `started` as a big-endian u64, and
-/// `started`.
+/// The key of the last epoch whose garbage collection began: the length of `started` as a
+/// big-endian u64, and `started`.
 pub const COLLECTION_STARTED_KEY: &[u8] = b"\0\0\0\0\0\0\0\x07started";
 
-/// The key of the last epoch whose garbage collection ended, in the form of [`COLLECTION_STARTED_KEY`].
+/// The key of the last epoch whose garbage collection ended, in the form of
+/// [`COLLECTION_STARTED_KEY`].
 pub const COLLECTION_COMPLETED_KEY: &[u8] = b"\0\0\0\0\0\0\0\x09completed";
 
 /// Whether a node has all data of its shards, or how it is recovering them.
@@ -70,7 +72,8 @@ pub enum NodeStatus {
     Standby,
     /// The node has all data of its shards.
     Active,
-    /// The node is new to the committee, and fetches the metadata of all blobs before it copies shards.
+    /// The node is new to the committee, and fetches the metadata of all blobs before it copies
+    /// shards.
     RecoverMetadata,
     /// The node processes past events before it recovers its shards.
     RecoveryCatchUp,

@@ -1,5 +1,5 @@
-//! Rebuilds a row of `aggregate_blob_info` from the objects of its blob ID (`docs/tables.md`, "`aggregate_blob_info`
-//! after a restore").
+//! Rebuilds a row of `aggregate_blob_info` from the objects of its blob ID (`docs/tables.md`,
+//! "`aggregate_blob_info` after a restore").
 //!
 //! The row does not depend on the order in which objects are added.
 
@@ -14,8 +14,9 @@ use crate::aggregate::{
     BlobInfo, BlobInfoV1, BlobInfoV2, PermanentBlobInfo, ValidBlobInfoV1, ValidBlobInfoV2,
 };
 
-/// A blob object, as it counts in the `aggregate_blob_info` row of its blob ID. The epoch of certification is `None` if
-/// it is not certified, and `end_epoch` is the first one in which it is no longer stored.
+/// A blob object, as it counts in the `aggregate_blob_info` row of its blob ID. The epoch of
+/// certification is `None` if it is not certified, and `end_epoch` is the first one in which it is
+/// no longer stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub enum BlobObject {
@@ -43,7 +44,8 @@ pub struct PermanentObject {
 }
 
 impl BlobObject {
-    /// The blob ID and object of a row of `per_object_blob_info`; `None` if the row is marked as deleted.
+    /// The blob ID and object of a row of `per_object_blob_info`; `None` if the row is marked as
+    /// deleted.
     #[must_use]
     pub fn owned(object_id: ObjectId, row: &PerObjectBlobInfo) -> Option<(BlobId, Self)> {
         let PerObjectBlobInfo::V1(row) = *row;
@@ -114,8 +116,9 @@ struct ObjectCounts {
     pooled: u64,
 }
 
-/// The number of permanent objects, and the one whose end epoch and event the row shows: the object that ends last;
-/// among several, the one registered first; among several of these, the one with the smallest ID.
+/// The number of permanent objects, and the one whose end epoch and event the row shows: the object
+/// that ends last; among several, the one registered first; among several of these, the one with
+/// the smallest ID.
 #[derive(Clone, Copy, Debug)]
 struct PermanentCount {
     count: u64,
@@ -124,8 +127,8 @@ struct PermanentCount {
     tied: bool,
 }
 
-/// The fields in which every correct row of a blob ID agrees with the objects, as opposed to those in [`Doubts`]. Each
-/// is given for all objects and for the certified ones.
+/// The fields in which every correct row of a blob ID agrees with the objects, as opposed to those
+/// in [`Doubts`]. Each is given for all objects and for the certified ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exact {
     /// The counts, in the order of [`Self::COUNTS`].
@@ -134,12 +137,13 @@ pub struct Exact {
     pub permanent: [Option<(u64, Epoch)>; 2],
 }
 
-/// Fields of a rebuilt row that may differ from the row of a node that processed all events. The objects do not show
-/// every such difference; `docs/tables.md` lists the others.
+/// Fields of a rebuilt row that may differ from the row of a node that processed all events. The
+/// objects do not show every such difference; `docs/tables.md` lists the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Doubts {
-    /// The event in `permanent_total`. A node has the event of the registration or extension that set the end epoch
-    /// there; a certified object shows only its last event, which may be its certification.
+    /// The event in `permanent_total`. A node has the event of the registration or extension that
+    /// set the end epoch there; a certified object shows only its last event, which may be its
+    /// certification.
     pub permanent_total_event: bool,
     /// The event in `permanent_certified`, because several certified objects end in the same epoch.
     pub permanent_certified_event: bool,
@@ -230,9 +234,9 @@ impl Tally {
         Ok(Some(BlobInfo::V2(BlobInfoV2::Valid(v2))))
     }
 
-    /// The row of a blob whose data the node may still store. Such a blob needs a row even without objects, because
-    /// garbage collection deletes only the data of blobs that have one. If the blob was reported as invalid, `invalid`
-    /// is the epoch and event of that report.
+    /// The row of a blob whose data the node may still store. Such a blob needs a row even without
+    /// objects, because garbage collection deletes only the data of blobs that have one. If the
+    /// blob was reported as invalid, `invalid` is the epoch and event of that report.
     ///
     /// # Errors
     ///

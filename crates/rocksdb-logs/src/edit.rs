@@ -1,6 +1,8 @@
-//! One record of the manifest: which files a change of the database added and removed (`VersionEdit::DecodeFrom`).
+//! One record of the manifest: which files a change of the database added and removed
+//! (`VersionEdit::DecodeFrom`).
 //!
-//! An [`Edit`] keeps only the fields that decide which files belong to the database. Other fields are skipped.
+//! An [`Edit`] keeps only the fields that decide which files belong to the database. Other fields
+//! are skipped.
 
 /// The tags that begin the fields of a record, as RocksDB 8.10 numbers them.
 pub(crate) mod tag {
@@ -26,7 +28,8 @@ pub(crate) mod tag {
     pub(super) const IN_ATOMIC_GROUP: u32 = 300;
     pub(super) const BLOB_FILE_ADDITION: u32 = 400;
     pub(super) const BLOB_FILE_GARBAGE: u32 = 401;
-    // These four tags of older versions have the bit, but their fields have no length by which to skip them.
+    // These four tags of older versions have the bit, but their fields have no length by which to
+    // skip them.
     pub(super) const OLD_BLOB_FILE_ADDITION: u32 = SAFE_TO_IGNORE + 2;
     pub(super) const OLD_BLOB_FILE_GARBAGE: u32 = SAFE_TO_IGNORE + 3;
     pub(super) const OLD_WAL_ADDITION: u32 = SAFE_TO_IGNORE + 4;
@@ -50,7 +53,8 @@ pub(crate) mod tag {
 pub struct LiveFile {
     /// Its level.
     pub level: u32,
-    /// Which of the database's paths it is in: 0 is the database directory, unless the options say otherwise.
+    /// Which of the database's paths it is in: 0 is the database directory, unless the options say
+    /// otherwise.
     pub path_id: u32,
     /// Its length in bytes.
     pub size: u64,
@@ -112,8 +116,8 @@ impl Edit {
         Ok(edit)
     }
 
-    /// Reads or skips the field of `tag`. Returns `Some(false)` if neither is possible, as the length of the field is
-    /// unknown, and `None` if the record ends within the field.
+    /// Reads or skips the field of `tag`. Returns `Some(false)` if neither is possible, as the
+    /// length of the field is unknown, and `None` if the record ends within the field.
     fn field(&mut self, tag: u32, fields: &mut Fields<'_>) -> Option<bool> {
         match tag {
             tag::DELETED_FILE => {
@@ -215,7 +219,8 @@ impl Edit {
     }
 }
 
-/// The rest of a record. Each method takes a value from its start, or returns `None` if the record ends within it.
+/// The rest of a record. Each method takes a value from its start, or returns `None` if the record
+/// ends within it.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {

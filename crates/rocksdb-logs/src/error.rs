@@ -44,10 +44,11 @@ pub enum WalError {
         fault: Fault,
     },
 
-    /// Everything before the last record of the last log is intact: a writer was killed there, or the copy was cut.
+    /// Everything before the last record of the last log is intact: a writer was killed there, or
+    /// the copy was cut.
     #[error(
-        "{path} ends within its last record, which starts at byte {offset}: {fault}; copy the database \
-         again, with all its .log files"
+        "{path} ends within its last record, which starts at byte {offset}: {fault}; copy the \
+         database again, with all its .log files"
     )]
     TornTail {
         path: PathBuf,
@@ -57,21 +58,24 @@ pub enum WalError {
 
     /// The file `witness` shows that the database was opened for writing: no checkpoint has it.
     #[error(
-        "{dir} has no .log file, although the file {witness} shows that a node has written to it: its last writes are \
-         missing; copy the database again with all its .log files, also those in its wal_dir if the node has one"
+        "{dir} has no .log file, although the file {witness} shows that a node has written to it: \
+         its last writes are missing; copy the database again with all its .log files, also those \
+         in its wal_dir if the node has one"
     )]
     NoLog { dir: PathBuf, witness: &'static str },
 
-    /// `manifest` is the file that mentions the missing log: the manifest, or RocksDB's own report `LOG`.
+    /// `manifest` is the file that mentions the missing log: the manifest, or RocksDB's own report
+    /// `LOG`.
     #[error(
-        "according to {manifest}, {path} or a later .log file is missing or was emptied: writes are missing; copy the \
-         database again with all its .log files, also those in its wal_dir if the node has one"
+        "according to {manifest}, {path} or a later .log file is missing or was emptied: writes \
+         are missing; copy the database again with all its .log files, also those in its wal_dir \
+         if the node has one"
     )]
     MissingLog { path: PathBuf, manifest: PathBuf },
 
     #[error(
-        "{path} has {got} bytes, but had {expected} when {manifest} was written: writes are missing; \
-         copy the database again with all its .log files"
+        "{path} has {got} bytes, but had {expected} when {manifest} was written: writes are \
+         missing; copy the database again with all its .log files"
     )]
     ShortLog {
         path: PathBuf,
@@ -80,10 +84,12 @@ pub enum WalError {
         got: u64,
     },
 
-    /// Write batches are missing between two files, inside one, or between the last one and a table file.
+    /// Write batches are missing between two files, inside one, or between the last one and a table
+    /// file.
     #[error(
-        "writes are missing: {path} continues at byte {offset} with sequence number {got}, but \
-         the next sequence number after {previous} is {expected}; copy the database again with all its .log files"
+        "writes are missing: {path} continues at byte {offset} with sequence number {got}, but the \
+         next sequence number after {previous} is {expected}; copy the database again with all its \
+         .log files"
     )]
     SequenceGap {
         path: PathBuf,
@@ -93,11 +99,12 @@ pub enum WalError {
         previous: PathBuf,
     },
 
-    /// A write batch starts before the previous one ended: a file or block is there twice, or files of two databases or
-    /// of two moments are mixed.
+    /// A write batch starts before the previous one ended: a file or block is there twice, or files
+    /// of two databases or of two moments are mixed.
     #[error(
-        "{path} repeats writes: its batch at byte {offset} has sequence number {got}, but {previous} already reaches \
-         {expected}; its .log files are from different databases or points in time, so copy the database again"
+        "{path} repeats writes: its batch at byte {offset} has sequence number {got}, but \
+         {previous} already reaches {expected}; its .log files are from different databases or \
+         points in time, so copy the database again"
     )]
     SequenceOverlap {
         path: PathBuf,
@@ -108,8 +115,8 @@ pub enum WalError {
     },
 
     #[error(
-        "{path} is not a valid name for a write-ahead log, expected {expected}; rename it if it belongs to this \
-         database, otherwise move it elsewhere"
+        "{path} is not a valid name for a write-ahead log, expected {expected}; rename it if it \
+         belongs to this database, otherwise move it elsewhere"
     )]
     FileName { path: PathBuf, expected: String },
 
@@ -120,7 +127,8 @@ pub enum WalError {
     Current { path: PathBuf, got: String },
 
     #[error(
-        "{path} was written by a newer RocksDB: its field {tag} is unknown; use a newer release of this tool"
+        "{path} was written by a newer RocksDB: its field {tag} is unknown; use a newer release of \
+         this tool"
     )]
     UnknownField { path: PathBuf, tag: u32 },
 
@@ -136,7 +144,8 @@ pub(crate) fn io_error(path: &Path) -> impl Fn(io::Error) -> WalError + '_ {
     }
 }
 
-/// What is wrong with a record of a log file. Lengths are in bytes, and without the record's header.
+/// What is wrong with a record of a log file. Lengths are in bytes, and without the record's
+/// header.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(
@@ -162,8 +171,8 @@ pub enum Fault {
     /// The header is all zero, and the file goes on behind it: a hole.
     #[error("zeroes instead of a record")]
     Zeroed,
-    /// The checksum of the last record does not match, and what follows was there before it: zeroes, or the rest of the
-    /// older file that this one was recycled from.
+    /// The checksum of the last record does not match, and what follows was there before it:
+    /// zeroes, or the rest of the older file that this one was recycled from.
     #[error("the last record was only partly written")]
     Overwritten,
     #[error("the padding of a block is not zero")]
@@ -175,7 +184,8 @@ pub enum Fault {
     UnknownType { got: u8 },
     #[error("records with and without a log number in the same file")]
     MixedHeaders,
-    /// An intact record that belongs to another log file. The fields are the low 32 bits of file numbers.
+    /// An intact record that belongs to another log file. The fields are the low 32 bits of file
+    /// numbers.
     #[error("a record of log {got} where log {expected} must continue")]
     ForeignRecord { expected: u32, got: u32 },
     #[error("a fragment without the start of its record")]

@@ -1,4 +1,5 @@
-//! The files of a database directory: which are there, and which logs RocksDB's own report mentions.
+//! The files of a database directory: which are there, and which logs RocksDB's own report
+//! mentions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -8,8 +9,9 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{WalError, io_error};
 
-/// Finds a file which shows that the database in the directory `dir` was opened for writing: no checkpoint has it.
-/// `LOCK` is named only if there is no other, because a restore also locks databases that it does not open.
+/// Finds a file which shows that the database in the directory `dir` was opened for writing: no
+/// checkpoint has it. `LOCK` is named only if there is no other, because a restore also locks
+/// databases that it does not open.
 #[must_use]
 pub fn opened_for_writing(dir: &Path) -> Option<&'static str> {
     const WITNESSES: [&str; 3] = ["IDENTITY", "LOG", "LOCK"];
@@ -19,16 +21,16 @@ pub fn opened_for_writing(dir: &Path) -> Option<&'static str> {
         .find(|name| !matches!(dir.join(name).try_exists(), Ok(false)))
 }
 
-/// The numbers of the write-ahead logs that RocksDB's report, the file `LOG`, mentions since the database in the
-/// directory `dir` was last opened.
+/// The numbers of the write-ahead logs that RocksDB's report, the file `LOG`, mentions since the
+/// database in the directory `dir` was last opened.
 pub(crate) fn reported_logs(dir: &Path) -> BTreeSet<u64> {
     // From `DBImpl::RecoverLogFiles` and `FlushJob::WriteLevel0Table`.
     let words = ["Recovering log #", " with next log file: "];
     reported_numbers(&dir.join("LOG"), &words)
 }
 
-/// The sequence numbers that ingested table files took, according to RocksDB's reports since the database was created.
-/// RocksDB keeps older reports as `LOG.old.*`.
+/// The sequence numbers that ingested table files took, according to RocksDB's reports since the
+/// database was created. RocksDB keeps older reports as `LOG.old.*`.
 pub(crate) fn reported_ingestions(dir: &Path) -> BTreeSet<u64> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let reports = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("LOG"));
@@ -37,8 +39,9 @@ pub(crate) fn reported_ingestions(dir: &Path) -> BTreeSet<u64> {
     numbers.flatten().collect()
 }
 
-/// Whether the process that last had the database in the directory `dir` open was killed. Otherwise RocksDB's report tells of
-/// its opening (`DBImpl::Open`) and ends with its closing (`DBImpl::CloseHelper`).
+/// Whether the process that last had the database in the directory `dir` open was killed. Otherwise
+/// RocksDB's report tells of its opening (`DBImpl::Open`) and ends with its closing
+/// (`DBImpl::CloseHelper`).
 pub(crate) fn was_killed(dir: &Path) -> bool {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
@@ -54,7 +57,8 @@ pub(crate) fn was_killed(dir: &Path) -> bool {
             was_open |= line.contains("DB pointer");
             is_closed = line.contains("Shutdown complete");
         }
-        // A process that failed to open the database closes it, too, so that the one before decides.
+        // A process that failed to open the database closes it, too, so that the one before
+        // decides.
         if was_open || !is_closed {
             return !is_closed;
         }
@@ -62,10 +66,11 @@ pub(crate) fn was_killed(dir: &Path) -> bool {
     false
 }
 
-/// The last lines of a report, and whether these are all; `None` if it cannot be read. A report lacks what a killed process had
-/// not written yet.
+/// The last lines of a report, and whether these are all; `None` if it cannot be read. A report
+/// lacks what a killed process had not written yet.
 fn report_lines(report: &Path) -> Option<(bool, impl Iterator<Item = String> + use<>)> {
-    /// Enough for the last hours of a node with a thousand column families, which are reported on every ten minutes.
+    /// Enough for the last hours of a node with a thousand column families, which are reported on
+    /// every ten minutes.
     const BYTES: i64 = 32 << 20;
 
     let mut file = File::open(report).ok()?;
@@ -92,7 +97,8 @@ pub(crate) fn wal_files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, WalError> 
     let mut files = BTreeMap::new();
     for (digits, path) in numbered_files(dir, ".log")? {
         let Some(number) = number(&digits) else {
-            // RocksDB takes the number from this name, and then opens the file that has that number in six digits.
+            // RocksDB takes the number from this name, and then opens the file that has that number
+            // in six digits.
             let digits = digits.parse::<u64>().map(|number| format!("{number:06}"));
             let expected = digits.unwrap_or_else(|_| "six digits".to_owned()) + ".log";
             return Err(WalError::FileName { path, expected });

@@ -1,30 +1,32 @@
 //! A strict, independent reader of RocksDB's log files: the write-ahead logs and the manifest.
 //!
-//! RocksDB overlooks some damage, even when it is told to recover with absolute consistency. A table then lacks rows,
-//! and no error says so:
+//! RocksDB overlooks some damage, even when it is told to recover with absolute consistency. A
+//! table then lacks rows, and no error says so:
 //!
-//! - a flipped bit can turn the type of a record into one for recycled files, which ends the file before its checksum
-//!   is compared;
+//! - a flipped bit can turn the type of a record into one for recycled files, which ends the file
+//!   before its checksum is compared;
 //! - zeroed records are skipped;
 //! - sequence numbers are not compared, so missing blocks and missing files go unnoticed.
 //!
-//! These files are therefore read here before RocksDB opens the database. What RocksDB recovers completely is accepted
-//! here, too; the comments name the functions of RocksDB that decide it. Nothing here links RocksDB, and
-//! only [`cut_torn_tail`] and [`drop_column_families`] change a database. Verifying needs one block
-//! of 32 KiB for write-ahead logs, and one record for the manifest.
+//! These files are therefore read here before RocksDB opens the database. What RocksDB recovers
+//! completely is accepted here, too; the comments name the functions of RocksDB that decide it.
+//! Nothing here links RocksDB, and only [`cut_torn_tail`] and [`drop_column_families`] change a
+//! database. Verifying needs one block of 32 KiB for write-ahead logs, and one record for the
+//! manifest.
 //!
 //! The same pass can extract the writes of some column families (`extract.rs`), also from the files
 //! of a running node (`held.rs`).
 //!
 //! Not detected are:
 //!
-//! - the loss of the last writes, unless a later flush, the manifest or RocksDB's own report mentions them;
-//! - an emptied first log, if the manifest is younger and tables have later writes: a process that is killed before its
-//!   first write leaves the same;
-//! - the loss of whole records at the end of the manifest, unless table files are missing or unknown to it
-//!   ([`compare_table_files`]);
-//! - a block lost from the inside of one record of more than 64 KiB: its operations do not decode when RocksDB replays
-//!   them.
+//! - the loss of the last writes, unless a later flush, the manifest or RocksDB's own report
+//!   mentions them;
+//! - an emptied first log, if the manifest is younger and tables have later writes: a process that
+//!   is killed before its first write leaves the same;
+//! - the loss of whole records at the end of the manifest, unless table files are missing or
+//!   unknown to it ([`compare_table_files`]);
+//! - a block lost from the inside of one record of more than 64 KiB: its operations do not decode
+//!   when RocksDB replays them.
 
 mod batch;
 mod edit;

@@ -1,8 +1,10 @@
-//! The rule that no write is missing from the write-ahead logs: each batch begins with the sequence number behind the
-//! batch before it, and the logs reach the last write that was flushed to a table file.
+//! The rule that no write is missing from the write-ahead logs: each batch begins with the sequence
+//! number behind the batch before it, and the logs reach the last write that was flushed to a table
+//! file.
 //!
-//! RocksDB numbers every operation, but does not compare the numbers when it replays logs. Only a gap between them
-//! shows that a block or file was lost. An ingested table file also leaves a gap, whose number the manifest has.
+//! RocksDB numbers every operation, but does not compare the numbers when it replays logs. Only a
+//! gap between them shows that a block or file was lost. An ingested table file also leaves a gap,
+//! whose number the manifest has.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -39,7 +41,8 @@ pub struct WalSummary {
     pub unsequenced_files: u64,
     /// Files that end with the rest of the older file they were recycled from.
     pub recycled_tails: u64,
-    /// Files that do not end with a record. RocksDB must be told to tolerate that, and then reads the same batches.
+    /// Files that do not end with a record. RocksDB must be told to tolerate that, and then reads
+    /// the same batches.
     pub uneven_ends: u64,
 }
 
@@ -87,8 +90,8 @@ impl WalVerifier {
     ///
     /// # Errors
     ///
-    /// [`WalError`] if the file is not whole, does not continue the files before it, or cannot be read. The verifier is
-    /// of no use after that.
+    /// [`WalError`] if the file is not whole, does not continue the files before it, or cannot be
+    /// read. The verifier is of no use after that.
     pub fn file<R: Read>(&mut self, path: &Path, number: u64, source: R) -> Result<(), WalError> {
         let read = self.read(path, number, source, |_| {});
         match self.gap.take() {
@@ -121,7 +124,8 @@ impl WalVerifier {
         })?;
 
         if contents.compressed {
-            // Its sequence numbers are not read: they cannot prove earlier damage harmless, and any may follow.
+            // Its sequence numbers are not read: they cannot prove earlier damage harmless, and any
+            // may follow.
             if let Some(damage) = self.damage.take_if(|_| contents.records > 0) {
                 return Err(damage);
             }
@@ -190,12 +194,14 @@ impl WalVerifier {
         }
     }
 
-    /// Compares the sequence number `got`, which `path` has at `offset`, with the one that must come next.
+    /// Compares the sequence number `got`, which `path` has at `offset`, with the one that must
+    /// come next.
     fn compare(&mut self, path: &Path, offset: u64, got: u64) -> Result<(), WalError> {
         let Some(last) = &self.last else {
             return Ok(());
         };
-        // Only files and whole blocks get lost, so nothing is missing between two records of one block.
+        // Only files and whole blocks get lost, so nothing is missing between two records of one
+        // block.
         let is_same_block = last.path == path && last.block == offset / BLOCK as u64;
         if got == last.end || (got > last.end && is_same_block) {
             return Ok(());
@@ -233,11 +239,13 @@ impl WalVerifier {
     }
 }
 
-/// Whether `error` about the logs in `dir` only says that the last process was killed in the midst of a write.
+/// Whether `error` about the logs in `dir` only says that the last process was killed in the midst
+/// of a write.
 ///
-/// The kernel then ends the write behind a whole page (`generic_perform_write`). RocksDB writes a record of more than
-/// 1 MiB in pieces, which can also end behind the header at the start of a block (`WritableFileWriter::Append`). A copy
-/// that was cut can end there, too, but a process that closed the database leaves only whole records.
+/// The kernel then ends the write behind a whole page (`generic_perform_write`). RocksDB writes a
+/// record of more than 1 MiB in pieces, which can also end behind the header at the start of a
+/// block (`WritableFileWriter::Append`). A copy that was cut can end there, too, but a process that
+/// closed the database leaves only whole records.
 #[must_use]
 pub fn is_killed_write(dir: &Path, error: &WalError) -> bool {
     const PAGE: u64 = 4096;

@@ -1,7 +1,8 @@
-//! What the manifest of a database says of its files: which tables, blob files and write-ahead logs there have to be.
+//! What the manifest of a database says of its files: which tables, blob files and write-ahead logs
+//! there have to be.
 //!
-//! A manifest that was cut between two records is a valid manifest of an earlier moment. Only the table files that were
-//! added later give it away: it does not know them.
+//! A manifest that was cut between two records is a valid manifest of an earlier moment. Only the
+//! table files that were added later give it away: it does not know them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -18,7 +19,8 @@ use crate::records::read_log;
 const DEFAULT_NAME: &str = "default";
 const DEFAULT_FAMILY: u32 = 0;
 
-/// Bytes of a blob file before its first blob and behind its last (`BlobLogHeader`, `BlobLogFooter`).
+/// Bytes of a blob file before its first blob and behind its last (`BlobLogHeader`,
+/// `BlobLogFooter`).
 const BLOB_FRAME: u64 = 30 + 32;
 
 /// What the manifest of a database says of its files.
@@ -41,9 +43,11 @@ pub struct Manifest {
     pub(crate) flushed: Flushed,
     /// The largest sequence number in any table file at the last flush.
     pub(crate) last_in_tables: Option<u64>,
-    /// The table files of all column families, also those that were deleted or whose family was dropped.
+    /// The table files of all column families, also those that were deleted or whose family was
+    /// dropped.
     known_tables: BTreeSet<u64>,
-    /// The sequence numbers of table files that held a single one when they were added, as ingested files do.
+    /// The sequence numbers of table files that held a single one when they were added, as ingested
+    /// files do.
     pub(crate) lone_operations: BTreeSet<u64>,
 }
 
@@ -103,12 +107,14 @@ impl Manifest {
 
     /// The numbers of logs that must be there if the newest one is `newest`.
     ///
-    /// A number above the manifest's own is that of a log made while the manifest was in use. A lower one may stand for
-    /// a later log: the first after a recovery gets the next free number, and then the new manifest gets its own
-    /// (`DBImpl::Open`). RocksDB removes a log once the manifest has a higher [`Self::min_log_number`], and not before
+    /// A number above the manifest's own is that of a log made while the manifest was in use. A
+    /// lower one may stand for a later log: the first after a recovery gets the next free number,
+    /// and then the new manifest gets its own (`DBImpl::Open`). RocksDB removes a log once the
+    /// manifest has a higher [`Self::min_log_number`], and not before
     /// (`DBImpl::FindObsoleteFiles`), so former numbers count, too.
     pub(crate) fn needed_logs(&self, newest: u64) -> BTreeSet<u64> {
-        // A restore creates column families in a working copy, with numbers above those of the database's own logs.
+        // A restore creates column families in a working copy, with numbers above those of the
+        // database's own logs.
         let has_log = |it: &&Family| !it.is_new || it.log_number <= newest;
         let families = self.families.values().filter(has_log);
         let numbers = families.map(|family| family.log_number);
@@ -118,11 +124,12 @@ impl Manifest {
         numbers.split_off(&self.first_log().max(1))
     }
 
-    /// Whether one process began both the log `number` and a later one. The log then has a record, because RocksDB
-    /// begins no other before that (`DBImpl::SwitchMemtable`).
+    /// Whether one process began both the log `number` and a later one. The log then has a record,
+    /// because RocksDB begins no other before that (`DBImpl::SwitchMemtable`).
     ///
-    /// Only the first log of a process can be older than the manifest. RocksDB needs such a log only if it has a
-    /// record, unless there are older logs (`avoid_flush_during_recovery`): `is_first` says that there are none.
+    /// Only the first log of a process can be older than the manifest. RocksDB needs such a log
+    /// only if it has a record, unless there are older logs (`avoid_flush_during_recovery`):
+    /// `is_first` says that there are none.
     pub(crate) fn is_followed(&self, number: u64, is_first: bool) -> bool {
         let later = self.max_log_number();
         later > self.number && number < later && (number > self.number || is_first)
@@ -145,7 +152,8 @@ impl Manifest {
         let added = edit.added.iter().map(|(number, _)| number);
         self.known_tables.extend(added);
         let family = self.families.entry(edit.column_family).or_default();
-        // Only flushes change the log number. An ingested file has a sequence number that is in no log.
+        // Only flushes change the log number. An ingested file has a sequence number that is in no
+        // log.
         let flushed = edit.log_number.and(edit.last_in_tables);
         self.last_in_tables = self.last_in_tables.max(flushed);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
@@ -206,7 +214,8 @@ impl Family {
 ///
 /// # Errors
 ///
-/// [`WalError`] if it is damaged, cannot be read, or has a field of a newer RocksDB ([`WalError::UnknownField`]).
+/// [`WalError`] if it is damaged, cannot be read, or has a field of a newer RocksDB
+/// ([`WalError::UnknownField`]).
 pub fn read_manifest(dir: &Path) -> Result<Manifest, WalError> {
     let path = current_manifest(dir)?;
     let source = File::open(&path).map_err(io_error(&path))?;
@@ -267,8 +276,8 @@ pub struct ManifestSummary {
 ///
 /// # Errors
 ///
-/// [`WalError`] if `CURRENT` does not name a manifest, if the manifest is not whole or holds no record, or if either
-/// cannot be read.
+/// [`WalError`] if `CURRENT` does not name a manifest, if the manifest is not whole or holds no
+/// record, or if either cannot be read.
 pub fn verify_manifest(dir: &Path) -> Result<ManifestSummary, WalError> {
     let path = current_manifest(dir)?;
     let source = File::open(&path).map_err(io_error(&path))?;
@@ -324,7 +333,8 @@ pub enum TableFiles {
         /// The `NNNNNN.sst` files that no column family has or had, by number.
         unreferenced: Vec<PathBuf>,
     },
-    /// The manifest has a field of a newer RocksDB, so the files that it knows cannot be determined.
+    /// The manifest has a field of a newer RocksDB, so the files that it knows cannot be
+    /// determined.
     NotCompared { manifest: PathBuf, tag: u32 },
 }
 
@@ -336,7 +346,8 @@ pub enum TableFiles {
 ///
 /// [`WalError`] if the manifest is damaged, or it or the directory cannot be read.
 pub fn compare_table_files(dir: &Path) -> Result<TableFiles, WalError> {
-    // The files are listed before the manifest is read: one that a running node adds in between must not seem unknown.
+    // The files are listed before the manifest is read: one that a running node adds in between
+    // must not seem unknown.
     let files = numbered_files(dir, ".sst")?.into_iter();
     let files = files.filter_map(|(digits, path)| Some((number(&digits)?, path)));
     let mut files: BTreeMap<u64, PathBuf> = files.collect();

@@ -1,7 +1,7 @@
 //! The outer layer of the log format: 32 KiB blocks of checksummed physical records.
 //!
-//! This file knows block borders, headers, checksums and record types, and where the records of a file end. One block
-//! is in memory. `records` joins the fragments of a record.
+//! This file knows block borders, headers, checksums and record types, and where the records of a
+//! file end. One block is in memory. `records` joins the fragments of a record.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -14,7 +14,8 @@ pub(crate) const BLOCK: usize = 32 * 1024;
 const HEADER: usize = 7;
 /// The log number that follows the header in the record types for recycled files.
 const NUMBER: usize = 4;
-/// RocksDB stores checksums rotated and shifted by this, because checksums of data that contains checksums are weak.
+/// RocksDB stores checksums rotated and shifted by this, because checksums of data that contains
+/// checksums are weak.
 const MASK_DELTA: u32 = 0xa282_ead8;
 /// Types with this bit may be skipped by a reader that does not know them.
 const SAFE_TO_IGNORE: u8 = 0x80;
@@ -89,7 +90,8 @@ pub(crate) struct PhysicalReader<'a, R> {
     start: u64,
     /// Where the next record starts in the block.
     at: usize,
-    /// Whether headers carry the number of the file, as those of recycled files do; known from the first record on.
+    /// Whether headers carry the number of the file, as those of recycled files do; known from the
+    /// first record on.
     numbered: Option<bool>,
     /// Where the last record ended, in bytes from the start of the file.
     pub(crate) end: u64,
@@ -122,7 +124,8 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         let record = match parse(self.rest(), BLOCK - self.at) {
             Ok(record) if record.number.is_none_or(|number| number == self.number) => record,
             Ok(PhysicalRecord { number, .. }) => {
-                // A recycled file that has no record of its own yet begins with one of the older file.
+                // A recycled file that has no record of its own yet begins with one of the older
+                // file.
                 self.numbered.get_or_insert(true);
                 let (expected, got) = (self.number, number.unwrap_or_default());
                 let fault = Fault::ForeignRecord { expected, got };
@@ -191,11 +194,12 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         Ok(())
     }
 
-    /// Called if no record of this file can be read at `offset`, the reader's position. If only a [`Tail`] follows, the
-    /// records of the file end here. Otherwise the file is damaged, by `fault` or by a more precise one.
+    /// Called if no record of this file can be read at `offset`, the reader's position. If only a
+    /// [`Tail`] follows, the records of the file end here. Otherwise the file is damaged, by
+    /// `fault` or by a more precise one.
     ///
-    /// RocksDB ends a recycled file at any foreign log number, before it compares the checksum. Here the file ends only
-    /// if this is no damaged record of its own, and no intact one follows.
+    /// RocksDB ends a recycled file at any foreign log number, before it compares the checksum.
+    /// Here the file ends only if this is no damaged record of its own, and no intact one follows.
     fn end_at(&mut self, offset: u64, fault: Fault) -> Result<(), WalError> {
         let is_recycled = self.numbered == Some(true);
         let here = self.rest().to_vec();
@@ -203,9 +207,9 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         let claimed = header + payload;
         let found = self.read_remainder()?;
         let fault = match fault {
-            // Zeroes shorter than a header are no damage either. They could begin a record that was cut, but a cut
-            // right behind the last record would not show at all. RocksDB drops them (`log::Reader::ReadMore`), so they
-            // are no tail of a manifest.
+            // Zeroes shorter than a header are no damage either. They could begin a record that was
+            // cut, but a cut right behind the last record would not show at all. RocksDB drops them
+            // (`log::Reader::ReadMore`), so they are no tail of a manifest.
             _ if found.zeroes == found.length => {
                 let is_seen = found.length >= HEADER || self.log.kind == LogKind::Wal;
                 self.tail = is_seen.then_some(Tail::Zeroes);
@@ -224,8 +228,8 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
                 self.tail = Some(Tail::OlderLog);
                 return Ok(());
             }
-            // The last record was written in part, over zeroes or over the older file. In a manifest this is
-            // damage: RocksDB does not read past a checksum that does not match.
+            // The last record was written in part, over zeroes or over the older file. In a
+            // manifest this is damage: RocksDB does not read past a checksum that does not match.
             Fault::Checksum { .. }
                 if self.log.kind == LogKind::Wal
                     && claimed < found.length
@@ -239,7 +243,8 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         Err(self.log.damaged(offset, fault))
     }
 
-    /// Reads on to the end of the file, or to the end of the block with the next intact record of this file.
+    /// Reads on to the end of the file, or to the end of the block with the next intact record of
+    /// this file.
     fn read_remainder(&mut self) -> Result<Remainder, WalError> {
         let mut remainder = Remainder::default();
         loop {
@@ -312,7 +317,8 @@ impl Lengths {
     }
 }
 
-/// Parses the record at the start of `rest`. The block has `room` bytes left, and `rest` fewer if the file ends in it.
+/// Parses the record at the start of `rest`. The block has `room` bytes left, and `rest` fewer if
+/// the file ends in it.
 fn parse(rest: &[u8], room: usize) -> Result<PhysicalRecord, Fault> {
     let truncated_header = Fault::TruncatedHeader { got: rest.len() };
     let (Some(expected), Some(type_byte)) = (checksum_of(rest), rest.get(HEADER - 1)) else {
@@ -388,8 +394,8 @@ fn number_of(rest: &[u8]) -> Option<u32> {
     Some(u32::from_le_bytes(*number))
 }
 
-/// Whether `rest`, which begins with no intact record, began with one of the log `number` before it was cut or a byte
-/// of it changed.
+/// Whether `rest`, which begins with no intact record, began with one of the log `number` before it
+/// was cut or a byte of it changed.
 fn is_damaged_own(rest: &[u8], number: u32) -> bool {
     let Lengths { header, payload } = Lengths::of(rest);
     let Some(payload) = rest.get(header..header + payload) else {
@@ -401,7 +407,8 @@ fn is_damaged_own(rest: &[u8], number: u32) -> bool {
         || checksum_of(rest) == Some(crc32c::crc32c_append(checksum, payload))
 }
 
-/// Whether the checksum matches the record if that has another length or type than its header claims.
+/// Whether the checksum matches the record if that has another length or type than its header
+/// claims.
 fn is_whole_when_resized(rest: &[u8]) -> bool {
     let Some((claimed, payload)) = rest.get(HEADER - 1..).and_then(<[u8]>::split_first) else {
         return false;

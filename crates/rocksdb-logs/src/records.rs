@@ -47,8 +47,8 @@ pub(crate) struct Contents {
     pub(crate) tail: Option<Tail>,
 }
 
-/// Reads a log file to its end and passes each logical record to `each`, with its first `keep` bytes. Compressed
-/// records are only counted.
+/// Reads a log file to its end and passes each logical record to `each`, with its first `keep`
+/// bytes. Compressed records are only counted.
 pub(crate) fn read_log<R: Read>(
     log: Log<'_>,
     source: R,
@@ -67,8 +67,8 @@ pub(crate) fn read_log<R: Read>(
 
 /// Reads a log file to its end and passes each fragment of a record to `each`.
 ///
-/// An incomplete record at the end of a manifest is ignored, because its change was never made. RocksDB does the same,
-/// unless zeroes follow the fragments (`VersionSet::Recover`).
+/// An incomplete record at the end of a manifest is ignored, because its change was never made.
+/// RocksDB does the same, unless zeroes follow the fragments (`VersionSet::Recover`).
 pub(crate) fn read_fragments<R: Read>(
     log: Log<'_>,
     source: R,

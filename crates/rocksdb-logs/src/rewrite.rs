@@ -14,7 +14,8 @@ use crate::manifest::current_manifest;
 use crate::physical::{Log, append_record};
 use crate::records::read_log;
 
-/// Copies the manifest `from` to the new file `to`, and renames the column families whose IDs are in `names`.
+/// Copies the manifest `from` to the new file `to`, and renames the column families whose IDs are
+/// in `names`.
 ///
 /// # Errors
 ///
@@ -73,8 +74,8 @@ fn copy_manifest(
     written.and_then(|()| out.flush())
 }
 
-/// Drops the column families with these `ids` from the database in `dir`, which RocksDB has just closed. The manifest
-/// is not synced.
+/// Drops the column families with these `ids` from the database in `dir`, which RocksDB has just
+/// closed. The manifest is not synced.
 ///
 /// # Errors
 ///

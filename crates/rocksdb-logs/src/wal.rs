@@ -355,20 +355,21 @@ impl<R: Read> Read for Observed<'_, R> {
     }
 }
 
-/// Verifies the write-ahead logs of the database directory `dir` that RocksDB replays. Logs below the smallest number
-/// that the manifest needs are ignored.
+/// Verifies the write-ahead logs of the database directory `dir` that RocksDB replays. Logs below
+/// the smallest number that the manifest needs are ignored.
 ///
-/// Every file must be whole, and every batch must begin with the sequence number behind the batch before it, in the
-/// same file or an earlier one. The logs must reach the last write that a flush put into a table file, and none may
-/// have been emptied. Files may end in zeroes, or with the rest of the older file they were recycled from. Damage is
-/// accepted if the next log begins with the number that is missing: the database was recovered up to there and then
-/// written to again (`DBImpl::RecoverLogFiles`). A directory without logs, such as a checkpoint, passes with an empty
-/// summary.
+/// Every file must be whole, and every batch must begin with the sequence number behind the batch
+/// before it, in the same file or an earlier one. The logs must reach the last write that a flush
+/// put into a table file, and none may have been emptied. Files may end in zeroes, or with the rest
+/// of the older file they were recycled from. Damage is accepted if the next log begins with the
+/// number that is missing: the database was recovered up to there and then written to again
+/// (`DBImpl::RecoverLogFiles`). A directory without logs, such as a checkpoint, passes with an
+/// empty summary.
 ///
 /// # Errors
 ///
-/// [`WalError`] for the first byte, in the order of the file numbers, that breaks this, or if the directory or a file
-/// cannot be read.
+/// [`WalError`] for the first byte, in the order of the file numbers, that breaks this, or if the
+/// directory or a file cannot be read.
 pub fn verify_wals(dir: &Path) -> Result<WalSummary, WalError> {
     scan_directory(dir)?.verified
 }
@@ -379,8 +380,8 @@ fn scan_directory(dir: &Path) -> Result<Scan, WalError> {
     Wal::list(dir)?.scan(&manifest, &[], &|_| Ok(()))
 }
 
-/// Cuts an incomplete last record off the last log in the directory `dir`, a copy of a database's, so that all logs are
-/// whole. Other damage stays.
+/// Cuts an incomplete last record off the last log in the directory `dir`, a copy of a database's,
+/// so that all logs are whole. Other damage stays.
 ///
 /// # Errors
 ///
@@ -401,8 +402,8 @@ pub fn cut_torn_tail(dir: &Path) -> Result<(), WalError> {
     Ok(())
 }
 
-/// Refuses the database directory `dir` if it lacks a write-ahead log that `manifest` needs or that RocksDB's own
-/// report mentions. [`verify_wals`] finds gaps between the logs that are there.
+/// Refuses the database directory `dir` if it lacks a write-ahead log that `manifest` needs or that
+/// RocksDB's own report mentions. [`verify_wals`] finds gaps between the logs that are there.
 ///
 /// # Errors
 ///

@@ -22,7 +22,8 @@ pub(crate) struct GlobalArgs {
     pub(crate) color: ColorChoice,
 }
 
-/// Parses a number of threads. A number above 256 is a typo, and the system may refuse to start so many.
+/// Parses a number of threads. A number above 256 is a typo, and the system may refuse to start so
+/// many.
 pub(crate) fn threads() -> impl TypedValueParser<Value = NonZeroUsize> {
     let number = clap::value_parser!(u16).range(1..=256);
     number.try_map(|threads| NonZeroUsize::try_from(usize::from(threads)))

@@ -1,4 +1,5 @@
-//! Blob IDs as decimal numbers, as the chain has them: the bytes of the number, the lowest first, are those of the ID.
+//! Blob IDs as decimal numbers, as the chain has them: the bytes of the number, the lowest first,
+//! are those of the ID.
 
 use snapshot_format::BlobId;
 

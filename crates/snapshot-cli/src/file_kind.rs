@@ -1,6 +1,8 @@
-//! Recognizes the kind of a file, so that an error can say what an input is and what the command needs.
+//! Recognizes the kind of a file, so that an error can say what an input is and what the command
+//! needs.
 //!
-//! The kind is a guess from the first bytes. It only explains why an input was rejected, and never makes one acceptable.
+//! The kind is a guess from the first bytes. It only explains why an input was rejected, and never
+//! makes one acceptable.
 
 use std::error::Error;
 use std::fmt::{self, Display, Formatter};
@@ -51,7 +53,8 @@ pub(crate) enum FileKind {
 }
 
 impl FileKind {
-    /// The kind of a directory or regular file. Pipes and devices are not read, because that could block.
+    /// The kind of a directory or regular file. Pipes and devices are not read, because that could
+    /// block.
     pub(crate) fn of(path: &Path) -> Option<Self> {
         if path.join("CURRENT").is_file() {
             return Some(Self::Database);
@@ -187,7 +190,8 @@ pub(crate) struct WrongKind {
 }
 
 impl WrongKind {
-    /// `None` if the input may be a `needed` file with a mistake in it, which its parser describes better.
+    /// `None` if the input may be a `needed` file with a mistake in it, which its parser describes
+    /// better.
     pub(crate) fn new(path: &Path, found: Option<FileKind>, needed: FileKind) -> Option<Self> {
         use FileKind::{
             Attestation, Certificate, Database, Directory, Empty, InvalidBlobs, Json, Reencoded,
@@ -251,8 +255,10 @@ impl WrongKind {
             }
             FileKind::Database if self.needed == FileKind::Snapshot => {
                 return format!(
-                    "`blob-snapshot create {path}` writes its snapshot, and `blob-snapshot digest {path}` prints its digest"
-                ).into();
+                    "`blob-snapshot create {path}` writes its snapshot, and \
+                     `blob-snapshot digest {path}` prints its digest"
+                )
+                .into();
             }
             FileKind::WebPage => {
                 "if it was downloaded, the server sent a page instead of the file: check the URL"
@@ -288,7 +294,8 @@ impl Display for WrongKind {
 
 impl Error for WrongKind {}
 
-/// Reads all of an input of `kind`. Fails as soon as it exceeds `limit` bytes, which is a multiple of 1 KiB.
+/// Reads all of an input of `kind`. Fails as soon as it exceeds `limit` bytes, which is a multiple
+/// of 1 KiB.
 pub(crate) fn read_limited(reader: impl Read, limit: usize, kind: FileKind) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if reader.take(limit as u64 + 1).read_to_end(&mut bytes)? <= limit {

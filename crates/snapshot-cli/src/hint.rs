@@ -1,7 +1,7 @@
 //! Hints: what the operator can do about an error.
 //!
-//! Errors of the libraries do not mention options of commands, so the advice here does. Advice about options that the
-//! running command lacks is left out of its hint.
+//! Errors of the libraries do not mention options of commands, so the advice here does. Advice
+//! about options that the running command lacks is left out of its hint.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, Path, PathBuf};
@@ -16,7 +16,8 @@ use snapshot_trust::{Difference, ShardCount};
 
 use crate::mount;
 
-/// The steps that the operator can take, in order. A text converts to one step that applies to every command.
+/// The steps that the operator can take, in order. A text converts to one step that applies to
+/// every command.
 #[derive(Debug, Default)]
 pub(crate) struct Advice(Vec<AdviceStep>);
 
@@ -128,7 +129,8 @@ pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
 /// The advice for a mount `point` whose disk is missing.
 pub(crate) fn advice_on_mounting(point: &Path) -> String {
     format!(
-        "mount the disk that /etc/fstab lists with `sudo mount {}`, or remove its line if it is no longer used",
+        "mount the disk that /etc/fstab lists with `sudo mount {}`, or remove its line if it is no \
+         longer used",
         quoted_path(point)
     )
 }
@@ -143,11 +145,13 @@ pub(crate) fn advice_on_committee(difference: &Difference) -> Option<String> {
     let Difference { expected, got, .. } = difference;
     match difference.field {
         "n_shards" => Some(
-            "if the committee is a group of operators with one vote each, pass --threshold: the attestations stay valid"
+            "if the committee is a group of operators with one vote each, pass --threshold: the \
+             attestations stay valid"
                 .to_owned(),
         ),
         "network" => Some(format!(
-            "the committee is for {expected}, but the snapshot is for {got}: use a committee and a snapshot of the same network"
+            "the committee is for {expected}, but the snapshot is for {got}: use a committee and a \
+             snapshot of the same network"
         )),
         _ => None,
     }
@@ -159,7 +163,8 @@ pub(crate) fn nearest_existing(path: &Path) -> Option<PathBuf> {
     path.ancestors().find_map(|path| path.canonicalize().ok())
 }
 
-/// Suggests `chown` only for another user's files in this user's directory, as a run with sudo leaves them.
+/// Suggests `chown` only for another user's files in this user's directory, as a run with sudo
+/// leaves them.
 fn advice_on_owner(path: &Path) -> Option<String> {
     let user = geteuid().as_raw();
     let owner_of = |path: &Path| fs::metadata(path).map_or(user, |it| it.uid());
@@ -197,13 +202,15 @@ fn advice_on_read_only(path: &Path) -> String {
     let path = quoted_path(path);
     if is_read_only(fields.get(5)) && !is_read_only(fields.last()) {
         return format!(
-            "the file system is writable, but this process has it mounted read-only: in a systemd unit with ProtectSystem= \
-             or ProtectHome=, add ReadWritePaths={path}; in a container, mount the volume without :ro"
+            "the file system is writable, but this process has it mounted read-only: in a systemd \
+             unit with ProtectSystem= or ProtectHome=, add ReadWritePaths={path}; in a container, \
+             mount the volume without :ro"
         );
     }
     format!(
         "the whole file system is read-only: `sudo dmesg` shows whether a disk error is the cause; \
-         when the disk is healthy, run `sudo mount -o remount,rw \"$(findmnt -no TARGET -T {path})\"`"
+         when the disk is healthy, run `sudo mount -o remount,rw \"$(findmnt -no TARGET -T \
+         {path})\"`"
     )
 }
 

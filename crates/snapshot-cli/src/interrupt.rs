@@ -1,8 +1,9 @@
 //! SIGINT and SIGTERM. Both end every command within two seconds, with exit code 130 or 143.
 //!
-//! A signal ends the process at once, until [`clean_up_on_signals`] is called. From then on the first signal cancels the job,
-//! which removes its temporary files. A second signal, or the end of the grace period, ends the process wherever it is
-//! blocked. That is as safe as SIGKILL, which every command must survive.
+//! A signal ends the process at once, until [`clean_up_on_signals`] is called. From then on the
+//! first signal cancels the job, which removes its temporary files. A second signal, or the end of
+//! the grace period, ends the process wherever it is blocked. That is as safe as SIGKILL, which
+//! every command must survive.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,7 +15,8 @@ use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::{flag, low_level};
 use snapshot_file::{Cancelled, Progress};
 
-/// How long a cancelled job may take to stop. With two ticks, this leaves 0.4 s of the two seconds to the kernel.
+/// How long a cancelled job may take to stop. With two ticks, this leaves 0.4 s of the two seconds
+/// to the kernel.
 const GRACE: Duration = Duration::from_millis(1400);
 const TICK: Duration = Duration::from_millis(100);
 
@@ -24,7 +26,8 @@ static ENDS_AT_ONCE: AtomicBool = AtomicBool::new(true);
 static SIGNAL: AtomicUsize = AtomicUsize::new(0);
 static REPORT_TIMEOUT: OnceLock<fn(i32)> = OnceLock::new();
 
-/// Sets up signals. `report_timeout` is called with the signal if a cancelled job does not stop in time.
+/// Sets up signals. `report_timeout` is called with the signal if a cancelled job does not stop in
+/// time.
 pub(crate) fn init(report_timeout: fn(i32)) {
     static SIZE_LIMIT_HIT: AtomicBool = AtomicBool::new(false);
     // With a handler, a write beyond `ulimit -f` returns an error instead of ending the process.
@@ -65,7 +68,8 @@ fn install_handlers() {
         } else {
             flag::register_conditional_default(signal, &ENDS_AT_ONCE)
         };
-        // Handlers run in the order of registration. If registering fails, signals keep their default action.
+        // Handlers run in the order of registration. If registering fails, signals keep their
+        // default action.
         let _ = registered
             .and_then(|_| flag::register_usize(signal, &SIGNAL, signal as usize))
             .and_then(|_| flag::register(signal, &ENDS_AT_ONCE));
@@ -111,7 +115,8 @@ pub(crate) fn signal_behind(error: &(dyn Error + 'static)) -> Option<i32> {
     received().filter(|_| Cancelled::is_cause_of(error))
 }
 
-/// Ends the process by the default action of `signal`, so that a shell or service manager sees the reason.
+/// Ends the process by the default action of `signal`, so that a shell or service manager sees the
+/// reason.
 pub(crate) fn end_by(signal: i32) -> ! {
     if !is_init_process() {
         let _ = low_level::emulate_default_handler(signal);

@@ -1,4 +1,5 @@
-//! Finds disks that `/etc/fstab` lists and that are not mounted. Files that are written there vanish when the disk is mounted.
+//! Finds disks that `/etc/fstab` lists and that are not mounted. Files that are written there
+//! vanish when the disk is mounted.
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,5 +1,6 @@
-//! The listing of what the command line offers, `api/blob-snapshot.txt`, which scripts rely on: each line is a way to call
-//! a command, a default, or an exit code. Hidden options and earlier names are among them.
+//! The listing of what the command line offers, `api/blob-snapshot.txt`, which scripts rely on:
+//! each line is a way to call a command, a default, or an exit code. Hidden options and earlier
+//! names are among them.
 
 use std::collections::BTreeSet;
 use std::iter;

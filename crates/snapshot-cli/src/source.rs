@@ -1,5 +1,5 @@
-//! Where a command reads a snapshot from, as the command line names it: a file, standard input, or a database. `Input` reads
-//! all of them in the same way.
+//! Where a command reads a snapshot from, as the command line names it: a file, standard input, or
+//! a database. `Input` reads all of them in the same way.
 
 use std::fmt::Display;
 use std::fs;
@@ -31,7 +31,8 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    /// The source at `path`. `-` is standard input, and so is another name of its pipe; a directory is a database.
+    /// The source at `path`. `-` is standard input, and so is another name of its pipe; a directory
+    /// is a database.
     pub(crate) fn of(path: PathBuf) -> Self {
         let kind = fs::metadata(&path).map(|metadata| metadata.file_type());
         let is_stdin = || is_same_file(&path, Path::new("/dev/stdin"));
@@ -139,7 +140,8 @@ fn is_same_pipe(path: &Path, other: &Source) -> bool {
 pub(crate) enum Proof {
     Checksum,
     ExpectedDigest,
-    /// The rows have the expected content digest. Of a counted file, which has no checksum, that does not prove the header.
+    /// The rows have the expected content digest. Of a counted file, which has no checksum, that
+    /// does not prove the header.
     ExpectedContent,
     ExpectedBlobId,
     Certificate,

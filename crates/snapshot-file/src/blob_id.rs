@@ -1,5 +1,5 @@
-//! Computes the Walrus blob ID of a file. `snapshot-trust` encodes; this module gives it the file, threads and
-//! temporary space.
+//! Computes the Walrus blob ID of a file. `snapshot-trust` encodes; this module gives it the file,
+//! threads and temporary space.
 
 use std::fs::File;
 use std::num::NonZeroUsize;
@@ -18,13 +18,13 @@ use crate::summary::SnapshotSummary;
 
 /// Encodes `file` as Walrus does for a network of `shards` shards. The result has the blob ID.
 ///
-/// Memory does not grow with the file. A temporary file in the directory `scratch` takes half as many bytes as `file`.
-/// `progress` advances in bytes of `file`.
+/// Memory does not grow with the file. A temporary file in the directory `scratch` takes half as
+/// many bytes as `file`. `progress` advances in bytes of `file`.
 ///
 /// # Errors
 ///
-/// If the file is too large for a blob, cannot be read or changes meanwhile, `scratch` has no room, or the job is
-/// cancelled.
+/// If the file is too large for a blob, cannot be read or changes meanwhile, `scratch` has no room,
+/// or the job is cancelled.
 pub fn encode_blob(
     file: &File,
     shards: ShardCount,
@@ -76,7 +76,8 @@ pub fn statement(
     statement_versioned(network, &Versioned::v1(*summary), metadata)
 }
 
-/// The statement that a node signs about a snapshot. `summary` and `metadata` must describe the same file.
+/// The statement that a node signs about a snapshot. `summary` and `metadata` must describe the
+/// same file.
 #[must_use]
 pub fn statement_versioned(
     network: Network,

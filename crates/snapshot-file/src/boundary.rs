@@ -1,7 +1,8 @@
-//! The file `BOUNDARY` in a node's checkpoint, which says at which epoch boundary the checkpoint was taken
-//! (`docs/lifecycle.md`, "Modes"). The node's hook writes it, and RocksDB ignores it.
+//! The file `BOUNDARY` in a node's checkpoint, which says at which epoch boundary the checkpoint
+//! was taken (`docs/lifecycle.md`, "Modes"). The node's hook writes it, and RocksDB ignores it.
 //!
-//! The tables do not show the boundary, because the event cursor in the database is not deterministic there.
+//! The tables do not show the boundary, because the event cursor in the database is not
+//! deterministic there.
 
 use std::fmt;
 use std::fs::{self, File};

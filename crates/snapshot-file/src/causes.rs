@@ -1,5 +1,5 @@
-//! Prints errors with their causes. No message of this project repeats that of its cause, so a message alone may lack
-//! the reason.
+//! Prints errors with their causes. No message of this project repeats that of its cause, so a
+//! message alone may lack the reason.
 
 use std::error::Error;
 use std::iter;

@@ -1,6 +1,8 @@
-//! Splits a snapshot into chunk files, which appear all together or not at all, and joins them again.
+//! Splits a snapshot into chunk files, which appear all together or not at all, and joins them
+//! again.
 //!
-//! [`snapshot_format`] decides where a snapshot is split, and whether files are chunks of the same one.
+//! [`snapshot_format`] decides where a snapshot is split, and whether files are chunks of the same
+//! one.
 
 #![expect(missing_docs, reason = "names and messages say what most fields are")]
 
@@ -85,8 +87,8 @@ pub struct ChunkOptions {
     pub read_back: bool,
 }
 
-/// Writes the entries of a snapshot to chunk files, which appear together when this is [finished](Self::finish). If it
-/// is dropped before, no chunk appears, and existing ones stay.
+/// Writes the entries of a snapshot to chunk files, which appear together when this is
+/// [finished](Self::finish). If it is dropped before, no chunk appears, and existing ones stay.
 pub struct ChunkWriter {
     header: SealedHeader,
     version: FormatVersion,
@@ -105,8 +107,8 @@ pub struct ChunkWriter {
 
 type ChunkEncoder<W> = Encoder<WriteSink<ContentWriter<W>>>;
 
-/// The existing chunks of a snapshot at `whole`, except those of a set of `count` chunks. Empty if the directory
-/// cannot be read.
+/// The existing chunks of a snapshot at `whole`, except those of a set of `count` chunks. Empty if
+/// the directory cannot be read.
 #[must_use]
 pub fn chunks_beside(whole: &Path, count: u32) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(parent(whole)) else {
@@ -289,8 +291,8 @@ impl ChunkWriter {
     }
 }
 
-/// Begins a set of `count` chunk files. If files may be replaced, the set replaces all existing chunks of the snapshot,
-/// even if these were more.
+/// Begins a set of `count` chunk files. If files may be replaced, the set replaces all existing
+/// chunks of the snapshot, even if these were more.
 fn begin_set(whole: &Path, count: u32, replace: Replace) -> Result<FileSet, PublishError> {
     if replace == Replace::Refuse {
         let mut paths = (0..count).map(|index| chunk_path(whole, ChunkPosition { index, count }));
@@ -360,8 +362,8 @@ pub fn join_versioned(
         &mut dyn FnMut(Item<'_>),
     ) -> Result<Versioned<SnapshotSummary>, VerifyError>,
 ) -> Result<Versioned<SnapshotSummary>, ChunkFileError> {
-    // A set of chunks may be replaced while it is read. If each path leads to the same file before the first is opened
-    // and after the last is read, all chunks are of one set.
+    // A set of chunks may be replaced while it is read. If each path leads to the same file before
+    // the first is opened and after the last is read, all chunks are of one set.
     let before: Vec<_> = files.iter().map(|path| identity(path)).collect();
     let chunks = sorted_chunks(files)?;
     let (Some(first), Some(last)) = (chunks.first(), chunks.last()) else {
@@ -381,7 +383,8 @@ pub fn join_versioned(
         });
         let got = decode(path, &mut |item| joining.item(item))?.version;
         joining.finish()?;
-        // A `decode` that passes on no version must not turn version 2 into a snapshot without marks.
+        // A `decode` that passes on no version must not turn version 2 into a snapshot without
+        // marks.
         if got != first.version {
             let expected = first.version;
             return Err(chunk_error(path)(ChunkError::Version { expected, got }));
@@ -428,7 +431,8 @@ fn finish<W: Write>(
     Ok((out, Versioned::new(summary, encoded.version, encoded.marks)))
 }
 
-/// The header of the snapshot whose chunks are in `files`, taken from the first chunk. Only headers are read.
+/// The header of the snapshot whose chunks are in `files`, taken from the first chunk. Only headers
+/// are read.
 ///
 /// # Errors
 ///

@@ -1,5 +1,5 @@
-//! Reads and writes files compressed with Zstandard. Compressed input is recognised by its first bytes; output is
-//! compressed if its name ends in `.zst`.
+//! Reads and writes files compressed with Zstandard. Compressed input is recognised by its first
+//! bytes; output is compressed if its name ends in `.zst`.
 //!
 //! Digests and sizes of snapshots are those of the uncompressed bytes.
 
@@ -15,8 +15,8 @@ use crate::sink::PAGE;
 /// The extension of compressed files, without the dot.
 pub const EXTENSION: &str = "zst";
 
-/// The base-2 logarithm of the largest accepted window, 8 MiB, which is enough for all levels up to 19. The
-/// decompressor allocates the window that the input claims.
+/// The base-2 logarithm of the largest accepted window, 8 MiB, which is enough for all levels up
+/// to 19. The decompressor allocates the window that the input claims.
 pub const MAX_WINDOW_LOG: u32 = 23;
 
 /// The number of first bytes that show whether input is compressed.
@@ -28,14 +28,15 @@ const FRAME: u32 = 0xfd2f_b528;
 /// The magic numbers of skippable frames. Files of parallel compressors begin with one.
 const SKIPPABLE: std::ops::RangeInclusive<u32> = 0x184d_2a50..=0x184d_2a5f;
 
-/// Why input could not be decompressed. `offset` is the number of bytes that were decompressed before the error.
+/// Why input could not be decompressed. `offset` is the number of bytes that were decompressed
+/// before the error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum ZstdError {
     #[error(
-        "the Zstandard data ends early, after {offset} bytes of content: the file is truncated or still \
-         being written; copy it again"
+        "the Zstandard data ends early, after {offset} bytes of content: the file is truncated or \
+         still being written; copy it again"
     )]
     Truncated { offset: u64 },
     #[error("the Zstandard data is corrupt after {offset} bytes of content; copy the file again")]
@@ -49,7 +50,8 @@ pub enum ZstdError {
 }
 
 impl ZstdError {
-    /// Whether the input is damaged. Otherwise, it only needs more memory than [`MAX_WINDOW_LOG`] permits.
+    /// Whether the input is damaged. Otherwise, it only needs more memory than [`MAX_WINDOW_LOG`]
+    /// permits.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         !matches!(self, Self::Window { .. })
@@ -66,8 +68,8 @@ impl ZstdError {
     }
 }
 
-/// Reads input that may be compressed, and returns uncompressed bytes. An [`io::Error`] of the decompressor contains a
-/// [`ZstdError`].
+/// Reads input that may be compressed, and returns uncompressed bytes. An [`io::Error`] of the
+/// decompressor contains a [`ZstdError`].
 pub struct Transport<R: Read>(Form<R>);
 
 /// The bytes that were read to recognise compressed input, and the rest.
@@ -92,8 +94,8 @@ pub fn open(path: &Path) -> io::Result<Transport<File>> {
 }
 
 impl<R: Read> Transport<R> {
-    /// Reads the first bytes, which show whether the input is compressed. If that fails, the next read returns the
-    /// error.
+    /// Reads the first bytes, which show whether the input is compressed. If that fails, the next
+    /// read returns the error.
     ///
     /// # Errors
     ///
@@ -164,7 +166,8 @@ fn is_compressed(beginning: &[u8]) -> bool {
     })
 }
 
-/// Reads compressed input, and wraps its errors in [`InputError`], which tells them from errors of the decompressor.
+/// Reads compressed input, and wraps its errors in [`InputError`], which tells them from errors of
+/// the decompressor.
 struct CompressedInput<R>(R);
 
 #[derive(Debug, thiserror::Error)]
@@ -214,7 +217,8 @@ impl OutputFile {
         Ok(Self(Written::Zstd(Box::new(encoder))))
     }
 
-    /// Another descriptor of the unfinished file; `None` if the file is compressed, or is not a regular file.
+    /// Another descriptor of the unfinished file; `None` if the file is compressed, or is not a
+    /// regular file.
     ///
     /// # Errors
     ///
@@ -277,7 +281,8 @@ pub fn is_named_compressed(path: &Path) -> bool {
         .is_some_and(|end| end.eq_ignore_ascii_case(EXTENSION))
 }
 
-/// A compression that is neither read nor written. It is recognised only so that a message can name it.
+/// A compression that is neither read nor written. It is recognised only so that a message can name
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say what the variants are")]

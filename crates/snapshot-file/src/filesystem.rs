@@ -1,5 +1,6 @@
-//! Operations on existing files and directories that the standard library lacks: exchanging names, syncing directories,
-//! mount points, links, places for temporary files. [`publish`](crate::publish) makes new files.
+//! Operations on existing files and directories that the standard library lacks: exchanging names,
+//! syncing directories, mount points, links, places for temporary files.
+//! [`publish`](crate::publish) makes new files.
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -28,8 +29,9 @@ pub fn require_writable_dir(path: &Path) -> io::Result<()> {
     Ok(access(path, Access::WRITE_OK | Access::EXEC_OK)?)
 }
 
-/// Tries `make` in one directory for temporary files after the other, and returns what it made and where. The directory
-/// that the environment names can be missing, full, or read-only in a container. `others` are tried last.
+/// Tries `make` in one directory for temporary files after the other, and returns what it made and
+/// where. The directory that the environment names can be missing, full, or read-only in a
+/// container. `others` are tried last.
 ///
 /// # Errors
 ///
@@ -50,8 +52,8 @@ pub fn in_temporary_dir<T>(
     Err(io::Error::other(failed.join("; ")))
 }
 
-/// Whether an error will come again until the path or its permissions change, unlike that of a disk that is full or
-/// does not respond.
+/// Whether an error will come again until the path or its permissions change, unlike that of a disk
+/// that is full or does not respond.
 #[must_use]
 pub fn is_lasting(error: &io::Error) -> bool {
     matches!(
@@ -74,8 +76,8 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     is_synced(File::open(path)?.sync_all()).map(drop)
 }
 
-/// Whether a sync of a directory succeeded. It is no error if the file system cannot sync directories, because nothing
-/// can be done about it.
+/// Whether a sync of a directory succeeded. It is no error if the file system cannot sync
+/// directories, because nothing can be done about it.
 pub(crate) fn is_synced(synced: io::Result<()>) -> io::Result<bool> {
     match synced {
         Err(error) if !is_unsupported(&error) => Err(error),
@@ -91,8 +93,8 @@ pub(crate) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Opens the directory of `path`, to sync it later. Doing this before anything is written finds a missing permission or
-/// descriptor early.
+/// Opens the directory of `path`, to sync it later. Doing this before anything is written finds a
+/// missing permission or descriptor early.
 pub(crate) fn open_parent(path: &Path) -> io::Result<File> {
     let flags = OFlags::DIRECTORY.bits().cast_signed();
     OpenOptions::new()
@@ -128,9 +130,9 @@ pub(crate) fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
 
 /// As [`rename_new`], for file systems that have no such operation, like NFS and FUSE.
 ///
-/// A file gets its new name by a hard link, which never replaces anything. For directories, and if the file system has
-/// no hard links, this looks whether `to` exists and then renames. A file, or an empty directory, that another process
-/// creates in between is replaced.
+/// A file gets its new name by a hard link, which never replaces anything. For directories, and if
+/// the file system has no hard links, this looks whether `to` exists and then renames. A file, or
+/// an empty directory, that another process creates in between is replaced.
 fn rename_in_steps(from: &Path, to: &Path) -> io::Result<()> {
     if fs::hard_link(from, to).is_ok() {
         // If the old name remains, the next run removes it.
@@ -191,8 +193,8 @@ pub fn real_directory(path: &Path) -> io::Result<PathBuf> {
 /// The maximum number of links that the kernel follows.
 const LINKS: usize = 40;
 
-/// Whether `path` names a file descriptor, as `/dev/fd/5` does, or a file in the directory behind one, as
-/// `/dev/fd/5/file` does. The descriptor need not be open.
+/// Whether `path` names a file descriptor, as `/dev/fd/5` does, or a file in the directory behind
+/// one, as `/dev/fd/5/file` does. The descriptor need not be open.
 pub(crate) fn leads_through_descriptor(path: &Path) -> bool {
     links(path)
         .any(|path| is_in_proc(parent(&path)) || path.ancestors().skip(2).any(is_descriptors))
@@ -227,8 +229,8 @@ fn is_descriptors(dir: &Path) -> bool {
     is_in_proc(dir) && fs::canonicalize(dir).is_ok_and(|dir| dir.ends_with("fd"))
 }
 
-/// Removes the directory `path` with its content, without following links. Removes nothing if there is a mount point in
-/// it, because the files there may also be in use under another path.
+/// Removes the directory `path` with its content, without following links. Removes nothing if there
+/// is a mount point in it, because the files there may also be in use under another path.
 ///
 /// # Errors
 ///
@@ -271,8 +273,8 @@ pub fn mount_point(path: &Path) -> io::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-/// Whether a file system is mounted at the directory `path`, which cannot be renamed then. A bind mount may have the
-/// same device as its surroundings, so comparing devices is not enough.
+/// Whether a file system is mounted at the directory `path`, which cannot be renamed then. A bind
+/// mount may have the same device as its surroundings, so comparing devices is not enough.
 ///
 /// # Errors
 ///
@@ -291,8 +293,8 @@ pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     Ok(fs::symlink_metadata(path)?.dev() != fs::metadata(parent(path))?.dev())
 }
 
-/// Whether `path` has an attribute that forbids to link, rename or remove it (`chattr +i` or `+a`). `false` if the file
-/// system does not report attributes.
+/// Whether `path` has an attribute that forbids to link, rename or remove it (`chattr +i` or `+a`).
+/// `false` if the file system does not report attributes.
 #[must_use]
 pub fn is_immutable(path: &Path) -> bool {
     let fixed = StatxAttributes::IMMUTABLE | StatxAttributes::APPEND;

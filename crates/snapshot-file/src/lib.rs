@@ -1,6 +1,8 @@
-//! Snapshot files: written whole and durable, read, verified, compressed, split and joined. No database.
+//! Snapshot files: written whole and durable, read, verified, compressed, split and joined. No
+//! database.
 //!
-//! [`snapshot_format`] defines the bytes of a snapshot. [`verify_file_versioned`] checks whether a file is valid:
+//! [`snapshot_format`] defines the bytes of a snapshot. [`verify_file_versioned`] checks whether a
+//! file is valid:
 //!
 //! ```no_run
 //! use snapshot_file::{Progress, verify_file_versioned};
@@ -10,12 +12,12 @@
 //! # Ok::<(), snapshot_file::VerifyError>(())
 //! ```
 //!
-//! Functions with the suffix `_versioned` handle every format version. Their counterparts without the suffix handle only
-//! version 1, and reject other files.
+//! Functions with the suffix `_versioned` handle every format version. Their counterparts without
+//! the suffix handle only version 1, and reject other files.
 //!
-//! [`publish`] makes files appear, [`compression`] reads and writes `.zst`, [`chunks`] splits and joins snapshots. With
-//! the feature `blob-id`, `encode_blob` computes the blob ID that a file has on Walrus, and `statement` makes what a
-//! node signs about it.
+//! [`publish`] makes files appear, [`compression`] reads and writes `.zst`, [`chunks`] splits and
+//! joins snapshots. With the feature `blob-id`, `encode_blob` computes the blob ID that a file has
+//! on Walrus, and `statement` makes what a node signs about it.
 
 #[cfg(feature = "blob-id")]
 mod blob_id;

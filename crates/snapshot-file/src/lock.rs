@@ -1,8 +1,8 @@
 //! Finds out whether a running process has a RocksDB database open.
 //!
-//! RocksDB holds a POSIX record lock on the file `LOCK` as long as a database is open for writing. [`holder`] only asks
-//! the kernel about that lock, so it also works for a read-only file system or another user's database. [`hold`] takes
-//! the lock.
+//! RocksDB holds a POSIX record lock on the file `LOCK` as long as a database is open for writing.
+//! [`holder`] only asks the kernel about that lock, so it also works for a read-only file system or
+//! another user's database. [`hold`] takes the lock.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -37,8 +37,8 @@ pub enum LockState {
 /// Why it is unknown who holds a database.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot check the lock {path}, so a node may be running; make the file readable, or copy the database while the \
-     node is stopped"
+    "cannot check the lock {path}, so a node may be running; make the file readable, or copy the \
+     database while the node is stopped"
 )]
 #[non_exhaustive]
 pub struct LockError {
@@ -62,12 +62,12 @@ fn lock_error(path: &Path) -> impl Fn(io::Error) -> LockError {
     }
 }
 
-/// Device and inode of the lock files that this process holds by [`HeldLock`]. They must not be opened again: closing
-/// any descriptor of a file releases all locks that the process has on it.
+/// Device and inode of the lock files that this process holds by [`HeldLock`]. They must not be
+/// opened again: closing any descriptor of a file releases all locks that the process has on it.
 static HELD: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
 
-/// Takes the lock of the RocksDB database in `db_dir`. If another process has it, the inner error is the ID of that
-/// process, if known.
+/// Takes the lock of the RocksDB database in `db_dir`. If another process has it, the inner error
+/// is the ID of that process, if known.
 ///
 /// This creates no file. [`holder`] reports a lock that this process holds in this way as free.
 ///
@@ -100,8 +100,8 @@ pub fn hold(db_dir: &Path) -> Result<Result<HeldLock, Option<u32>>, LockError> {
 }
 
 impl HeldLock {
-    /// Whether the database in `db_dir` is still the locked one, so that nobody has opened it for writing. If there was
-    /// no lock file, there must still be none.
+    /// Whether the database in `db_dir` is still the locked one, so that nobody has opened it for
+    /// writing. If there was no lock file, there must still be none.
     #[must_use]
     pub fn is_held(&self, db_dir: &Path) -> bool {
         let path = db_dir.join("LOCK");
@@ -123,16 +123,17 @@ impl Drop for HeldLock {
 
 /// Finds out who holds the RocksDB database in `db_dir`.
 ///
-/// The kernel does not report a lock of the calling process, and would release it when this function closes the file.
-/// So this first looks for the file among the open ones in `/proc`. If the holder was killed, this waits some seconds
-/// for its end.
+/// The kernel does not report a lock of the calling process, and would release it when this
+/// function closes the file. So this first looks for the file among the open ones in `/proc`. If
+/// the holder was killed, this waits some seconds for its end.
 ///
 /// # Errors
 ///
 /// [`LockError`] if the directory does not exist or the lock file cannot be read.
 pub fn holder(db_dir: &Path) -> Result<LockState, LockError> {
     let path = db_dir.join("LOCK");
-    // This is locked to the end: a second thread would take the file that is opened here for that of an open database.
+    // This is locked to the end: a second thread would take the file that is opened here for that
+    // of an open database.
     let held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
     let Some(lock) = if_exists(fs::metadata(&path)).map_err(lock_error(&path))? else {
         fs::metadata(db_dir).map_err(lock_error(db_dir))?;
@@ -170,8 +171,8 @@ pub fn holder(db_dir: &Path) -> Result<LockState, LockError> {
     }
 }
 
-/// Whether the process was killed, but still has its locks because the kernel has not cleaned up yet. This happens if
-/// an operator kills a node and runs a command directly afterwards.
+/// Whether the process was killed, but still has its locks because the kernel has not cleaned up
+/// yet. This happens if an operator kills a node and runs a command directly afterwards.
 fn is_dying(pid: u32) -> bool {
     /// The flag in `/proc/PID/stat` of a process that is ending.
     const PF_EXITING: u64 = 0x4;

@@ -1,10 +1,12 @@
-//! The names of checkpoints, snapshots and attestations (`docs/lifecycle.md`, "Names"). Nothing here accesses a file.
+//! The names of checkpoints, snapshots and attestations (`docs/lifecycle.md`, "Names"). Nothing
+//! here accesses a file.
 
 use std::path::{Path, PathBuf};
 
 use snapshot_format::{ChunkPosition, Epoch};
 
-/// The name of a file or directory that the hook or `create` makes. Their directory may contain other files too.
+/// The name of a file or directory that the hook or `create` makes. Their directory may contain
+/// other files too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ArtifactName {
     /// The kind of artifact.
@@ -72,8 +74,9 @@ impl ArtifactName {
     }
 }
 
-/// The path of a chunk, derived from the path `whole` of a snapshot in one file: `.chunk-<index>-of-<count>` comes
-/// before the extensions. The index has leading zeros, so that names sort like chunks. A whole snapshot keeps its path.
+/// The path of a chunk, derived from the path `whole` of a snapshot in one file:
+/// `.chunk-<index>-of-<count>` comes before the extensions. The index has leading zeros, so that
+/// names sort like chunks. A whole snapshot keeps its path.
 #[must_use]
 pub fn chunk_path(whole: &Path, chunk: ChunkPosition) -> PathBuf {
     if chunk.is_whole() {
@@ -86,14 +89,15 @@ pub fn chunk_path(whole: &Path, chunk: ChunkPosition) -> PathBuf {
     })
 }
 
-/// The path of the list of invalid blobs that goes with a snapshot: that of the snapshot, with the extension
-/// `invalid-blobs` instead of `bin`.
+/// The path of the list of invalid blobs that goes with a snapshot: that of the snapshot, with the
+/// extension `invalid-blobs` instead of `bin`.
 #[must_use]
 pub fn invalid_blobs_path(snapshot: &Path) -> PathBuf {
     renamed(snapshot, |stem, _| format!("{stem}.invalid-blobs"))
 }
 
-/// The chunk whose path, derived from `whole` by [`chunk_path`], has this file name; `None` if there is none.
+/// The chunk whose path, derived from `whole` by [`chunk_path`], has this file name; `None` if
+/// there is none.
 #[must_use]
 pub fn chunk_of(whole: &Path, file_name: &str) -> Option<ChunkPosition> {
     let (_, numbers) = file_name.rsplit_once(".chunk-")?;
@@ -107,8 +111,8 @@ pub fn chunk_of(whole: &Path, file_name: &str) -> Option<ChunkPosition> {
     (is_chunk && chunk_path(whole, chunk).file_name()? == file_name).then_some(chunk)
 }
 
-/// The path of a snapshot with another file name. `rename` gets the old name without its extensions `.bin` and `.zst`,
-/// in upper or lower case, and these extensions.
+/// The path of a snapshot with another file name. `rename` gets the old name without its extensions
+/// `.bin` and `.zst`, in upper or lower case, and these extensions.
 fn renamed(snapshot: &Path, rename: impl FnOnce(&str, &str) -> String) -> PathBuf {
     let name = snapshot.file_name().unwrap_or_default().to_string_lossy();
     let mut len = name.len();

@@ -1,5 +1,5 @@
-//! Gives a new file the owner, group, mode and extended attributes of the file that it replaces, or the owner of its
-//! directory.
+//! Gives a new file the owner, group, mode and extended attributes of the file that it replaces, or
+//! the owner of its directory.
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io;
@@ -27,8 +27,8 @@ impl Owner {
         Self::masked(replaced, kept)
     }
 
-    /// Takes them from the directory in which the new file or directory appears, without write permission for all
-    /// users.
+    /// Takes them from the directory in which the new file or directory appears, without write
+    /// permission for all users.
     pub fn of_parent(parent: &Metadata, is_dir: bool) -> Self {
         Self::masked(parent, if is_dir { 0o2775 } else { 0o664 })
     }
@@ -41,13 +41,13 @@ impl Owner {
         }
     }
 
-    /// Changes owner, group and mode of `file`. If the user may not give the file to the group, another group does not
-    /// get the permissions of that group.
+    /// Changes owner, group and mode of `file`. If the user may not give the file to the group,
+    /// another group does not get the permissions of that group.
     ///
     /// # Errors
     ///
-    /// If something could not be changed, unless the group gives the owner the same access. The file is usable
-    /// nevertheless.
+    /// If something could not be changed, unless the group gives the owner the same access. The
+    /// file is usable nevertheless.
     pub fn give(self, file: &File) -> io::Result<()> {
         let found = file.metadata()?;
         let mut mode = self.mode;
@@ -70,8 +70,8 @@ impl Owner {
         owned
     }
 
-    /// Whether the owner needs only the group, as on a Kubernetes volume with `fsGroup`. A user of this machine with another
-    /// primary group may not be a member.
+    /// Whether the owner needs only the group, as on a Kubernetes volume with `fsGroup`. A user of
+    /// this machine with another primary group may not be a member.
     fn is_shared_by_group(self) -> bool {
         let (uid, gid) = (self.uid.to_string(), self.gid.to_string());
         let is_outsider = |line: &str| {
@@ -98,8 +98,9 @@ impl Owner {
     }
 }
 
-/// If root has created `file` in another user's directory `dir`, gives it the owner and group of `dir`. Otherwise one run
-/// with sudo could leave files that block the service user. A failure is ignored, because the file is still usable.
+/// If root has created `file` in another user's directory `dir`, gives it the owner and group of
+/// `dir`. Otherwise one run with sudo could leave files that block the service user. A failure is
+/// ignored, because the file is still usable.
 #[doc(hidden)]
 pub fn inherit_owner(file: &File, dir: &Path) {
     if rustix::process::geteuid().is_root()
@@ -159,8 +160,8 @@ fn open_new_dir(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(flags).open(path)
 }
 
-/// Gives `file` the extended attributes of the file at `path`, which include its ACL and SELinux label, and removes all
-/// others.
+/// Gives `file` the extended attributes of the file at `path`, which include its ACL and SELinux
+/// label, and removes all others.
 ///
 /// # Errors
 ///
@@ -192,8 +193,8 @@ pub(crate) fn give_attributes(path: &Path, file: &File) -> io::Result<()> {
     given
 }
 
-/// Reads extended attributes by the system call `read`; `None` if the attribute or the support for attributes is
-/// missing.
+/// Reads extended attributes by the system call `read`; `None` if the attribute or the support for
+/// attributes is missing.
 fn attribute(
     read: impl FnOnce(SpareCapacity<'_, u8>) -> Result<usize, Errno>,
 ) -> io::Result<Option<Vec<u8>>> {

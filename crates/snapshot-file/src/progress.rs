@@ -1,4 +1,5 @@
-//! The progress of a long job, which another thread may watch and cancel. This module has no clock and prints nothing.
+//! The progress of a long job, which another thread may watch and cancel. This module has no clock
+//! and prints nothing.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -64,8 +65,8 @@ impl Progress {
         }
     }
 
-    /// As [`new`](Self::new), for a job that ends early if `is_cancelled` returns `true`. All threads of the job call
-    /// it often.
+    /// As [`new`](Self::new), for a job that ends early if `is_cancelled` returns `true`. All
+    /// threads of the job call it often.
     #[must_use]
     pub fn cancelled_when(is_cancelled: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
@@ -92,7 +93,8 @@ impl Progress {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// The number of units to do in this stage, 0 if unknown. It is exact for a file, and an estimate for a database.
+    /// The number of units to do in this stage, 0 if unknown. It is exact for a file, and an
+    /// estimate for a database.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.total.load(Ordering::Relaxed)

@@ -1,8 +1,9 @@
-//! Makes files and directories appear complete and durable, or not at all. No other module of the project makes output
-//! files.
+//! Makes files and directories appear complete and durable, or not at all. No other module of the
+//! project makes output files.
 //!
-//! An [`AtomicFile`] is written without a name or under a temporary one, synced, and renamed; then its directory is
-//! synced. The caller may read it back before it gets its name. The files of a [`FileSet`] appear together.
+//! An [`AtomicFile`] is written without a name or under a temporary one, synced, and renamed; then
+//! its directory is synced. The caller may read it back before it gets its name. The files of a
+//! [`FileSet`] appear together.
 
 mod destination;
 mod early_sync;

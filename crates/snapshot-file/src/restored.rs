@@ -1,8 +1,9 @@
-//! The file `TABLES_ORIGIN` in a database, which records the restore that installed its tables. RocksDB ignores it.
+//! The file `TABLES_ORIGIN` in a database, which records the restore that installed its tables.
+//! RocksDB ignores it.
 //!
-//! The record must appear together with the tables, but only one rename is atomic. So a restore writes the record and the
-//! next `CURRENT` into its working directory. The record is valid from the moment that `CURRENT` leaves that directory, and
-//! is then moved into the database.
+//! The record must appear together with the tables, but only one rename is atomic. So a restore
+//! writes the record and the next `CURRENT` into its working directory. The record is valid from
+//! the moment that `CURRENT` leaves that directory, and is then moved into the database.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -14,7 +15,8 @@ use snapshot_format::{ContentDigest, Epoch};
 use crate::boundary::read_record;
 use crate::filesystem::if_exists;
 
-/// The restore that installed the tables of a database. Snapshots that the node wrote before it do not describe them.
+/// The restore that installed the tables of a database. Snapshots that the node wrote before it do
+/// not describe them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RestoreRecord {
@@ -26,7 +28,8 @@ pub struct RestoreRecord {
     pub time: SystemTime,
     /// The chain's epoch at that time, if it was known.
     pub chain_epoch: Option<Epoch>,
-    /// Whether marks of invalid blobs may be missing, because neither the snapshot, a list nor the database had them all.
+    /// Whether marks of invalid blobs may be missing, because neither the snapshot, a list nor the
+    /// database had them all.
     #[serde(default)]
     pub lacks_marks: bool,
     /// Whether the restore left the node without a snapshot of `epoch`. The node may write one when
@@ -61,7 +64,8 @@ impl RestoreRecord {
         }
     }
 
-    /// Whether a snapshot of `epoch` that was `written` at that time comes from the tables before the restore.
+    /// Whether a snapshot of `epoch` that was `written` at that time comes from the tables before
+    /// the restore.
     ///
     /// The result is only as reliable as the clock. [`Self::precedes`] needs no clock.
     #[must_use]

@@ -1,5 +1,5 @@
-//! The sink of an encoder, and the content digest of a snapshot while it is read or written. Hashing the rows takes as
-//! long as everything else, so another thread does it.
+//! The sink of an encoder, and the content digest of a snapshot while it is read or written.
+//! Hashing the rows takes as long as everything else, so another thread does it.
 
 use std::io::{self, Write};
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
@@ -10,20 +10,23 @@ use snapshot_format::{ContentDigest, ContentHasher, Sink};
 
 use crate::publish::PublishError;
 
-/// The number of bytes that are read at once: enough to make the cost of system calls negligible, and few enough to
-/// stay in the cache until they are decoded and hashed.
+/// The number of bytes that are read at once: enough to make the cost of system calls negligible,
+/// and few enough to stay in the cache until they are decoded and hashed.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
 
-/// The size of a batch in bytes. Each batch may wake the other thread, which costs as much as reading 64 KiB.
+/// The size of a batch in bytes. Each batch may wake the other thread, which costs as much as
+/// reading 64 KiB.
 const BATCH_BYTES: usize = 4 * READ_BYTES;
 
-/// The number of batches that may wait. Two more are in memory: one is being filled, and another hashed.
+/// The number of batches that may wait. Two more are in memory: one is being filled, and another
+/// hashed.
 const WAITING: usize = 2;
 
 pub(crate) const PAGE: usize = 4096;
 
-/// The part of `memory` that begins with a page. The kernel copies three times as slowly (AMD Zen 3) to the place where
-/// a large vector usually begins, which is 16 bytes after the start of a page.
+/// The part of `memory` that begins with a page. The kernel copies three times as slowly (AMD
+/// Zen 3) to the place where a large vector usually begins, which is 16 bytes after the start of a
+/// page.
 pub(crate) fn from_page_start(memory: &mut [u8]) -> &mut [u8] {
     let start = memory.as_ptr().align_offset(PAGE).min(memory.len());
     memory.split_at_mut(start).1
@@ -31,8 +34,8 @@ pub(crate) fn from_page_start(memory: &mut [u8]) -> &mut [u8] {
 
 /// Computes the [`ContentDigest`] of the bytes of a valid snapshot.
 ///
-/// The caller puts them into [`room`](Self::room), so that a reader need not copy them. The other thread finds the rows
-/// once more, which costs the reader less than passing on each row.
+/// The caller puts them into [`room`](Self::room), so that a reader need not copy them. The other
+/// thread finds the rows once more, which costs the reader less than passing on each row.
 #[derive(Debug)]
 pub(crate) struct BackgroundHasher {
     batch: Batch,

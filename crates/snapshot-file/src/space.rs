@@ -11,8 +11,8 @@ use crate::filesystem::parent;
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum SpaceError {
     #[error(
-        "{path} needs {needed} bytes, but its file system has {available} free; free some space, or choose a path \
-         on another file system"
+        "{path} needs {needed} bytes, but its file system has {available} free; free some space, \
+         or choose a path on another file system"
     )]
     TooLittle {
         path: PathBuf,

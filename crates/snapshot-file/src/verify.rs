@@ -1,5 +1,6 @@
-//! Reads snapshots: from a file, a pipe or standard input, whose header is known before anything else is read; from any
-//! other reader; and back from an output before it appears. Memory is bounded.
+//! Reads snapshots: from a file, a pipe or standard input, whose header is known before anything
+//! else is read; from any other reader; and back from an output before it appears. Memory is
+//! bounded.
 
 use std::cell::Cell;
 use std::fmt;
@@ -29,8 +30,8 @@ const WAIT: Timespec = Timespec {
     tv_nsec: 100_000_000,
 };
 
-/// The size of a pipe's buffer in bytes: 16 times the default, so that writer and reader wait less often for each
-/// other. Every process may set this size.
+/// The size of a pipe's buffer in bytes: 16 times the default, so that writer and reader wait less
+/// often for each other. Every process may set this size.
 const PIPE: usize = 1 << 20;
 
 /// An open snapshot, compressed or not, whose header was read.
@@ -126,8 +127,9 @@ impl SnapshotReader {
         self.length
     }
 
-    /// Reads the snapshot to its end, and calls `on_item` for each item until that breaks. `progress` advances in
-    /// bytes of the file, compressed or not; for a compressed stream, in uncompressed bytes.
+    /// Reads the snapshot to its end, and calls `on_item` for each item until that breaks.
+    /// `progress` advances in bytes of the file, compressed or not; for a compressed stream, in
+    /// uncompressed bytes.
     ///
     /// # Errors
     ///
@@ -176,7 +178,8 @@ impl SnapshotReader {
         decode_bytes(decoder, read, hashing, on_item).map_err(VerifyError::reading(&self.path))
     }
 
-    /// Waits until a stream has bytes, or the job is cancelled. A plain read could not be cancelled.
+    /// Waits until a stream has bytes, or the job is cancelled. A plain read could not be
+    /// cancelled.
     fn wait(&self, progress: &Progress) -> io::Result<()> {
         loop {
             progress.check()?;
@@ -201,8 +204,8 @@ pub fn verify_file_versioned(
     decode_file_versioned(path, Hashing::File, progress, |_| {})
 }
 
-/// As [`verify_file_versioned`], and calls `on_item` for each item. `progress` advances in bytes of the file, compressed or
-/// not.
+/// As [`verify_file_versioned`], and calls `on_item` for each item. `progress` advances in bytes of
+/// the file, compressed or not.
 ///
 /// # Errors
 ///
@@ -231,8 +234,8 @@ pub(crate) fn decode_file_with(
     })
 }
 
-/// Decodes a snapshot from `reader` to its end, and calls `on_item` for each item. Compressed input needs a
-/// [`Transport`] in between.
+/// Decodes a snapshot from `reader` to its end, and calls `on_item` for each item. Compressed input
+/// needs a [`Transport`] in between.
 ///
 /// `progress` advances in bytes. One chunk of several is decoded like any file; see
 /// [`snapshot_format::Header::require_whole`].
@@ -265,7 +268,8 @@ pub(crate) fn decode_reader(
     decode_bytes(decoder, read, hashing, on_item)
 }
 
-/// As [`decode_versioned`], for the bytes that `read` puts into a buffer. Their number is 0 at the end.
+/// As [`decode_versioned`], for the bytes that `read` puts into a buffer. Their number is 0 at the
+/// end.
 fn decode_bytes(
     mut decoder: VersionedDecoder,
     mut read: impl FnMut(&mut [u8]) -> io::Result<usize>,
@@ -296,15 +300,16 @@ fn decode_bytes(
     }))
 }
 
-/// Verifies an output before it appears: makes the unfinished `file` durable, reads it back and compares it with what
-/// was `written`. `progress` advances in bytes.
+/// Verifies an output before it appears: makes the unfinished `file` durable, reads it back and
+/// compares it with what was `written`. `progress` advances in bytes.
 ///
-/// This reads through the open descriptor, so that no other file can be read by mistake. If reading fails, which does
-/// not mean that the file is bad, it is tried once more.
+/// This reads through the open descriptor, so that no other file can be read by mistake. If reading
+/// fails, which does not mean that the file is bad, it is tried once more.
 ///
 /// # Errors
 ///
-/// If the file cannot be made durable or read, or differs, which [`ReadBackError::is_verdict`] tells.
+/// If the file cannot be made durable or read, or differs, which [`ReadBackError::is_verdict`]
+/// tells.
 pub fn read_back(
     file: &mut AtomicFile,
     written: &SnapshotSummary,
@@ -343,8 +348,8 @@ pub enum ReadError {
     #[error(transparent)]
     Zstd(#[from] ZstdError),
     #[error(
-        "the input is compressed with {}, but only Zstandard is supported: decompress it first with `{} \
-         FILE`", .0.name(), .0.decompressor()
+        "the input is compressed with {}, but only Zstandard is supported: decompress it first \
+         with `{} FILE`", .0.name(), .0.decompressor()
     )]
     Foreign(Foreign),
     #[error(transparent)]
@@ -464,7 +469,8 @@ fn opening(path: &Path) -> impl Fn(io::Error) -> VerifyError {
     }
 }
 
-/// Reads until the header is complete. Errors after the header are found when the snapshot is decoded.
+/// Reads until the header is complete. Errors after the header are found when the snapshot is
+/// decoded.
 fn begin(reader: &mut impl Read) -> Result<(Vec<u8>, Header, FormatVersion), ReadError> {
     let (mut bytes, mut header) = (Vec::new(), None);
     let mut version = FormatVersion::V1;

@@ -1,5 +1,5 @@
-//! Reads snapshots for callers that only know version 1. Events and a plain summary cannot represent the marks of invalid
-//! blobs, so these adapters reject every other version.
+//! Reads snapshots for callers that only know version 1. Events and a plain summary cannot
+//! represent the marks of invalid blobs, so these adapters reject every other version.
 
 #![expect(clippy::missing_errors_doc, reason = "see the linked functions")]
 

@@ -1,4 +1,5 @@
-//! Decides where a snapshot is split into chunks, and checks that chunks belong together (`docs/format.md`, "Chunks").
+//! Decides where a snapshot is split into chunks, and checks that chunks belong together
+//! (`docs/format.md`, "Chunks").
 //!
 //! The decoder reads each chunk like any other file. The caller finds and reads the files.
 
@@ -38,7 +39,8 @@ pub enum ChunkError {
     TableOrder { table: Table, previous: Table },
     /// A mark is not greater than the last one in the previous chunks.
     #[error(
-        "marks of invalid blobs must strictly increase across chunks, but {blob_id} follows {previous}"
+        "marks of invalid blobs must strictly increase across chunks, but {blob_id} follows \
+         {previous}"
     )]
     MarksNotIncreasing { previous: BlobId, blob_id: BlobId },
     /// An earlier chunk has marks, which follow all tables.
@@ -46,7 +48,8 @@ pub enum ChunkError {
     EntryAfterMarks { table: Table },
     /// The chunks have different format versions.
     #[error(
-        "this chunk has format version {got}, but chunk 0 has version {expected}: the chunks belong to different snapshots"
+        "this chunk has format version {got}, but chunk 0 has version {expected}: the chunks \
+         belong to different snapshots"
     )]
     Version {
         expected: FormatVersion,
@@ -57,7 +60,8 @@ pub enum ChunkError {
     Missing { expected: u32, got: u32 },
     /// The size limit is too small for a chunk with one entry, or even for an empty chunk.
     #[error(
-        "a limit of {limit} bytes is too small for a chunk with one entry: raise it to at least {needed} bytes"
+        "a limit of {limit} bytes is too small for a chunk with one entry: raise it to at least \
+         {needed} bytes"
     )]
     Limit { limit: u64, needed: u64 },
 }
@@ -68,7 +72,11 @@ pub enum ChunkError {
 /// use snapshot_format::{ChunkPlan, Epoch, FormatVersion, SealedHeader};
 ///
 /// // Two entries of 9 bytes, framed with 41 more each, fit after the 103 bytes of an empty file.
-/// let mut plan = ChunkPlan::new_versioned(&SealedHeader::offline(Epoch(7)), FormatVersion::V1, 103 + 2 * 50)?;
+/// let mut plan = ChunkPlan::new_versioned(
+///     &SealedHeader::offline(Epoch(7)),
+///     FormatVersion::V1,
+///     103 + 2 * 50
+/// )?;
 /// let begins = [9, 9, 9].map(|value_len| plan.admit(value_len));
 /// assert_eq!(begins, [Ok(false), Ok(false), Ok(true)]);
 /// assert_eq!(plan.chunks(), 2);
@@ -125,7 +133,8 @@ impl ChunkPlan {
         })
     }
 
-    /// Adds an entry whose value has `value_len` bytes. Returns whether the entry starts a new chunk.
+    /// Adds an entry whose value has `value_len` bytes. Returns whether the entry starts a new
+    /// chunk.
     ///
     /// # Errors
     ///
@@ -203,7 +212,8 @@ impl ChunkSet {
         }
     }
 
-    /// Checks the next item of a [`VersionedDecoder`](crate::VersionedDecoder) that reads the chunks.
+    /// Checks the next item of a [`VersionedDecoder`](crate::VersionedDecoder) that reads the
+    /// chunks.
     ///
     /// # Errors
     ///

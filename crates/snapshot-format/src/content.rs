@@ -1,7 +1,8 @@
-//! The content digest, which covers only the rows: it does not depend on the framing, the event cursor or the chunks
-//! (`docs/fingerprint.md`, "The digests").
+//! The content digest, which covers only the rows: it does not depend on the framing, the event
+//! cursor or the chunks (`docs/fingerprint.md`, "The digests").
 //!
-//! `snapshot-tools` uses the same [`RangeHasher`] for the digests of key ranges, which locate differences.
+//! `snapshot-tools` uses the same [`RangeHasher`] for the digests of key ranges, which locate
+//! differences.
 
 use alloc::vec::Vec;
 
@@ -20,26 +21,29 @@ const RANGE: &str = "blob-snapshot fingerprint v1: range of rows";
 /// The context string from which BLAKE3 derives the key for all tables.
 const CONTENT: &str = "blob-snapshot fingerprint v1: content";
 
-/// The number of bytes that are hashed at once. BLAKE3 is fastest with 16 KiB and more, if their number is a power of
-/// two and they start at a multiple of it.
+/// The number of bytes that are hashed at once. BLAKE3 is fastest with 16 KiB and more, if their
+/// number is a power of two and they start at a multiple of it.
 const HASHED_AT_ONCE: usize = 65_536;
 
 digest256! {
     /// The digest of all rows of a snapshot, printed as 64 lower-case hex digits.
     ///
-    /// Two snapshots have the same digest if and only if they have the same format version and rows. The digest does
-    /// not cover the header, so compare the epochs too. See `docs/fingerprint.md`, "The digests".
+    /// Two snapshots have the same digest if and only if they have the same format version and
+    /// rows. The digest does not cover the header, so compare the epochs too. See
+    /// `docs/fingerprint.md`, "The digests".
     ContentDigest, "a content digest"
 }
 
 impl ContentDigest {
-    /// Computes the digest of a version 1 snapshot from each table's row count and [`RangeHasher::finalize`] result.
+    /// Computes the digest of a version 1 snapshot from each table's row count and
+    /// [`RangeHasher::finalize`] result.
     #[must_use]
     pub fn of_tables(tables: &PerTable<(u64, [u8; 32])>) -> Self {
         Self::of_tables_and_marks(tables, None)
     }
 
-    /// Like [`Self::of_tables`]. If `marks` has a count and a digest, the result is for a version 2 snapshot.
+    /// Like [`Self::of_tables`]. If `marks` has a count and a digest, the result is for a version 2
+    /// snapshot.
     #[must_use]
     pub fn of_tables_and_marks(
         tables: &PerTable<(u64, [u8; 32])>,
@@ -68,7 +72,8 @@ struct Buffered {
 }
 
 impl RangeHasher {
-    /// Creates a hasher for the rows of `table` whose keys start with `prefix` (at most 32 bytes; empty for all rows).
+    /// Creates a hasher for the rows of `table` whose keys start with `prefix` (at most 32 bytes;
+    /// empty for all rows).
     #[must_use]
     pub fn new(table: Table, prefix: &[u8]) -> Self {
         Self::tagged(tag(table), prefix)
@@ -114,7 +119,8 @@ impl RangeHasher {
         }
     }
 
-    /// Hashes the next rows, encoded by [`Self::put_row`] in key order. Slices of 16 KiB or more are fastest.
+    /// Hashes the next rows, encoded by [`Self::put_row`] in key order. Slices of 16 KiB or more
+    /// are fastest.
     pub fn update(&mut self, rows: &[u8]) {
         let Buffered { hasher, pending } = &mut self.0;
         hasher.update(pending);
@@ -170,8 +176,8 @@ impl ContentHasher {
         }
     }
 
-    /// Hashes the rows in the next slice of a snapshot file of any version. The input is not validated: the digest is
-    /// correct only if a [`VersionedDecoder`] accepts the file.
+    /// Hashes the rows in the next slice of a snapshot file of any version. The input is not
+    /// validated: the digest is correct only if a [`VersionedDecoder`] accepts the file.
     pub fn file(&mut self, bytes: &[u8]) {
         // The decoder that validates the file reports this error to the caller.
         let _ = self.file.push(

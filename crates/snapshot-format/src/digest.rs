@@ -1,4 +1,5 @@
-//! The file digest of a snapshot, which is xxhash64 with seed 0, and the text form of 256-bit digests.
+//! The file digest of a snapshot, which is xxhash64 with seed 0, and the text form of 256-bit
+//! digests.
 
 use core::fmt;
 use core::hash::Hasher as _;
@@ -13,8 +14,8 @@ const SEED: u64 = 0;
 
 /// The file digest: xxhash64 of a snapshot's bytes, printed as 16 lower-case hex digits.
 ///
-/// For a sealed file it covers all bytes before the trailer, which stores it. For a counted file it covers the entire
-/// file. See `docs/format.md`, "Digest".
+/// For a sealed file it covers all bytes before the trailer, which stores it. For a counted file it
+/// covers the entire file. See `docs/format.md`, "Digest".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub u64);
 
@@ -87,7 +88,8 @@ impl RunningDigest {
     }
 }
 
-/// Declares a digest of 256 bits, which is printed as 64 lower-case hex digits. Errors call it `$noun`.
+/// Declares a digest of 256 bits, which is printed as 64 lower-case hex digits. Errors call it
+/// `$noun`.
 macro_rules! digest256 {
     ($(#[$doc:meta])* $name:ident, $noun:literal) => {
         $(#[$doc])*

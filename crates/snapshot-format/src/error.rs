@@ -1,4 +1,5 @@
-//! Encoding and decoding errors. I/O errors are reported by the sink or by the code that reads the file.
+//! Encoding and decoding errors. I/O errors are reported by the sink or by the code that reads the
+//! file.
 
 #![expect(missing_docs, reason = "the messages say what the fields are")]
 
@@ -17,8 +18,8 @@ use crate::table::Table;
 use crate::value::ValueError;
 use crate::version::FormatVersion;
 
-/// The input is not a valid snapshot (`docs/format.md`, "Rules of the decoder"). `at` locates the invalid field, `got`
-/// is its value, and `expected` is the required value.
+/// The input is not a valid snapshot (`docs/format.md`, "Rules of the decoder"). `at` locates the
+/// invalid field, `got` is its value, and `expected` is the required value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -78,8 +79,8 @@ pub enum DecodeError {
     },
     /// A value has an unknown enum variant.
     #[error(
-        "{at}: value of {key} has unknown variant {variant}: written by newer software; use a newer \
-         version of this program"
+        "{at}: value of {key} has unknown variant {variant}: written by newer software; use a \
+         newer version of this program"
     )]
     UnknownVariant {
         at: Location,
@@ -105,8 +106,8 @@ pub enum DecodeError {
         expected: Digest,
         got: Digest,
     },
-    /// `cause` occurred in the section with the marks of invalid blobs, which has no [`Section`](crate::Section)
-    /// variant. The keys in `cause` hold the bytes of blob IDs.
+    /// `cause` occurred in the section with the marks of invalid blobs, which has no
+    /// [`Section`](crate::Section) variant. The keys in `cause` hold the bytes of blob IDs.
     #[error("section {} at byte {}: {}", InvalidBlob::TABLE, at.offset, about_marks(cause))]
     Marks { at: Location, cause: Box<Self> },
 }
@@ -114,7 +115,8 @@ pub enum DecodeError {
 fn unsupported(version: u32) -> String {
     match FormatVersion::from_number(version) {
         Some(_) => format!(
-            "format version {version} has the marks of invalid blobs, which this reader cannot represent"
+            "format version {version} has the marks of invalid blobs, which this reader cannot \
+             represent"
         ),
         None => {
             format!("unknown format version {version}, expected 1 or 2: written by newer software")
@@ -227,8 +229,8 @@ pub enum EncodeError<E> {
     /// The number of marks does not match the declared count.
     #[error("{expected} marks of invalid blobs were declared, but {got} were written")]
     MarkCountMismatch { expected: u64, got: u64 },
-    /// The data read back from the sink differs from the data written to it. The fields are internal checksums, not
-    /// file digests.
+    /// The data read back from the sink differs from the data written to it. The fields are
+    /// internal checksums, not file digests.
     #[error("data read back differs from data written: checksum is {got}, expected {expected}")]
     ReadAgain { expected: Digest, got: Digest },
     /// The sink failed.

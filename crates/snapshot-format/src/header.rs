@@ -241,7 +241,8 @@ impl Header {
 /// A complete snapshot is required, but the file is only one of its chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this is chunk {} of {} (counting from 0), not a complete snapshot: the other chunks are needed too",
+    "this is chunk {} of {} (counting from 0), not a complete snapshot: the other chunks are \
+     needed too",
     chunk.index, chunk.count
 )]
 pub struct NotWhole {

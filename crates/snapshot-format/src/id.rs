@@ -1,7 +1,7 @@
 //! Identifiers, with their BCS and text encodings.
 //!
-//! The text encodings match Walrus and Sui (`docs/format.md`, "Identifiers"). Parsing accepts what `Display` prints,
-//! plus upper-case hex digits and leading zeros in decimal numbers.
+//! The text encodings match Walrus and Sui (`docs/format.md`, "Identifiers"). Parsing accepts what
+//! `Display` prints, plus upper-case hex digits and leading zeros in decimal numbers.
 
 use alloc::string::String;
 use core::fmt;
@@ -107,18 +107,20 @@ serde_array!(ObjectId);
 serde_array!(BlobId);
 
 id32! {
-    /// The ID of a Sui object, such as a blob object or a storage pool: 32 bytes, printed as `0x` and 64 hex digits.
+    /// The ID of a Sui object, such as a blob object or a storage pool: 32 bytes, printed as `0x`
+    /// and 64 hex digits.
     ObjectId
 }
 
 id32! {
-    /// The ID of a blob on Walrus: 32 bytes, printed as URL-safe base64 without padding (43 characters).
+    /// The ID of a blob on Walrus: 32 bytes, printed as URL-safe base64 without padding (43
+    /// characters).
     BlobId
 }
 
 id32! {
-    /// The digest of a Sui transaction: 32 bytes, printed as base58. Unlike the other identifiers, it has a length
-    /// prefix (`0x20`) in BCS.
+    /// The digest of a Sui transaction: 32 bytes, printed as base58. Unlike the other identifiers,
+    /// it has a length prefix (`0x20`) in BCS.
     TransactionDigest
 }
 

@@ -1,7 +1,9 @@
-//! The list of invalid blobs that accompanies a version 1 snapshot (`docs/format.md`, "The list of invalid blobs").
+//! The list of invalid blobs that accompanies a version 1 snapshot (`docs/format.md`, "The list of
+//! invalid blobs").
 //!
-//! The network may discover that a certified blob is incorrectly encoded. A node records this in a table that version 1
-//! snapshots omit, so a restored node needs this list. `snapshot-store` selects the blobs.
+//! The network may discover that a certified blob is incorrectly encoded. A node records this in a
+//! table that version 1 snapshots omit, so a restored node needs this list. `snapshot-store`
+//! selects the blobs.
 
 use alloc::vec::Vec;
 
@@ -30,14 +32,14 @@ const DIGEST_LEN: usize = 32;
 digest256! {
     /// The digest of a list of invalid blobs, printed as 64 lower-case hex digits.
     ///
-    /// Two lists have the same digest if and only if they have the same version, epoch and entries. The hash is
-    /// cryptographic, and never equals a [`ContentDigest`](crate::ContentDigest). See `docs/format.md`, "The list of
-    /// invalid blobs".
+    /// Two lists have the same digest if and only if they have the same version, epoch and entries.
+    /// The hash is cryptographic, and never equals a [`ContentDigest`](crate::ContentDigest). See
+    /// `docs/format.md`, "The list of invalid blobs".
     InvalidBlobsDigest, "a digest of invalid blobs"
 }
 
-/// The blobs that were found invalid before the snapshot of an epoch: [all](Self::is_complete) of them, or only those
-/// with a certified object in the snapshot.
+/// The blobs that were found invalid before the snapshot of an epoch: [all](Self::is_complete) of
+/// them, or only those with a certified object in the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidBlobs {
     version: u32,
@@ -55,7 +57,8 @@ pub enum InvalidBlobsError {
     NotIncreasing { previous: BlobId, blob_id: BlobId },
     /// A blob was found invalid in the list's epoch or later.
     #[error(
-        "blob {blob_id} was found invalid in epoch {got}, which is not before epoch {epoch} of the list"
+        "blob {blob_id} was found invalid in epoch {got}, which is not before epoch {epoch} of the \
+         list"
     )]
     NotBefore {
         blob_id: BlobId,
@@ -77,8 +80,8 @@ pub enum InvalidBlobsDecodeError {
     WrongMagic { got: u32 },
     /// The file's version is unknown.
     #[error(
-        "byte 4: unknown version {got} of a list of invalid blobs, expected {PARTIAL} or {COMPLETE}: written by newer software; \
-         use a newer version of this program"
+        "byte 4: unknown version {got} of a list of invalid blobs, expected {PARTIAL} or \
+         {COMPLETE}: written by newer software; use a newer version of this program"
     )]
     UnknownVersion { got: u32 },
     /// An entry is invalid.
@@ -94,7 +97,8 @@ pub enum InvalidBlobsDecodeError {
     UnexpectedEnd { offset: u64 },
     /// The stored digest does not match the data.
     #[error(
-        "byte {offset}: digest is {got}, but the bytes have {expected}: the list of invalid blobs is damaged"
+        "byte {offset}: digest is {got}, but the bytes have {expected}: the list of invalid blobs \
+         is damaged"
     )]
     DigestMismatch {
         offset: u64,
@@ -125,7 +129,8 @@ impl InvalidBlobs {
     /// The first four bytes of every list, big-endian. No snapshot begins with them.
     pub const MAGIC: u32 = 0xb10b_1bad;
 
-    /// Creates a version 1 list: the invalid blobs that have a certified object in the snapshot of `epoch`.
+    /// Creates a version 1 list: the invalid blobs that have a certified object in the snapshot of
+    /// `epoch`.
     ///
     /// # Errors
     ///
@@ -155,7 +160,8 @@ impl InvalidBlobs {
         })
     }
 
-    /// Whether the list has every invalid blob, which a node needs to write the same version 2 snapshots as others.
+    /// Whether the list has every invalid blob, which a node needs to write the same version 2
+    /// snapshots as others.
     #[must_use]
     pub const fn is_complete(&self) -> bool {
         self.version == COMPLETE
@@ -272,7 +278,8 @@ impl InvalidBlobs {
     }
 }
 
-/// Checks that an entry may follow the previous one. Making a list and reading a file share this rule.
+/// Checks that an entry may follow the previous one. Making a list and reading a file share this
+/// rule.
 fn admit(
     epoch: Epoch,
     previous: Option<BlobId>,

@@ -1,15 +1,16 @@
 //! Encoder and decoder for Walrus blob info snapshots.
 //!
-//! A snapshot holds three tables of a storage node at an epoch boundary and, in [`FormatVersion::V2`], the marks of
-//! invalid blobs. Every honest node must write the same bytes, and this crate contains all code that determines them.
-//! It is `no_std`: it does no I/O, reads no clock and spawns no thread. `docs/format.md` in the repository specifies
-//! the format.
+//! A snapshot holds three tables of a storage node at an epoch boundary and, in
+//! [`FormatVersion::V2`], the marks of invalid blobs. Every honest node must write the same bytes,
+//! and this crate contains all code that determines them. It is `no_std`: it does no I/O, reads no
+//! clock and spawns no thread. `docs/format.md` in the repository specifies the format.
 //!
-//! - [`Encoder`] takes entries in order and writes bytes to a [`Sink`]. Several threads can prepare [`EntryBlock`]s for
-//!   it.
-//! - [`VersionedDecoder`] takes input in slices of any size and emits borrowed [`Item`]s. It accepts only the canonical
-//!   encoding. [`Decoder`] does the same for version 1 only.
-//! - [`ContentHasher`] computes the content digest, which covers only the rows and is used to compare snapshots.
+//! - [`Encoder`] takes entries in order and writes bytes to a [`Sink`]. Several threads can prepare
+//!   [`EntryBlock`]s for it.
+//! - [`VersionedDecoder`] takes input in slices of any size and emits borrowed [`Item`]s. It
+//!   accepts only the canonical encoding. [`Decoder`] does the same for version 1 only.
+//! - [`ContentHasher`] computes the content digest, which covers only the rows and is used to
+//!   compare snapshots.
 //! - [`InvalidBlobs`] is the list of invalid blobs that accompanies a version 1 snapshot.
 //! - [`Record`] is a typed value, and [`ObjectId`], [`BlobId`] and [`EventId`] are identifiers.
 //!

@@ -9,12 +9,13 @@ pub const VERSION: u32 = 1;
 /// Maximum header length in bytes. It bounds allocation; the longest known header has 94 bytes.
 pub const MAX_HEADER_LEN: usize = 1024;
 
-/// Maximum key or value length in bytes. The longest known value has 115, so this leaves room for new variants.
+/// Maximum key or value length in bytes. The longest known value has 115, so this leaves room for
+/// new variants.
 pub const MAX_FIELD_LEN: usize = 1024;
 
 /// Length in bytes of every key: an object ID or a blob ID.
 pub const KEY_LEN: usize = 32;
 
-/// Size of the [`crate::Encoder`]'s buffer in bytes: large enough to amortize calls to the sink, small enough to stay
-/// in the CPU cache.
+/// Size of the [`crate::Encoder`]'s buffer in bytes: large enough to amortize calls to the sink,
+/// small enough to stay in the CPU cache.
 pub(crate) const ENCODE_BUFFER: usize = 65_536;

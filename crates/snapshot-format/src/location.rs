@@ -15,8 +15,8 @@ pub enum Section {
     Table(Table),
     /// The checksum of the sealed framing.
     Trailer,
-    /// After the last byte of the snapshot. In [`DecodeError::Marks`](crate::DecodeError::Marks), the section after the
-    /// three tables.
+    /// After the last byte of the snapshot. In [`DecodeError::Marks`](crate::DecodeError::Marks),
+    /// the section after the three tables.
     End,
 }
 

@@ -38,8 +38,8 @@ impl OrderGuard {
     }
 }
 
-/// Compares by bytes. Object IDs are hashes, so their first bytes nearly always decide. Comparing these as one number
-/// saves a call for each entry.
+/// Compares by bytes. Object IDs are hashes, so their first bytes nearly always decide. Comparing
+/// these as one number saves a call for each entry.
 #[inline]
 fn is_below(low: &[u8; KEY_LEN], high: &[u8; KEY_LEN]) -> bool {
     let (low_head, high_head) = (head(low), head(high));

@@ -48,8 +48,8 @@ pub fn size(header: &Header, values: impl IntoIterator<Item = usize>) -> u64 {
             .sum::<u64>()
 }
 
-/// An upper bound on the size in bytes of a version 1 snapshot with these entry counts, for checking free disk space.
-/// The bound is reached if all objects are certified.
+/// An upper bound on the size in bytes of a version 1 snapshot with these entry counts, for
+/// checking free disk space. The bound is reached if all objects are certified.
 #[must_use]
 pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
     let header = match framing {

@@ -6,7 +6,8 @@ use serde::Serialize;
 
 use crate::id::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
-/// A value is not canonical BCS (`docs/format.md`, "Values"). Offsets are relative to the start of the value.
+/// A value is not canonical BCS (`docs/format.md`, "Values"). Offsets are relative to the start of
+/// the value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
@@ -60,15 +61,16 @@ pub enum ValueError {
 ///
 /// # Errors
 ///
-/// Each method fails if the field is truncated or not canonical. The error includes the field's name.
+/// Each method fails if the field is truncated or not canonical. The error includes the field's
+/// name.
 #[derive(Clone, Debug)]
 pub struct Fields<'a> {
     rest: &'a [u8],
     len: usize,
 }
 
-// Everything is inlined, including the errors: the offset stays in a register, and the compiler drops the error paths
-// for a caller that only checks validity.
+// Everything is inlined, including the errors: the offset stays in a register, and the compiler
+// drops the error paths for a caller that only checks validity.
 #[expect(clippy::missing_errors_doc, reason = "the type says when methods fail")]
 impl<'a> Fields<'a> {
     /// Reads `value` with `read`. Fails if that leaves bytes unread.
@@ -92,7 +94,8 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The subtraction cannot overflow. Wrapping avoids an overflow check on paths that never use the offset.
+    /// The subtraction cannot overflow. Wrapping avoids an overflow check on paths that never use
+    /// the offset.
     #[inline(always)]
     const fn offset(&self) -> usize {
         self.len.wrapping_sub(self.rest.len())

@@ -78,11 +78,13 @@ impl fmt::Display for FormatVersion {
     }
 }
 
-/// Adds the format version and the number of marks to `T`, which describes the header and the three tables.
+/// Adds the format version and the number of marks to `T`, which describes the header and the three
+/// tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Versioned<T> {
-    /// The part that all versions share. A digest or size in it covers the entire snapshot, including the marks.
+    /// The part that all versions share. A digest or size in it covers the entire snapshot,
+    /// including the marks.
     pub base: T,
     /// The version of the snapshot.
     pub version: FormatVersion,

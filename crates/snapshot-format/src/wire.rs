@@ -1,7 +1,7 @@
 //! Reads the integers of the framings from input that may end anywhere.
 //!
-//! A reader returns an element, an error, or that it needs more bytes. What follows an element never changes the result
-//! for it.
+//! A reader returns an element, an error, or that it needs more bytes. What follows an element
+//! never changes the result for it.
 
 use crate::error::DecodeError;
 use crate::location::{Location, Section};
@@ -25,8 +25,8 @@ impl From<DecodeError> for Stop {
 #[derive(Clone, Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
-    /// The length of the whole slice. Together with `start`, the offset of the slice in the file, it gives the location
-    /// of the next byte, which is only computed for errors.
+    /// The length of the whole slice. Together with `start`, the offset of the slice in the file,
+    /// it gives the location of the next byte, which is only computed for errors.
     len: usize,
     start: u64,
     section: Section,

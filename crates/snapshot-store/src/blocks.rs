@@ -1,6 +1,8 @@
-//! Scans the three tables on several threads, and passes their rows on in key order, as blocks of validated entries.
+//! Scans the three tables on several threads, and passes their rows on in key order, as blocks of
+//! validated entries.
 //!
-//! The order depends only on the rows, and not on the number of threads. At most 16 MiB of rows are in memory.
+//! The order depends only on the rows, and not on the number of threads. At most 16 MiB of rows are
+//! in memory.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,8 +20,8 @@ use crate::scan::TableView;
 /// The maximum size of all entries that wait for the writer, in bytes.
 pub const BUFFER_BUDGET: usize = 16 * 1024 * 1024;
 
-/// The size of the entries in a block, in bytes: large enough that passing a block on costs next to nothing, and small
-/// enough that it is still in the cache when it is hashed and written.
+/// The size of the entries in a block, in bytes: large enough that passing a block on costs next to
+/// nothing, and small enough that it is still in the cache when it is hashed and written.
 const BLOCK_BYTES: usize = 256 * 1024;
 
 /// Additional capacity of a block, in bytes, for the entry with which it reaches its size.
@@ -31,10 +33,12 @@ const RANGES_PER_THREAD: usize = 2;
 /// The minimum number of blocks in a range. With a single one, each block would cost a seek.
 const BLOCKS_PER_RANGE: usize = 2;
 
-/// The most threads among which [`BUFFER_BUDGET`] is divided. The writer is the bottleneck long before.
+/// The most threads among which [`BUFFER_BUDGET`] is divided. The writer is the bottleneck long
+/// before.
 const THREAD_LIMIT: usize = BUFFER_BUDGET / BLOCK_BYTES / BLOCKS_PER_RANGE / RANGES_PER_THREAD;
 
-/// An estimate of the size of an entry, in bytes. It is rather too high, so that the blocks of a range fit its channel.
+/// An estimate of the size of an entry, in bytes. It is rather too high, so that the blocks of a
+/// range fit its channel.
 const ENTRY_BYTES: usize = 160;
 
 type ScanJob = (Table, KeyRange);
@@ -45,15 +49,17 @@ type Blocks = Receiver<Result<EntryBlock, CreateError>>;
 /// The jobs that no thread has taken yet.
 struct Queue {
     jobs: vec::IntoIter<ScanJob>,
-    /// Sends the consumer the channel of each job that is taken. `None` after the last job, so that the consumer ends.
+    /// Sends the consumer the channel of each job that is taken. `None` after the last job, so that
+    /// the consumer ends.
     channels: Option<SyncSender<Blocks>>,
 }
 
 /// The rows of a view, divided into ranges.
 ///
-/// Threads take the ranges in order. Each range has a channel for its blocks of entries, and the consumer empties these
-/// channels one after the other. The number of ranges in progress is limited, so a thread that is too far ahead waits.
-/// This cannot deadlock: the range that the consumer needs next waits for no later one. Emptied blocks are used again.
+/// Threads take the ranges in order. Each range has a channel for its blocks of entries, and the
+/// consumer empties these channels one after the other. The number of ranges in progress is
+/// limited, so a thread that is too far ahead waits. This cannot deadlock: the range that the
+/// consumer needs next waits for no later one. Emptied blocks are used again.
 pub(crate) struct Rows<'a> {
     pub(crate) view: &'a dyn TableView,
     threads: usize,
@@ -86,8 +92,9 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// Passes all rows to `consume` in blocks, in the order of `framing`, and returns the result of `other_scan`. One of
-    /// the threads runs `other_scan` while the others start on the ranges. Its argument is set when its result is no longer needed.
+    /// Passes all rows to `consume` in blocks, in the order of `framing`, and returns the result of
+    /// `other_scan`. One of the threads runs `other_scan` while the others start on the ranges. Its
+    /// argument is set when its result is no longer needed.
     pub(crate) fn blocks<T: Send>(
         &self,
         framing: Framing,
@@ -126,7 +133,8 @@ impl<'a> Rows<'a> {
                 shared.work();
             }
             let scan = lock(&other_scan).take();
-            // After a panic, this thread must still take ranges, or the consumer could wait forever.
+            // After a panic, this thread must still take ranges, or the consumer could wait
+            // forever.
             let scanned = scan.and_then(|scan| catch_unwind(scan).ok());
             shared.work();
             scanned
@@ -156,8 +164,8 @@ impl Shared<'_> {
         }
     }
 
-    /// Takes the next job, and sends its channel to the consumer under the same lock, so that channels come in the
-    /// order of the jobs. Waits while too many ranges are in progress.
+    /// Takes the next job, and sends its channel to the consumer under the same lock, so that
+    /// channels come in the order of the jobs. Waits while too many ranges are in progress.
     fn take_job(&self) -> Option<(ScanJob, SyncSender<Result<EntryBlock, CreateError>>)> {
         let mut queue = lock(&self.queue);
         let Some(job) = queue.jobs.next() else {
@@ -210,7 +218,8 @@ impl Shared<'_> {
     }
 }
 
-/// Locks `mutex`. A thread that panics leaves the values behind these locks whole, so poisoning does not matter.
+/// Locks `mutex`. A thread that panics leaves the values behind these locks whole, so poisoning
+/// does not matter.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,8 @@
 //! Checks whether the tables of a database agree with each other (`docs/tables.md`).
 //!
-//! First each row is checked by itself. Then the objects of each blob ID are counted and compared with its row of
-//! `aggregate_blob_info`. Objects are sorted on disk, so memory is bounded. Nothing is written into the database.
+//! First each row is checked by itself. Then the objects of each blob ID are counted and compared
+//! with its row of `aggregate_blob_info`. Objects are sorted on disk, so memory is bounded. Nothing
+//! is written into the database.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -27,7 +28,8 @@ use snapshot_file::Progress;
 /// How a database is checked.
 #[derive(Clone, Debug)]
 pub struct CheckOptions {
-    /// The epoch at whose beginning the tables stand. Without it, rows that have ended are not reported.
+    /// The epoch at whose beginning the tables stand. Without it, rows that have ended are not
+    /// reported.
     pub epoch: Option<Epoch>,
     /// An existing directory for temporary files: 41 bytes for each object.
     pub scratch: PathBuf,
@@ -38,7 +40,8 @@ pub struct CheckOptions {
 pub struct CheckReport {
     /// Rows of the three tables of a snapshot.
     pub rows: PerTable<u64>,
-    /// The content digest of a snapshot of these rows; absent if a snapshot could not hold one of them.
+    /// The content digest of a snapshot of these rows; absent if a snapshot could not hold one of
+    /// them.
     pub content: Option<ContentDigest>,
     /// Rows of `aggregate_blob_info`.
     pub aggregate_rows: u64,
@@ -113,8 +116,8 @@ pub(crate) fn check_rows(
     })
 }
 
-/// Checks only the storage pools, their objects and the event cursors. A restore cannot check these rows while it
-/// writes them, because they depend on each other.
+/// Checks only the storage pools, their objects and the event cursors. A restore cannot check these
+/// rows while it writes them, because they depend on each other.
 pub(crate) fn check_pools_and_cursors(
     database: &Database,
     options: &CheckOptions,
@@ -134,8 +137,8 @@ enum Cause {
     Sort(#[from] io::Error),
 }
 
-/// Refuses a database that lacks a file of any column family, as no node can start on it. The database of a running
-/// node is not checked, since its files come and go.
+/// Refuses a database that lacks a file of any column family, as no node can start on it. The
+/// database of a running node is not checked, since its files come and go.
 fn require_files(database: &Database) -> Result<(), OpenError> {
     if let [OpenWarning::Live { .. }, ..] = database.warnings() {
         return Ok(());
@@ -227,8 +230,8 @@ impl<'a> Checker<'a> {
                 Err(_) => self.found(family, key, Problem::IndexLength { got: value.len() }),
             }
         }
-        // The two indexes are not compared. Either may be ahead: the cursor moves over events in order, and waits for
-        // each blob that is still being fetched.
+        // The two indexes are not compared. Either may be ahead: the cursor moves over events in
+        // order, and waits for each blob that is still being fetched.
         Ok(())
     }
 
@@ -311,7 +314,11 @@ pub enum Problem {
         expected: u64,
         got: u64,
     },
-    #[error("{field} is {}, expected {} from the blob's objects", permanent(*got), permanent(*expected))]
+    #[error(
+        "{field} is {}, expected {} from the blob's objects",
+        permanent(*got),
+        permanent(*expected)
+    )]
     Permanent {
         field: &'static str,
         expected: Option<(u64, Epoch)>,
@@ -347,7 +354,8 @@ const REMEMBERED_POOLS: usize = 1 << 16;
 type Pools = HashMap<ObjectId, Option<Epoch>>;
 
 impl Checker<'_> {
-    /// Checks each row of `tables`, and passes the objects that count in `aggregate_blob_info` to `on_object`.
+    /// Checks each row of `tables`, and passes the objects that count in `aggregate_blob_info` to
+    /// `on_object`.
     fn objects(
         &mut self,
         tables: &[Table],
@@ -403,7 +411,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Reads the first pools by one scan. Without a block cache, each lookup would read a whole block.
+    /// Reads the first pools by one scan. Without a block cache, each lookup would read a whole
+    /// block.
     fn first_pools(&self) -> Result<Pools, ScanError> {
         let family = ColumnFamily::StoragePoolInfo;
         let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
@@ -512,7 +521,8 @@ impl Checker<'_> {
     }
 }
 
-/// Passes the problems of a row of `per_object_blob_info` to `found`. `epoch` is that of [`CheckOptions`].
+/// Passes the problems of a row of `per_object_blob_info` to `found`. `epoch` is that of
+/// [`CheckOptions`].
 pub(crate) fn check_owned(
     row: &PerObjectBlobInfo,
     epoch: Option<Epoch>,
@@ -566,7 +576,8 @@ fn end_of_pool(
     Ok(end)
 }
 
-/// The end epoch in a row of `storage_pool_info`. An invalid row is reported once, and not with each of its objects.
+/// The end epoch in a row of `storage_pool_info`. An invalid row is reported once, and not with
+/// each of its objects.
 fn end_epoch(row: &[u8]) -> Epoch {
     StoragePoolInfo::decode(row).map_or(Epoch(u32::MAX), |StoragePoolInfo::V1(pool)| pool.end_epoch)
 }

@@ -1,5 +1,5 @@
-//! The modules in which programs written against earlier commits find what is now in [`node_tables`] or
-//! [`snapshot_file`].
+//! The modules in which programs written against earlier commits find what is now in
+//! [`node_tables`] or [`snapshot_file`].
 
 pub mod aggregate {
     pub use node_tables::*;

@@ -18,7 +18,8 @@ pub enum CreateError {
     #[error("cannot read the rows of {path}")]
     Scan { path: PathBuf, source: ScanError },
     #[error(
-        "a row of {path} cannot be stored in a snapshot; the database is corrupt, or newer software wrote it"
+        "a row of {path} cannot be stored in a snapshot; the database is corrupt, or newer \
+         software wrote it"
     )]
     Entry { path: PathBuf, source: EntryError },
     #[error(transparent)]

@@ -1,5 +1,6 @@
-//! Opens a node's database read-only. A directory that is not a database, a damaged database, and one that is in use
-//! are refused. Nothing is written into its directory, not even a lock or log file.
+//! Opens a node's database read-only. A directory that is not a database, a damaged database, and
+//! one that is in use are refused. Nothing is written into its directory, not even a lock or log
+//! file.
 
 mod error;
 mod examine;
@@ -48,7 +49,8 @@ pub(crate) const REPLAYING_WAL: Stage = Stage {
 pub struct OpenOptions {
     /// What to do with a damaged write-ahead log.
     pub wal_recovery: WalRecovery,
-    /// Whether to open a database that a running process has open. The rows that are read are then undefined.
+    /// Whether to open a database that a running process has open. The rows that are read are then
+    /// undefined.
     pub allow_live: bool,
 }
 
@@ -61,7 +63,8 @@ pub struct Database {
     path: PathBuf,
     pub(crate) failures: MergeFailures,
     warnings: Vec<OpenWarning>,
-    /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the kernel.
+    /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the
+    /// kernel.
     pub(crate) read_ahead: usize,
     /// The files of a running node. They must be dropped after `db`.
     held: Option<Held>,
@@ -76,7 +79,8 @@ impl std::fmt::Debug for Database {
 }
 
 impl Database {
-    /// Opens the three snapshot tables of the database in the directory `path`, and no other column family.
+    /// Opens the three snapshot tables of the database in the directory `path`, and no other column
+    /// family.
     ///
     /// # Errors
     ///
@@ -98,8 +102,9 @@ impl Database {
         Self::open_observed(path, column_families, options, None, |_| {})
     }
 
-    /// As [`Self::open_column_families`]. If no other directory takes temporary files, they go to `spare`, where the
-    /// caller writes anyway. Calls `observe` after each step, for tests in which a node starts in between.
+    /// As [`Self::open_column_families`]. If no other directory takes temporary files, they go to
+    /// `spare`, where the caller writes anyway. Calls `observe` after each step, for tests in which
+    /// a node starts in between.
     #[doc(hidden)]
     pub fn open_observed(
         path: &Path,
@@ -137,13 +142,15 @@ impl Database {
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_paranoid_checks(true);
             limit_open_files(&mut options);
-            // Direct I/O makes the read-back of a large restore faster. It would slow `create` by up to 30%.
+            // Direct I/O makes the read-back of a large restore faster. It would slow `create` by
+            // up to 30%.
             let mut open = |is_direct: bool| {
                 options.set_use_direct_reads(is_direct);
                 let descriptors = descriptors(column_families, &failures);
                 Db::open_cf_descriptors_read_only(&options, dir, descriptors, false)
             };
-            // Opening reads the end of each table file, so a refusal shows now and not during a scan.
+            // Opening reads the end of each table file, so a refusal shows now and not during a
+            // scan.
             let opened = open(true).or_else(|_| open(false));
             opened.map_err(|source| explain(original, Damage::NONE, source))
         })?;
@@ -221,8 +228,8 @@ fn descriptors(
         let options = options::reader_options(*family, failures);
         ColumnFamilyDescriptor::new(family.name(), options)
     });
-    // RocksDB always opens this column family, although nothing reads it. Without a merge operator, RocksDB refuses
-    // operands in the log or takes them for damage. This one is never called.
+    // RocksDB always opens this column family, although nothing reads it. Without a merge operator,
+    // RocksDB refuses operands in the log or takes them for damage. This one is never called.
     let mut options = Options::default();
     options.set_merge_operator("stand-in", |_, _, _| None, |_, _, _| None);
     let default = ColumnFamilyDescriptor::new("default", options);
@@ -253,7 +260,8 @@ fn require_database(path: &Path) -> Result<(), OpenError> {
         path.file_name()
             .is_some_and(|name| name.as_encoded_bytes().starts_with(start.as_bytes()))
     };
-    // A database that has only lost `CURRENT` is the one that was meant. A node keeps its event databases inside it.
+    // A database that has only lost `CURRENT` is the one that was meant. A node keeps its event
+    // databases inside it.
     let is_meant = inner.iter().any(|it| is_named(it, "MANIFEST-"));
     let others = inner
         .into_iter()
@@ -266,19 +274,21 @@ fn require_database(path: &Path) -> Result<(), OpenError> {
     })
 }
 
-/// The file that marks a database in which an interrupted restore left tables without their rows. It has the digest of
-/// the snapshot. Only the first version of this program left such databases, which RocksDB reads as if complete.
+/// The file that marks a database in which an interrupted restore left tables without their rows.
+/// It has the digest of the snapshot. Only the first version of this program left such databases,
+/// which RocksDB reads as if complete.
 pub(crate) const UNFINISHED_FILE: &str = "RESTORE-UNFINISHED";
 
 /// The column family that marks such a database, and keeps a node from opening it.
 pub(crate) const UNFINISHED_FAMILY: &str = "restore_unfinished";
 
-/// The working directory of a restore inside a database. Without `CURRENT` beside it, there is no database yet.
+/// The working directory of a restore inside a database. Without `CURRENT` beside it, there is no
+/// database yet.
 pub(crate) const WORKING: &str = snapshot_file::RestoreRecord::WORKING;
 
-/// Rejects a database in which an interrupted restore of an old release left tables without their rows. Only the manifest
-/// is read. The temporary directory `restore.tmp` does not count: it exists before the first table is dropped, and after
-/// the last one is complete.
+/// Rejects a database in which an interrupted restore of an old release left tables without their
+/// rows. Only the manifest is read. The temporary directory `restore.tmp` does not count: it exists
+/// before the first table is dropped, and after the last one is complete.
 ///
 /// # Errors
 ///
@@ -303,7 +313,8 @@ pub fn require_finished(path: &Path) -> Result<(), OpenError> {
     })
 }
 
-/// The number of files that a process has open at most besides table files, and besides those of worker threads.
+/// The number of files that a process has open at most besides table files, and besides those of
+/// worker threads.
 pub(crate) const OTHER_FILES: u64 = 40;
 
 /// Fails if the process may not open `needed` files to work on the database in `path`.
@@ -318,7 +329,8 @@ fn open_files_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// The error if the limit on open files is too low. An `estimate` that the limit already meets was too low as well.
+/// The error if the limit on open files is too low. An `estimate` that the limit already meets was
+/// too low as well.
 fn too_many_files(path: &Path, estimate: u64) -> OpenError {
     let limit = open_files_limit();
     OpenError::TooManyFiles {
@@ -332,7 +344,8 @@ fn too_many_files(path: &Path, estimate: u64) -> OpenError {
     }
 }
 
-/// Converts the error with which RocksDB failed to open the database in `path`, whose logs have this damage.
+/// Converts the error with which RocksDB failed to open the database in `path`, whose logs have
+/// this damage.
 pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> OpenError {
     let path = path.to_path_buf();
     let text = source.to_string();

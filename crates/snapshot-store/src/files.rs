@@ -1,11 +1,12 @@
-//! Files of a database: whether they are there, and the numbers in the names that RocksDB gives them.
+//! Files of a database: whether they are there, and the numbers in the names that RocksDB gives
+//! them.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::{fs, io};
 
-/// Converts the error for a file that does not exist to `None`. All other errors stay: the file may exist then, and
-/// must not be taken for missing.
+/// Converts the error for a file that does not exist to `None`. All other errors stay: the file may
+/// exist then, and must not be taken for missing.
 pub(crate) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     match found {
         Err(error)
@@ -27,14 +28,16 @@ pub(crate) fn exists(path: &Path) -> io::Result<bool> {
     Ok(if_exists(fs::symlink_metadata(path))?.is_some())
 }
 
-/// The largest number in a name that RocksDB gives a file of the database in `target`, old logs included.
+/// The largest number in a name that RocksDB gives a file of the database in `target`, old logs
+/// included.
 pub(crate) fn largest_number(target: &Path) -> io::Result<u64> {
     let archive = numbered_files(&target.join("archive"))?;
     let files = numbered_files(target)?.into_iter().chain(archive);
     Ok(files.map(|(number, _)| number).max().unwrap_or(0))
 }
 
-/// The files in `dir` whose names RocksDB numbers, in the order of these numbers. A directory that is missing has none.
+/// The files in `dir` whose names RocksDB numbers, in the order of these numbers. A directory that
+/// is missing has none.
 pub(crate) fn numbered_files(dir: &Path) -> io::Result<Vec<(u64, OsString)>> {
     let mut files = Vec::new();
     for entry in if_exists(fs::read_dir(dir))?.into_iter().flatten() {

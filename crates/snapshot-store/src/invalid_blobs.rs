@@ -1,10 +1,11 @@
-//! Makes the list of invalid blobs that belongs to a snapshot from a node's tables (`docs/format.md`, "The list of
-//! invalid blobs").
+//! Makes the list of invalid blobs that belongs to a snapshot from a node's tables
+//! (`docs/format.md`, "The list of invalid blobs").
 //!
-//! All nodes make the same list. A row of `aggregate_blob_info` has the epoch in which the blob was found invalid. The
-//! contract accepts such a finding only in the epoch that it names, and it begins an epoch in the transaction whose
-//! event the snapshot is taken at. So the findings before the snapshot are exactly those of earlier epochs. A node that
-//! went on still has them: no event and no garbage collection changes or removes them.
+//! All nodes make the same list. A row of `aggregate_blob_info` has the epoch in which the blob was
+//! found invalid. The contract accepts such a finding only in the epoch that it names, and it
+//! begins an epoch in the transaction whose event the snapshot is taken at. So the findings before
+//! the snapshot are exactly those of earlier epochs. A node that went on still has them: no event
+//! and no garbage collection changes or removes them.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -19,14 +20,15 @@ use crate::marks::{FAMILY, InvalidBlobsScanError, for_each_mark, invalid, row_er
 use crate::plan::KeyRange;
 use crate::scan::TableView;
 
-/// The number of invalid blobs whose objects are searched for in one pass over all objects. They take 10 MiB. A network
-/// has only a few invalid blobs, but a database could have any number.
+/// The number of invalid blobs whose objects are searched for in one pass over all objects. They
+/// take 10 MiB. A network has only a few invalid blobs, but a database could have any number.
 const BLOBS_PER_PASS: usize = 1 << 17;
 
-/// Makes the complete list for the snapshot of `epoch`: every blob that was found invalid in an earlier epoch.
+/// Makes the complete list for the snapshot of `epoch`: every blob that was found invalid in an
+/// earlier epoch.
 ///
-/// `view` must include `aggregate_blob_info`, and its node must have reached `epoch`. The node may have processed any
-/// number of events since.
+/// `view` must include `aggregate_blob_info`, and its node must have reached `epoch`. The node may
+/// have processed any number of events since.
 ///
 /// # Errors
 ///
@@ -45,11 +47,12 @@ pub fn all_invalid_blobs(
     Ok(InvalidBlobs::complete(epoch, blobs)?)
 }
 
-/// Makes the partial list for the snapshot of `epoch`, whose rows are in `view`: only blobs with a certified object.
+/// Makes the partial list for the snapshot of `epoch`, whose rows are in `view`: only blobs with a
+/// certified object.
 ///
-/// `view` must include `aggregate_blob_info`; a [`Database`](crate::Database) has to be opened with it. `view` must be
-/// of the epoch boundary: after that, the list can lack blobs whose last object was deleted.
-/// [`invalid_blobs_of_snapshot`] can be used later.
+/// `view` must include `aggregate_blob_info`; a [`Database`](crate::Database) has to be opened with
+/// it. `view` must be of the epoch boundary: after that, the list can lack blobs whose last object
+/// was deleted. [`invalid_blobs_of_snapshot`] can be used later.
 ///
 /// # Errors
 ///
@@ -79,8 +82,9 @@ pub fn invalid_blobs(
     })
 }
 
-/// Makes the partial list for the snapshot in the file `snapshot`, from the rows of `aggregate_blob_info` in `view`. The
-/// node may have processed any number of events since the snapshot.
+/// Makes the partial list for the snapshot in the file `snapshot`, from the rows of
+/// `aggregate_blob_info` in `view`. The node may have processed any number of events since the
+/// snapshot.
 ///
 /// # Errors
 ///
@@ -98,7 +102,8 @@ pub fn invalid_blobs_of_snapshot(
     }
     let mut first = Some(reader);
     find(view, header.epoch(), progress, |found| {
-        // The snapshot is read even if no blob is invalid, because only a valid snapshot gets a list.
+        // The snapshot is read even if no blob is invalid, because only a valid snapshot gets a
+        // list.
         let reader = first.take();
         let reader = reader.map_or_else(|| SnapshotReader::open(snapshot), Ok)?;
         progress.enter(SNAPSHOT, reader.length().unwrap_or_default());
@@ -129,8 +134,9 @@ struct Candidate {
     has_object: bool,
 }
 
-/// Lists the invalid blobs that have a certified object. `find_objects` sets `has_object` of each blob that has one. It
-/// is called at least once, with at most [`BLOBS_PER_PASS`] blobs, ordered by ID.
+/// Lists the invalid blobs that have a certified object. `find_objects` sets `has_object` of each
+/// blob that has one. It is called at least once, with at most [`BLOBS_PER_PASS`] blobs, ordered by
+/// ID.
 fn find(
     view: &dyn TableView,
     epoch: Epoch,
@@ -171,8 +177,8 @@ fn mark(found: &mut [Candidate], object: Option<(BlobId, Epoch)>) {
     }
 }
 
-/// The blob ID and the epoch of certification of the object in a row of a snapshot's table; `None` if the object is not
-/// certified, or the row is a storage pool.
+/// The blob ID and the epoch of certification of the object in a row of a snapshot's table; `None`
+/// if the object is not certified, or the row is a storage pool.
 fn certified(table: Table, value: &[u8]) -> Result<Option<(BlobId, Epoch)>, ValueError> {
     let (blob_id, epoch) = match table {
         Table::PerObjectBlobInfo => {

@@ -8,18 +8,21 @@
 //! use snapshot_store::{CreateOptions, Database, OpenOptions, create_file_versioned};
 //!
 //! let checkpoint = Path::new("checkpoint_epoch_7");
-//! let (boundary, version) = BoundaryRecord::read_versioned(checkpoint)?.ok_or("no checkpoint of a node's hook")?;
+//! let (boundary, version) =
+//!     BoundaryRecord::read_versioned(checkpoint)?.ok_or("no checkpoint of a node's hook")?;
 //! let database = Database::open(checkpoint, &OpenOptions::default())?;
 //! let (header, options) = (boundary.header(Framing::Sealed), CreateOptions::default());
 //! let path = Path::new("snapshot_epoch_7.bin");
-//! let summary = create_file_versioned(&database, &header, version, path, &options, &Progress::new())?;
+//! let summary =
+//!     create_file_versioned(&database, &header, version, path, &options, &Progress::new())?;
 //! println!("{}", summary.digest);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! [`Database`] opens the tables and refuses damaged ones, and [`create_versioned`] writes a snapshot of them. [`mod@restore`]
-//! does the reverse, and [`mod@check`] checks whether the tables of a database agree. [`node_tables`] knows what the
-//! rows mean, [`snapshot_format`] the bytes of a snapshot, and [`snapshot_file`] its files.
+//! [`Database`] opens the tables and refuses damaged ones, and [`create_versioned`] writes a
+//! snapshot of them. [`mod@restore`] does the reverse, and [`mod@check`] checks whether the tables
+//! of a database agree. [`node_tables`] knows what the rows mean, [`snapshot_format`] the bytes of
+//! a snapshot, and [`snapshot_file`] its files.
 
 mod blocks;
 pub mod check;
@@ -45,8 +48,8 @@ mod rocks;
 mod scan;
 mod writer;
 
-/// The old paths of items that are at the root now. This module is not in `compat`, because its deprecation would also
-/// apply to imports of the function with the same name.
+/// The old paths of items that are at the root now. This module is not in `compat`, because its
+/// deprecation would also apply to imports of the function with the same name.
 #[doc(hidden)]
 pub mod create {
     pub use crate::blocks::BUFFER_BUDGET;

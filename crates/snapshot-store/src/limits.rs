@@ -1,5 +1,5 @@
-//! Checks that the system allows as many threads and as much address space as RocksDB needs. RocksDB ends the process
-//! if it cannot have them, so this is checked before a database is opened.
+//! Checks that the system allows as many threads and as much address space as RocksDB needs.
+//! RocksDB ends the process if it cannot have them, so this is checked before a database is opened.
 
 use std::io;
 use std::sync::Mutex;
@@ -10,11 +10,12 @@ use rustix::process::{Resource, getrlimit};
 /// Threads that RocksDB begins for an open database: one to flush, one to compact.
 const ROCKSDB_THREADS: usize = 2;
 
-/// More threads that RocksDB begins if the database is open for writing: a timer, and one that deletes files.
+/// More threads that RocksDB begins if the database is open for writing: a timer, and one that
+/// deletes files.
 const ROCKSDB_WRITE_THREADS: usize = 2;
 
-/// Bytes of address space for a database, most of them for the stacks and heaps of threads. Small databases open with a
-/// third of that.
+/// Bytes of address space for a database, most of them for the stacks and heaps of threads. Small
+/// databases open with a third of that.
 const ADDRESS_SPACE: u64 = 512 << 20;
 
 /// A limit of the system that is too low.
@@ -23,17 +24,18 @@ const ADDRESS_SPACE: u64 = 512 << 20;
 #[expect(missing_docs, reason = "each message names its fields")]
 pub enum LimitError {
     #[error(
-        "cannot spawn {needed} threads: raise the limit on processes (`ulimit -u`, TasksMax of a service, or pids.max of \
-         a container)"
+        "cannot spawn {needed} threads: raise the limit on processes (`ulimit -u`, TasksMax of a \
+         service, or pids.max of a container)"
     )]
     Threads { needed: usize, source: io::Error },
     #[error(
-        "the limit on address space is {limit} bytes, and a database needs {needed}: raise it (`ulimit -v`)"
+        "the limit on address space is {limit} bytes, and a database needs {needed}: raise it \
+         (`ulimit -v`)"
     )]
     AddressSpace { limit: u64, needed: u64 },
     #[error(
-        "the limit on the size of a file is {limit} bytes, but a restore writes files of up to {needed} bytes: raise it \
-         (`ulimit -f`)"
+        "the limit on the size of a file is {limit} bytes, but a restore writes files of up to \
+         {needed} bytes: raise it (`ulimit -f`)"
     )]
     FileSize { limit: u64, needed: u64 },
 }
@@ -52,7 +54,8 @@ pub(crate) fn require_for_reading() -> Result<(), LimitError> {
     require_threads(ROCKSDB_THREADS + 1)
 }
 
-/// Checks that RocksDB can open a database for writing, with files of up to `needed` bytes, and one thread can use it.
+/// Checks that RocksDB can open a database for writing, with files of up to `needed` bytes, and one
+/// thread can use it.
 pub(crate) fn require_for_writing(needed: u64) -> Result<(), LimitError> {
     require_address_space()?;
     match getrlimit(Resource::Fsize).current {

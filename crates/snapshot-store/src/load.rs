@@ -1,5 +1,5 @@
-//! Loads only the rows of a snapshot into a new database, to measure the least that a restore takes. A node
-//! cannot resume from such a database: use [`mod@crate::restore`] for that.
+//! Loads only the rows of a snapshot into a new database, to measure the least that a restore
+//! takes. A node cannot resume from such a database: use [`mod@crate::restore`] for that.
 
 use std::fs;
 use std::path::Path;
@@ -20,14 +20,16 @@ pub struct LoadSummary {
     pub bytes: PerTable<u64>,
 }
 
-/// Loads the snapshot file `snapshot` into a new database in the directory `dir`, which must not exist.
+/// Loads the snapshot file `snapshot` into a new database in the directory `dir`, which must not
+/// exist.
 ///
-/// The marks of a version 2 snapshot are loaded too, as the only rows of `aggregate_blob_info`. `progress` starts over
-/// with each stage.
+/// The marks of a version 2 snapshot are loaded too, as the only rows of `aggregate_blob_info`.
+/// `progress` starts over with each stage.
 ///
 /// # Errors
 ///
-/// If the snapshot is damaged, `dir` exists, or something cannot be written. `dir` is then as it was.
+/// If the snapshot is damaged, `dir` exists, or something cannot be written. `dir` is then as it
+/// was.
 pub fn bulk_load(
     snapshot: &Path,
     dir: &Path,

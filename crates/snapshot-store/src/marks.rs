@@ -21,7 +21,8 @@ pub enum InvalidBlobsScanError {
     #[error("cannot read the rows of {path}")]
     Scan { path: PathBuf, source: ScanError },
     #[error(
-        "the row {} of {family} in {path} cannot be read; the database is corrupt, or newer software wrote it",
+        "the row {} of {family} in {path} cannot be read; the database is corrupt, or newer \
+         software wrote it",
         family.key_text(key)
     )]
     Row {
@@ -40,8 +41,8 @@ pub enum InvalidBlobsScanError {
     Cancelled(#[from] io::Error),
 }
 
-/// Calls `on_mark` for every invalid blob in `view`, by increasing blob ID. `view` must include `aggregate_blob_info`.
-/// `progress` can cancel the scan, and does not advance.
+/// Calls `on_mark` for every invalid blob in `view`, by increasing blob ID. `view` must include
+/// `aggregate_blob_info`. `progress` can cancel the scan, and does not advance.
 ///
 /// # Errors
 ///
@@ -81,7 +82,8 @@ impl Marks {
     /// The maximum number of marks in memory, about 1 MiB. More marks need a second scan.
     const KEPT: usize = 1 << 14;
 
-    /// Scans `aggregate_blob_info`, and also passes the key and value of every row to `on_row`. Fails once `stop` is set.
+    /// Scans `aggregate_blob_info`, and also passes the key and value of every row to `on_row`.
+    /// Fails once `stop` is set.
     pub(crate) fn scan(
         view: &dyn TableView,
         progress: &Progress,

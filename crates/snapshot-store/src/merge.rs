@@ -1,8 +1,9 @@
-//! Registers the merge operators of [`node_tables`] with RocksDB, and records the rows that cannot be merged.
+//! Registers the merge operators of [`node_tables`] with RocksDB, and records the rows that cannot
+//! be merged.
 //!
-//! An operator can only tell RocksDB that it failed. The read then fails with a corruption status that names neither
-//! row nor cause, so the operators record both in [`MergeFailures`]. No panic may leave an operator, since its caller
-//! is C++.
+//! An operator can only tell RocksDB that it failed. The read then fails with a corruption status
+//! that names neither row nor cause, so the operators record both in [`MergeFailures`]. No panic
+//! may leave an operator, since its caller is C++.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -23,15 +24,16 @@ use rocksdb::{MergeOperands, Options};
 use snapshot_file::with_causes;
 use snapshot_format::ObjectId;
 
-/// Gives `options` the merge operator of `column_family`, if it has one. Rows that cannot be merged are recorded in
-/// `failures`.
+/// Gives `options` the merge operator of `column_family`, if it has one. Rows that cannot be merged
+/// are recorded in `failures`.
 pub fn register(options: &mut Options, column_family: ColumnFamily, failures: &MergeFailures) {
     set(options, column_family, failures.clone(), move |old, new| {
         merge(column_family, old, new)
     });
 }
 
-/// As [`register`], but a row that cannot be merged has an empty value, for readers that need the keys of all rows.
+/// As [`register`], but a row that cannot be merged has an empty value, for readers that need the
+/// keys of all rows.
 pub(crate) fn register_for_keys(options: &mut Options, column_family: ColumnFamily) {
     let merge = move |old: Option<&[u8]>, new: &MergeOperands| {
         Ok(merge(column_family, old, new).unwrap_or_default())
@@ -62,7 +64,8 @@ where
         };
         merged.map_err(record).ok()
     };
-    // Operands cannot be merged with each other without the row, so the partial merge always declines.
+    // Operands cannot be merged with each other without the row, so the partial merge always
+    // declines.
     options.set_merge_operator(name, full_merge, |_, _, _| None);
 }
 
@@ -89,16 +92,16 @@ impl fmt::Display for MergeFailure {
     }
 }
 
-/// Collects the failures of the merge operators of one database. Clones share them: the options of each column family
-/// have one clone, and the reader has another.
+/// Collects the failures of the merge operators of one database. Clones share them: the options of
+/// each column family have one clone, and the reader has another.
 #[derive(Clone, Debug, Default)]
 pub struct MergeFailures {
     kept: Arc<Mutex<VecDeque<MergeFailure>>>,
 }
 
 impl MergeFailures {
-    /// The number of failures that are kept, the latest ones. A reader stops at one, and a few more show whether it is
-    /// the only one. A damaged column family must not fill the memory.
+    /// The number of failures that are kept, the latest ones. A reader stops at one, and a few more
+    /// show whether it is the only one. A damaged column family must not fill the memory.
     pub const CAPACITY: usize = 16;
 
     /// An empty collection.
@@ -144,13 +147,14 @@ impl MergeFailures {
 }
 
 thread_local! {
-    /// The operand that was skipped last. RocksDB merges on the thread that reads, so only the cursor of that thread
-    /// sees it.
+    /// The operand that was skipped last. RocksDB merges on the thread that reads, so only the
+    /// cursor of that thread sees it.
     static SKIPPED: Cell<Option<Box<SkippedOperand>>> = const { Cell::new(None) };
 }
 
-/// An operand that a node's own merge operator skipped because it could not be read or applied. The row then differs
-/// from that of other nodes, and the digest of a snapshot alone would not show why.
+/// An operand that a node's own merge operator skipped because it could not be read or applied. The
+/// row then differs from that of other nodes, and the digest of a snapshot alone would not show
+/// why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SkippedOperand {
     /// The key of the row; empty if it is unknown.
@@ -169,14 +173,16 @@ impl fmt::Display for SkippedOperand {
     }
 }
 
-/// To be called by a node's own merge operator whenever it skips an operand of the row `key`. A snapshot of this row
-/// then fails and names it. Without this call, the snapshot would have a wrong row.
+/// To be called by a node's own merge operator whenever it skips an operand of the row `key`. A
+/// snapshot of this row then fails and names it. Without this call, the snapshot would have a wrong
+/// row.
 pub fn note_skipped(key: &[u8], cause: impl fmt::Display) {
     let (key, cause) = (key.to_vec(), cause.to_string());
     SKIPPED.set(Some(Box::new(SkippedOperand { key, cause })));
 }
 
-/// As [`note_skipped`], for callers that do not know the row's key. The reader adds the key if it can.
+/// As [`note_skipped`], for callers that do not know the row's key. The reader adds the key if it
+/// can.
 pub fn note_skipped_operand(cause: impl fmt::Display) {
     note_skipped(&[], cause);
 }

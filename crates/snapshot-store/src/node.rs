@@ -1,4 +1,5 @@
-//! The store of a running node, as far as a snapshot needs it, and its implementation for RocksDB databases.
+//! The store of a running node, as far as a snapshot needs it, and its implementation for RocksDB
+//! databases.
 //!
 //! The caller decides when checkpoints are taken, where, and under which names.
 
@@ -47,11 +48,11 @@ pub enum Need<'a> {
     Views,
 }
 
-/// The database of a running node. Every method may block. All except [`check`](Self::check) are called on blocking
-/// threads.
+/// The database of a running node. Every method may block. All except [`check`](Self::check) are
+/// called on blocking threads.
 pub trait NodeStore: Send + Sync + 'static {
-    /// Checks at startup that the store has the needed capability. Transient faults, such as a full disk, are ignored.
-    /// The default implementation checks only views.
+    /// Checks at startup that the store has the needed capability. Transient faults, such as a full
+    /// disk, are ignored. The default implementation checks only views.
     fn check(&self, need: Need<'_>) -> Result<(), StoreError> {
         match need {
             Need::Views => self.with_view(&mut |_| {}),
@@ -59,23 +60,27 @@ pub trait NodeStore: Send + Sync + 'static {
         }
     }
 
-    /// Starts flushing the memtables, so that the next checkpoint has little left to write. It must not wait for the
-    /// flush or stall other writes, and stops once `go_on` returns `false`. The default implementation does nothing.
+    /// Starts flushing the memtables, so that the next checkpoint has little left to write. It must
+    /// not wait for the flush or stall other writes, and stops once `go_on` returns `false`. The
+    /// default implementation does nothing.
     fn begin_flush(&self, go_on: &dyn Fn() -> bool) -> Result<(), StoreError> {
         let _ = go_on;
         Ok(())
     }
 
-    /// Creates a durable checkpoint of the entire database in the new directory `path`, on the database's file system.
+    /// Creates a durable checkpoint of the entire database in the new directory `path`, on the
+    /// database's file system.
     ///
-    /// The parent directory is empty, so RocksDB can use `<path>.tmp`. The caller removes an incomplete checkpoint.
+    /// The parent directory is empty, so RocksDB can use `<path>.tmp`. The caller removes an
+    /// incomplete checkpoint.
     fn create_checkpoint(&self, path: &Path) -> Result<(), StoreError>;
 
     /// The index of the latest event that changed the tables, if there was any.
     fn latest_handled_event_index(&self) -> Result<Option<u64>, StoreError>;
 
-    /// Calls `use_view` with a consistent view of the tables, while the node continues to write. The call happens
-    /// immediately or not at all, and the view ends when it returns. Taking a view takes microseconds.
+    /// Calls `use_view` with a consistent view of the tables, while the node continues to write.
+    /// The call happens immediately or not at all, and the view ends when it returns. Taking a view
+    /// takes microseconds.
     fn with_view(&self, use_view: &mut dyn FnMut(&dyn NodeView)) -> Result<(), StoreError> {
         let _ = use_view;
         Err(StoreError::new(
@@ -132,8 +137,8 @@ impl<D: NodeDatabase> RocksDbStore<D> {
     }
 }
 
-/// As [`RocksDbStore`], for a database in a wrapper of the node's own, such as an enum of several engines
-/// (`docs/lifecycle.md`, "Integration").
+/// As [`RocksDbStore`], for a database in a wrapper of the node's own, such as an enum of several
+/// engines (`docs/lifecycle.md`, "Integration").
 pub struct WrappedStore<W, F> {
     wrapper: Arc<W>,
     database: F,
@@ -189,8 +194,8 @@ where
     forward_to_database!();
 }
 
-/// [`NodeStore::check`] for a database inside the node's own wrapper type. The tables must be open. Checkpoints
-/// must be able to consist of hard links, and views must not show later writes.
+/// [`NodeStore::check`] for a database inside the node's own wrapper type. The tables must be open.
+/// Checkpoints must be able to consist of hard links, and views must not show later writes.
 pub fn check<D: NodeDatabase>(database: &D, need: Need<'_>) -> Result<(), StoreError> {
     let tables = Table::ALL.into_iter().map(ColumnFamily::from);
     for table in tables.chain([ColumnFamily::LatestHandledEventIndex]) {
@@ -207,8 +212,8 @@ pub fn check<D: NodeDatabase>(database: &D, need: Need<'_>) -> Result<(), StoreE
     }
 }
 
-/// [`NodeStore::begin_flush`] for a database inside the node's own wrapper type. It flushes all open column
-/// families, because a checkpoint would.
+/// [`NodeStore::begin_flush`] for a database inside the node's own wrapper type. It flushes all
+/// open column families, because a checkpoint would.
 pub fn begin_flush<D: NodeDatabase>(
     database: &D,
     go_on: &dyn Fn() -> bool,
@@ -229,8 +234,8 @@ pub fn begin_flush<D: NodeDatabase>(
     Ok(())
 }
 
-/// [`NodeStore::create_checkpoint`] for a database inside the node's own wrapper type. Fails if the files would be
-/// copied.
+/// [`NodeStore::create_checkpoint`] for a database inside the node's own wrapper type. Fails if the
+/// files would be copied.
 pub fn create_checkpoint<D: NodeDatabase>(database: &D, path: &Path) -> Result<(), StoreError> {
     make_link(database.directory(), path).map_err(|error| no_links(database, path, &error))?;
     let made = database.checkpoint(path);
@@ -267,14 +272,16 @@ impl<D: NodeDatabase> NodeView for LiveView<'_, D> {
 
 /// Opens the three tables of the checkpoint at `path`, which a running node's database made.
 ///
-/// RocksDB copies the current log while other threads write to it, so its last record may be incomplete. No row is lost
-/// by that: everything written before the checkpoint began is in its table files. Only this damage is tolerated, with a
-/// warning. Table files that the manifest does not know are an error.
+/// RocksDB copies the current log while other threads write to it, so its last record may be
+/// incomplete. No row is lost by that: everything written before the checkpoint began is in its
+/// table files. Only this damage is tolerated, with a warning. Table files that the manifest does
+/// not know are an error.
 pub fn open_checkpoint(path: &Path) -> Result<Database, OpenError> {
     open_families_of_checkpoint(path, &Table::ALL.map(ColumnFamily::from))
 }
 
-/// As [`open_checkpoint`], with `aggregate_blob_info`, which [`invalid_blobs`](crate::invalid_blobs) reads, too.
+/// As [`open_checkpoint`], with `aggregate_blob_info`, which
+/// [`invalid_blobs`](crate::invalid_blobs) reads, too.
 pub fn open_checkpoint_for_invalid_blobs(path: &Path) -> Result<Database, OpenError> {
     let [a, b, c] = Table::ALL.map(ColumnFamily::from);
     open_families_of_checkpoint(path, &[ColumnFamily::AggregateBlobInfo, a, b, c])
@@ -298,12 +305,13 @@ fn open_families_of_checkpoint(
     Ok(database)
 }
 
-/// Checks the checkpoint at `path` without reading all of it. The manifest must be intact, every file of every column
-/// family must have the length that the manifest says, and the three tables must open. Returns warnings for the user.
-/// Nothing is written.
+/// Checks the checkpoint at `path` without reading all of it. The manifest must be intact, every
+/// file of every column family must have the length that the manifest says, and the three tables
+/// must open. Returns warnings for the user. Nothing is written.
 ///
-/// RocksDB opens only the three tables. It would replay the log into the other column families, too, and take the log
-/// for damaged if it merges into one that was opened without its merge operator.
+/// RocksDB opens only the three tables. It would replay the log into the other column families,
+/// too, and take the log for damaged if it merges into one that was opened without its merge
+/// operator.
 pub fn check_checkpoint(path: &Path) -> Result<Vec<OpenWarning>, OpenError> {
     let warnings = open_checkpoint(path)?.warnings().to_vec();
     database::require_all_files(path)?;
@@ -314,8 +322,8 @@ const CREATE_CHECKPOINT: &str = "create a checkpoint";
 
 const TAKE_VIEW: &str = "take a view of the tables";
 
-const NO_VIEW: &str = "RocksDB cannot take a snapshot: a column family has inplace_update_support, or the blob info \
-                       tables are not open";
+const NO_VIEW: &str = "RocksDB cannot take a snapshot: a column family has inplace_update_support, \
+    or the blob info tables are not open";
 
 const READ_INDEX: &str = "read the latest handled event index";
 
@@ -337,9 +345,10 @@ where
     Ok(index.map(u64::from_le_bytes))
 }
 
-/// Checks that a checkpoint at `path` can consist of hard links, by making and removing one. Otherwise RocksDB would
-/// copy all files, terabytes of them, while the node waits. Device numbers would not show it: two mounts of one file
-/// system have the same number, but no links between them.
+/// Checks that a checkpoint at `path` can consist of hard links, by making and removing one.
+/// Otherwise RocksDB would copy all files, terabytes of them, while the node waits. Device numbers
+/// would not show it: two mounts of one file system have the same number, but no links between
+/// them.
 fn make_link(database: &Path, path: &Path) -> io::Result<()> {
     // A file that every database has.
     fs::hard_link(database.join("CURRENT"), path)?;
@@ -349,9 +358,9 @@ fn make_link(database: &Path, path: &Path) -> io::Result<()> {
 fn no_links(database: &impl NodeDatabase, path: &Path, error: &io::Error) -> StoreError {
     let (database, dir) = (database.directory(), filesystem::parent(path));
     let cause = format!(
-        "hard links to the database's files cannot be created in {} ({error}), so all files would be copied: the database \
-         {} is on the mount {}, and the directory is on the mount {}; use a storage path on the database's mount, on a \
-         file system that supports hard links",
+        "hard links to the database's files cannot be created in {} ({error}), so all files would \
+         be copied: the database {} is on the mount {}, and the directory is on the mount {}; use \
+         a storage path on the database's mount, on a file system that supports hard links",
         dir.display(),
         database.display(),
         mount_of(database),

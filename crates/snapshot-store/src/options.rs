@@ -1,7 +1,7 @@
 //! The RocksDB options with which a node's column families are read and written.
 //!
-//! Every supported release of RocksDB must know these options, and a node's RocksDB 8.10 must be able to read the files
-//! that they lead to.
+//! Every supported release of RocksDB must know these options, and a node's RocksDB 8.10 must be
+//! able to read the files that they lead to.
 
 use node_tables::ColumnFamily;
 use rocksdb::{BlockBasedOptions, DBCompressionType, Options};
@@ -24,7 +24,8 @@ const FILE_SIZE: usize = 64 << 20;
 /// Bytes of the first level below 0, as a node has it.
 const LEVEL_BASE_SIZE: u64 = 512 << 20;
 
-/// The options to read `column_family` with, in an ordered scan; rows that cannot be merged go to `failures`.
+/// The options to read `column_family` with, in an ordered scan; rows that cannot be merged go to
+/// `failures`.
 #[must_use]
 pub fn reader_options(column_family: ColumnFamily, failures: &MergeFailures) -> Options {
     let mut options = scan_options();
@@ -32,8 +33,9 @@ pub fn reader_options(column_family: ColumnFamily, failures: &MergeFailures) -> 
     options
 }
 
-/// The options for a table whose blocks are read at most once, so there is no block cache. Without a filter policy,
-/// RocksDB does not load the Bloom filters, which would take more than a byte of memory for each row.
+/// The options for a table whose blocks are read at most once, so there is no block cache. Without
+/// a filter policy, RocksDB does not load the Bloom filters, which would take more than a byte of
+/// memory for each row.
 pub(crate) fn scan_options() -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.disable_cache();

@@ -1,4 +1,5 @@
-//! Reads a file again that was just written. The digest of a counted snapshot needs this, as its counts are filled in last.
+//! Reads a file again that was just written. The digest of a counted snapshot needs this, as its
+//! counts are filled in last.
 
 use std::os::unix::fs::FileExt;
 use std::sync::mpsc;
@@ -6,15 +7,16 @@ use std::{io, thread};
 
 use snapshot_file::Progress;
 
-/// The number of bytes that are read at once. Larger pieces would leave the processor's cache before they are hashed.
+/// The number of bytes that are read at once. Larger pieces would leave the processor's cache
+/// before they are hashed.
 const PIECE: usize = 256 << 10;
 
-/// The number of pieces in memory while one thread reads ahead of another. With more than two, neither waits for each delay
-/// of the other.
+/// The number of pieces in memory while one thread reads ahead of another. With more than two,
+/// neither waits for each delay of the other.
 const PIECES: usize = 8;
 
-/// The kernel copies three times as slowly (AMD Zen 3) to memory that does not begin at a multiple of this, so reading ahead
-/// aligns its pieces.
+/// The kernel copies three times as slowly (AMD Zen 3) to memory that does not begin at a multiple
+/// of this, so reading ahead aligns its pieces.
 const PAGE: usize = 4096;
 
 /// The first `length` bytes of a file.
@@ -34,7 +36,8 @@ impl WrittenPart<'_> {
         Ok(())
     }
 
-    /// As [`read`](Self::read), but another thread calls `on_bytes` while this one reads the next bytes.
+    /// As [`read`](Self::read), but another thread calls `on_bytes` while this one reads the next
+    /// bytes.
     pub(crate) fn read_ahead(&self, on_bytes: &mut (dyn FnMut(&[u8]) + Send)) -> io::Result<()> {
         let mut memory = vec![0; PIECES * PIECE + PAGE];
         let start = memory.as_ptr().align_offset(PAGE).min(PAGE);
@@ -51,7 +54,8 @@ impl WrittenPart<'_> {
                 }
             };
             thread::Builder::new().spawn_scoped(scope, pass_on).ok()?;
-            // The channels close early only if the other thread has panicked, and the scope passes that panic on.
+            // The channels close early only if the other thread has panicked, and the scope passes
+            // that panic on.
             let pieces = unused.by_ref().chain(to_fill);
             let mut offsets = (0..self.length).step_by(PIECE).zip(pieces);
             Some(offsets.try_for_each(|(offset, piece)| {
@@ -63,7 +67,8 @@ impl WrittenPart<'_> {
         read.unwrap_or_else(|| self.read(on_bytes))
     }
 
-    /// Reads the bytes at `offset` into `piece`, and returns them. Only the last piece is not filled.
+    /// Reads the bytes at `offset` into `piece`, and returns them. Only the last piece is not
+    /// filled.
     fn read_piece<'p>(&self, piece: &'p mut [u8], offset: u64) -> io::Result<&'p mut [u8]> {
         self.progress.check()?;
         let length = (self.length - offset).min(PIECE as u64);
@@ -79,7 +84,8 @@ mod tests {
 
     use super::*;
 
-    /// The bytes that each way of reading passes on, of a file with `bytes` of which `length` are asked for.
+    /// The bytes that each way of reading passes on, of a file with `bytes` of which `length` are
+    /// asked for.
     fn read_both_ways(
         bytes: &[u8],
         length: usize,

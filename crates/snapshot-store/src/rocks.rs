@@ -1,5 +1,5 @@
-//! One trait for all types of RocksDB databases with column families: plain or with transactions, single- or
-//! multi-threaded. The crate `rocksdb` has the same methods for each type, but no trait.
+//! One trait for all types of RocksDB databases with column families: plain or with transactions,
+//! single- or multi-threaded. The crate `rocksdb` has the same methods for each type, but no trait.
 
 use std::path::Path;
 use std::{fs, io};
@@ -11,13 +11,15 @@ use rocksdb::{
     MultiThreaded, OptimisticTransactionDB, Options, ReadOptions, SingleThreaded,
 };
 
-/// The type of the databases that this crate opens itself. It is not `rocksdb::DB`, which is another type if the node
-/// enables the feature `multi-threaded-cf`.
+/// The type of the databases that this crate opens itself. It is not `rocksdb::DB`, which is
+/// another type if the node enables the feature `multi-threaded-cf`.
 pub type Db = DBWithThreadMode<SingleThreaded>;
 
-/// Keeps RocksDB from holding table files open that are not being read, of which a database may have many thousands.
+/// Keeps RocksDB from holding table files open that are not being read, of which a database may
+/// have many thousands.
 pub(crate) fn limit_open_files(options: &mut Options) {
-    // This is RocksDB's minimum. It caches 10 files less, but at least one in each shard of the cache.
+    // This is RocksDB's minimum. It caches 10 files less, but at least one in each shard of the
+    // cache.
     options.set_max_open_files(20);
     options.set_table_cache_num_shard_bits(0);
 }
@@ -83,7 +85,8 @@ macro_rules! node_database {
                 self.property_int_value_cf(family, name).ok().flatten().unwrap_or(0)
             }
 
-            fn flush(&self, family: &Self::Family<'_>, options: &FlushOptions) -> Result<(), Error> {
+            fn flush(&self, family: &Self::Family<'_>, options: &FlushOptions) -> Result<(),
+            Error> {
                 self.flush_cf_opt(family, options)
             }
 
@@ -101,7 +104,8 @@ node_database! {
     OptimisticTransactionDB<MultiThreaded> => std::sync::Arc<BoundColumnFamily<'a>>,
 }
 
-/// The missing compression method, if `error` is one of the messages for that in RocksDB 8.10 and 11.8.
+/// The missing compression method, if `error` is one of the messages for that in RocksDB 8.10 and
+/// 11.8.
 pub(crate) fn missing_compression(error: &Error) -> Option<String> {
     let text = error.to_string();
     let old = text.split_once("Unsupported compression method for this build: ");
@@ -113,17 +117,20 @@ pub(crate) fn missing_compression(error: &Error) -> Option<String> {
 /// The part of a message that says what [`missing_compression`] found.
 pub(crate) fn without_compression(method: &str) -> String {
     format!(
-        "its files are compressed with {method}, which this build does not support; rebuild this program with that \
-         feature of the `rocksdb` crate, or with the `all-compressions` feature of `snapshot-store`"
+        "its files are compressed with {method}, which this build does not support; rebuild this \
+         program with that feature of the `rocksdb` crate, or with the `all-compressions` feature \
+         of `snapshot-store`"
     )
 }
 
-/// Default options with one `option`, written as in an options file, for which some releases of the crate `rocksdb`
-/// have no setter. RocksDB reads it from a file that is made in the directory `dir`. The version in the file is high
-/// because RocksDB ignores unknown options only in files of later versions (`RocksDBOptionsParser::ParseSection`).
+/// Default options with one `option`, written as in an options file, for which some releases of the
+/// crate `rocksdb` have no setter. RocksDB reads it from a file that is made in the directory
+/// `dir`. The version in the file is high because RocksDB ignores unknown options only in files of
+/// later versions (`RocksDBOptionsParser::ParseSection`).
 pub(crate) fn options_with(option: &str, dir: &Path) -> io::Result<Options> {
     let text = format!(
-        "[Version]\n  rocksdb_version=999.0.0\n  options_file_version=1.1\n[DBOptions]\n  {option}\n[CFOptions \"default\"]\n"
+        "[Version]\n  rocksdb_version=999.0.0\n  options_file_version=1.1\n[DBOptions]\n  \
+         {option}\n[CFOptions \"default\"]\n"
     );
     fs::write(dir.join("OPTIONS-000001"), text)?;
     let load = |env| Options::load_latest(dir, env, true, Cache::new_lru_cache(0));

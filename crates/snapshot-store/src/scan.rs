@@ -1,7 +1,7 @@
 //! Reads the rows of a table, or of a key range of it, in key order.
 //!
-//! A snapshot is written from a [`TableView`]: the rows of the three tables at one instant. They are in a database that
-//! nobody changes, or in that of a running node.
+//! A snapshot is written from a [`TableView`]: the rows of the three tables at one instant. They
+//! are in a database that nobody changes, or in that of a running node.
 
 use std::error::Error;
 use std::path::Path;
@@ -28,9 +28,11 @@ pub enum ScanError {
         table: ColumnFamily,
         failure: Box<MergeFailure>,
     },
-    /// The row differs from that of other nodes, as the node's own merge operator skipped an operand.
+    /// The row differs from that of other nodes, as the node's own merge operator skipped an
+    /// operand.
     #[error(
-        "the node's merge operator skipped an operand of {table}, {operand}; its tables are corrupt, or newer software wrote them"
+        "the node's merge operator skipped an operand of {table}, {operand}; its tables are \
+         corrupt, or newer software wrote them"
     )]
     Skipped {
         table: ColumnFamily,
@@ -49,7 +51,8 @@ pub enum ScanError {
     RocksDb {
         table: ColumnFamily,
         after: Option<ObjectId>,
-        /// RocksDB's error. It is boxed because the node's hook, whose interface has no type of RocksDB, passes it on.
+        /// RocksDB's error. It is boxed because the node's hook, whose interface has no type of
+        /// RocksDB, passes it on.
         source: Box<dyn Error + Send + Sync>,
     },
 }
@@ -89,7 +92,8 @@ pub trait RowCursor {
     fn next(&mut self) -> Result<Option<Row<'_>>, ScanError>;
 }
 
-/// A cursor over the rows of a key range. All cursors of a [`Database`] or of one view see the same rows.
+/// A cursor over the rows of a key range. All cursors of a [`Database`] or of one view see the same
+/// rows.
 pub(crate) struct RangeScan<'a, D: DBAccess = Db> {
     table: ColumnFamily,
     iterator: DBRawIteratorWithThreadMode<'a, D>,
@@ -130,8 +134,9 @@ impl<'a> RangeScan<'a> {
 }
 
 impl<'a, D: DBAccess> RangeScan<'a, D> {
-    /// A cursor over the rows of `table` that `iterator` reads. `failures` collects the rows that cannot be merged. It
-    /// is `None` for a node's own merge operators, which skip operands instead.
+    /// A cursor over the rows of `table` that `iterator` reads. `failures` collects the rows that
+    /// cannot be merged. It is `None` for a node's own merge operators, which skip operands
+    /// instead.
     pub(crate) fn over(
         iterator: DBRawIteratorWithThreadMode<'a, D>,
         table: ColumnFamily,
@@ -220,15 +225,16 @@ pub trait TableView: Sync {
         range: &KeyRange,
     ) -> Result<Box<dyn RowCursor + 'a>, ScanError>;
 
-    /// A cursor in front of the first row of `aggregate_blob_info`, which has the invalid blobs. By default there is
-    /// none.
+    /// A cursor in front of the first row of `aggregate_blob_info`, which has the invalid blobs. By
+    /// default there is none.
     fn scan_aggregate<'a>(&'a self) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
         Err(ScanError::NotOpened {
             table: ColumnFamily::AggregateBlobInfo,
         })
     }
 
-    /// An estimate of where the rows of each table are, to divide them among threads. It does not affect the snapshot.
+    /// An estimate of where the rows of each table are, to divide them among threads. It does not
+    /// affect the snapshot.
     fn extents(&self) -> Result<PerTable<Vec<Extent>>, ScanError>;
 
     /// RocksDB's estimate of the number of rows in each table, for progress and disk space.
@@ -262,7 +268,8 @@ impl TableView for Database {
     }
 }
 
-/// The tables of a running node at the instant at which this was made. Later writes are not visible.
+/// The tables of a running node at the instant at which this was made. Later writes are not
+/// visible.
 pub(crate) struct LiveView<'a, D: NodeDatabase> {
     database: &'a D,
     snapshot: SnapshotWithThreadMode<'a, D>,
@@ -272,8 +279,8 @@ impl<'a, D: NodeDatabase> LiveView<'a, D> {
     /// Takes a view, which costs microseconds. `None` if the database does not support views.
     pub(crate) fn take(database: &'a D) -> Option<Self> {
         let snapshot = SnapshotWithThreadMode::new(database);
-        // If any column family has `inplace_update_support`, RocksDB silently makes no snapshot, and reads show later
-        // writes.
+        // If any column family has `inplace_update_support`, RocksDB silently makes no snapshot,
+        // and reads show later writes.
         let family = database.family(Table::PerObjectBlobInfo.name())?;
         let is_held = database.property(&family, "rocksdb.num-snapshots") > 0;
         is_held.then_some(Self { database, snapshot })

@@ -1,6 +1,7 @@
 //! Creates a snapshot from the tables of a database.
 //!
-//! [`blocks`](crate::blocks) scans the tables, and the calling thread passes the blocks to the encoder.
+//! [`blocks`](crate::blocks) scans the tables, and the calling thread passes the blocks to the
+//! encoder.
 
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
@@ -27,7 +28,8 @@ use crate::scan::{TableView, get};
 /// Options for creating a snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CreateOptions {
-    /// The number of scanning threads. By default there is one for each processor, up to [`MAX_THREADS`].
+    /// The number of scanning threads. By default there is one for each processor, up to
+    /// [`MAX_THREADS`].
     pub threads: Option<NonZeroUsize>,
     /// Whether to compute the content digest too.
     pub content: bool,
@@ -152,7 +154,8 @@ pub fn create_versioned(
     encode(&rows, encoder, header, scan_marks, progress)
 }
 
-/// The file digest of the rows in `view`, under the header and counts of `snapshot`. Reads the rows once in either framing.
+/// The file digest of the rows in `view`, under the header and counts of `snapshot`. Reads the rows
+/// once in either framing.
 ///
 /// Fails with [`OutputError::Encode`] if the rows do not match the counts of a counted snapshot.
 pub(crate) fn digest_like(
@@ -249,8 +252,8 @@ pub fn create_file_versioned(
     Ok(summary)
 }
 
-/// The sink of the encoder: a stream, and the file in which its bytes arrive, if there is one. The encoder needs such a
-/// file to fill in counts afterwards.
+/// The sink of the encoder: a stream, and the file in which its bytes arrive, if there is one. The
+/// encoder needs such a file to fill in counts afterwards.
 struct Output<'a, W> {
     out: ContentWriter<W>,
     file: Option<&'a dyn FileExt>,

@@ -1,5 +1,5 @@
-//! Rows of all tables in one set of columns, for queries, spreadsheets and other programs. The command line
-//! writes them in several formats.
+//! Rows of all tables in one set of columns, for queries, spreadsheets and other programs. The
+//! command line writes them in several formats.
 
 use std::fmt;
 
@@ -45,7 +45,8 @@ pub const NAMES: [(&str, ColumnKind); COLUMNS] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the types say what the values are")]
 pub enum Cell {
-    /// No value: the epoch of certification of an uncertified object, or a field that the table does not have.
+    /// No value: the epoch of certification of an uncertified object, or a field that the table
+    /// does not have.
     Null,
     Table(Table),
     Object(ObjectId),
@@ -92,8 +93,8 @@ impl Serialize for Cell {
     }
 }
 
-/// A row in columns. Its JSON object always has all columns, even those without a value: some programs take the names
-/// of the columns from the first rows.
+/// A row in columns. Its JSON object always has all columns, even those without a value: some
+/// programs take the names of the columns from the first rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Columns([Cell; COLUMNS]);
 

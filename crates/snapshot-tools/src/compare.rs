@@ -1,8 +1,10 @@
-//! Compares the fingerprints of several snapshots: which of them agree, and where the others differ.
+//! Compares the fingerprints of several snapshots: which of them agree, and where the others
+//! differ.
 //!
-//! Only complete digests decide whether snapshots agree. Shortened ones serve to find the difference, as closely as the
-//! fingerprints show it. Fingerprints of different epochs are not compared with each other. If the format versions differ,
-//! the three tables decide which inputs agree.
+//! Only complete digests decide whether snapshots agree. Shortened ones serve to find the
+//! difference, as closely as the fingerprints show it. Fingerprints of different epochs are not
+//! compared with each other. If the format versions differ, the three tables decide which inputs
+//! agree.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -38,7 +40,8 @@ pub struct VersionedEpoch {
     /// Whether the inputs have different format versions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub versions_differ: bool,
-    /// If the versions differ: the version 2 inputs of the first group, grouped by their marks, unless these agree.
+    /// If the versions differ: the version 2 inputs of the first group, grouped by their marks,
+    /// unless these agree.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub marks: Option<Vote>,
 }
@@ -51,7 +54,8 @@ pub struct Vote {
     pub has_majority: bool,
 }
 
-/// As [`Group`], for inputs of any version. If only the three tables are compared, `content` is their version 1 digest.
+/// As [`Group`], for inputs of any version. If only the three tables are compared, `content` is
+/// their version 1 digest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct VersionedGroup {
@@ -60,7 +64,8 @@ pub struct VersionedGroup {
     pub tables: Vec<VersionedDifference>,
 }
 
-/// As [`TableDifference`], for any table. The keys in `located` are serialized as [`AnyTable::id`] converts them.
+/// As [`TableDifference`], for any table. The keys in `located` are serialized as [`AnyTable::id`]
+/// converts them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VersionedDifference {
@@ -73,8 +78,8 @@ pub struct VersionedDifference {
 /// The result of [`compare`]. Inputs are given by their index in the list of fingerprints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Comparison {
-    /// One comparison for each epoch, that with the most inputs first. Inputs of unknown epoch are compared with the
-    /// others if these are all of one epoch.
+    /// One comparison for each epoch, that with the most inputs first. Inputs of unknown epoch are
+    /// compared with the others if these are all of one epoch.
     pub epochs: Vec<OfEpoch>,
 }
 
@@ -83,8 +88,8 @@ pub struct Comparison {
 pub struct OfEpoch {
     /// The epoch; `None` if it is unknown.
     pub epoch: Option<Epoch>,
-    /// Inputs grouped by their rows, the largest group first. Groups of equal size are in the order of their first
-    /// inputs.
+    /// Inputs grouped by their rows, the largest group first. Groups of equal size are in the order
+    /// of their first inputs.
     pub groups: Vec<Group>,
     /// Whether more than half of the inputs are in the first group.
     pub has_majority: bool,
@@ -129,8 +134,8 @@ pub struct HeaderOutlier {
     pub fields: Vec<HeaderDifference>,
 }
 
-/// The place where a table differs between two groups of snapshots: `a` is the first group, `b` the other. `prefix`
-/// names the range that both fingerprints examine.
+/// The place where a table differs between two groups of snapshots: `a` is the first group, `b` the
+/// other. `prefix` names the range that both fingerprints examine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "found", rename_all = "snake_case")]
 pub enum Located {
@@ -141,7 +146,8 @@ pub enum Located {
     /// In some parts of that range.
     Ranges {
         prefix: Prefix,
-        /// The parts that differ. Empty if the short digests of all parts are equal, by chance or by intent.
+        /// The parts that differ. Empty if the short digests of all parts are equal, by chance or
+        /// by intent.
         differing: Vec<RangeDifference>,
     },
     /// In the rows with these keys: those that only one side has, and those whose values differ.
@@ -244,7 +250,8 @@ impl Serialize for VersionedDifference {
     }
 }
 
-/// Compares fingerprints of any version. Returns one comparison for each epoch, as in [`Comparison::epochs`].
+/// Compares fingerprints of any version. Returns one comparison for each epoch, as in
+/// [`Comparison::epochs`].
 #[must_use]
 pub fn compare_versioned(prints: &[VersionedFingerprint]) -> Vec<VersionedEpoch> {
     let mut groups = by_epoch(prints.iter().enumerate(), |(_, print)| facts(print).epoch());
@@ -348,7 +355,8 @@ fn vote<'a>(members: &[Member<'a>], with_marks: bool) -> (Vote, Vec<Member<'a>>)
     (vote, first.to_vec())
 }
 
-/// Finds the tables in which two groups differ, each with the closest place that any pair of their fingerprints shows.
+/// Finds the tables in which two groups differ, each with the closest place that any pair of their
+/// fingerprints shows.
 fn tables(
     first: &[Member<'_>],
     others: &[Member<'_>],
@@ -441,7 +449,8 @@ fn ranges(one: &RangePrint, other: &RangePrint) -> Located {
     let prefix = one.prefix;
     let differing = (0..=u8::MAX).filter_map(|byte| {
         let ((a, digest_a), (b, digest_b)) = (part(one, byte), part(other, byte));
-        // If one side lists its keys and the other has too many for that, the number of rows differs in some part.
+        // If one side lists its keys and the other has too many for that, the number of rows
+        // differs in some part.
         let same_digest = digest_a.zip(digest_b).is_none_or(|(a, b)| a == b);
         (a != b || !same_digest).then_some(RangeDifference {
             prefix: prefix.child(byte)?,
@@ -454,8 +463,8 @@ fn ranges(one: &RangePrint, other: &RangePrint) -> Located {
     }
 }
 
-/// The number of rows in a part of a range, and their digest; `None` if the fingerprint lists the keys of the range, and
-/// so has no digests of its parts.
+/// The number of rows in a part of a range, and their digest; `None` if the fingerprint lists the
+/// keys of the range, and so has no digests of its parts.
 fn part(range: &RangePrint, byte: u8) -> (u64, Option<PartDigest>) {
     match &range.part {
         Part::Ranges(parts) => {

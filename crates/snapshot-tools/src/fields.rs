@@ -1,4 +1,5 @@
-//! The fields of a row, with the names of `docs/format.md`, "Values", as they are printed and compared.
+//! The fields of a row, with the names of `docs/format.md`, "Values", as they are printed and
+//! compared.
 
 use std::fmt;
 
@@ -193,8 +194,8 @@ impl RowFields {
         begun.unwrap_or_default()
     }
 
-    /// Whether the row shows something that happened after the boundary at which `epoch` began: the registration or
-    /// certification of the object, or the start of the pool.
+    /// Whether the row shows something that happened after the boundary at which `epoch` began: the
+    /// registration or certification of the object, or the start of the pool.
     pub(crate) fn is_after_boundary_of(&self, epoch: Epoch) -> bool {
         self.begun() >= epoch || self.certified_epoch >= Some(epoch)
     }

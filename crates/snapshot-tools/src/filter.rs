@@ -7,8 +7,9 @@ use crate::row::Row;
 
 /// Conditions that a row must meet. By default there are none, and every row is selected.
 ///
-/// A condition on a field selects only rows that have the field. So `certified` selects no pools, not even with
-/// `false`, and the conditions on end epochs select no pooled objects, which end with their pool.
+/// A condition on a field selects only rows that have the field. So `certified` selects no pools,
+/// not even with `false`, and the conditions on end epochs select no pooled objects, which end with
+/// their pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     /// The table is one of these. Empty for any table.
@@ -24,7 +25,8 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// As [`Self::admits`], for a row of any table. A mark has none of the fields, so every condition excludes it.
+    /// As [`Self::admits`], for a row of any table. A mark has none of the fields, so every
+    /// condition excludes it.
     #[must_use]
     pub fn admits_row(&self, row: &Row) -> bool {
         match row {
@@ -56,7 +58,8 @@ pub const fn blob_id(record: &Record) -> Option<BlobId> {
     RowFields::new(record).blob_id
 }
 
-/// The ID of the pool in the row, or of the pool that the object is in; `None` for an object outside of pools.
+/// The ID of the pool in the row, or of the pool that the object is in; `None` for an object
+/// outside of pools.
 #[must_use]
 pub const fn pool_id(key: &ObjectId, record: &Record) -> Option<ObjectId> {
     match record {

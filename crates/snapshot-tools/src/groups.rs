@@ -1,5 +1,5 @@
-//! Inputs grouped by what they have in common. Every command that says who agrees with whom groups in this way, so
-//! that they count the same inputs as agreeing and name them in the same order.
+//! Inputs grouped by what they have in common. Every command that says who agrees with whom groups
+//! in this way, so that they count the same inputs as agreeing and name them in the same order.
 
 use std::cmp::Reverse;
 
@@ -33,8 +33,8 @@ pub fn by_key<K: PartialEq, T>(
     groups
 }
 
-/// Groups `members` by epoch. Members of unknown epoch are taken to be of the same epoch as the others, if those are
-/// all of one.
+/// Groups `members` by epoch. Members of unknown epoch are taken to be of the same epoch as the
+/// others, if those are all of one.
 pub fn by_epoch<T>(
     members: impl IntoIterator<Item = T>,
     epoch: impl Fn(&T) -> Option<Epoch>,

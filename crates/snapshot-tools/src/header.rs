@@ -1,7 +1,7 @@
 //! Compares the headers of two snapshots.
 //!
-//! A field is compared only if both headers have it. One may lack it because its framing has no such field, or because
-//! it was unknown when the snapshot was made.
+//! A field is compared only if both headers have it. One may lack it because its framing has no
+//! such field, or because it was unknown when the snapshot was made.
 
 use serde::Serialize;
 use snapshot_format::{BlobId, CountedHeader, Epoch, EventCursor, Header, SealedHeader};
@@ -108,8 +108,8 @@ impl HeaderFacts {
     }
 }
 
-/// Converts a header to the other framing. `None` for a chunk, which the counted framing cannot describe, and if the
-/// counted header would lack its event ID.
+/// Converts a header to the other framing. `None` for a chunk, which the counted framing cannot
+/// describe, and if the counted header would lack its event ID.
 #[must_use]
 pub fn reframed(header: &Header) -> Option<Header> {
     match header {

@@ -13,7 +13,8 @@ use crate::table::AnyTable;
 pub enum Row {
     /// A blob object or a storage pool.
     Object(ObjectId, Record),
-    /// The mark of an invalid blob. Its fields are `start_epoch`, in which the blob was declared invalid, and `event`.
+    /// The mark of an invalid blob. Its fields are `start_epoch`, in which the blob was declared
+    /// invalid, and `event`.
     Mark(InvalidBlob),
 }
 

@@ -1,8 +1,8 @@
 //! Reads the rows of two snapshots side by side.
 //!
-//! A decoder pushes its rows to a callback, but a comparison must pull them from both snapshots. So each snapshot is
-//! decoded on a thread of its own, and [`channel`] passes the rows on. Memory is bounded by a few batches of 128 KiB of
-//! values.
+//! A decoder pushes its rows to a callback, but a comparison must pull them from both snapshots. So
+//! each snapshot is decoded on a thread of its own, and [`channel`] passes the rows on. Memory is
+//! bounded by a few batches of 128 KiB of values.
 
 use std::ops::Range;
 use std::sync::mpsc::{self, Receiver, SyncSender};
@@ -12,18 +12,18 @@ use snapshot_format::{Entry, Event, Framing, Header, InvalidBlob, Item, ObjectId
 
 use crate::side::Sides;
 
-/// The size of the values in a batch, in bytes: large enough that passing it on costs next to nothing, small enough to
-/// stay in the cache.
+/// The size of the values in a batch, in bytes: large enough that passing it on costs next to
+/// nothing, small enough to stay in the cache.
 const BATCH_BYTES: usize = 128 * 1024;
 
-/// Number of batches that may wait in a channel. Two more are in memory: the sender fills one, and the receiver reads
-/// another.
+/// Number of batches that may wait in a channel. Two more are in memory: the sender fills one, and
+/// the receiver reads another.
 const WAITING_BATCHES: usize = 2;
 
 /// A cursor over the rows of a snapshot.
 ///
-/// Both sides of a comparison must have their tables in the same order. Within a table, rows are in key order. Values
-/// are canonical, as a [`snapshot_format::Decoder`] guarantees.
+/// Both sides of a comparison must have their tables in the same order. Within a table, rows are in
+/// key order. Values are canonical, as a [`snapshot_format::Decoder`] guarantees.
 pub trait Rows {
     /// The error if the rows cannot be read.
     type Error;
@@ -38,8 +38,9 @@ pub trait Rows {
     /// Moves the cursor to the next row.
     fn advance(&mut self);
 
-    /// The mark at the cursor; `None` before the first mark and after the last. Marks follow all other rows, and
-    /// [`Self::current`] returns `None` at a mark. By default there are no marks, as in version 1.
+    /// The mark at the cursor; `None` before the first mark and after the last. Marks follow all
+    /// other rows, and [`Self::current`] returns `None` at a mark. By default there are no marks,
+    /// as in version 1.
     ///
     /// # Errors
     ///
@@ -49,7 +50,8 @@ pub trait Rows {
     }
 }
 
-/// The [`RowSender`] was dropped before it had read its snapshot to the end. The thread that had it knows the reason.
+/// The [`RowSender`] was dropped before it had read its snapshot to the end. The thread that had it
+/// knows the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the snapshot was not read to the end")]
 pub struct Interrupted;
@@ -131,7 +133,8 @@ impl RowSender {
         }
     }
 
-    /// As [`Self::event`], for an item of any version. Marks are sent if this `is_last_pass` over the snapshot.
+    /// As [`Self::event`], for an item of any version. Marks are sent if this `is_last_pass` over
+    /// the snapshot.
     pub fn item(&mut self, item: &Item<'_>, wanted: &[Table], is_last_pass: bool) {
         match item {
             Item::Event(event) => self.event(event, wanted),
@@ -145,8 +148,8 @@ impl RowSender {
         }
     }
 
-    /// Tells the receiver that the snapshot was read to its end and is sound. If the sender is dropped without this
-    /// call, the receiver fails with [`Interrupted`].
+    /// Tells the receiver that the snapshot was read to its end and is sound. If the sender is
+    /// dropped without this call, the receiver fails with [`Interrupted`].
     pub fn finish(mut self) {
         self.flush();
         self.send(Message::End);
@@ -179,8 +182,8 @@ impl RowSender {
     }
 
     fn send(&self, message: Message) {
-        // Sending fails if the receiver was dropped. The decoder still reads to the end, to find out whether the file
-        // is sound.
+        // Sending fails if the receiver was dropped. The decoder still reads to the end, to find
+        // out whether the file is sound.
         drop(self.channel.send(message));
     }
 }
@@ -245,9 +248,9 @@ impl Rows for RowReceiver {
     }
 }
 
-/// Runs `a` and `b`, which read a snapshot each, on threads of their own, and `compare` on this thread. Returns the
-/// results of all three. A reader that fails drops its sender. If `compare` returns early, the readers still read to
-/// the end.
+/// Runs `a` and `b`, which read a snapshot each, on threads of their own, and `compare` on this
+/// thread. Returns the results of all three. A reader that fails drops its sender. If `compare`
+/// returns early, the readers still read to the end.
 ///
 /// # Errors
 ///
@@ -263,8 +266,8 @@ pub fn side_by_side<T: Send, R>(
         let a = thread::Builder::new().spawn_scoped(scope, move || a(to_a))?;
         let b = thread::Builder::new().spawn_scoped(scope, move || b(to_b))?;
         let result = compare(&mut from_a, &mut from_b);
-        // Dropping the receivers frees a sender that waits for room in its channel. Without this, `join` could wait for
-        // ever.
+        // Dropping the receivers frees a sender that waits for room in its channel. Without this,
+        // `join` could wait for ever.
         drop((from_a, from_b));
         let join = |reader: thread::ScopedJoinHandle<'_, T>| {
             let read = reader.join();
@@ -274,8 +277,8 @@ pub fn side_by_side<T: Send, R>(
     })
 }
 
-/// Plans how to read a snapshot with the framing `own` so that its tables come in the order of `wanted`. Each pass
-/// reads the whole snapshot and takes only the rows of the listed tables.
+/// Plans how to read a snapshot with the framing `own` so that its tables come in the order of
+/// `wanted`. Each pass reads the whole snapshot and takes only the rows of the listed tables.
 #[must_use]
 pub fn passes(own: Framing, wanted: Framing) -> Vec<Vec<Table>> {
     let place = |table| own.tag(table);

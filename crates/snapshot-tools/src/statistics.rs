@@ -15,13 +15,13 @@ use crate::table::{AnyTable, Tables};
 pub struct Statistics {
     pub(crate) header: Option<Header>,
     tables: Tables<TableStatistics>,
-    /// The number of rows with each length of value, from which the size in the file follows. Values have few different
-    /// lengths.
+    /// The number of rows with each length of value, from which the size in the file follows.
+    /// Values have few different lengths.
     value_lens: PerTable<BTreeMap<usize, u64>>,
 }
 
-/// Statistics of one table: numbers of rows of each kind, and the range of each field with an epoch. Those about a
-/// field that the table does not have are `None`.
+/// Statistics of one table: numbers of rows of each kind, and the range of each field with an
+/// epoch. Those about a field that the table does not have are `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct TableStatistics {

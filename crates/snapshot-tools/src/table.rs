@@ -1,4 +1,5 @@
-//! The tables of a snapshot of any version. In version 2, the marks of invalid blobs are a fourth table.
+//! The tables of a snapshot of any version. In version 2, the marks of invalid blobs are a fourth
+//! table.
 
 use std::fmt;
 
@@ -43,7 +44,8 @@ impl AnyTable {
         }
     }
 
-    /// Converts the bytes of a key to the ID that is printed: an object ID, or the blob ID of a mark.
+    /// Converts the bytes of a key to the ID that is printed: an object ID, or the blob ID of a
+    /// mark.
     #[must_use]
     pub const fn id(self, key: ObjectId) -> FieldValue {
         match self {

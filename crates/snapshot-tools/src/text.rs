@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// Defines an enum whose variants are printed and serialized by name. List the variants in the order of their names, so
-/// that sorting them sorts the names.
+/// Defines an enum whose variants are printed and serialized by name. List the variants in the
+/// order of their names, so that sorting them sorts the names.
 macro_rules! named {
     ($(#[$of:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)+ }) => {
         $(#[$of])*

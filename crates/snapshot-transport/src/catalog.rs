@@ -19,17 +19,19 @@ pub const MAX_CATALOG: usize = 4 << 20;
 /// Limit on the metadata of a blob, in bytes: enough for the largest number of shards.
 pub(crate) const MAX_METADATA: usize = 5 << 20;
 
-/// Limit on a list of invalid blobs, in bytes: enough for 200,000, where a network has a few. It is small because all sources
-/// may send one at the same time.
+/// Limit on a list of invalid blobs, in bytes: enough for 200,000, where a network has a few. It is
+/// small because all sources may send one at the same time.
 pub(crate) const MAX_LIST: usize = 16 << 20;
 
-/// Limit on a certificate, in bytes: enough for thousands of signers. All sources may send one at the same time.
+/// Limit on a certificate, in bytes: enough for thousands of signers. All sources may send one at
+/// the same time.
 pub(crate) const MAX_CERTIFICATE: usize = 4 << 20;
 
 /// Identifies a catalog and its version, in the field `format`.
 const FORMAT: &str = "blob-snapshot-catalog-1";
 
-/// The empty file that marks `epoch` as published out of order, so that a rebuilt catalog keeps the mark.
+/// The empty file that marks `epoch` as published out of order, so that a rebuilt catalog keeps the
+/// mark.
 pub(crate) fn out_of_order_marker(epoch: Epoch) -> String {
     format!("{epoch}/OUT_OF_ORDER")
 }
@@ -71,7 +73,8 @@ pub struct Catalog {
     nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
 }
 
-/// The file from which a node published a snapshot, so that the node can recognize the snapshot without reading it.
+/// The file from which a node published a snapshot, so that the node can recognize the snapshot
+/// without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Origin {
@@ -188,7 +191,8 @@ impl Catalog {
         self.entries.remove(&epoch)
     }
 
-    /// The snapshots that the node with the ID `node` has published; `None` if that node does not publish to this store.
+    /// The snapshots that the node with the ID `node` has published; `None` if that node does not
+    /// publish to this store.
     #[must_use]
     pub fn origins(&self, node: &str) -> Option<&BTreeMap<Epoch, Origin>> {
         self.nodes.get(node)
@@ -263,7 +267,8 @@ impl Catalog {
         self.out_of_order.iter().copied()
     }
 
-    /// The highest epoch, if publishing this snapshot would be out of order. Publishing a listed one again is not.
+    /// The highest epoch, if publishing this snapshot would be out of order. Publishing a listed
+    /// one again is not.
     #[must_use]
     pub fn ahead_of(&self, epoch: Epoch, blob_id: BlobId) -> Option<Epoch> {
         let is_new = self.get(epoch).is_none_or(|it| it.blob_id != blob_id);

@@ -1,8 +1,10 @@
-//! Snapshots between machines: published to stores, and fetched from mirrors that nobody has to trust.
+//! Snapshots between machines: published to stores, and fetched from mirrors that nobody has to
+//! trust.
 //!
-//! This is the only crate that opens a socket, and nothing that a node links depends on it. Whatever a store or
-//! mirror says is a hint: bytes are checked against a blob ID that the caller has from elsewhere: the chain, a
-//! certificate or an operator. `docs/publishing.md` in the repository is the operator's side.
+//! This is the only crate that opens a socket, and nothing that a node links depends on it.
+//! Whatever a store or mirror says is a hint: bytes are checked against a blob ID that the caller
+//! has from elsewhere: the chain, a certificate or an operator. `docs/publishing.md` in the
+//! repository is the operator's side.
 
 mod bucket;
 mod catalog;

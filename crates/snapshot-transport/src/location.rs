@@ -32,7 +32,8 @@ pub enum Location {
 pub struct ParseLocationError(String);
 
 impl Location {
-    /// Whether an answer from here cannot be forged on the network: it comes from a directory, a bucket, HTTPS or loopback.
+    /// Whether an answer from here cannot be forged on the network: it comes from a directory, a
+    /// bucket, HTTPS or loopback.
     #[must_use]
     pub fn is_authenticated(&self) -> bool {
         match self {
@@ -56,7 +57,8 @@ pub(crate) fn is_authenticated(url: &Url) -> bool {
 impl FromStr for Location {
     type Err = ParseLocationError;
 
-    /// Reads a directory's path or an address. One file in a store stands for the store, and one blob for its aggregator.
+    /// Reads a directory's path or an address. One file in a store stands for the store, and one
+    /// blob for its aggregator.
     ///
     /// # Errors
     ///
@@ -116,7 +118,8 @@ impl FromStr for Location {
                 ParseLocationError(reason.to_owned())
             }),
             _ => Err(ParseLocationError(format!(
-                "{} is not supported: use a directory, file://, http://, https://, s3://, gs://, az://, or walrus+https:// for a Walrus aggregator or publisher",
+                "{} is not supported: use a directory, file://, http://, https://, s3://, gs://, \
+                 az://, or walrus+https:// for a Walrus aggregator or publisher",
                 text.split_inclusive("://").next().unwrap_or_default()
             ))),
         }
@@ -124,7 +127,8 @@ impl FromStr for Location {
 }
 
 impl fmt::Display for Location {
-    /// Shows what the operator wrote without secrets: a password, a token in place of a user, or the query.
+    /// Shows what the operator wrote without secrets: a password, a token in place of a user, or
+    /// the query.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (prefix, url) = match self {
             Self::Directory(path) => return path.display().fmt(f),
@@ -173,7 +177,8 @@ fn aggregator_of(path: &str) -> Option<&str> {
     blobs.strip_suffix("/v1/blobs")
 }
 
-/// Adds to the error of a missing directory the advice to write a scheme, if `path` looks like a host.
+/// Adds to the error of a missing directory the advice to write a scheme, if `path` looks like a
+/// host.
 pub(crate) fn explain_missing_directory(path: &Path, source: io::Error) -> io::Error {
     let kind = source.kind();
     let Some(text) = path.to_str().filter(|_| kind == io::ErrorKind::NotFound) else {

@@ -1,4 +1,5 @@
-//! What all transfers share: an event loop, encrypted connections, waiting that can be cancelled, and files in pieces.
+//! What all transfers share: an event loop, encrypted connections, waiting that can be cancelled,
+//! and files in pieces.
 
 use std::borrow::Borrow;
 use std::error::Error;
@@ -32,7 +33,8 @@ use crate::tls;
 /// Time between two checks whether a job was cancelled.
 const TICK: Duration = Duration::from_millis(100);
 
-/// The variable that names a file with the certificates of authorities, in place of those of the machine.
+/// The variable that names a file with the certificates of authorities, in place of those of the
+/// machine.
 pub(crate) const AUTHORITIES: &str = "SSL_CERT_FILE";
 
 /// Limit on a file of settings or CA certificates, in bytes. Debian's bundle has 220 KiB.
@@ -61,23 +63,25 @@ const PROXIES: [&str; 6] = [
 ];
 
 /// The advice about a proxy that answers 407.
-pub(crate) const PROXY_PASSWORD: &str = "the proxy requires a user name and password: add them to the variable that sets \
-    it, such as HTTPS_PROXY, in the form http://USER:PASSWORD@HOST:PORT";
+pub(crate) const PROXY_PASSWORD: &str = "the proxy requires a user name and password: add them to \
+    the variable that sets it, such as HTTPS_PROXY, in the form http://USER:PASSWORD@HOST:PORT";
 
 /// The end of the system's message about a host that does not exist.
 const UNKNOWN_HOST: &str = "Name or service not known";
 
-/// Makes the event loop for the connections of one job, which runs on the thread that waits for them.
+/// Makes the event loop for the connections of one job, which runs on the thread that waits for
+/// them.
 pub(crate) fn runtime() -> io::Result<Runtime> {
     provide_cryptography();
     Builder::new_current_thread().enable_all().build()
 }
 
-/// Makes `ring` what every connection of this process uses, unless the program has chosen something else. Without a
-/// choice, the first encrypted connection would fail.
+/// Makes `ring` what every connection of this process uses, unless the program has chosen something
+/// else. Without a choice, the first encrypted connection would fail.
 #[expect(
     deprecated,
-    reason = "ring lacks post-quantum algorithms, which keep secrets for decades; what is sent here is public"
+    reason = "ring lacks post-quantum algorithms, which keep secrets for decades; what is sent \
+        here is public"
 )]
 pub(crate) fn provide_cryptography() {
     // An error says that the program has chosen a provider already.
@@ -96,16 +100,18 @@ pub(crate) fn read_text(path: &Path) -> io::Result<Vec<u8>> {
     Ok(plain_text(&file).into_owned())
 }
 
-/// Whether this machine has no CA certificates, like a container without the package `ca-certificates`. A client that looks
-/// for them cannot be built there, not even for unencrypted connections.
+/// Whether this machine has no CA certificates, like a container without the package
+/// `ca-certificates`. A client that looks for them cannot be built there, not even for unencrypted
+/// connections.
 pub(crate) fn lacks_authorities() -> bool {
     static LACKS: OnceLock<bool> = OnceLock::new();
     provide_cryptography();
     *LACKS.get_or_init(|| Client::builder().build().is_err())
 }
 
-/// The options of every client. It follows no redirects: reqwest would send the URL to the next host as `Referer`, keep
-/// headers that it does not know to be secret, and send `Authorization` again from the second redirect on.
+/// The options of every client. It follows no redirects: reqwest would send the URL to the next
+/// host as `Referer`, keep headers that it does not know to be secret, and send `Authorization`
+/// again from the second redirect on.
 pub(crate) fn options() -> ClientBuilder {
     Client::builder()
         .user_agent(concat!("blob-snapshot/", env!("CARGO_PKG_VERSION")))
@@ -130,7 +136,8 @@ impl Resolve for BlockingResolver {
     }
 }
 
-/// Builds a client. On a machine without CA certificates, encrypted connections fail and others work.
+/// Builds a client. On a machine without CA certificates, encrypted connections fail and others
+/// work.
 pub(crate) fn client(options: ClientBuilder) -> reqwest::Result<Client> {
     // TLS libraries skip a certificate that follows a byte order mark, and read a file of any size.
     let path = env::var_os(AUTHORITIES).filter(|path| !path.is_empty());
@@ -150,15 +157,16 @@ pub(crate) fn client(options: ClientBuilder) -> reqwest::Result<Client> {
     }
 }
 
-/// Why there is no connection to a server, if trying again soon would not help. The message says what to do.
+/// Why there is no connection to a server, if trying again soon would not help. The message says
+/// what to do.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Obstacle(pub(crate) String);
 
 impl Obstacle {
-    /// Looks for an obstacle among the causes of `request`, the error with which a request to `host` ended. `plain` is the
-    /// address that was asked, as it is written without encryption. `proxied` is the request's scheme, if the client
-    /// follows the proxy variables.
+    /// Looks for an obstacle among the causes of `request`, the error with which a request to
+    /// `host` ended. `plain` is the address that was asked, as it is written without encryption.
+    /// `proxied` is the request's scheme, if the client follows the proxy variables.
     pub(crate) fn find(
         request: &(dyn Error + 'static),
         proxied: Option<&str>,
@@ -170,7 +178,8 @@ impl Obstacle {
             if let Some(message) = explain_cause(error, proxied, host, plain) {
                 return Some(Self(message));
             }
-            // The source of an I/O error is not the error that it holds, but the source of that one.
+            // The source of an I/O error is not the error that it holds, but the source of that
+            // one.
             next = match error.downcast_ref().and_then(io::Error::get_ref) {
                 Some(held) => Some(held),
                 None => error.source(),
@@ -206,7 +215,8 @@ fn explain_cause(
         .or_else(|| explain_connection(error, host, plain))
 }
 
-/// Names the proxy and its variables, if `error` is a failure to connect and requests to `host` go through a proxy.
+/// Names the proxy and its variables, if `error` is a failure to connect and requests to `host` go
+/// through a proxy.
 fn explain_proxy(error: &io::Error, scheme: &str, host: &str) -> Option<String> {
     let is_unknown = error.to_string().ends_with(UNKNOWN_HOST);
     if !is_unknown && error.kind() != io::ErrorKind::ConnectionRefused {
@@ -233,18 +243,20 @@ fn explain_proxy(error: &io::Error, scheme: &str, host: &str) -> Option<String> 
     let proxy = value.trim_end_matches('/').rsplit(['@', '/']).next()?;
     let names = names.join(" ");
     Some(format!(
-        "cannot connect to the proxy {proxy}, which is set in {names}: correct it, or run `unset {names}` to connect directly"
+        "cannot connect to the proxy {proxy}, which is set in {names}: correct it, or run \
+         `unset {names}` to connect directly"
     ))
 }
 
-/// Names the variables that set a SOCKS proxy. Its errors do not tell whether it or the server behind it refused.
+/// Names the variables that set a SOCKS proxy. Its errors do not tell whether it or the server
+/// behind it refused.
 fn explain_socks(error: &dyn Error) -> String {
     let is_socks = |name: &&str| env::var(name).is_ok_and(|proxy| proxy.starts_with("socks"));
     let names: Vec<&str> = PROXIES.into_iter().filter(is_socks).collect();
     let names = names.join(" ");
     format!(
-        "{error}: check the proxy's host, port, user and password in {names}, and the server's URL, or run `unset {names}` \
-         to connect directly"
+        "{error}: check the proxy's host, port, user and password in {names}, and the server's \
+         URL, or run `unset {names}` to connect directly"
     )
 }
 
@@ -252,7 +264,8 @@ fn explain_connection(error: &io::Error, host: &str, plain: &str) -> Option<Stri
     let message = error.to_string();
     if error.kind() == io::ErrorKind::ConnectionRefused {
         Some(format!(
-            "connection refused by {host}: check the host and port in the URL, and that the server is running"
+            "connection refused by {host}: check the host and port in the URL, and that the server \
+             is running"
         ))
     } else if message == "tls handshake eof" {
         Some(tls::not_encrypted(host, plain))
@@ -291,7 +304,8 @@ pub(crate) fn pause(retries: u32) -> Duration {
     pause.mul_f64((512 + random) as f64 / 1024.0)
 }
 
-/// The pause that a server asks for before the next request. A date is compared with the server's clock, if it sends that.
+/// The pause that a server asks for before the next request. A date is compared with the server's
+/// clock, if it sends that.
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     match headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse() {
         Ok(seconds) => Some(Duration::from_secs(seconds)),

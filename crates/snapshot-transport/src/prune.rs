@@ -28,7 +28,8 @@ pub struct Pruned {
     pub kept: Vec<Epoch>,
     /// Those of `kept` whose files are not complete. They do not count towards the number to keep.
     pub incomplete: Vec<Epoch>,
-    /// The epochs whose snapshot or metadata was found to be corrupt. An older snapshot stays for them.
+    /// The epochs whose snapshot or metadata was found to be corrupt. An older snapshot stays for
+    /// them.
     pub damaged: Vec<Epoch>,
 }
 
@@ -55,7 +56,8 @@ pub fn prune(store: &dyn Store, keep: NonZeroUsize, dry_run: bool) -> Result<Pru
     }
 }
 
-/// As [`prune`], but returns the errors of the epochs that could not be removed together with the result.
+/// As [`prune`], but returns the errors of the epochs that could not be removed together with the
+/// result.
 ///
 /// # Errors
 ///
@@ -349,7 +351,8 @@ fn contains_marks(store: &dyn Store, epoch: Epoch) -> Result<bool, StoreError> {
     Ok(has_marks)
 }
 
-/// Whether `newer` has all signers of `older`. A store knows no committee, so any other signatures may have no weight.
+/// Whether `newer` has all signers of `older`. A store knows no committee, so any other signatures
+/// may have no weight.
 fn replaces(newer: &Certificate, older: &Certificate) -> bool {
     let signers: BTreeSet<_> = newer.signatures().iter().map(|it| it.public_key).collect();
     newer.statement().network == older.statement().network

@@ -1,4 +1,5 @@
-//! Publishing a snapshot and its list of invalid blobs to a store, so that what the catalog names is always there.
+//! Publishing a snapshot and its list of invalid blobs to a store, so that what the catalog names
+//! is always there.
 //!
 //! The order is: snapshot, metadata, certificate, list, catalog (`docs/publishing.md`). Metadata
 //! announces that the snapshot next to it is complete, so it is removed before that snapshot is
@@ -74,12 +75,14 @@ pub struct Sent {
     pub size: Option<u64>,
 }
 
-/// Publishes a snapshot to a store. What the store has already is not sent again, so an interrupted call can be repeated.
-/// A certificate is merged with the one in the store, so that no valid signature is lost.
+/// Publishes a snapshot to a store. What the store has already is not sent again, so an interrupted
+/// call can be repeated. A certificate is merged with the one in the store, so that no valid
+/// signature is lost.
 ///
 /// # Errors
 ///
-/// If the store cannot be read or written, the job is cancelled, or the store has another snapshot of that epoch.
+/// If the store cannot be read or written, the job is cancelled, or the store has another snapshot
+/// of that epoch.
 pub fn publish(
     store: &dyn Store,
     parcel: &Parcel<'_>,
@@ -115,12 +118,14 @@ pub fn publish_with(
     job.run(options)
 }
 
-/// Publishes a list of invalid blobs, its certificate and its entry in the catalog, in this order. What the store has already
-/// is not sent again, so an interrupted call can be repeated. Returns the files that were sent.
+/// Publishes a list of invalid blobs, its certificate and its entry in the catalog, in this order.
+/// What the store has already is not sent again, so an interrupted call can be repeated. Returns
+/// the files that were sent.
 ///
 /// # Errors
 ///
-/// If the store cannot be read or written, the job is cancelled, or the store has another list of that epoch.
+/// If the store cannot be read or written, the job is cancelled, or the store has another list of
+/// that epoch.
 pub fn publish_invalid_blobs(
     store: &dyn Store,
     list: &InvalidBlobs,
@@ -140,8 +145,9 @@ pub fn publish_invalid_blobs(
     Ok(steps.sent)
 }
 
-/// The blobs of `list` of which the snapshot in `file` has no certified object. A snapshot's own partial list has no such
-/// blob (SF-110 in `docs/format.md`), so the list is from another network. A complete list may have any blob.
+/// The blobs of `list` of which the snapshot in `file` has no certified object. A snapshot's own
+/// partial list has no such blob (SF-110 in `docs/format.md`), so the list is from another network.
+/// A complete list may have any blob.
 ///
 /// # Errors
 ///
@@ -485,7 +491,8 @@ impl Upload<'_> {
             && self.store.holds(&self.files.snapshot, &self.snapshot)?)
     }
 
-    /// The entry that the catalog should have. It counts a certificate that is in the store already.
+    /// The entry that the catalog should have. It counts a certificate that is in the store
+    /// already.
     fn entry(&self) -> Result<CatalogEntry, StoreError> {
         let Parcel {
             epoch, metadata, ..
@@ -497,8 +504,8 @@ impl Upload<'_> {
         Ok(entry(epoch, metadata, there.as_ref()))
     }
 
-    /// Removes whatever announces a snapshot of this epoch, before its file is replaced. With `is_other`, the store has the
-    /// snapshot of another blob, and what belongs to that goes, too.
+    /// Removes whatever announces a snapshot of this epoch, before its file is replaced. With
+    /// `is_other`, the store has the snapshot of another blob, and what belongs to that goes, too.
     fn withdraw(&self, is_other: bool) -> Result<(), StoreError> {
         let unlist = || {
             self.store.update(&mut |catalog| {

@@ -1,6 +1,7 @@
 //! Publishing to Walrus itself, by the HTTP interface of a publisher.
 //!
-//! An answer is judged by what it says, not by its status alone, and the blob ID in it is compared with our own.
+//! An answer is judged by what it says, not by its status alone, and the blob ID in it is compared
+//! with our own.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -32,7 +33,8 @@ const MAX_TOKEN: usize = 16 << 10;
 /// Bytes that are read and sent at once.
 const PIECE: usize = 1 << 20;
 
-/// How long the body is held back, so that a publisher can refuse its length before it is on its way.
+/// How long the body is held back, so that a publisher can refuse its length before it is on its
+/// way.
 const HEAD_START: Duration = Duration::from_millis(200);
 
 /// Time without a byte from a publisher, which stores the blob on all nodes before it answers.
@@ -63,7 +65,8 @@ pub struct Stored {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum PublisherError {
-    /// The same request may succeed later: a publisher that gave up waiting may even have stored the blob.
+    /// The same request may succeed later: a publisher that gave up waiting may even have stored
+    /// the blob.
     #[error("{0}")]
     Transient(String),
     /// The publisher answered, and the answer is not what it must be.
@@ -88,12 +91,13 @@ impl PublisherError {
     }
 }
 
-/// Has a publisher store a snapshot as a blob for `epochs` epochs of Walrus. `on_delay` is told why the publisher is asked
-/// again, when that happens for the first time.
+/// Has a publisher store a snapshot as a blob for `epochs` epochs of Walrus. `on_delay` is told why
+/// the publisher is asked again, when that happens for the first time.
 ///
 /// # Errors
 ///
-/// If the publisher cannot be reached, refuses, stays busy or stores another blob, or the job is cancelled.
+/// If the publisher cannot be reached, refuses, stays busy or stores another blob, or the job is
+/// cancelled.
 pub fn store_blob(
     publisher: &Url,
     snapshot: &Snapshot<'_>,
@@ -175,7 +179,8 @@ impl Request<'_> {
         let body = self.body(&sent).map_err(|source| self.failed(source))?;
         let mut address = self.publisher.clone();
         address.set_path(&format!("{}v1/blobs", address.path()));
-        // The publisher's address may have a query, which can be a secret that gives access: it stays.
+        // The publisher's address may have a query, which can be a secret that gives access: it
+        // stays.
         address
             .query_pairs_mut()
             .append_pair("epochs", &self.epochs.to_string())
@@ -220,8 +225,8 @@ impl Request<'_> {
         Ok(Body::wrap_stream(delayed.flatten_stream()))
     }
 
-    /// Reads the result from the content of an answer, as an error can have the status 200. `earlier` is the failure of the
-    /// first attempt.
+    /// Reads the result from the content of an answer, as an error can have the status 200.
+    /// `earlier` is the failure of the first attempt.
     fn judge(&self, answer: &Reply, earlier: Option<&str>) -> Result<Stored, PublisherError> {
         let (name, status) = (&self.name, answer.status);
         if status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
@@ -229,7 +234,8 @@ impl Request<'_> {
         }
         if status == StatusCode::PAYLOAD_TOO_LARGE {
             return Err(PublisherError::Refused(format!(
-                "{name} does not accept {} bytes: raise its limit on the request body (10 MiB by default), or use another publisher",
+                "{name} does not accept {} bytes: raise its limit on the request body (10 MiB by \
+                 default), or use another publisher",
                 self.snapshot.size
             )));
         }
@@ -254,7 +260,8 @@ impl Request<'_> {
         let expected = self.snapshot.blob_id;
         if got != expected {
             let message = format!(
-                "{name} stored blob {got}, but the snapshot's blob ID is {expected}: check the number of shards"
+                "{name} stored blob {got}, but the snapshot's blob ID is {expected}: check the \
+                 number of shards"
             );
             return Err(PublisherError::Verdict(message));
         }
@@ -315,8 +322,8 @@ impl Request<'_> {
     }
 }
 
-/// Whether a publisher refuses because a token is missing or not valid. The status does not always tell: it can be that of a
-/// malformed request, a timeout or too many requests.
+/// Whether a publisher refuses because a token is missing or not valid. The status does not always
+/// tell: it can be that of a malformed request, a timeout or too many requests.
 fn wants_token(status: StatusCode, message: &str) -> bool {
     let message = message.to_ascii_lowercase();
     [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status)
@@ -325,7 +332,8 @@ fn wants_token(status: StatusCode, message: &str) -> bool {
             .any(|it| message.contains(it))
 }
 
-/// The token without the word `Bearer`, which people copy along from the header. None if the text is empty.
+/// The token without the word `Bearer`, which people copy along from the header. None if the text
+/// is empty.
 fn without_scheme(token: &str) -> Option<&str> {
     let token = token.trim();
     let token = match token.split_once(char::is_whitespace) {

@@ -1,4 +1,5 @@
-//! The BLS12-381 signatures of storage nodes: public keys in G1, signatures in G2, the basic scheme.
+//! The BLS12-381 signatures of storage nodes: public keys in G1, signatures in G2, the basic
+//! scheme.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -20,7 +21,8 @@ const HASH: bool = true;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SignatureError {
-    /// The key is not a point of the group, or it is the point at infinity, for which anybody can sign.
+    /// The key is not a point of the group, or it is the point at infinity, for which anybody can
+    /// sign.
     #[error("the public key is not a valid BLS12-381 public key")]
     PublicKey,
     /// The signature is not a point of the group.
@@ -67,7 +69,8 @@ impl PublicKey {
     }
 }
 
-/// The secret protocol key of a storage node. It is wiped from memory when dropped, and never printed.
+/// The secret protocol key of a storage node. It is wiped from memory when dropped, and never
+/// printed.
 pub struct SecretKey {
     key: min_pk::SecretKey,
     public_key: PublicKey,

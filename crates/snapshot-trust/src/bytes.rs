@@ -1,4 +1,5 @@
-//! Keys, signatures and hashes as plain bytes, and their text form in documents. Nothing is signed or verified here.
+//! Keys, signatures and hashes as plain bytes, and their text form in documents. Nothing is signed
+//! or verified here.
 
 use std::fmt;
 use std::str::FromStr;
@@ -96,9 +97,9 @@ macro_rules! byte_string {
 }
 
 byte_string! {
-    /// The key that verifies a storage node's signatures: a compressed point of BLS12-381's G1, 48 bytes, printed as
-    /// standard base64. This type holds any 48 bytes; a [`Committee`](crate::Committee) checks that the keys of its
-    /// members are valid points.
+    /// The key that verifies a storage node's signatures: a compressed point of BLS12-381's G1, 48
+    /// bytes, printed as standard base64. This type holds any 48 bytes; a
+    /// [`Committee`](crate::Committee) checks that the keys of its members are valid points.
     PublicKey, 48, |bytes| STANDARD.encode(bytes), |text| STANDARD.decode(text),
     "a public key: expected 64 characters of standard base64"
 }
@@ -115,8 +116,8 @@ byte_string! {
     "a root hash: expected 64 hex digits"
 }
 
-/// A key that makes the signatures of a storage node. A node implements this trait for the protocol key that it has
-/// loaded already, so that the key need not leave its process.
+/// A key that makes the signatures of a storage node. A node implements this trait for the protocol
+/// key that it has loaded already, so that the key need not leave its process.
 ///
 /// Signatures are BLS12-381 with public keys in G1, the basic scheme: domain separation tag
 /// `BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_`.

@@ -1,5 +1,5 @@
-//! Signed statements: attestations of one key, and certificates of several. `judge.rs` decides what a certificate
-//! proves.
+//! Signed statements: attestations of one key, and certificates of several. `judge.rs` decides what
+//! a certificate proves.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,8 @@ use crate::bytes::{PublicKey, Signature, Signer};
 use crate::document::{self, DocumentError};
 use crate::statement::{InvalidBlobsStatement, Statement};
 
-/// A statement with the signature of one key. [`Certificate::from_json`] also reads the document of an attestation.
+/// A statement with the signature of one key. [`Certificate::from_json`] also reads the document of
+/// an attestation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
@@ -127,14 +128,16 @@ macro_rules! certificate {
 }
 
 certificate! {
-    /// A statement about a snapshot file with any number of signatures, sorted by key, one for each key.
+    /// A statement about a snapshot file with any number of signatures, sorted by key, one for each
+    /// key.
     ///
     /// The signatures are unchecked: [`judge`](crate::judge) verifies them.
     Certificate, Statement
 }
 
 impl Certificate {
-    /// Reads a certificate or an attestation in JSON. An attestation becomes a certificate with one signature.
+    /// Reads a certificate or an attestation in JSON. An attestation becomes a certificate with one
+    /// signature.
     ///
     /// # Errors
     ///
@@ -175,15 +178,18 @@ impl From<Attestation> for Certificate {
 }
 
 certificate! {
-    /// A statement about a list of invalid blobs with any number of signatures, sorted by key, one for each key.
+    /// A statement about a list of invalid blobs with any number of signatures, sorted by key, one
+    /// for each key.
     ///
-    /// The signatures are unchecked: [`judge_invalid_blobs`](crate::judge_invalid_blobs) verifies them.
+    /// The signatures are unchecked: [`judge_invalid_blobs`](crate::judge_invalid_blobs) verifies
+    /// them.
     InvalidBlobsCertificate, InvalidBlobsStatement
 }
 
 impl InvalidBlobsCertificate {
-    /// Signs `statement`. The certificate has one signature; [`judge_invalid_blobs`](crate::judge_invalid_blobs) merges
-    /// it with those of other nodes. The signer vouches for the list: a restored node ignores the blobs in it.
+    /// Signs `statement`. The certificate has one signature;
+    /// [`judge_invalid_blobs`](crate::judge_invalid_blobs) merges it with those of other nodes. The
+    /// signer vouches for the list: a restored node ignores the blobs in it.
     ///
     /// # Errors
     ///

@@ -1,4 +1,5 @@
-//! The objects on Sui in which Walrus certifies snapshots: their IDs and their BCS layouts (`docs/chain.md`).
+//! The objects on Sui in which Walrus certifies snapshots: their IDs and their BCS layouts
+//! (`docs/chain.md`).
 
 use snapshot_format::{BlobId, Epoch, ObjectId};
 
@@ -58,7 +59,8 @@ impl System {
         self.field_id(&self.version.to_le_bytes(), &[U64_TAG])
     }
 
-    /// The ID of the dynamic field with the [`SnapshotState`]. `origin` is the package that introduced [`KEY_TYPE`].
+    /// The ID of the dynamic field with the [`SnapshotState`]. `origin` is the package that
+    /// introduced [`KEY_TYPE`].
     #[must_use]
     pub fn snapshot_state_id(&self, origin: &ObjectId) -> ObjectId {
         const STRUCT_TAG: u8 = 7;
@@ -143,7 +145,8 @@ pub struct SnapshotState {
 }
 
 impl SnapshotState {
-    /// Decodes the field with the ID `id`, which is [`System::snapshot_state_id`], to its last byte.
+    /// Decodes the field with the ID `id`, which is [`System::snapshot_state_id`], to its last
+    /// byte.
     ///
     /// # Errors
     ///
@@ -184,7 +187,8 @@ impl SnapshotState {
     }
 }
 
-/// Reads BCS from the front of an object's contents. The `bcs` crate cannot stop before the end, as [`InnerState`] must.
+/// Reads BCS from the front of an object's contents. The `bcs` crate cannot stop before the end, as
+/// [`InnerState`] must.
 struct BcsReader<'a> {
     object: &'static str,
     rest: &'a [u8],
@@ -229,7 +233,8 @@ impl<'a> BcsReader<'a> {
             .ok_or(self.error(reason))
     }
 
-    /// Reads a ULEB128 length and the elements. The vector grows only by elements that the input really has.
+    /// Reads a ULEB128 length and the elements. The vector grows only by elements that the input
+    /// really has.
     fn vector<T>(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<T, LayoutError>,

@@ -1,5 +1,5 @@
-//! Committees: the keys whose signatures count, with their weights, and how much weight proves a statement. No
-//! committee is built in; the operator supplies one.
+//! Committees: the keys whose signatures count, with their weights, and how much weight proves a
+//! statement. No committee is built in; the operator supplies one.
 
 use std::collections::BTreeSet;
 
@@ -54,15 +54,17 @@ pub enum CommitteeError {
         names: (String, String),
     },
     /// The key of a member is invalid: either anybody could sign for it, or nobody.
-    #[error("the key of `{}`, {public_key}, is not a valid BLS12-381 public key", name.escape_debug())]
+    #[error("the key of `{}`, {public_key}, is not a valid BLS12-381 public \
+        key", name.escape_debug())]
     InvalidKey { name: String, public_key: PublicKey },
-    #[error("`{}` has shard {shard}, which is out of range or also assigned to another node", name.escape_debug())]
+    #[error("`{}` has shard {shard}, which is out of range or also assigned to another \
+        node", name.escape_debug())]
     Shard { name: String, shard: u16 },
 }
 
 impl Committee {
-    /// Makes a committee of members in any order, whose weights add up to `n_shards`. Members that share a key become one
-    /// member with the sum of their weights.
+    /// Makes a committee of members in any order, whose weights add up to `n_shards`. Members that
+    /// share a key become one member with the sum of their weights.
     ///
     /// With the feature `bls`, this also checks that all keys are valid.
     ///
@@ -133,7 +135,8 @@ impl Committee {
 
     /// Reads the output of `walrus info committee --json`.
     ///
-    /// The output does not name its network and epoch, so the caller must know them. Nodes without shards are left out.
+    /// The output does not name its network and epoch, so the caller must know them. Nodes without
+    /// shards are left out.
     ///
     /// # Errors
     ///
@@ -224,15 +227,17 @@ pub enum Threshold {
     /// More than two thirds, as Walrus itself demands: 667 of 1000. A third may be faulty.
     #[default]
     Quorum,
-    /// A number of your own, for a group of people who know each other. It must be more than a third, so that at least
-    /// one signer is honest if at most a third are dishonest.
+    /// A number of your own, for a group of people who know each other. It must be more than a
+    /// third, so that at least one signer is honest if at most a third are dishonest.
     AtLeast(u16),
 }
 
-/// A threshold that proves nothing, because dishonest members alone could reach it, or that nobody can reach.
+/// A threshold that proves nothing, because dishonest members alone could reach it, or that nobody
+/// can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a threshold of {got} out of {total} is not valid: expected {lowest} to {total}, because a third of the committee may be dishonest"
+    "a threshold of {got} out of {total} is not valid: expected {lowest} to {total}, because a \
+     third of the committee may be dishonest"
 )]
 #[expect(missing_docs, reason = "the message says what the other fields are")]
 pub struct ThresholdError {

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The maximum length of a document, in bytes. The largest possible certificate or committee, with 65,535 members, has
-/// 20 MB.
+/// The maximum length of a document, in bytes. The largest possible certificate or committee, with
+/// 65,535 members, has 20 MB.
 pub const MAX_DOCUMENT: usize = 32 << 20;
 
 /// Why a document cannot be read.
@@ -45,8 +45,8 @@ pub(crate) fn read<T: DeserializeOwned>(
         .map_err(|source| DocumentError::Json { expected, source })
 }
 
-/// Converts a document to UTF-8 without a byte order mark. Editors on Windows put such a mark before the text, and
-/// PowerShell writes UTF-16. Bytes that are not text stay as they are.
+/// Converts a document to UTF-8 without a byte order mark. Editors on Windows put such a mark
+/// before the text, and PowerShell writes UTF-16. Bytes that are not text stay as they are.
 #[must_use]
 pub fn plain_text(document: &[u8]) -> Cow<'_, [u8]> {
     let (units, unit): (_, fn([u8; 2]) -> u16) = match document {

@@ -23,7 +23,8 @@ pub struct Support {
     pub weight: u16,
     /// The wrong signatures under the keys of members.
     pub bad: Vec<BadSignature>,
-    /// Keys that do not belong to the committee. They have no weight, so their signatures are not checked.
+    /// Keys that do not belong to the committee. They have no weight, so their signatures are not
+    /// checked.
     pub unknown: Vec<PublicKey>,
     /// The signatures of `signed`, in the same order.
     signatures: Vec<KeyedSignature>,
@@ -69,8 +70,8 @@ pub struct InvalidBlobsTally {
     signatures: Vec<KeyedSignature>,
 }
 
-/// Different statements about the same snapshot, of which at most one is true. Some signers lie or have other tables,
-/// and a majority does not show which ones.
+/// Different statements about the same snapshot, of which at most one is true. Some signers lie or
+/// have other tables, and a majority does not show which ones.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub struct Alarm {
@@ -87,8 +88,8 @@ pub enum JudgeError {
     NoInput,
     #[error(transparent)]
     Threshold(#[from] ThresholdError),
-    /// An input has another network, epoch or number of shards than the committee, or another framing than the first
-    /// input.
+    /// An input has another network, epoch or number of shards than the committee, or another
+    /// framing than the first input.
     #[error("the statement does not match: {difference}")]
     Unfit {
         input: usize,
@@ -101,8 +102,8 @@ pub enum JudgeError {
     BadSignatures(Box<Tally>),
     #[error("{}", too_few(.0.support.weight, .0.needed, .0.total, &.0.missing))]
     NoQuorum(Box<Tally>),
-    /// There are two or more lists of invalid blobs for one epoch, of which at most one is right. The one with the most
-    /// shards behind it comes first.
+    /// There are two or more lists of invalid blobs for one epoch, of which at most one is right.
+    /// The one with the most shards behind it comes first.
     #[error(
         "there are {} different lists of invalid blobs for one epoch: {}",
         .0.len(),
@@ -120,16 +121,16 @@ pub enum JudgeError {
 
 /// Adds up the signatures of all inputs by the shards of `committee`.
 ///
-/// With [`Threshold::Quorum`] the committee must have the number of shards that the statement names. With another
-/// threshold it may be any group of people, whose weights are votes.
+/// With [`Threshold::Quorum`] the committee must have the number of shards that the statement
+/// names. With another threshold it may be any group of people, whose weights are votes.
 ///
-/// Each signature of a member is checked once, which takes about a millisecond. Signatures under other keys are not
-/// checked, so that a long list of them does not make the count slow.
+/// Each signature of a member is checked once, which takes about a millisecond. Signatures under
+/// other keys are not checked, so that a long list of them does not make the count slow.
 ///
 /// # Errors
 ///
-/// Unless enough members signed one statement, all signatures of members are right, and no input contradicts the
-/// statement.
+/// Unless enough members signed one statement, all signatures of members are right, and no input
+/// contradicts the statement.
 pub fn judge(
     committee: &Committee,
     threshold: Threshold,
@@ -152,7 +153,8 @@ pub fn judge(
         signatures: signers.signatures,
     };
     let mut sides = Vec::from_iter(counted.into_iter().map(support));
-    // Contradictions come before every other error: a forger could otherwise hide one behind a harmless error.
+    // Contradictions come before every other error: a forger could otherwise hide one behind a
+    // harmless error.
     for framing in [Framing::Sealed, Framing::Counted] {
         let is_same = |side: &Support| side.statement.framing == framing;
         if sides.iter().filter(|side| is_same(side)).count() > 1 {
@@ -262,9 +264,10 @@ struct Signers {
     signatures: Vec<KeyedSignature>,
 }
 
-/// Counts the signers of each different statement, the one with the most shards behind it first. `signed` gives the
-/// signed bytes and the signatures of the input with an index, or refuses it before any signature is checked. Each result
-/// comes with the first certificate that has its statement.
+/// Counts the signers of each different statement, the one with the most shards behind it first.
+/// `signed` gives the signed bytes and the signatures of the input with an index, or refuses it
+/// before any signature is checked. Each result comes with the first certificate that has its
+/// statement.
 fn count_signers<'a, C, const LEN: usize>(
     committee: &Committee,
     certificates: &'a [C],
@@ -341,8 +344,8 @@ impl InvalidBlobsTally {
 }
 
 impl Tally {
-    /// Merges all inputs into one certificate with the right signatures of members only. `None` if it would prove
-    /// nothing.
+    /// Merges all inputs into one certificate with the right signatures of members only. `None` if
+    /// it would prove nothing.
     #[must_use]
     pub fn certificate(&self) -> Option<Certificate> {
         let support = &self.support;
@@ -396,7 +399,8 @@ fn sides<'a>(sides: impl Iterator<Item = (String, &'a [Member])>) -> String {
 fn too_few(weight: u16, needed: u16, total: u16, missing: &[Member]) -> String {
     let missing = names(missing.iter());
     format!(
-        "no quorum: {weight} of {total} shards signed, {needed} required; missing signatures: {missing}"
+        "no quorum: {weight} of {total} shards signed, {needed} required; missing signatures: \
+         {missing}"
     )
 }
 

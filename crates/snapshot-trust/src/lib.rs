@@ -1,20 +1,23 @@
 //! Proves that a snapshot is genuine, by its Walrus blob ID and by the signatures of storage nodes.
 //!
-//! A digest shows that two files are equal, but not who made them. A [`Certificate`] does: it has a [`Statement`] about
-//! a snapshot file and the signatures of storage nodes. [`judge`] counts the shards of the signers, according to a
-//! [`Committee`] that the operator supplies. `docs/trust.md` describes the documents, the signed bytes and the threat
-//! model.
+//! A digest shows that two files are equal, but not who made them. A [`Certificate`] does: it has a
+//! [`Statement`] about a snapshot file and the signatures of storage nodes. [`judge`] counts the
+//! shards of the signers, according to a [`Committee`] that the operator supplies. `docs/trust.md`
+//! describes the documents, the signed bytes and the threat model.
 //!
-//! Everything is a pure function: no files, sockets, clocks or threads. Signatures need the feature `bls`, which is on
-//! by default. Without it, the crate only reads and writes documents and computes blob IDs.
+//! Everything is a pure function: no files, sockets, clocks or threads. Signatures need the feature
+//! `bls`, which is on by default. Without it, the crate only reads and writes documents and
+//! computes blob IDs.
 //!
-//! A node signs in its own process, with a [`Signer`] for the key that it has loaded. [`SecretKey`] reads a key file:
+//! A node signs in its own process, with a [`Signer`] for the key that it has loaded. [`SecretKey`]
+//! reads a key file:
 //!
 //! ```
 //! # #[cfg(feature = "bls")] {
 //! use snapshot_format::{Digest, Epoch, Framing};
 //! use snapshot_trust::{
-//!     Attestation, Certificate, Committee, EncodingType, Member, Network, RootHash, SecretKey, Signer as _,
+//!     Attestation, Certificate, Committee, EncodingType, Member, Network, RootHash, SecretKey,
+//!     Signer as _,
 //!     Statement, Threshold, judge,
 //! };
 //!

@@ -1,5 +1,6 @@
-//! The statements that a storage node signs about a snapshot file and a list of invalid blobs: their fields, the signed
-//! bytes (`docs/trust.md`, "The signed bytes" and "Lists of invalid blobs") and their form in JSON.
+//! The statements that a storage node signs about a snapshot file and a list of invalid blobs:
+//! their fields, the signed bytes (`docs/trust.md`, "The signed bytes" and "Lists of invalid
+//! blobs") and their form in JSON.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,8 +14,8 @@ use snapshot_format::{
 use crate::blob::{EncodingType, ShardCount, blob_id_of};
 use crate::bytes::{self, RootHash, unexpected};
 
-/// The first signed bytes: type 0, version 0, and an application ID that Walrus does not use, so that no node or
-/// contract mistakes a statement for a message of Walrus.
+/// The first signed bytes: type 0, version 0, and an application ID that Walrus does not use, so
+/// that no node or contract mistakes a statement for a message of Walrus.
 const INTENT: [u8; 3] = [0, 0, 0xb1];
 
 /// As [`INTENT`], for a list of invalid blobs: its type is 1.
@@ -22,8 +23,8 @@ const INTENT_OF_LIST: [u8; 3] = [1, 0, 0xb1];
 
 /// A Walrus network: the ID of its system object on Sui.
 ///
-/// Parses from `mainnet`, `testnet` or an object ID, and prints like that. Documents always have the object ID: each
-/// time Testnet is set up anew, `testnet` stands for another system object.
+/// Parses from `mainnet`, `testnet` or an object ID, and prints like that. Documents always have
+/// the object ID: each time Testnet is set up anew, `testnet` stands for another system object.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Network(ObjectId);
 
@@ -76,7 +77,8 @@ impl FromStr for Network {
     type Err = ParseIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        const EXPECTED: &str = "a network: expected mainnet, testnet, or the ID of its system object, 0x and 64 hex digits";
+        const EXPECTED: &str = "a network: expected mainnet, testnet, or the ID of its system \
+            object, 0x and 64 hex digits";
         match Self::NAMED.iter().find(|(name, _)| *name == text) {
             Some((_, network)) => Ok(*network),
             None => text.parse().map(Self).or(Err(unexpected(text, EXPECTED))),
@@ -99,8 +101,8 @@ impl<'de> Deserialize<'de> for Network {
 
 /// A statement that a storage node signs about a snapshot file.
 ///
-/// The signed bytes and the JSON form also have the blob ID, which follows from the other fields. Reading either of
-/// them fails if the blob ID contradicts these fields.
+/// The signed bytes and the JSON form also have the blob ID, which follows from the other fields.
+/// Reading either of them fails if the blob ID contradicts these fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "Document", try_from = "Document")]
 #[expect(missing_docs, reason = "the names say what the fields are")]
@@ -218,7 +220,8 @@ impl Statement {
     }
 }
 
-/// Takes the next `N` bytes of a statement. They never run out: the lengths of all fields add up to [`Statement::LEN`].
+/// Takes the next `N` bytes of a statement. They never run out: the lengths of all fields add up to
+/// [`Statement::LEN`].
 fn take<const N: usize>(rest: &mut &[u8]) -> [u8; N] {
     let (field, after) = rest.split_first_chunk().unwrap_or((&[0; N], &[]));
     *rest = after;

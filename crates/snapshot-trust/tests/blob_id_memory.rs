@@ -1,5 +1,5 @@
-//! The memory of the encoder does not grow with the blob. This test needs a process of its own, since it measures the
-//! memory of the whole process.
+//! The memory of the encoder does not grow with the blob. This test needs a process of its own,
+//! since it measures the memory of the whole process.
 #![cfg(target_os = "linux")]
 
 #[path = "blob_id/disk.rs"]

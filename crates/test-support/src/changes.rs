@@ -1,4 +1,5 @@
-//! Every small change to a file or document: one list for all formats (`docs/testing.md`, "Corruption").
+//! Every small change to a file or document: one list for all formats (`docs/testing.md`,
+//! "Corruption").
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -42,8 +43,9 @@ impl fmt::Display for Outcomes {
     }
 }
 
-/// Makes every change to `original`, and counts those that are refused. `lists` has the places of what follows each
-/// other in it, as entries do: as all bytes, these are removed, doubled, and swapped with the next one.
+/// Makes every change to `original`, and counts those that are refused. `lists` has the places of
+/// what follows each other in it, as entries do: as all bytes, these are removed, doubled, and
+/// swapped with the next one.
 pub fn try_changes(
     original: &[u8],
     lists: &[Vec<Range<usize>>],
@@ -95,8 +97,8 @@ pub fn try_changes(
     outcomes
 }
 
-/// Makes every change to a document in JSON. One that is not refused has to say the same as the original, or exactly
-/// what is written of it again.
+/// Makes every change to a document in JSON. One that is not refused has to say the same as the
+/// original, or exactly what is written of it again.
 pub fn try_document<T: PartialEq + fmt::Debug>(
     original: &[u8],
     read: impl Fn(&[u8]) -> Option<T>,
@@ -115,7 +117,8 @@ pub fn try_document<T: PartialEq + fmt::Debug>(
     })
 }
 
-/// What a document says. A member that is `null` says no more than one that is missing, and the order of objects nothing.
+/// What a document says. A member that is `null` says no more than one that is missing, and the
+/// order of objects nothing.
 fn said(json: &[u8]) -> Value {
     fn simplify(value: &mut Value) {
         match value {

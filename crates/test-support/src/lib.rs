@@ -1,4 +1,5 @@
-//! The harness that the tests of several crates share. No library or released program depends on it.
+//! The harness that the tests of several crates share. No library or released program depends on
+//! it.
 
 #![expect(
     missing_docs,
@@ -17,7 +18,8 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
-/// Reports that a test returns early because a prerequisite is missing. Panics in CI, where every test must run.
+/// Reports that a test returns early because a prerequisite is missing. Panics in CI, where every
+/// test must run.
 #[track_caller]
 pub fn skip(reason: &str) {
     let is_ci = env::var_os("CI").is_some();

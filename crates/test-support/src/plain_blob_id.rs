@@ -1,5 +1,6 @@
-//! A simple second implementation of blob IDs: the whole matrix in memory, one symbol hashed at a time, on one thread.
-//! It shares no code with the crate. Tests compare both, and `snapshot-bench` measures its speed.
+//! A simple second implementation of blob IDs: the whole matrix in memory, one symbol hashed at a
+//! time, on one thread. It shares no code with the crate. Tests compare both, and `snapshot-bench`
+//! measures its speed.
 
 use blake2b_simd::Params;
 use reed_solomon_simd::ReedSolomonEncoder;

@@ -1,7 +1,8 @@
-//! The rule for the listings in `api/`: a line that was released stays, because programs rely on what it says.
+//! The rule for the listings in `api/`: a line that was released stays, because programs rely on
+//! what it says.
 //!
-//! `cargo xtask api` applies the rule to the library crates. Tests of the command line and of the hook apply it to options,
-//! exit codes, JSON fields and metrics.
+//! `cargo xtask api` applies the rule to the library crates. Tests of the command line and of the
+//! hook apply it to options, exit codes, JSON fields and metrics.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,7 +14,8 @@ const CORRECTED: &str = "api/corrected.txt";
 /// The variable with which tests write their listing instead of comparing it.
 pub const WRITE: &str = "WRITE_API";
 
-/// Requires that the listing `api/<name>.txt` has what is `offered`, or writes the listing if [`WRITE`] is set.
+/// Requires that the listing `api/<name>.txt` has what is `offered`, or writes the listing if
+/// [`WRITE`] is set.
 #[track_caller]
 pub fn hold(name: &str, offered: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -22,7 +24,8 @@ pub fn hold(name: &str, offered: &str) {
     }
 }
 
-/// Compares what is `offered` with the listing `api/<name>.txt` below `root`, or writes it. Returns whether it has changed.
+/// Compares what is `offered` with the listing `api/<name>.txt` below `root`, or writes it. Returns
+/// whether it has changed.
 pub fn update(root: &Path, name: &str, offered: &str, write: bool) -> Result<bool, String> {
     let file = format!("api/{name}.txt");
     let path = root.join(&file);
@@ -36,7 +39,8 @@ pub fn update(root: &Path, name: &str, offered: &str, write: bool) -> Result<boo
     let broken = broken(&listed, offered, &corrected);
     if !broken.is_empty() {
         return Err(format!(
-            "broken promise: {file} was released with {}; keep that working, or say in {CORRECTED} why it was a wrong result",
+            "broken promise: {file} was released with {}; keep that working, or say in {CORRECTED} \
+             why it was a wrong result",
             broken.join(", ")
         ));
     }
@@ -70,8 +74,8 @@ fn corrections<'a>(text: &'a str, name: &str) -> Result<BTreeSet<&'a str>, Strin
     Ok(corrected)
 }
 
-/// Lists what breaks programs that were written against `listed`: lines that are missing in `offered`, and additions to types
-/// that programs match or construct in full.
+/// Lists what breaks programs that were written against `listed`: lines that are missing in
+/// `offered`, and additions to types that programs match or construct in full.
 fn broken(listed: &str, offered: &str, corrected: &BTreeSet<&str>) -> Vec<String> {
     let still: BTreeSet<String> = offered.lines().map(meaning).collect();
     let known: BTreeSet<String> = listed.lines().map(meaning).collect();
@@ -86,7 +90,8 @@ fn broken(listed: &str, offered: &str, corrected: &BTreeSet<&str>) -> Vec<String
     gone.chain(added).collect()
 }
 
-/// A line without the modules in which the types that it mentions are defined: these may be private, and move.
+/// A line without the modules in which the types that it mentions are defined: these may be
+/// private, and move.
 fn meaning(line: &str) -> String {
     let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
     let mut is_own = !line.starts_with("impl");
@@ -106,7 +111,8 @@ fn meaning(line: &str) -> String {
     words.collect()
 }
 
-/// Returns the released type that programs may match or construct in full, and to which `line` adds a member.
+/// Returns the released type that programs may match or construct in full, and to which `line` adds
+/// a member.
 fn closed<'a>(listed: &'a str, line: &str) -> Option<&'a str> {
     let member_of = |line: &'_ str| -> Option<String> {
         let member = line.strip_prefix("pub ")?.split([' ', '(']).next()?;

@@ -1,4 +1,5 @@
-//! Builders of IDs, rows and snapshots. Tests change the fields that they are about with the struct update syntax.
+//! Builders of IDs, rows and snapshots. Tests change the fields that they are about with the struct
+//! update syntax.
 
 use snapshot_format::{
     BlobId, CountedHeader, Encoder, Epoch, EventId, ObjectId, PerObjectBlobInfoV1, PerTable,

@@ -1,4 +1,5 @@
-//! HTTP/1.1 on loopback: requests, answers, and a server that answers as a closure says and records the requests.
+//! HTTP/1.1 on loopback: requests, answers, and a server that answers as a closure says and records
+//! the requests.
 
 use std::io::{BufRead, BufReader, Read as _, Write};
 use std::net::{TcpListener, TcpStream};
@@ -6,7 +7,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
 
-/// Accepts connections until the process ends, and serves each on a new thread. Returns the host and port.
+/// Accepts connections until the process ends, and serves each on a new thread. Returns the host
+/// and port.
 ///
 /// The result of `serve` is ignored, because clients hang up after a bad answer.
 pub fn listen<T>(serve: impl Fn(TcpStream) -> T + Send + Sync + 'static) -> String {

@@ -26,7 +26,8 @@ pub enum Fault {
     WrongByte,
     /// It sends the whole file, whatever was asked for.
     Whole,
-    /// It sends the whole file in chunks and without its length, as a program that generates its answers.
+    /// It sends the whole file in chunks and without its length, as a program that generates its
+    /// answers.
     Chunked,
     /// It sends the range with the status of a whole file.
     PartAsWhole,
@@ -67,8 +68,8 @@ pub enum Change {
     Doubled,
 }
 
-const LOGIN_PAGE: &str = "\u{feff}\n<!DOCTYPE html><html><head><title>Wi-Fi</title><style>a > b {}</style>\
-    <script>if (a < b) {}</script></head><body>\n  Please <b>log in</b></body></html>";
+const LOGIN_PAGE: &str = "\u{feff}\n<!DOCTYPE html><html><head><title>Wi-Fi</title><style>a > b \
+    {}</style><script>if (a < b) {}</script></head><body>\n  Please <b>log in</b></body></html>";
 
 /// A server that answers until it is dropped.
 pub struct Server {
@@ -115,7 +116,8 @@ impl Shared {
     fn serve(&self, mut stream: &TcpStream, behaviour: impl Fn(&Request) -> Fault) -> Option<()> {
         let mut first = [0];
         stream.peek(&mut first).ok()?;
-        // The version of SOCKS. As a proxy, this server connects to itself, whatever address it is asked for.
+        // The version of SOCKS. As a proxy, this server connects to itself, whatever address it is
+        // asked for.
         if first == [5] {
             stream.read_exact(&mut [0; 3]).ok()?;
             stream.write_all(&[5, 0]).ok()?;
@@ -198,7 +200,8 @@ impl Shared {
     }
 }
 
-/// The answer to a request for `range`, with the faults that concern its headers. `None` if the range is unsatisfiable.
+/// The answer to a request for `range`, with the faults that concern its headers. `None` if the
+/// range is unsatisfiable.
 fn part(file: &[u8], range: Option<(usize, usize)>, fault: Fault) -> Option<Answer> {
     let encoding = match fault {
         Fault::Encoded(name) => format!("Content-Encoding: {name}\r\n"),

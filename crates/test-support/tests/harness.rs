@@ -18,7 +18,8 @@ const LISTED: &str = "pub mod a\n\
     create --force\n\
         create --json: counts.<table> number\n";
 
-/// The error for writing `offered` over the listing `x`, with this file of corrections. It is empty if there is none.
+/// The error for writing `offered` over the listing `x`, with this file of corrections. It is empty
+/// if there is none.
 fn error(offered: &str, corrections: &str) -> String {
     let root = tempfile::tempdir().expect("a directory");
     let api = root.path().join("api");

@@ -1,7 +1,9 @@
-//! A minimal storage node that handles epoch boundaries in the order of Walrus v1.58, and votes for each snapshot.
+//! A minimal storage node that handles epoch boundaries in the order of Walrus v1.58, and votes for
+//! each snapshot.
 //!
-//! `docs/lifecycle.md` shows the parts between `// hook` and `// end`. The rest stands in for code that a node already has.
-//! The program runs two nodes, one for each database engine and each way to wait for the file, and compares their votes.
+//! `docs/lifecycle.md` shows the parts between `// hook` and `// end`. The rest stands in for code
+//! that a node already has. The program runs two nodes, one for each database engine and each way
+//! to wait for the file, and compares their votes.
 
 // Without the hook, some stand-ins are unused.
 #![cfg_attr(not(all(target_os = "linux", not(msim))), allow(unused))]
@@ -94,7 +96,8 @@ mod snapshot_hook {
     // end
 }
 
-/// The same interface for macOS, Windows and simulation tests, where the node's own serializer stays in use.
+/// The same interface for macOS, Windows and simulation tests, where the node's own serializer
+/// stays in use.
 #[cfg(not(all(target_os = "linux", not(msim))))]
 mod snapshot_hook {
     use super::*;

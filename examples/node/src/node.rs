@@ -83,7 +83,8 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
     merged.into_iter().chain(others).collect()
 }
 
-/// A merge operator that skips operands which it cannot read, as that of a node does. It reports them, for mode `live`.
+/// A merge operator that skips operands which it cannot read, as that of a node does. It reports
+/// them, for mode `live`.
 fn merge(_: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
     for _ in operands {
         #[cfg(all(target_os = "linux", not(msim)))]
@@ -103,7 +104,8 @@ impl Storage {
         Arc::clone(&self.0)
     }
 
-    /// Stands for the node's event processing: a storage pool that lasts for ten epochs, and the event's index.
+    /// Stands for the node's event processing: a storage pool that lasts for ten epochs, and the
+    /// event's index.
     pub fn handle_event(&self, epoch: u32, index: u64) -> Result<()> {
         let (start, end) = (epoch.to_le_bytes(), (epoch + 10).to_le_bytes());
         let pool = [&[0], &start[..], &end[..]].concat();

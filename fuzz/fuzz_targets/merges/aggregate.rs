@@ -1,4 +1,5 @@
-//! A second implementation of the merge operator of `aggregate_blob_info`, after the table in `docs/tables.md`.
+//! A second implementation of the merge operator of `aggregate_blob_info`, after the table in
+//! `docs/tables.md`.
 
 use std::num::NonZeroU32;
 
@@ -9,7 +10,8 @@ use node_tables::{
 };
 use snapshot_format::{Epoch, EventId};
 
-/// The content of a row. The first element of each pair is about all objects, the second about the certified ones.
+/// The content of a row. The first element of each pair is about all objects, the second about the
+/// certified ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Row {
     invalid: Option<(Epoch, EventId)>,

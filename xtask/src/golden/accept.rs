@@ -6,11 +6,13 @@ use xshell::Shell;
 
 use super::vector::{Format, Outcome, Vector};
 
-/// Each line is a vector: its formats and name, the requirements that it shows, and a description. `LAYOUT` stands for the
-/// requirement on the layout of the vector's framing. With `NAME of PATH`, the content comes from a vector of an older version.
+/// Each line is a vector: its formats and name, the requirements that it shows, and a description.
+/// `LAYOUT` stands for the requirement on the layout of the vector's framing. With `NAME of PATH`,
+/// the content comes from a vector of an older version.
 ///
-/// The files in `accept/` are made by an encoder, which cannot vouch for itself. So those in `by-hand/` are written from
-/// `docs/format.md`, checksum included, and only their hex is converted here.
+/// The files in `accept/` are made by an encoder, which cannot vouch for itself. So those in
+/// `by-hand/` are written from `docs/format.md`, checksum included, and only their hex is converted
+/// here.
 const ACCEPTED: &str = "\
 both empty | SF-010 LAYOUT | no entries at all
 both typical | SF-010 LAYOUT | two entries in each table
@@ -18,8 +20,10 @@ both pooled-only | SF-010 LAYOUT | entries in per_object_pooled_blob_info alone
 both pools-only | SF-010 LAYOUT | entries in storage_pool_info alone
 both every-variant | SF-060 | each kind of value: certified or not, deletable or not, deleted or not
 both lowest | SF-040 SF-060 | every field as low as it can be, header included; keys all 0x00
-both highest | SF-040 SF-060 | every field as high as it can be, header included; keys all 0x00 and all 0xff
-both key-order | SF-077 | keys whose order depends on the first or the last byte, and on bytes being unsigned
+both highest | SF-040 SF-060 | every field as high as it can be, header included; keys all 0x00 \
+and all 0xff
+both key-order | SF-077 | keys whose order depends on the first or the last byte, and on bytes \
+being unsigned
 both many | SF-076 | 258 storage pools: a count of two bytes
 both by-hand | LAYOUT SF-040 SF-060 SF-100 | assembled by hand from docs/format.md
 sealed with-cursor | SF-040 | a header with an event ID
@@ -29,11 +33,14 @@ v2/both empty of v1/accept/empty | LAYOUT SF-120 | no entries at all; section 4 
 v2/both no-marks of v1/accept/typical | LAYOUT SF-120 | two entries in each table, and no marks
 v2/both one-mark | LAYOUT SF-120 SF-121 | storage pools and one mark
 v2/both typical | LAYOUT SF-120 SF-121 | two entries in each table, and two marks
-v2/both marks-only | SF-077 SF-122 | ten marks without objects, whose order depends on the first or the last byte, and on bytes being unsigned
-v2/both extreme | SF-121 SF-122 | marks with the lowest and the highest fields; an epoch after the header's
+v2/both marks-only | SF-077 SF-122 | ten marks without objects, whose order depends on the first \
+or the last byte, and on bytes being unsigned
+v2/both extreme | SF-121 SF-122 | marks with the lowest and the highest fields; an epoch after the \
+header's
 v2/both by-hand | LAYOUT SF-120 SF-121 SF-100 | assembled from docs/format.md without an encoder
 v2/sealed chunk | SF-050 SF-051 | the second of three chunks, with all four sections
-v2/counted upstream | LAYOUT SF-120 SF-100 | the rows of Walrus's golden test of version 2, with the digest that it expects
+v2/counted upstream | LAYOUT SF-120 SF-100 | the rows of Walrus's golden test of version 2, with \
+the digest that it expects
 v2/counted node | LAYOUT SF-122 | the tables and marks in the database of a Walrus node
 list empty | SF-110 SF-111 | no blobs
 list typical | SF-110 SF-111 | two blobs
@@ -41,7 +48,8 @@ list extreme | SF-110 SF-111 | fields as low and as high as they can be
 list by-hand | SF-110 SF-111 | assembled by hand from docs/format.md
 list complete-empty | SF-119 SF-111 | version 2, no blobs
 list complete-typical | SF-119 SF-111 | version 2, the marks of v2/accept/sealed-typical.bin
-list complete-by-hand | SF-119 SF-111 | version 2, assembled from docs/format.md without an encoder";
+list complete-by-hand | SF-119 SF-111 | version 2, assembled from docs/format.md without an \
+encoder";
 
 /// Reads all accepted vectors. The shell must be in `golden-vectors/`.
 pub(super) fn vectors(sh: &Shell) -> Result<Vec<Vector>> {
@@ -86,7 +94,8 @@ pub(super) fn vectors(sh: &Shell) -> Result<Vec<Vector>> {
     Ok(vectors)
 }
 
-/// Decodes a file, and encodes its content in the version of `format`, as `snapshot-format` now does.
+/// Decodes a file, and encodes its content in the version of `format`, as `snapshot-format` now
+/// does.
 fn encode_again(format: Format, bytes: &[u8]) -> Result<Vec<u8>> {
     let (Format::Sealed(version) | Format::Counted(version)) = format else {
         return Ok(InvalidBlobs::decode(bytes)?.encode());

@@ -1,4 +1,5 @@
-//! Makes the readable dump of a vector: its description, and its bytes with the names that the second decoder gives them.
+//! Makes the readable dump of a vector: its description, and its bytes with the names that the
+//! second decoder gives them.
 
 use anyhow::{Result, ensure};
 use xshell::cmd;
@@ -18,8 +19,8 @@ const END: &str = "  end of file";
 /// The column in which the name of a field begins.
 const NAME_COLUMN: usize = 44;
 
-/// Rules about the inside of a header or a value. One decoder reports the offset of the whole, the other that of the field in
-/// it, so these may differ by up to [`LONGEST`].
+/// Rules about the inside of a header or a value. One decoder reports the offset of the whole, the
+/// other that of the field in it, so these may differ by up to [`LONGEST`].
 const INNER_RULES: [&str; 2] = ["SF-073", "SF-080"];
 
 /// The longest header or value, in bytes.
@@ -34,7 +35,8 @@ pub(super) struct Field {
     pub(super) end: usize,
 }
 
-/// Returns what the second decoder prints about each file: every field up to the one for which it rejects the file.
+/// Returns what the second decoder prints about each file: every field up to the one for which it
+/// rejects the file.
 pub(super) fn annotate<'a>(files: impl IntoIterator<Item = &'a [u8]>) -> Result<Vec<String>> {
     let sh = repo::shell()?;
     let decoder = sh.current_dir().join(DECODER);
@@ -74,7 +76,8 @@ pub(super) fn fields(annotation: &str) -> Vec<Field> {
         let offset = line.split_whitespace().next().map(str::parse);
         let name = line.get(NAME_COLUMN..).unwrap_or_default();
         let name = name.split_whitespace().next();
-        // A line without a name continues the field above it, except for the last line, which ends it.
+        // A line without a name continues the field above it, except for the last line, which ends
+        // it.
         if let (Some(Ok(start)), true) = (offset, name.is_some() || line.ends_with(END)) {
             starts.push((format!("{part}.{}", name.unwrap_or_default()), start));
         }
@@ -89,8 +92,8 @@ pub(super) fn fields(annotation: &str) -> Vec<Field> {
     fields.collect()
 }
 
-/// Makes the dump of each vector. Fails if the second decoder disagrees about a vector: then one of the decoders or
-/// `docs/format.md` is wrong.
+/// Makes the dump of each vector. Fails if the second decoder disagrees about a vector: then one of
+/// the decoders or `docs/format.md` is wrong.
 pub(super) fn dumps(vectors: &[Vector]) -> Result<Vec<String>> {
     let annotations = annotate(vectors.iter().map(|vector| vector.bytes.as_slice()))?;
     let dump = |(vector, annotation): (&Vector, &String)| {
@@ -104,7 +107,8 @@ pub(super) fn dumps(vectors: &[Vector]) -> Result<Vec<String>> {
     vectors.iter().zip(&annotations).map(dump).collect()
 }
 
-/// Whether the second decoder accepts a file as well, or rejects it for the same rule at the same place.
+/// Whether the second decoder accepts a file as well, or rejects it for the same rule at the same
+/// place.
 pub(super) fn agree(vector: &Vector, annotation: &str) -> bool {
     let verdict = annotation.split_once(REJECTED).map(|(_, verdict)| verdict);
     match (&vector.outcome, verdict) {
@@ -139,7 +143,8 @@ fn description(vector: &Vector) -> String {
         }
     };
     format!(
-        "{}\n\nshows     {}\n{}\nfile      {len} bytes, xxh64 {hash:016x}\n{outcome}\nrules     {}\n\n",
+        "{}\n\nshows     {}\n{}\nfile      {len} bytes, xxh64 {hash:016x}\n{outcome}\nrules     \
+         {}\n\n",
         vector.path,
         vector.about,
         vector.origin.join("\n"),
@@ -147,7 +152,8 @@ fn description(vector: &Vector) -> String {
     )
 }
 
-/// Shortens an annotation to its first and last parts. A rejected file keeps only the last ones, which show what is wrong.
+/// Shortens an annotation to its first and last parts. A rejected file keeps only the last ones,
+/// which show what is wrong.
 fn abridged(annotation: &str, outcome: &Outcome) -> String {
     let (first, last) = match outcome {
         Outcome::Accepted { .. } => (16, 16),

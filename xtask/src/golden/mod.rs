@@ -1,7 +1,9 @@
-//! `cargo xtask regen-golden`: writes and checks `golden-vectors/`. Released vectors neither change nor disappear.
+//! `cargo xtask regen-golden`: writes and checks `golden-vectors/`. Released vectors neither change
+//! nor disappear.
 //!
-//! Accepted files are kept as data, and the encoder must write the same bytes again from their content. Rejected files, dumps
-//! and manifests are generated from them. `golden-vectors/README.md` says what the files are for.
+//! Accepted files are kept as data, and the encoder must write the same bytes again from their
+//! content. Rejected files, dumps and manifests are generated from them. `golden-vectors/README.md`
+//! says what the files are for.
 
 mod accept;
 mod dump;
@@ -19,8 +21,8 @@ use xshell::{Shell, cmd};
 use self::vector::{Format, MANIFEST, Vector, manifest};
 use crate::{print, repo};
 
-/// The files in `trust/` that have a dump, with a description: signed statements, and the metadata of blobs. The tests of
-/// `snapshot-trust` generate these files.
+/// The files in `trust/` that have a dump, with a description: signed statements, and the metadata
+/// of blobs. The tests of `snapshot-trust` generate these files.
 const TRUST: &str = "\
 counted-metadata | accept/counted-typical.bin as a blob for 10 shards
 counted-statement | what is signed about accept/counted-typical.bin
@@ -31,8 +33,8 @@ invalid-blobs-statement | what is signed about invalid-blobs/accept/typical.bin"
 /// Files by their path below `golden-vectors/`.
 type Files = BTreeMap<String, Vec<u8>>;
 
-/// Writes the vectors of all format versions, or checks them. Unless `allow_break` is given, nothing is written if
-/// a vector would change or disappear.
+/// Writes the vectors of all format versions, or checks them. Unless `allow_break` is given,
+/// nothing is written if a vector would change or disappear.
 pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
     let sh = repo::shell()?;
     sh.change_dir("golden-vectors");
@@ -48,8 +50,8 @@ pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
         let what = "golden-vectors/ is not what `cargo xtask regen-golden` writes";
         fail_if_any(&differences, what)?;
     } else {
-        let what = "vectors are released and stay; give what they show a new version, or --allow-break if the version \
-            was never released";
+        let what = "vectors are released and stay; give what they show a new version, or \
+            --allow-break if the version was never released";
         let breaks = if allow_break {
             Vec::new()
         } else {
@@ -85,7 +87,8 @@ fn render(vectors: &[Vector]) -> Result<Files> {
             .filter(|vector| vector.format.directory() == directory);
         ensure!(
             listed.clone().next().is_some(),
-            "{directory} has no vectors; add them as \"Changing the format\" in CONTRIBUTING.md describes"
+            "{directory} has no vectors; add them as \"Changing the format\" in CONTRIBUTING.md \
+             describes"
         );
         files.insert(
             format!("{directory}/{MANIFEST}"),
@@ -140,7 +143,8 @@ fn differences(on_disk: &Files, wanted: &Files) -> Vec<String> {
 
 /// Lists the released vectors that `wanted` would change or remove. Dumps may change.
 ///
-/// The manifests also name vectors whose files were deleted by hand, so that these cannot come back with other bytes.
+/// The manifests also name vectors whose files were deleted by hand, so that these cannot come back
+/// with other bytes.
 fn breaks(on_disk: &Files, wanted: &Files) -> Vec<String> {
     let mut breaks = Vec::new();
     for (name, old) in on_disk {

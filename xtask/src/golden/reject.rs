@@ -1,6 +1,8 @@
-//! Makes the vectors that a decoder must reject: accepted ones with one mistake each, as `rejected.txt` lists them.
+//! Makes the vectors that a decoder must reject: accepted ones with one mistake each, as
+//! `rejected.txt` lists them.
 //!
-//! Each line states the error and its place, so that a vector cannot merely record what the decoder happens to do.
+//! Each line states the error and its place, so that a vector cannot merely record what the decoder
+//! happens to do.
 
 use std::ops::Range;
 
@@ -13,7 +15,8 @@ use super::vector::{Format, Outcome, Vector, xxh64};
 /// The list of rejected vectors, which explains its own format.
 pub(super) const LIST: &str = include_str!("rejected.txt");
 
-/// The context from which BLAKE3 derives the key for the digest of invalid blobs, as `docs/format.md` defines it.
+/// The context from which BLAKE3 derives the key for the digest of invalid blobs, as
+/// `docs/format.md` defines it.
 const INVALID_BLOBS_CONTEXT: &str = "blob-snapshot invalid blobs v1";
 
 /// Replaces error and place in the line of a released vector that a later version made valid.
@@ -77,7 +80,8 @@ struct Base<'a> {
 }
 
 impl Base<'_> {
-    /// Applies `edits`, and requires the decoder to reject the bytes with `verdict`. Also returns how they were made.
+    /// Applies `edits`, and requires the decoder to reject the bytes with `verdict`. Also returns
+    /// how they were made.
     fn damaged(&self, edits: &str, verdict: &str) -> Result<(Vec<u8>, Vec<String>)> {
         let old = &self.vector.bytes;
         let mut edits_checksum = false;
@@ -122,7 +126,8 @@ impl Base<'_> {
         Ok((bytes, origin))
     }
 
-    /// Corrects the checksum at the end for the bytes before it. Returns false if the format has none.
+    /// Corrects the checksum at the end for the bytes before it. Returns false if the format has
+    /// none.
     fn seal(&self, bytes: &mut [u8]) -> Result<bool> {
         match self.vector.format {
             Format::Counted(_) => return Ok(false),

@@ -22,8 +22,8 @@ pub(super) enum Format {
 }
 
 impl Format {
-    /// Reads the formats that the first word of a line in the lists of vectors stands for, such as `v2/both`. The
-    /// default version is 1.
+    /// Reads the formats that the first word of a line in the lists of vectors stands for, such as
+    /// `v2/both`. The default version is 1.
     pub(super) fn named(word: &str) -> Result<Vec<Self>> {
         let (version, framings) = word.split_once('/').unwrap_or(("v1", word));
         let version = version.trim_start_matches('v').parse().ok();
@@ -74,8 +74,8 @@ impl Format {
 #[derive(Clone, Debug)]
 pub(super) struct Vector {
     pub(super) format: Format,
-    /// The path in the directory of its format, without extension. It starts with `accept/` or `reject/`, and stays the same
-    /// if a later version changes the outcome.
+    /// The path in the directory of its format, without extension. It starts with `accept/` or
+    /// `reject/`, and stays the same if a later version changes the outcome.
     pub(super) path: String,
     /// What the vector shows, in one line.
     pub(super) about: &'static str,

@@ -1,5 +1,5 @@
-//! Writes and checks the listings of the public API, `api/*.txt`. They are committed, so that a review sees each change, and
-//! a line that was released stays.
+//! Writes and checks the listings of the public API, `api/*.txt`. They are committed, so that a
+//! review sees each change, and a line that was released stays.
 
 use std::path::Path;
 
@@ -23,7 +23,8 @@ const CRATES: [&str; 9] = [
     "snapshot-transport",
 ];
 
-/// Implementations that are not guaranteed: negative ones, and those of markers that depend on private details.
+/// Implementations that are not guaranteed: negative ones, and those of markers that depend on
+/// private details.
 const IGNORED: [&str; 5] = [
     " !core::",
     "Freeze for",
@@ -36,8 +37,8 @@ const IGNORED: [&str; 5] = [
 pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     let sh = repo::shell()?;
     let doc = cargo::metadata(&sh)?.target_directory.join("doc");
-    // The whole workspace is selected, as everywhere, since a smaller selection could compile RocksDB again. Features that
-    // only nodes turn on are part of the API, too.
+    // The whole workspace is selected, as everywhere, since a smaller selection could compile
+    // RocksDB again. Features that only nodes turn on are part of the API, too.
     let features = "--features=node-hook/blob-id";
     cmd!(
         sh,
@@ -66,17 +67,22 @@ pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     Ok(())
 }
 
-/// Lists the items of a crate, one on each line, and then the traits that the compiler and derives implement for its types.
+/// Lists the items of a crate, one on each line, and then the traits that the compiler and derives
+/// implement for its types.
 fn listing(json: &Path) -> Result<String> {
     let lines = |omit: bool| -> Result<Vec<String>> {
         let builder = Builder::from_rustdoc_json(json).omit_blanket_impls(true);
         let builder = builder.omit_auto_trait_impls(omit);
-        let api = builder.omit_auto_derived_impls(omit).build().with_context(|| {
-            format!(
-                "cannot read {}: a new toolchain needs another version of `public-api` in xtask/Cargo.toml",
-                json.display()
-            )
-        })?;
+        let api = builder
+            .omit_auto_derived_impls(omit)
+            .build()
+            .with_context(|| {
+                format!(
+                    "cannot read {}: a new toolchain needs another version of `public-api` in \
+                     xtask/Cargo.toml",
+                    json.display()
+                )
+            })?;
         Ok(api.items().map(|item| format!("{item}\n")).collect())
     };
     let (written, mut implied) = (lines(true)?, lines(false)?);

@@ -1,4 +1,5 @@
-//! `cargo xtask demo`: finds a wrong node and repairs it, and shows every command. `--tour` shows the commands for files.
+//! `cargo xtask demo`: finds a wrong node and repairs it, and shows every command. `--tour` shows
+//! the commands for files.
 //!
 //! `demo.sh` has the commands, and fails if one has the wrong result.
 
@@ -14,8 +15,8 @@ use crate::{cargo, print, repo};
 
 const SCRIPT: &str = "xtask/src/tasks/demo.sh";
 
-/// The programs of the demo. These packages give RocksDB the features that it has in the whole workspace, so it is not
-/// compiled again for the tests.
+/// The programs of the demo. These packages give RocksDB the features that it has in the whole
+/// workspace, so it is not compiled again for the tests.
 const PROGRAMS: [&str; 8] = [
     cargo::QUICK,
     "--package=snapshot-cli",

@@ -1,4 +1,5 @@
-//! `cargo xtask dist`: builds the release files: a Debian package, an archive of the same files, the bare binary and checksums.
+//! `cargo xtask dist`: builds the release files: a Debian package, an archive of the same files,
+//! the bare binary and checksums.
 //!
 //! `[package.metadata.deb]` of `snapshot-cli` lists the files and their places.
 
@@ -47,7 +48,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
     let sh = repo::shell()?;
     print::heading("build");
-    // The whole workspace is selected, as everywhere, so that dependencies have the same features and are not compiled again.
+    // The whole workspace is selected, as everywhere, so that dependencies have the same features
+    // and are not compiled again.
     let mut selection = vec!["--workspace", "--bin=blob-snapshot"];
     selection.extend(options.test.then_some("--bin=reference-node"));
     // `cargo auditable` passes the option on to commands that it runs in other directories.
@@ -97,8 +99,8 @@ pub(crate) fn run_unpacked(sh: &Shell, yes: bool) -> Result<()> {
     Ok(cmd!(sh, "sh {script} {dist} {fixtures}").run()?)
 }
 
-/// Generates the files that the repository does not have in the form in which they are installed, where
-/// `[package.metadata.deb]` looks for them.
+/// Generates the files that the repository does not have in the form in which they are installed,
+/// where `[package.metadata.deb]` looks for them.
 fn generate(sh: &Shell, release: &Path) -> Result<()> {
     let (program, generated) = (
         release.join("blob-snapshot"),
@@ -125,7 +127,8 @@ fn generate(sh: &Shell, release: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Copies the documents to `directory`. They keep their relative paths, so that links between them work.
+/// Copies the documents to `directory`. They keep their relative paths, so that links between them
+/// work.
 fn write_documents(sh: &Shell, directory: &Path) -> Result<()> {
     let listed = cmd!(sh, "git ls-files {DOCUMENTS...}").read()?;
     for path in listed.lines() {
@@ -160,8 +163,8 @@ fn without_dead_links(text: &str, directory: &Path) -> String {
     result + &text[copied..]
 }
 
-/// Collects the licence notices of all packages that the program contains, as their licences demand. Each text appears once,
-/// below the names of its packages.
+/// Collects the licence notices of all packages that the program contains, as their licences
+/// demand. Each text appears once, below the names of its packages.
 fn collect_notices(sh: &Shell) -> Result<String> {
     let format = "{p}";
     let linked = cmd!(
@@ -176,7 +179,8 @@ fn collect_notices(sh: &Shell) -> Result<String> {
 
     let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for package in metadata.packages {
-        // `cargo tree` prints this name, and adds a mark to macros, which are not part of the program.
+        // `cargo tree` prints this name, and adds a mark to macros, which are not part of the
+        // program.
         let name = format!("{} v{}", package.name, package.version);
         if package.source.is_none() || !linked.contains(name.as_str()) {
             continue;
@@ -212,7 +216,8 @@ fn collect_notices(sh: &Shell) -> Result<String> {
     Ok(notices)
 }
 
-/// Fills `directory` with the package, the archive, the binary and `SHA256SUMS`, and returns the path of the package.
+/// Fills `directory` with the package, the archive, the binary and `SHA256SUMS`, and returns the
+/// path of the package.
 fn pack(sh: &Shell, directory: &Path) -> Result<PathBuf> {
     sh.remove_path(directory)?;
     sh.create_dir(directory)?;

@@ -1,6 +1,7 @@
 //! `cargo xtask fuzz`: runs the targets of `fuzz/` on all cores and prints what each did.
 //!
-//! Corpora stay in the target directory and grow from run to run. So do inputs that fail: the next run begins with them.
+//! Corpora stay in the target directory and grow from run to run. So do inputs that fail: the next
+//! run begins with them.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -12,7 +13,8 @@ use xshell::{Shell, cmd};
 use super::setup::{self, CARGO_FUZZ, Install};
 use crate::{cargo, print, repo};
 
-/// Targets with more directories of first inputs than their corpus and their own one in `fuzz/seeds`.
+/// Targets with more directories of first inputs than their corpus and their own one in
+/// `fuzz/seeds`.
 const SEEDS: [(&str, &str); 5] = [
     ("decoder", "golden-vectors/v1/accept"),
     ("decoder", "golden-vectors/v1/reject"),
@@ -88,8 +90,9 @@ fn campaign(sh: &Shell, names: &[String], time: Duration) -> Result<()> {
 /// Builds the targets, and returns the directory they are in.
 fn build(sh: &Shell, directory: &Path) -> Result<PathBuf> {
     let host = &cmd!(sh, "rustc --print host-tuple").read()?;
-    // Sanitizers find mistakes in `unsafe` code, which this project does not have, and take most of the time. Tracing
-    // comparisons takes half of the rest: the targets themselves produce the values that comparisons ask for.
+    // Sanitizers find mistakes in `unsafe` code, which this project does not have, and take most of
+    // the time. Tracing comparisons takes half of the rest: the targets themselves produce the
+    // values that comparisons ask for.
     let options = ["--sanitizer=none", "--no-trace-compares"];
     cmd!(
         sh,
@@ -111,15 +114,18 @@ fn fuzz(programs: &Path, directory: &Path, name: &str, time: Duration) -> Result
     let time = format!("-max_total_time={}", time.as_secs().max(1));
     // Failing inputs become part of the corpus.
     let failures = format!("-artifact_prefix={}/", corpus.display());
-    // The timeout counts wall time, and a process on a busy machine can wait for more than a minute.
+    // The timeout counts wall time, and a process on a busy machine can wait for more than a
+    // minute.
     let limits = ["-rss_limit_mb=512", "-timeout=300"];
-    // These options more than double the number of runs: no time is spent on weighing inputs and looking for shorter ones.
+    // These options more than double the number of runs: no time is spent on weighing inputs and
+    // looking for shorter ones.
     let speed = ["-entropic=0", "-reduce_inputs=0"];
     let command = cmd!(
         sh,
         "{program} {corpus} {own_seeds} {seeds...} {time} {failures} {limits...} {speed...}"
     );
-    // A backtrace takes more memory than a target may use, and a target that runs out of memory while it panics hangs.
+    // A backtrace takes more memory than a target may use, and a target that runs out of memory
+    // while it panics hangs.
     let command = command.env("RUST_BACKTRACE", "0");
     let output = command.quiet().ignore_status().output()?;
     let printed = String::from_utf8_lossy(&output.stderr);

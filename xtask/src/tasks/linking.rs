@@ -1,6 +1,7 @@
-//! Tests that a storage node can link the libraries, with RocksDB's handles for many threads, as nodes have them, and with
-//! each release of `prometheus` that the hook permits. `examples/node` is such a node. `examples/released` has programs that
-//! were written against released commits, and are never changed.
+//! Tests that a storage node can link the libraries, with RocksDB's handles for many threads, as
+//! nodes have them, and with each release of `prometheus` that the hook permits. `examples/node` is
+//! such a node. `examples/released` has programs that were written against released commits, and
+//! are never changed.
 //!
 //! RocksDB's C++ does not depend on any of this, and is not compiled again.
 
@@ -36,7 +37,8 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     let only = ["--", "node::", "view::"];
     cmd!(sh, "cargo test {build...} {tests...} {only...}").run()?;
 
-    // In the workspace's own target directory, a new `ROCKSDB_LIB_DIR` would make cargo compile RocksDB again.
+    // In the workspace's own target directory, a new `ROCKSDB_LIB_DIR` would make cargo compile
+    // RocksDB again.
     let target = cargo::metadata(sh)?.target_directory.join("example-node");
     let _target = sh.push_env("CARGO_TARGET_DIR", target);
     let _library = match env::var_os("ROCKSDB_LIB_DIR") {
@@ -64,7 +66,8 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     );
     ensure!(
         !linked.read()?.contains("snapshot-trust"),
-        "a node that does not ask for blob IDs links what computes them: it belongs behind a feature"
+        "a node that does not ask for blob IDs links what computes them: it belongs behind a \
+         feature"
     );
     Ok(())
 }
@@ -87,7 +90,8 @@ fn run_package(sh: &Shell, directory: &str, prometheus: &str, programs: &[&str])
     Ok(())
 }
 
-/// Finds the directory of the `librocksdb.a` that the workspace links, in cargo's messages from building it.
+/// Finds the directory of the `librocksdb.a` that the workspace links, in cargo's messages from
+/// building it.
 fn library(messages: &str) -> Result<PathBuf> {
     #[derive(Deserialize)]
     struct Executed {

@@ -1,4 +1,5 @@
-//! The tasks that build the workspace's programs and run one of them: `simulate`, `faults`, `bench`.
+//! The tasks that build the workspace's programs and run one of them: `simulate`, `faults`,
+//! `bench`.
 //!
 //! The programs define and describe their own arguments.
 
@@ -42,7 +43,8 @@ pub(crate) fn bench(arguments: &Arguments) -> Result<()> {
 fn run(program: &str, options: &[&str], arguments: &[OsString]) -> Result<()> {
     setup::run(Install::Ask, &[])?;
     print::heading("build");
-    // The whole workspace is always selected: with a smaller selection, cargo may compile RocksDB again.
+    // The whole workspace is always selected: with a smaller selection, cargo may compile RocksDB
+    // again.
     let selection = [&["--workspace", "--bins"], options].concat();
     let program = build(&repo::shell()?, &selection)?.join(program);
     // The program runs in the user's directory, as its arguments may have relative paths.

@@ -1,7 +1,9 @@
-//! Tests the second decoder, `tools/snapshot_decoder.py`, and compares its digests and blob IDs with ours.
+//! Tests the second decoder, `tools/snapshot_decoder.py`, and compares its digests and blob IDs
+//! with ours.
 //!
-//! It is written in Python, from the document alone. If it disagrees with the golden vectors, then the decoder, the vectors
-//! or the document are wrong. `golden/dump.rs` checks that both decoders reject the same vectors for the same rules.
+//! It is written in Python, from the document alone. If it disagrees with the golden vectors, then
+//! the decoder, the vectors or the document are wrong. `golden/dump.rs` checks that both decoders
+//! reject the same vectors for the same rules.
 
 use std::sync::Mutex;
 
@@ -58,8 +60,8 @@ fn compare_digests(sh: &Shell) -> Result<()> {
     Ok(())
 }
 
-/// Compares blob IDs for numbers of shards that lead to all variants of the code, and for symbols that fill blocks of 64
-/// bytes and those that do not.
+/// Compares blob IDs for numbers of shards that lead to all variants of the code, and for symbols
+/// that fill blocks of 64 bytes and those that do not.
 fn compare_blob_ids(sh: &Shell) -> Result<()> {
     let decoder = sh.current_dir().join(DECODER);
     let directory = sh.create_temp_dir()?;

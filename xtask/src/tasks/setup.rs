@@ -1,6 +1,7 @@
 //! Finds the tools that a build needs, and installs the missing ones if the user agrees.
 //!
-//! Every task that builds begins with this, so that a user learns at once what is missing, and not after ten minutes.
+//! Every task that builds begins with this, so that a user learns at once what is missing, and not
+//! after ten minutes.
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -29,10 +30,12 @@ impl Install {
 /// Something that a task needs.
 #[derive(Clone, Copy)]
 pub(crate) struct Need {
-    /// The Debian package that has it, or the crate to install with cargo if the name begins with `cargo-`.
+    /// The Debian package that has it, or the crate to install with cargo if the name begins with
+    /// `cargo-`.
     package: &'static str,
     what: &'static str,
-    /// A shell command that fails if it is missing, and otherwise prints its version in the first line.
+    /// A shell command that fails if it is missing, and otherwise prints its version in the first
+    /// line.
     probe: &'static str,
 }
 
@@ -46,7 +49,8 @@ const BUILD: [Need; 4] = [
     Need {
         package: "libclang-dev",
         what: "libclang, for RocksDB's Rust bindings",
-        // These are the places where bindgen looks: the variable, the linker's cache, and the directory that LLVM names.
+        // These are the places where bindgen looks: the variable, the linker's cache, and the
+        // directory that LLVM names.
         probe: r#"if [ -n "$LIBCLANG_PATH" ]; then echo "libclang in $LIBCLANG_PATH"; else
             /sbin/ldconfig -p | grep -om1 '/.*/libclang[-.][0-9s].*' || ls "$(llvm-config --libdir)"/libclang.*
         fi"#,
@@ -54,7 +58,8 @@ const BUILD: [Need; 4] = [
     Need {
         package: "python3",
         what: "Python 3.9 or later, for the second decoder",
-        probe: "python3 -c 'import sys; sys.version_info >= (3, 9) or exit(1)' && python3 --version",
+        probe: "python3 -c 'import sys; sys.version_info >= (3, 9) or exit(1)' && python3 \
+            --version",
     },
     Need {
         package: "git",
@@ -111,8 +116,9 @@ pub(crate) const DEBOOTSTRAP: Need = Need {
     probe: "debootstrap --version",
 };
 
-/// Makes sure that the tools of every build and those in `more` are installed, and prints their versions in one line. If
-/// tools are missing and not to be installed, the error contains the command that installs them.
+/// Makes sure that the tools of every build and those in `more` are installed, and prints their
+/// versions in one line. If tools are missing and not to be installed, the error contains the
+/// command that installs them.
 pub(crate) fn run(install: Install, more: &[Need]) -> Result<()> {
     let sh = Shell::new()?;
     let needs = [&BUILD[..], more].concat();
@@ -127,7 +133,8 @@ pub(crate) fn run(install: Install, more: &[Need]) -> Result<()> {
         let command = command(&wanted, is_root);
         if !is_agreed(install, is_root, &command)? {
             bail!(
-                "something is missing; this installs it, on Debian and its relatives:\n\n    {command}\n"
+                "something is missing; this installs it, on Debian and its relatives:\n\n    \
+                 {command}\n"
             );
         }
         cmd!(sh, "sh -c {command}").run()?;

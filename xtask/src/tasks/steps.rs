@@ -1,7 +1,8 @@
 //! The steps of `cargo xtask test`.
 //!
-//! The default steps share one build, so that a first run ends soon. Everything that links RocksDB is built in the release
-//! profile and for the whole workspace: another profile or feature set would compile its C++ again.
+//! The default steps share one build, so that a first run ends soon. Everything that links RocksDB
+//! is built in the release profile and for the whole workspace: another profile or feature set
+//! would compile its C++ again.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -84,10 +85,12 @@ const PYTHON: &str = "ruff check --no-cache tools && ruff format --no-cache --ch
 const SCRIPTS: &str = "shellcheck $(git grep -lE '^#!/.*sh')";
 const LINTIAN: &str = "lintian --fail-on error \"${CARGO_TARGET_DIR:-target}\"/dist/*.deb";
 const ALERTS: &str = "promtool test rules ops/tests/*.yml";
-/// Advisories are checked on a schedule instead, so that a new one does not fail an unrelated change.
+/// Advisories are checked on a schedule instead, so that a new one does not fail an unrelated
+/// change.
 const DENY: &str = "cargo deny --locked check --deny unmatched-skip --deny unnecessary-skip \
     bans licenses sources";
-/// Clippy checks RocksDB's multi-threaded handles, which nodes use. The tests are built with the others.
+/// Clippy checks RocksDB's multi-threaded handles, which nodes use. The tests are built with the
+/// others.
 const CLIPPY: &str = "cargo clippy --locked --release --workspace --all-targets \
     --features rocksdb/multi-threaded-cf -- -D warnings";
 const RUSTDOC: &str =
@@ -153,7 +156,8 @@ fn set_up(context: &Context<'_>) -> Result<()> {
     setup::run(Install::ask_unless(context.yes), &needs)
 }
 
-/// Type-checks the workspace with the toolchain in `$MINIMUM_RUST`. This crate declares a newer minimum.
+/// Type-checks the workspace with the toolchain in `$MINIMUM_RUST`. This crate declares a newer
+/// minimum.
 fn minimum_rust(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let bin = sh.var("MINIMUM_RUST")? + "/bin";
     let metadata = cargo::metadata(sh)?;
@@ -204,7 +208,8 @@ fn without_rocksdb(Context { sh, .. }: &Context<'_>) -> Result<()> {
         .read()?;
     ensure!(
         !tree.contains("librocksdb-sys"),
-        "one of these packages depends on RocksDB; `cargo tree --no-default-features --invert rocksdb` shows which"
+        "one of these packages depends on RocksDB; `cargo tree --no-default-features --invert \
+         rocksdb` shows which"
     );
     run_tests(sh, &selection, &[])
 }

@@ -11,7 +11,8 @@ use crate::{print, repo};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
-    /// Run every step, as CI does: also clippy, rustdoc, other feature sets, the simulation and the fault campaign
+    /// Run every step, as CI does: also clippy, rustdoc, other feature sets, the simulation and the
+    /// fault campaign
     #[arg(long)]
     all: bool,
     /// Run only this step (may be given several times)
@@ -150,7 +151,8 @@ fn succeeds(sh: &Shell, probe: &str) -> bool {
     probe.ignore_stderr().read().is_ok()
 }
 
-/// Names the programs whose tests did not run. Outside CI, the test runner counts such a test as passed.
+/// Names the programs whose tests did not run. Outside CI, the test runner counts such a test as
+/// passed.
 fn missing_programs(sh: &Shell) -> Option<String> {
     let mut missing = vec![
         "nginx",

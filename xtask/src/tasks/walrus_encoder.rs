@@ -1,6 +1,7 @@
 //! `cargo xtask compare-walrus`: compares blob IDs with those of Walrus's released encoder.
 //!
-//! The encoder is a package for Node.js, which is downloaded into the target directory. The project never depends on it.
+//! The encoder is a package for Node.js, which is downloaded into the target directory. The project
+//! never depends on it.
 
 use anyhow::{Context as _, Result, ensure};
 use rand::{Rng as _, SeedableRng as _, seq::IndexedRandom as _};
@@ -45,8 +46,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let (ours, length, shards) = (case.blob_id()?, case.blob.len(), case.shards);
         ensure!(
             ours.to_string() == theirs,
-            "blob {index} of seed {}, {length} bytes for {shards} shards, has the ID {ours}, but {theirs} by \
-             {PACKAGE}",
+            "blob {index} of seed {}, {length} bytes for {shards} shards, has the ID {ours}, but \
+             {theirs} by {PACKAGE}",
             options.seed
         );
     }

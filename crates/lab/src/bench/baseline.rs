@@ -1,9 +1,12 @@
-//! The baseline: our reimplementation of how upstream's node writes and reads a snapshot, and a loader in the same style.
+//! The baseline: our reimplementation of how upstream's node writes and reads a snapshot, and a
+//! loader in the same style.
 //!
-//! Writing: rows are decoded with `bcs`, as a typed table does it, encoded again with two allocations, and go one by
-//! one through a 1 MiB `BufWriter`. Reading allocates and decodes each entry. Loading uses write batches. There is one thread.
-//! The baseline leaves out three steps of upstream's node that are not needed: a second pass for the digest, renaming the
-//! file, and collecting rows that were read. Only the sealed framing is written, so that both sides write the same bytes.
+//! Writing: rows are decoded with `bcs`, as a typed table does it, encoded again with two
+//! allocations, and go one by one through a 1 MiB `BufWriter`. Reading allocates and decodes each
+//! entry. Loading uses write batches. There is one thread. The baseline leaves out three steps of
+//! upstream's node that are not needed: a second pass for the digest, renaming the file, and
+//! collecting rows that were read. Only the sealed framing is written, so that both sides write the
+//! same bytes.
 
 use std::fs::{self, File};
 use std::hash::Hasher as _;

@@ -1,4 +1,5 @@
-//! The steps that measure one operation on a snapshot: creating, verifying, encoding, restoring and fetching it.
+//! The steps that measure one operation on a snapshot: creating, verifying, encoding, restoring and
+//! fetching it.
 
 use std::fs;
 use std::time::Duration;
@@ -70,7 +71,8 @@ impl Bench {
         ])
     }
 
-    /// The peak memory of four operations at three sizes, beyond that of a process that only opens the database.
+    /// The peak memory of four operations at three sizes, beyond that of a process that only opens
+    /// the database.
     pub(super) fn memory(&self) -> Result<Vec<Row>> {
         crate::remove(OUTPUT.as_ref())?;
         let mut table = Vec::new();

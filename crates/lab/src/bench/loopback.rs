@@ -1,5 +1,5 @@
-//! Servers on the loopback interface, so that the network does not limit what is measured: a web server, which is a mirror or
-//! an aggregator, and a Sui full node.
+//! Servers on the loopback interface, so that the network does not limit what is measured: a web
+//! server, which is a mirror or an aggregator, and a Sui full node.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
@@ -12,7 +12,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use test_support::scripted::{Request, listen};
 
-/// The full node of `tools/stand_in.py`. The process ends when this value is dropped, which closes its standard input.
+/// The full node of `tools/stand_in.py`. The process ends when this value is dropped, which closes
+/// its standard input.
 pub(super) struct FullNode {
     _process: Child,
     pub(super) url: String,
@@ -45,7 +46,8 @@ pub(super) fn serve(root: PathBuf, delay: Duration) -> String {
     listen(move |stream| answer_all(&root, delay, &stream))
 }
 
-/// Answers the requests of one connection. Unlike the servers of the tests, it keeps the connection open and streams from disk.
+/// Answers the requests of one connection. Unlike the servers of the tests, it keeps the connection
+/// open and streams from disk.
 #[expect(clippy::disallowed_methods, reason = "the delay is simulated")]
 fn answer_all(root: &Path, delay: Duration, mut stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
@@ -67,7 +69,8 @@ fn answer_all(root: &Path, delay: Duration, mut stream: &TcpStream) -> io::Resul
         let (last, length) = (end.min(size) - 1, end.min(size) - first);
         write!(
             stream,
-            "HTTP/1.1 {status}\r\nContent-Range: bytes {first}-{last}/{size}\r\nContent-Length: {length}\r\n\r\n"
+            "HTTP/1.1 {status}\r\nContent-Range: bytes {first}-{last}/{size}\r\nContent-Length: \
+             {length}\r\n\r\n"
         )?;
         file.seek(SeekFrom::Start(first as u64))?;
         io::copy(&mut file.take(length as u64), &mut stream)?;

@@ -1,4 +1,5 @@
-//! The machine on which the benchmark runs: its description, its other load, its disk and its page cache.
+//! The machine on which the benchmark runs: its description, its other load, its disk and its page
+//! cache.
 
 use std::path::Path;
 use std::time::Instant;
@@ -33,7 +34,8 @@ impl Machine {
     }
 }
 
-/// Returns a function that gives the average number of cores that were busy with other work since this call.
+/// Returns a function that gives the average number of cores that were busy with other work since
+/// this call.
 pub(super) fn watch() -> impl FnOnce() -> f64 {
     let now = || other_cpu_seconds(&read("/proc/stat"), &read("/proc/self/stat"));
     let before = now();
@@ -80,12 +82,14 @@ pub fn require_disk(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Waits for all writes to the file system of the current directory, so that they do not slow down the next measurement.
+/// Waits for all writes to the file system of the current directory, so that they do not slow down
+/// the next measurement.
 pub(super) fn sync() -> Result<()> {
     Ok(rustix::fs::syncfs(fs::File::open(".")?)?)
 }
 
-/// Reads a file or directory into the page cache. Some virtual machines evict pages after a few idle seconds.
+/// Reads a file or directory into the page cache. Some virtual machines evict pages after a few
+/// idle seconds.
 pub(super) fn warm(path: &Path) -> Result<()> {
     if path.is_dir() {
         return fs::read_dir(path)?.try_for_each(|entry| warm(&entry?.path()));

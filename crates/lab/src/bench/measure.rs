@@ -26,8 +26,8 @@ pub fn time<T>(work: impl FnOnce() -> Result<T>) -> Result<Usage> {
     })
 }
 
-/// Calls `work` with the index of each side, once per round. Each round starts with another side, so that no side always runs
-/// first.
+/// Calls `work` with the index of each side, once per round. Each round starts with another side,
+/// so that no side always runs first.
 pub fn in_rounds(
     sides: usize,
     rounds: u16,
@@ -57,8 +57,9 @@ impl Samples {
         percentile(self.0.iter().map(|run| run.peak_mib), 1.0)
     }
 
-    /// The median of the ratios within each round. The speed of a shared machine can change by 50% within seconds, so the
-    /// medians of two sides are less comparable than their runs in one round.
+    /// The median of the ratios within each round. The speed of a shared machine can change by 50%
+    /// within seconds, so the medians of two sides are less comparable than their runs in one
+    /// round.
     pub fn times_as_long_as(&self, other: &Self) -> f64 {
         let rounds = self.0.iter().zip(&other.0);
         median(rounds.map(|(ours, other)| ours.seconds / other.seconds))

@@ -1,7 +1,8 @@
-//! The benchmark: its options, its steps, and the databases and files that they share (`docs/performance.md`).
+//! The benchmark: its options, its steps, and the databases and files that they share
+//! (`docs/performance.md`).
 //!
-//! A missed target is a line in the table, never an error. All paths are relative to the current directory, which is a
-//! scratch directory, so they have no spaces and fit into a command line.
+//! A missed target is a line in the table, never an error. All paths are relative to the current
+//! directory, which is a scratch directory, so they have no spaces and fit into a command line.
 
 pub mod baseline;
 mod files;

@@ -1,4 +1,5 @@
-//! Measures how long the hook pauses a node's event processing at an epoch boundary, with and without a writing client.
+//! Measures how long the hook pauses a node's event processing at an epoch boundary, with and
+//! without a writing client.
 
 use std::num::NonZeroU64;
 use std::path::Path;
@@ -46,8 +47,8 @@ const ROWS: usize = 10_000;
 /// Values that a client writes again and again into each column family of a shard.
 const SLIVERS: u64 = 256;
 
-/// The time for which a client has written at full rate when a boundary comes, and for which `prepare` comes earlier. With few
-/// rows it is shorter.
+/// The time for which a client has written at full rate when a boundary comes, and for which
+/// `prepare` comes earlier. With few rows it is shorter.
 const LEAD: Duration = Duration::from_secs(10);
 const LEAD_PER_ROW: Duration = Duration::from_micros(5);
 
@@ -66,7 +67,8 @@ struct BenchNode {
 }
 
 impl BenchNode {
-    /// A node with `rows` rows. Compactions would disturb one side of a comparison or the other, so most nodes have none.
+    /// A node with `rows` rows. Compactions would disturb one side of a comparison or the other, so
+    /// most nodes have none.
     fn new(rows: u64, auto_compaction: bool) -> Result<Self> {
         let tuning = Tuning {
             auto_compaction,
@@ -161,8 +163,8 @@ impl BenchNode {
         Ok(took)
     }
 
-    /// The median milliseconds of a checkpoint with `bytes` bytes in memory for each column family. If `prepared`, the node has
-    /// flushed them before, as `SnapshotHook::prepare` does.
+    /// The median milliseconds of a checkpoint with `bytes` bytes in memory for each column family.
+    /// If `prepared`, the node has flushed them before, as `SnapshotHook::prepare` does.
     fn checkpoint_of_full(&self, bytes: usize, prepared: bool) -> Result<f64> {
         let mut millis = Vec::new();
         for _ in 0..CHECKPOINTS {
@@ -178,8 +180,8 @@ impl BenchNode {
         Ok(median(millis))
     }
 
-    /// Writes at most `writes` incompressible values into all column families of the shards without a pause, until `is_over`.
-    /// Returns the seconds that the slowest write took.
+    /// Writes at most `writes` incompressible values into all column families of the shards without
+    /// a pause, until `is_over`. Returns the seconds that the slowest write took.
     fn write_at_full_rate(&self, writes: u64, is_over: &AtomicBool) -> Result<f64> {
         let mut sliver = vec![0; VALUE];
         ChaCha8Rng::seed_from_u64(1).fill_bytes(&mut sliver);
@@ -197,8 +199,9 @@ impl BenchNode {
         Ok(slowest)
     }
 
-    /// The seconds of a boundary that comes after a client has written at full rate for `lead`, and of the client's slowest
-    /// write. If `prepared`, `SnapshotHook::prepare` is called that long before the boundary.
+    /// The seconds of a boundary that comes after a client has written at full rate for `lead`, and
+    /// of the client's slowest write. If `prepared`, `SnapshotHook::prepare` is called that long
+    /// before the boundary.
     #[expect(
         clippy::disallowed_methods,
         reason = "the client needs time to fill the memtables"
@@ -230,7 +233,8 @@ impl BenchNode {
 }
 
 impl Bench {
-    /// The pause in the two modes that take a checkpoint, against a checkpoint alone, at three sizes.
+    /// The pause in the two modes that take a checkpoint, against a checkpoint alone, at three
+    /// sizes.
     pub(super) fn pause(&self) -> Result<Vec<Row>> {
         let mut table = Vec::new();
         for rows in [self.rows / 200, self.rows / 20, self.rows / 2] {
@@ -290,7 +294,8 @@ impl Bench {
         Ok(table)
     }
 
-    /// The pause at a boundary while a client writes as fast as it can, and the client's slowest write.
+    /// The pause at a boundary while a client writes as fast as it can, and the client's slowest
+    /// write.
     pub(super) fn full_rate(&self) -> Result<Vec<Row>> {
         let lead = LEAD.min(LEAD_PER_ROW * self.rows as u32);
         let mut table = Vec::new();
@@ -302,7 +307,8 @@ impl Bench {
             let mut pauses = Vec::new();
             let mut slowest_write: f64 = 0.0;
             for _ in 0..CHECKPOINTS {
-                // The client writes gigabytes, so each boundary gets a new node, which replaces the previous one.
+                // The client writes gigabytes, so each boundary gets a new node, which replaces the
+                // previous one.
                 let node = BenchNode::new(self.rows / 10, true)?;
                 let hook = node.hook(mode)?;
                 let (pause, write) =

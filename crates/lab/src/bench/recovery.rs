@@ -1,5 +1,5 @@
-//! The steps that measure what an operator waits for, by running `blob-snapshot`: commands on a large node, `bootstrap`,
-//! `status` and `publish`.
+//! The steps that measure what an operator waits for, by running `blob-snapshot`: commands on a
+//! large node, `bootstrap`, `status` and `publish`.
 
 use std::fs;
 use std::time::Duration;
@@ -22,7 +22,8 @@ const ROWS_PER_SLIVER_FILE: u64 = 40;
 const AGGREGATOR_DELAY: Duration = Duration::from_secs(1);
 
 impl Bench {
-    /// The cost of shards for `restore --replace-tables`, and the cost of other families' files for four commands.
+    /// The cost of shards for `restore --replace-tables`, and the cost of other families' files for
+    /// four commands.
     pub(super) fn shards(&self) -> Result<Vec<Row>> {
         let snapshot = &self.node_snapshot()?;
         let files = (self.rows / ROWS_PER_SLIVER_FILE).max(1);
@@ -72,7 +73,8 @@ impl Bench {
         let bootstrap = |delay| {
             let (rpc, address) = (&full_node.url, loopback::serve("aggregator".into(), delay));
             Task::Program(format!(
-                "bootstrap --certified --network=testnet --sui-rpc={rpc} --from=walrus+http://{address} --db {OUTPUT}"
+                "bootstrap --certified --network=testnet --sui-rpc={rpc} \
+                 --from=walrus+http://{address} --db {OUTPUT}"
             ))
         };
         let tasks = [
@@ -105,7 +107,8 @@ impl Bench {
         ])
     }
 
-    /// Compares the peers' word with a blob ID that the operator gives, with the same two stores as mirrors.
+    /// Compares the peers' word with a blob ID that the operator gives, with the same two stores as
+    /// mirrors.
     fn peers(&self, snapshot: &str, blob_id: BlobId) -> Result<Row> {
         fs::create_dir("peer-b").and_then(|()| fs::create_dir("peer-c"))?;
         Task::Program(format!("publish {snapshot} --to peer-b --to peer-c")).run_in_child()?;
@@ -125,7 +128,8 @@ impl Bench {
         let (full_node, _) = certify(snapshot)?;
         fs::create_dir("snapshots")?;
         fs::hard_link(snapshot, format!("snapshots/snapshot_epoch_{EPOCH}.bin"))?;
-        // The output is removed before each run, so a run with its state there is always a first run.
+        // The output is removed before each run, so a run with its state there is always a first
+        // run.
         let [first, later] = [OUTPUT, "./state"].map(|state| {
             Task::Status(format!(
                 "--no-diff --network=testnet --sui-rpc={} --snapshot-dir snapshots --state {state}",
@@ -163,7 +167,8 @@ impl Bench {
         let [later] = self.compare(snapshot, &[task])?;
         let read = percentile(later.0.iter().map(|run| run.read_mib), 1.0);
         let what = format!("{what}: bytes read vs snapshot");
-        // The limit leaves room for CA certificates and small files, but not for a pass over the snapshot.
+        // The limit leaves room for CA certificates and small files, but not for a pass over the
+        // snapshot.
         let row = Row::new(what, read / size, Unit::Times).target(0.01);
         Ok(row.details(format!("{read:.2} of {size:.0} MiB, in {later}")))
     }

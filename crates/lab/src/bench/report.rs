@@ -7,10 +7,12 @@ use serde::Serialize;
 use crate::bench::machine::Machine;
 use crate::bench::measure::Samples;
 
-/// A ratio that misses its target by at most this share counts as met, because shared machines are that noisy.
+/// A ratio that misses its target by at most this share counts as met, because shared machines are
+/// that noisy.
 const TOLERANCE: f64 = 0.1;
 
-/// With more cores than this busy with other work, times are unreliable. The kernel's work for the benchmark stays below it.
+/// With more cores than this busy with other work, times are unreliable. The kernel's work for the
+/// benchmark stays below it.
 const MAX_NOISE: f64 = 0.2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -185,7 +187,8 @@ impl fmt::Display for Report {
             let noise = self.noise;
             writeln!(
                 f,
-                "NOISY: {noise:.2} cores were busy with other work; measure again on a quiet machine"
+                "NOISY: {noise:.2} cores were busy with other work; measure again on a quiet \
+                 machine"
             )?;
         }
         let heading = ["what", "result", "target", "verdict", "measured"];

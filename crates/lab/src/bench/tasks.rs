@@ -1,6 +1,8 @@
-//! The work that is measured. Each task runs in a separate process, which reports its time, peak memory and reads.
+//! The work that is measured. Each task runs in a separate process, which reports its time, peak
+//! memory and reads.
 //!
-//! A task opens its database or prepares its input before its clock starts, unless it runs `blob-snapshot`.
+//! A task opens its database or prepares its input before its clock starts, unless it runs
+//! `blob-snapshot`.
 
 use std::fs::{self, File};
 use std::hint::black_box;
@@ -74,7 +76,8 @@ pub(super) enum Task {
     ReadWal(PathBuf),
 }
 
-/// Runs `blob-snapshot --json`, which must succeed. `expected` is text in the output that shows that it did the intended work.
+/// Runs `blob-snapshot --json`, which must succeed. `expected` is text in the output that shows
+/// that it did the intended work.
 fn program(line: &str, expected: &str) -> Result<Usage> {
     let mut command = Command::new(env::current_exe()?.with_file_name("blob-snapshot"));
     command.arg("--json").args(line.split(' '));
@@ -92,7 +95,8 @@ fn program(line: &str, expected: &str) -> Result<Usage> {
 }
 
 impl Task {
-    /// The command `create`, which unlike [`Task::Create`] also opens the database and reads the file back.
+    /// The command `create`, which unlike [`Task::Create`] also opens the database and reads the
+    /// file back.
     pub(super) fn create_command(db: &str, version: u8) -> Self {
         let options = format!("--epoch={EPOCH} --format-version={version}");
         Self::Program(format!("create {db} {options} -o {OUTPUT}"))
@@ -150,7 +154,8 @@ impl Task {
     }
 }
 
-/// Runs a task, given as JSON. This process must do nothing else, since its peak memory is reported.
+/// Runs a task, given as JSON. This process must do nothing else, since its peak memory is
+/// reported.
 pub fn run(task: &str) -> Result<Usage> {
     serde_json::from_str::<Task>(task)?.run()
 }
@@ -205,7 +210,8 @@ fn scan(db: &Path, family: ColumnFamily) -> Result<Usage> {
     })
 }
 
-/// Writes the first MiB of `from` repeatedly, so that the task needs no memory besides the page cache.
+/// Writes the first MiB of `from` repeatedly, so that the task needs no memory besides the page
+/// cache.
 fn write_and_sync(from: &Path, to: &Path) -> Result<Usage> {
     let length = fs::metadata(from)?.len() as usize;
     let mut piece = Vec::new();

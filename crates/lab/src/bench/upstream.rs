@@ -1,8 +1,10 @@
-//! Our reimplementation of upstream's snapshot loader, from a description of its design. It shares no code with upstream.
+//! Our reimplementation of upstream's snapshot loader, from a description of its design. It shares
+//! no code with upstream.
 //!
-//! It reads the entire file, computes the blob ID with the plain program, decodes all rows, and writes one batch. Where there is
-//! a choice, it takes the faster way: the file is already on the disk, the aggregate rows are computed in memory and written in
-//! key order, and the batch is synced to the WAL but not flushed.
+//! It reads the entire file, computes the blob ID with the plain program, decodes all rows, and
+//! writes one batch. Where there is a choice, it takes the faster way: the file is already on the
+//! disk, the aggregate rows are computed in memory and written in key order, and the batch is
+//! synced to the WAL but not flushed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,8 +30,8 @@ use crate::node::event::{BlobObject, Storage};
 /// The tag of the section with the marks of invalid blobs.
 const MARKS: u64 = 4;
 
-/// Loads a counted snapshot of format version 2 into a new database in `dir`. Returns the database, so that the time for
-/// closing it need not be measured.
+/// Loads a counted snapshot of format version 2 into a new database in `dir`. Returns the database,
+/// so that the time for closing it need not be measured.
 pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
     let bytes = fs::read(path)?;
     let computed = plain_blob_id::blob_id(&bytes, ShardCount::MAINNET.get().into());
@@ -93,7 +95,8 @@ pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
     Ok(db)
 }
 
-/// The blob of an object, and the merge operands of the events that registered and certified the object.
+/// The blob of an object, and the merge operands of the events that registered and certified the
+/// object.
 fn operands(
     object_id: ObjectId,
     record: &Record,
@@ -131,7 +134,8 @@ fn section(input: &mut &[u8], tag: u64) -> Result<u64> {
     number::<8>(input)
 }
 
-/// Reads a length and that many bytes. All fields are shorter than 128 bytes, so their ULEB128 length is one byte.
+/// Reads a length and that many bytes. All fields are shorter than 128 bytes, so their ULEB128
+/// length is one byte.
 fn field<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
     let len = number::<1>(input)? as usize;
     input.split_off(..len).context("the file ends early")

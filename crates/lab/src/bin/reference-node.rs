@@ -1,6 +1,7 @@
 //! The program `reference-node`: makes databases to look at and to measure with, and runs nodes.
 //!
-//! Only the command line and its output are here. The library does the work, and defines the arguments of each command.
+//! Only the command line and its output are here. The library does the work, and defines the
+//! arguments of each command.
 
 use std::io::{ErrorKind, Write as _};
 use std::iter;
@@ -48,8 +49,8 @@ enum Command {
         #[command(flatten)]
         plan: BenchPlan,
     },
-    /// Run clusters of nodes with everything going wrong that can, and check that all nodes that take
-    /// a snapshot take the same one
+    /// Run clusters of nodes with everything going wrong that can, and check that all nodes that
+    /// take a snapshot take the same one
     Simulate(Run),
     /// Run one such cluster and show what each node had at each boundary; its files stay
     Cluster {
@@ -63,10 +64,11 @@ enum Command {
         #[arg(long, default_value_t = 4)]
         nodes: usize,
     },
-    /// Run a node, with blob info snapshots on, along a stream of events from where it stands to the end
+    /// Run a node, with blob info snapshots on, along a stream of events from where it stands to
+    /// the end
     ///
-    /// The events are those of the seed, so that the process may end at any moment, be it by SIGKILL,
-    /// and the next one goes on.
+    /// The events are those of the seed, so that the process may end at any moment, be it by
+    /// SIGKILL, and the next one goes on.
     Follow(Follow),
 }
 
@@ -105,7 +107,8 @@ fn run(Cli { command, json }: Cli) -> Result<()> {
                 ["artifacts compared", CRASHES, FAULTS].map(|name| counts.sum(name));
             print(json, &lines, || {
                 format!(
-                    "{}checkpoints and snapshots compared byte for byte: {compared}; crashes: {crashes}; other faults: {faults}\n",
+                    "{}checkpoints and snapshots compared byte for byte: {compared}; crashes: \
+                     {crashes}; other faults: {faults}\n",
                     lab::table(&lines)
                 )
             })
@@ -134,8 +137,10 @@ fn describe_demo(made: &DemoDb) -> String {
     let rows = made.tables.iter();
     let rows = rows.map(|(table, rows)| format!("{:<28} {rows:>10} rows\n", table.name()));
     format!(
-        "the rows are in compacted files, in level 0 as merge operands, and in the write-ahead log\n\
-         {}epoch        {}\nbegan with   {}:{}\nnext event   {}\ndatabase     {}\ncheckpoint   {}\n",
+        "the rows are in compacted files, in level 0 as merge operands, and in the write-ahead \
+         log\n\
+         {}epoch        {}\nbegan with   {}:{}\nnext event   {}\ndatabase     {}\ncheckpoint   \
+         {}\n",
         rows.collect::<String>(),
         made.epoch,
         made.event_tx_digest,

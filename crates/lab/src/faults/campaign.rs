@@ -1,6 +1,8 @@
-//! The fault campaign: runs commands on several threads with a fault in each, judges the results, and prints them as a table.
+//! The fault campaign: runs commands on several threads with a fault in each, judges the results,
+//! and prints them as a table.
 //!
-//! `commands` and `interleave` define the possible cases, this file selects among them, and `judge` finds violations.
+//! `commands` and `interleave` define the possible cases, this file selects among them, and `judge`
+//! finds violations.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -83,7 +85,8 @@ impl Case<'_> {
     }
 }
 
-/// The results by command and disturbance: the operations at which it can take place, the cases tried, and the violations.
+/// The results by command and disturbance: the operations at which it can take place, the cases
+/// tried, and the violations.
 type Tally<'a> = BTreeMap<(&'a str, String), [usize; 3]>;
 
 /// Runs the campaign. Returns `true` if it found no violation.
@@ -157,7 +160,8 @@ fn selected(options: &Options, fixtures: &Fixtures) -> Result<Vec<Command>> {
     Ok(commands)
 }
 
-/// Runs each command once without a disturbance, and chooses among the cases that its operations allow.
+/// Runs each command once without a disturbance, and chooses among the cases that its operations
+/// allow.
 fn cases<'a>(
     options: &Options,
     commands: &'a [Command],

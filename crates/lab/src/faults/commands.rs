@@ -14,7 +14,8 @@ use super::syscalls::Class::{self, Change, Make, Name, Open, Read, Sync, Write};
 use crate::node::make_db::{DemoDb, DemoPlan, make_db};
 use crate::simulation::EventStream;
 
-/// The approximate number of rows in each database. It is small, because every case copies a database.
+/// The approximate number of rows in each database. It is small, because every case copies a
+/// database.
 const ENTRIES: u64 = 300;
 
 const CHUNKS: u64 = 3;
@@ -57,25 +58,29 @@ pub(crate) enum Promise {
     NewDatabase,
     /// The three tables are all old or all new, and the other column families unchanged.
     Replaced,
-    /// The result matches the rows before or after a node's writes, or the command exits with code 3.
+    /// The result matches the rows before or after a node's writes, or the command exits with
+    /// code 3.
     Answer,
     /// The hook never fails the node, and never loses a valid artifact without a newer one.
     Hook(&'static str),
 }
 
-/// The commands by their promise, one on a line: name, arguments, and input fixtures as in [`Command::inputs`].
-/// Words in capitals stand for the values in [`Fixtures::words`].
+/// The commands by their promise, one on a line: name, arguments, and input fixtures as in
+/// [`Command::inputs`]. Words in capitals stand for the values in [`Fixtures::words`].
 const COMMANDS: [(Promise, &str); 5] = [
     (
         Promise::Files,
         "
 create | create --db db --epoch EPOCH -o out.bin | db
 create-force | create --db db --epoch EPOCH -o out.bin --force | db b.bin=out.bin
-create-counted | create --db checkpoint --epoch 1 --framing counted --event-tx-digest DIGEST --event-seq 1 --next-event-index 7 -o out.bin | checkpoint
+create-counted | create --db checkpoint --epoch 1 --framing counted --event-tx-digest DIGEST \
+--event-seq 1 --next-event-index 7 -o out.bin | checkpoint
 create-v2 | create --db db --epoch EPOCH --format-version 2 -o out.bin | db
 create-zst | create --db db --epoch EPOCH -o out.bin.zst | db
-join | join in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin -o out.bin | b-set=in
-join-force | join in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin -o out.bin --force | b-set=in a.bin=out.bin
+join | join in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin -o out.bin | \
+b-set=in
+join-force | join in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin -o \
+out.bin --force | b-set=in a.bin=out.bin
 convert | convert a.bin --framing counted -o out.bin | a.bin
 convert-force | convert b.bin --framing counted -o out.bin --force | b.bin a.counted=out.bin
 dump-jsonl | dump b.bin -o out.jsonl | b.bin
@@ -87,13 +92,15 @@ report | report a.bin a.counted -o out.html --n-shards 4 | a.bin a.counted
 report-force | report a.bin -o out.html --n-shards 4 --force | a.bin b.bin=out.html
 publish | publish a.bin --to store --n-shards 10 | a.bin b-store=store
 fetch | fetch --from store --expect-blob-id BLOB-ID --n-shards 10 -o out.bin | b-store=store
-fetch-force | fetch --from store --expect-blob-id BLOB-ID --n-shards 10 -o out.bin --force | b-store=store a.bin=out.bin",
+fetch-force | fetch --from store --expect-blob-id BLOB-ID --n-shards 10 -o out.bin --force | \
+b-store=store a.bin=out.bin",
     ),
     (
         Promise::Chunks,
         "
 create-chunks | create --db db --epoch EPOCH --max-chunk-size SIZE-A -o out.bin | db
-create-chunks-force | create --db db --epoch EPOCH --max-chunk-size SIZE-A -o out.bin --force | db b-set=.
+create-chunks-force | create --db db --epoch EPOCH --max-chunk-size SIZE-A -o out.bin --force | db \
+b-set=.
 split | split b.bin --max-chunk-size SIZE-B -o out.bin | b.bin
 split-force | split b.bin --max-chunk-size SIZE-B -o out.bin --force | b.bin a-set=.",
     ),
@@ -102,15 +109,20 @@ split-force | split b.bin --max-chunk-size SIZE-B -o out.bin --force | b.bin a-s
         "
 restore | restore b.bin --db db | b.bin
 restore-v2 | restore b.v2 --db db | b.v2
-bootstrap | bootstrap --from store --expect-blob-id BLOB-ID --n-shards 10 --first-available-event 0 --db db | b-store=store
-restore-chunks | restore in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin --db db | b-set=in",
+bootstrap | bootstrap --from store --expect-blob-id BLOB-ID --n-shards 10 --first-available-event \
+0 --db db | b-store=store
+restore-chunks | restore in/out.chunk-0-of-3.bin in/out.chunk-1-of-3.bin in/out.chunk-2-of-3.bin \
+--db db | b-set=in",
     ),
     (
         Promise::Replaced,
         "
-restore-replace | restore b.bin --db db --replace-tables --allow-other-blobs --without-cursor | b.bin db
-bootstrap-replace | bootstrap --peer store --db db --replace-tables --allow-other-blobs | b-store=store db stale=db
-restore-replace-v2 | restore b.v2 --db db --replace-tables --allow-other-blobs --without-cursor | b.v2 db stale=db",
+restore-replace | restore b.bin --db db --replace-tables --allow-other-blobs --without-cursor | \
+b.bin db
+bootstrap-replace | bootstrap --peer store --db db --replace-tables --allow-other-blobs | \
+b-store=store db stale=db
+restore-replace-v2 | restore b.v2 --db db --replace-tables --allow-other-blobs --without-cursor | \
+b.v2 db stale=db",
     ),
     (
         Promise::Answer,
@@ -121,7 +133,8 @@ reads-inspect | inspect db --epoch EPOCH | db b.bin
 reads-check | check --db db | db b.bin
 reads-diff | diff db b.bin --epoch EPOCH | db b.bin
 reads-invalid-blobs | invalid-blobs db --all --epoch EPOCH -o out.bin | db b.bin
-reads-dry-run | restore b.bin --db db --replace-tables --allow-other-blobs --without-cursor --dry-run | db b.bin",
+reads-dry-run | restore b.bin --db db --replace-tables --allow-other-blobs --without-cursor \
+--dry-run | db b.bin",
     ),
 ];
 
@@ -156,13 +169,14 @@ pub(crate) fn all(fixtures: &Fixtures) -> Vec<Command> {
 pub(crate) fn follow(mode: &str, epochs: u32, dir: &str) -> String {
     let (seed, events) = (STREAM.seed, STREAM.events_per_epoch);
     format!(
-        "follow --mode {mode} --seed {seed} --epochs {epochs} --events-per-epoch {events} --settle --dir {dir}"
+        "follow --mode {mode} --seed {seed} --epochs {epochs} --events-per-epoch {events} --settle \
+         --dir {dir}"
     )
 }
 
 impl Command {
-    /// The path below which operations can get this fault. A node can be killed at any operation, but errors are injected only
-    /// into the hook's directory.
+    /// The path below which operations can get this fault. A node can be killed at any operation,
+    /// but errors are injected only into the hook's directory.
     pub(crate) fn place(&self, fault: Option<&Fault<'_>>) -> &'static str {
         match (self.promise, fault) {
             (Promise::Answer, _) => "db",
@@ -173,8 +187,9 @@ impl Command {
     }
 }
 
-/// The programs that the campaign runs, and the inputs of their commands, made once in one directory: a node's database,
-/// which is partly unflushed and has more than a snapshot's tables; the snapshots of two nodes; and nodes with artifacts.
+/// The programs that the campaign runs, and the inputs of their commands, made once in one
+/// directory: a node's database, which is partly unflushed and has more than a snapshot's tables;
+/// the snapshots of two nodes; and nodes with artifacts.
 pub(crate) struct Fixtures {
     pub(crate) blob_snapshot: PathBuf,
     pub(crate) reference_node: PathBuf,

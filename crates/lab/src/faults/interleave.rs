@@ -1,5 +1,6 @@
-//! Runs commands that read a database while a small node starts, writes, flushes or stops between two of their operations. The
-//! result must match the rows before or after the node's writes, or the command must exit with code 3.
+//! Runs commands that read a database while a small node starts, writes, flushes or stops between
+//! two of their operations. The result must match the rows before or after the node's writes, or
+//! the command must exit with code 3.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -38,8 +39,9 @@ pub(crate) enum Action {
     Wait,
 }
 
-/// A name, whether the node is first, and its actions. A node that is first starts before the reader and runs up to its first
-/// [`Wait`]. All other actions run between two of the reader's operations.
+/// A name, whether the node is first, and its actions. A node that is first starts before the
+/// reader and runs up to its first [`Wait`]. All other actions run between two of the reader's
+/// operations.
 pub(crate) type Scenario = (&'static str, bool, &'static [Action]);
 
 /// A node whose last action is [`Wait`] keeps running until the reader has exited.
@@ -96,8 +98,8 @@ impl Answers {
     }
 }
 
-/// Runs a reader, and lets the node act before operation number `at`. Returns the violations, or `None` if the reader exited
-/// before that operation.
+/// Runs a reader, and lets the node act before operation number `at`. Returns the violations, or
+/// `None` if the reader exited before that operation.
 pub(crate) fn case(
     worker: &Worker<'_>,
     reader: &Command,
@@ -147,7 +149,8 @@ fn answer(worker: &Worker<'_>, reader: &Command, ran: &Run) -> Result<Option<Ans
         return Ok(None);
     };
     let file = fs::read(worker.case().join("out.bin")).ok();
-    // The output of these commands includes their duration or the free space, so it differs between runs.
+    // The output of these commands includes their duration or the free space, so it differs between
+    // runs.
     let text = if [DRY_RUN, "reads-create"].contains(&&*reader.name) {
         String::new()
     } else {
@@ -180,7 +183,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Returns when the node prints a line or ends. A node that has ended is reaped, so that no zombie is left.
+    /// Returns when the node prints a line or ends. A node that has ended is reaped, so that no
+    /// zombie is left.
     fn wait_until_ready(&mut self) -> Result<()> {
         if self.output.read_line(&mut String::new())? == 0 {
             self.child.wait()?;

@@ -1,5 +1,5 @@
-//! Checks a command's guarantees. The files after a fault, and again after a rerun, are compared with the files from a run
-//! without a fault.
+//! Checks a command's guarantees. The files after a fault, and again after a rerun, are compared
+//! with the files from a run without a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
@@ -28,7 +28,8 @@ pub(crate) struct Reference {
     operations: Vec<Operation>,
     /// Digest of a restored database.
     digest: String,
-    /// The column families of the old database that are not tables of a snapshot. A restore must not change them.
+    /// The column families of the old database that are not tables of a snapshot. A restore must
+    /// not change them.
     others: Option<Contents>,
     /// How long `restore --replace-tables` takes when no system call is intercepted.
     pub(crate) duration: Duration,
@@ -157,14 +158,16 @@ impl Trial<'_> {
         }
     }
 
-    /// Whether the hook failed to start after an injected EACCES. That is allowed, because it tests for hard links at startup.
+    /// Whether the hook failed to start after an injected EACCES. That is allowed, because it tests
+    /// for hard links at startup.
     fn is_refused(&self) -> bool {
         let refusal = "cannot make the hook for blob info snapshots";
         let is_refused = self.ran.ended == Exit::Code(1) && self.ran.stderr.contains(refusal);
         self.kind == Kind::Eacces && is_refused
     }
 
-    /// Whether the file with this inode number is an output of the command, or the output's directory.
+    /// Whether the file with this inode number is an output of the command, or the output's
+    /// directory.
     fn is_output(&self, inode: u64) -> bool {
         let case = self.worker.case();
         let paths = self.reference.after.0.keys();
@@ -187,7 +190,8 @@ impl Trial<'_> {
             let found = now.0.get(output);
             let is_new = found == after.0.get(output);
             let is_old = found == before.0.get(output) || is_set && found.is_none();
-            // If `report` cannot read an input, it still writes a complete page that names the input.
+            // If `report` cannot read an input, it still writes a complete page that names the
+            // input.
             let is_page = |page: &[u8]| page.trim_ascii_end().ends_with(b"</html>");
             let names_input = self.kind == Kind::Read
                 && ran.ended == Exit::Code(3)
@@ -289,8 +293,8 @@ impl Trial<'_> {
             .into_iter()
             .filter(|path| !is_old && now.0.contains_key(*path));
         self.forbid(kept, "is stale, but has its name next to the new tables");
-        // After a power failure either `CURRENT` can be the durable one, so the files of both databases must stay: only a
-        // node may remove old ones.
+        // After a power failure either `CURRENT` can be the durable one, so the files of both
+        // databases must stay: only a node may remove old ones.
         let must_stay = |path: &&Path| *path != current && (replaces || !path.starts_with(db));
         let changed = before.changed(&now).filter(|path| !is_stale(path));
         self.forbid(changed.filter(must_stay), "changed");
@@ -315,7 +319,8 @@ impl Trial<'_> {
             });
         }
         self.judge_rows("after the same command again the database");
-        // Files outside the database must match the run without a fault, and no temporary file may be left.
+        // Files outside the database must match the run without a fault, and no temporary file may
+        // be left.
         let is_wrong = |path: &&Path| {
             let is_left = path.to_string_lossy().contains("restore");
             !path.starts_with(db) || *path == db || is_left || is_stale(path)
@@ -331,7 +336,8 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Requires that the database has the snapshot's digest, and that its other column families are unchanged.
+    /// Requires that the database has the snapshot's digest, and that its other column families are
+    /// unchanged.
     fn judge_rows(&mut self, what: &str) {
         let Reference { digest, others, .. } = self.reference;
         let found = self.worker.digest();
@@ -348,8 +354,8 @@ impl Trial<'_> {
         }
     }
 
-    /// Requires that the node reaches its last event, that a valid artifact stays until a newer one is complete, and that all
-    /// artifacts are as the model expects after a restart.
+    /// Requires that the node reaches its last event, that a valid artifact stays until a newer one
+    /// is complete, and that all artifacts are as the model expects after a restart.
     fn judge_hook(&mut self, mode: &str) -> Result<()> {
         let may_end = self.kind.kills() || self.is_refused();
         let has_ended = self.ran.stdout.contains(r#""what":"ended""#);
@@ -393,13 +399,15 @@ impl Trial<'_> {
     }
 }
 
-/// Whether `now` contains each file that `other` has at one of these paths, possibly under another name.
+/// Whether `now` contains each file that `other` has at one of these paths, possibly under another
+/// name.
 fn holds(now: &Tree, other: &Tree, outputs: &BTreeSet<&Path>) -> bool {
     let mut wanted = outputs.iter().filter_map(|path| other.bytes(path));
     wanted.all(|wanted| now.0.keys().any(|path| now.bytes(path) == Some(wanted)))
 }
 
-/// The entries of a directory that have the name of a finished checkpoint or snapshot, each with its files.
+/// The entries of a directory that have the name of a finished checkpoint or snapshot, each with
+/// its files.
 fn finished(tree: &Tree) -> BTreeMap<ArtifactName, Vec<(&PathBuf, &Entry)>> {
     let mut finished: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (path, entry) in &tree.0 {

@@ -1,6 +1,8 @@
-//! Injects an error or a kill at each file operation of a program, and checks the files that remain.
+//! Injects an error or a kill at each file operation of a program, and checks the files that
+//! remain.
 //!
-//! `cargo xtask faults` runs this campaign, and `docs/testing.md` lists its faults and requirements.
+//! `cargo xtask faults` runs this campaign, and `docs/testing.md` lists its faults and
+//! requirements.
 
 mod campaign;
 mod commands;
@@ -38,7 +40,8 @@ struct Cli {
 /// Parts of the campaign that run as separate processes.
 #[derive(Debug, Subcommand)]
 enum Part {
-    /// Run any program, list its file operations below a directory, and inject a fault into one of them
+    /// Run any program, list its file operations below a directory, and inject a fault into one of
+    /// them
     Watch {
         /// The directory to watch
         #[arg(long, value_name = "DIR")]
@@ -87,7 +90,8 @@ fn run(cli: Cli) -> Result<bool> {
     Ok(true)
 }
 
-/// Runs a program and prints its operations. With a `kind`, only the operations to which that fault applies count.
+/// Runs a program and prints its operations. With a `kind`, only the operations to which that fault
+/// applies count.
 fn watch(below: &Path, kind: Option<Kind>, at: Option<usize>, program: &[OsString]) -> Result<()> {
     let output = tempfile::tempdir()?;
     let (classes, fault) = kind.map(Kind::parts).unzip();

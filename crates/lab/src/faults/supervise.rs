@@ -1,7 +1,9 @@
-//! Runs a program, counts its file operations in all threads, and lets one of them fail or kills the program there.
+//! Runs a program, counts its file operations in all threads, and lets one of them fail or kills
+//! the program there.
 //!
-//! `syscalls` defines which calls count as operations, and `judge` checks the results. Running code between fork and exec needs
-//! `unsafe`, so the supervisor spawns itself instead, and the child executes the program in [`launch`].
+//! `syscalls` defines which calls count as operations, and `judge` checks the results. Running code
+//! between fork and exec needs `unsafe`, so the supervisor spawns itself instead, and the child
+//! executes the program in [`launch`].
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -35,13 +37,15 @@ pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// What happens at the chosen operation.
 pub(crate) enum Fault<'a> {
     Error(Errno),
-    /// The disk fills up: a write stores only half of its bytes, and all later operations that need space fail with ENOSPC.
+    /// The disk fills up: a write stores only half of its bytes, and all later operations that need
+    /// space fail with ENOSPC.
     DiskFull,
     /// The write stores half of its bytes, and then the program is killed.
     Torn,
     /// The program is killed before the operation.
     Kill,
-    /// The callback runs while the calling thread is stopped, and then the operation proceeds normally.
+    /// The callback runs while the calling thread is stopped, and then the operation proceeds
+    /// normally.
     Meanwhile(&'a mut dyn FnMut() -> Result<()>),
 }
 
@@ -172,7 +176,8 @@ impl Watch<'_, '_> {
     fn until_end(&mut self) -> Result<Exit> {
         let mut started = false;
         loop {
-            // Without `__WNOTHREAD` this would also receive events of the programs that other threads supervise.
+            // Without `__WNOTHREAD` this would also receive events of the programs that other
+            // threads supervise.
             match waitpid(None, Some(WaitPidFlag::__WALL | WaitPidFlag::__WNOTHREAD)) {
                 Ok(WaitStatus::Exited(pid, code)) if pid == self.pid => {
                     return Ok(Exit::Code(code));
@@ -207,7 +212,8 @@ impl Watch<'_, '_> {
         }
     }
 
-    /// Handles a system call that is about to begin: counts it, and injects the fault that is planned there.
+    /// Handles a system call that is about to begin: counts it, and injects the fault that is
+    /// planned there.
     fn operation(&mut self, thread: Pid) -> nix::Result<()> {
         let mut registers = ptrace::getregs(thread)?;
         let number = registers.orig_rax.cast_signed();
@@ -256,7 +262,8 @@ impl Watch<'_, '_> {
             _ => return ptrace::cont(thread, None),
         };
         if let Some(errno) = errno {
-            // With an invalid call number, the kernel skips the call and returns the value in `rax`.
+            // With an invalid call number, the kernel skips the call and returns the value in
+            // `rax`.
             registers.orig_rax = u64::MAX;
             registers.rax = i64::from(errno as i32).wrapping_neg().cast_unsigned();
         }

@@ -17,7 +17,8 @@ pub(crate) enum Class {
     Make,
     /// Renames or removes a file, or changes its attributes.
     Name,
-    /// Opens a file. [`Call::class`] keeps this class only if the flags allow writing to an existing file.
+    /// Opens a file. [`Call::class`] keeps this class only if the flags allow writing to an
+    /// existing file.
     Open,
     Read,
 }
@@ -42,7 +43,13 @@ pub(crate) struct Call {
 }
 
 macro_rules! calls {
-    ($($number:ident $class:ident $($place:ident($($argument:literal),+))+ $(, flags $flags:literal)?;)+) => {
+    (
+        $(
+            $number:ident $class:ident $(
+                $place:ident($($argument:literal),+)
+            )+ $(, flags $flags:literal)?;
+        )+
+    ) => {
         &[$(Call {
             number: libc::$number,
             name: stringify!($number),
@@ -110,8 +117,8 @@ const CALLS: &[Call] = calls! {
     SYS_readlinkat Read At(0, 1);
 };
 
-/// The numbers of the system calls that can belong to these classes. An `open` is always included, because its class depends on
-/// its flags.
+/// The numbers of the system calls that can belong to these classes. An `open` is always included,
+/// because its class depends on its flags.
 pub(crate) fn numbers(classes: &[Class]) -> impl Iterator<Item = i64> {
     let can_be = move |call: &&Call| match call.class {
         Class::Open => !classes.is_empty(),
@@ -125,8 +132,8 @@ pub(crate) fn find(number: i64) -> Option<&'static Call> {
 }
 
 impl Call {
-    /// The class of this system call with the given arguments. A read-only `open` is a `Read`, and an `open` with `O_CREAT` is a
-    /// `Make`.
+    /// The class of this system call with the given arguments. A read-only `open` is a `Read`, and
+    /// an `open` with `O_CREAT` is a `Make`.
     pub(crate) fn class(&self, arguments: &[u64; 6]) -> Class {
         if self.class != Class::Open {
             return self.class;

@@ -1,4 +1,5 @@
-//! The working directory of one campaign thread. Each case copies its inputs there, runs a command, and reads the results.
+//! The working directory of one campaign thread. Each case copies its inputs there, runs a command,
+//! and reads the results.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -57,7 +58,8 @@ impl<'a> Worker<'a> {
         Ok(tree)
     }
 
-    /// Runs a command, counts its operations of these classes, and optionally injects a fault into one of them.
+    /// Runs a command, counts its operations of these classes, and optionally injects a fault into
+    /// one of them.
     pub(crate) fn command(
         &self,
         command: &Command,
@@ -108,7 +110,8 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// The digest of the database `db`, to which the other node's snapshot was restored. Version 2 covers the marks.
+    /// The digest of the database `db`, to which the other node's snapshot was restored. Version 2
+    /// covers the marks.
     pub(crate) fn digest(&self) -> Result<String> {
         let epoch = &self.fixtures.other_epoch;
         let line = format!("digest --files db --format-version 2 --epoch {epoch}");

@@ -1,4 +1,5 @@
-//! Creates large databases for benchmarks quickly, without processing events. The databases pass `check`.
+//! Creates large databases for benchmarks quickly, without processing events. The databases pass
+//! `check`.
 //!
 //! Every row is a function of the seed and its number, so threads write SST files in parallel.
 
@@ -80,15 +81,16 @@ impl BenchPlan {
         }
     }
 
-    /// The row of `table` with this number: an object, its last event, and its end. A storage pool takes the ID and the epochs
-    /// of such an object. IDs ascend with the numbers.
+    /// The row of `table` with this number: an object, its last event, and its end. A storage pool
+    /// takes the ID and the epochs of such an object. IDs ascend with the numbers.
     fn row(&self, table: Table, number: u64) -> (BlobObject, EventId, Epoch) {
         let (mut rng, counts) = (crate::random(self.seed, 0), self.counts());
         // Each table has a separate part of the stream, so no blob is in two tables.
         rng.set_word_pos(((table as u128) << 48 | u128::from(number)) * WORDS_PER_ROW);
         let [mut key, mut blob_id, mut tx_digest] = [[0; 32]; 3];
         rng.fill_bytes(&mut key);
-        // The key space is divided evenly among the rows, and each row has a random key in its part.
+        // The key space is divided evenly among the rows, and each row has a random key in its
+        // part.
         let start = |number: u64| (u128::from(number) << 64) / u128::from(counts[table].max(1));
         let jitter = (u128::from(rng.next_u64()) * (start(number + 1) - start(number))) >> 64;
         // This is below 2^64, where the last part ends.
@@ -129,7 +131,8 @@ pub struct BenchDb {
     pub tables: PerTable<u64>,
 }
 
-/// Creates a database in `dir`, which must be empty or missing. After an error, the files written so far stay.
+/// Creates a database in `dir`, which must be empty or missing. After an error, the files written
+/// so far stay.
 pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
     ensure!(plan.rows > 0, "the number of rows must be at least 1");
     ensure!(
@@ -173,7 +176,8 @@ pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
     Ok(created)
 }
 
-/// Fills `family` with compacted files. `entry` returns the key and value for each number below `count`, in key order.
+/// Fills `family` with compacted files. `entry` returns the key and value for each number below
+/// `count`, in key order.
 fn ingest(
     tables: &Tables,
     family: ColumnFamily,
@@ -215,7 +219,8 @@ fn move_into(db: &NodeDb, family: &str, files: Vec<PathBuf>) -> Result<()> {
     Ok(db.ingest_external_file_cf_opts(&family, &options, files)?)
 }
 
-/// Writes `aggregate_blob_info`. Each object has a different blob. Sorting the blobs takes 48 bytes of memory for each.
+/// Writes `aggregate_blob_info`. Each object has a different blob. Sorting the blobs takes 48 bytes
+/// of memory for each.
 fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     let mut blobs = Vec::new();
     for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
@@ -240,8 +245,9 @@ fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     })
 }
 
-/// Adds active shards to the closed database in `path`, which has none, and spreads `files` table files over their sliver
-/// families. Each file holds one small sliver, since no command reads slivers.
+/// Adds active shards to the closed database in `path`, which has none, and spreads `files` table
+/// files over their sliver families. Each file holds one small sliver, since no command reads
+/// slivers.
 pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
     let mut options = Options::default();
     options.create_missing_column_families(true);
@@ -275,8 +281,9 @@ pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
     Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
 }
 
-/// Runs `work` on a thread whose `fsync` and `fdatasync` do nothing. RocksDB has no option for that, and syncs each file when it
-/// writes it and again when it ingests it, which takes minutes for 50,000 files.
+/// Runs `work` on a thread whose `fsync` and `fdatasync` do nothing. RocksDB has no option for
+/// that, and syncs each file when it writes it and again when it ingests it, which takes minutes
+/// for 50,000 files.
 fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
     let filter: BpfProgram = SeccompFilter::new(
         [(SYS_fsync, Vec::new()), (SYS_fdatasync, Vec::new())].into(),

@@ -1,4 +1,5 @@
-//! Stands in for the chain and for other nodes: tells a node the epoch and its shards, and gives it the data of blobs.
+//! Stands in for the chain and for other nodes: tells a node the epoch and its shards, and gives it
+//! the data of blobs.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,7 +9,8 @@ use snapshot_format::{BlobId, Epoch};
 /// The chain and the other nodes, as one node sees them. It outlives the node's processes.
 #[derive(Debug)]
 pub struct Chain {
-    /// The shards that the node owns in each epoch, from epoch 0. The last entry holds for later epochs too.
+    /// The shards that the node owns in each epoch, from epoch 0. The last entry holds for later
+    /// epochs too.
     shards: Vec<Vec<u16>>,
     state: Mutex<ChainState>,
 }
@@ -50,7 +52,8 @@ impl Chain {
         state.epoch
     }
 
-    /// The shards that the node owns in `epoch`. The list is empty if the node is not in the committee.
+    /// The shards that the node owns in `epoch`. The list is empty if the node is not in the
+    /// committee.
     pub fn shards(&self, epoch: Epoch) -> &[u16] {
         let shards = self.shards.get(epoch.0 as usize);
         shards.or(self.shards.last()).map_or(&[], Vec::as_slice)

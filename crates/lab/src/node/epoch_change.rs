@@ -1,7 +1,8 @@
-//! How a node keeps its status, its shards and the data of blobs up to date, as nodes of release 1.56 do.
+//! How a node keeps its status, its shards and the data of blobs up to date, as nodes of release
+//! 1.56 do.
 //!
-//! Other nodes supply the data of every valid blob. A node that owns a shard but has no storage for it fails at the first blob
-//! that it must fetch, and fails again after each restart.
+//! Other nodes supply the data of every valid blob. A node that owns a shard but has no storage for
+//! it fails at the first blob that it must fetch, and fails again after each restart.
 
 use anyhow::Result;
 use node_tables::merge::ChangeType;
@@ -25,7 +26,8 @@ impl ReferenceNode {
         }
         let mut status = self.tables.status()?;
         let shards = self.chain.shards(FIRST_EPOCH);
-        // The first epoch has no `EpochChangeStart` and no blobs, so a new node creates its shards here and is active at once.
+        // The first epoch has no `EpochChangeStart` and no blobs, so a new node creates its shards
+        // here and is active at once.
         if self.next_event_index() == 0 && status == NodeStatus::Standby && !shards.is_empty() {
             for &shard in shards {
                 self.tables.create_shard(shard)?;
@@ -109,8 +111,8 @@ impl ReferenceNode {
                 }
             }
         }
-        // No crash is injected between creating the shards' storage and this line, because even a real node may hang forever
-        // after a crash there.
+        // No crash is injected between creating the shards' storage and this line, because even a
+        // real node may hang forever after a crash there.
         self.tables.set_status(status)?;
         let unfinished = self.take_job(|_, job| *job == DeferredWork::Fill).is_some();
         let needs_fill = is_member && (unfinished || !gained.is_empty() || is_recovering(status));
@@ -163,8 +165,9 @@ impl ReferenceNode {
         Ok(true)
     }
 
-    /// Fetches all missing slivers of the node's shards, and attests that the node is synced. Returns `false` if that is
-    /// impossible: a node that missed a blob's invalidation requests the blob forever.
+    /// Fetches all missing slivers of the node's shards, and attests that the node is synced.
+    /// Returns `false` if that is impossible: a node that missed a blob's invalidation requests the
+    /// blob forever.
     pub(crate) fn fill(&self) -> Result<bool> {
         let epoch = self.epoch();
         let status = self.tables.status()?;
@@ -198,7 +201,8 @@ impl ReferenceNode {
         Ok(true)
     }
 
-    /// Cancels the fetches of blobs that are not certified in `epoch`, or all fetches for `None`, and completes their events.
+    /// Cancels the fetches of blobs that are not certified in `epoch`, or all fetches for `None`,
+    /// and completes their events.
     fn cancel_syncs(&mut self, epoch: Option<Epoch>) -> Result<()> {
         let mut cancelled = Vec::new();
         for (_, job) in &self.jobs {

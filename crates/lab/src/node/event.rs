@@ -1,4 +1,5 @@
-//! The events of the chain, and their merge operands (`docs/tables.md`, "Merge operands"). `workload` makes streams of them.
+//! The events of the chain, and their merge operands (`docs/tables.md`, "Merge operands").
+//! `workload` makes streams of them.
 
 use node_tables::merge::{
     BlobInfoOperand, ChangeInfo, ChangeType, PerObjectOperand, PooledInfo, PooledOperand,

@@ -37,7 +37,8 @@ pub const OTHERS: [&str; 8] = [
     "shard-0/pending-recover-slivers",
 ];
 
-/// The column families of each shard. The first two have blob IDs and slivers, the third has the shard's status.
+/// The column families of each shard. The first two have blob IDs and slivers, the third has the
+/// shard's status.
 const OF_SHARD: [&str; 5] = [
     "primary-slivers",
     "secondary-slivers",
@@ -46,7 +47,8 @@ const OF_SHARD: [&str; 5] = [
     "pending-recover-slivers",
 ];
 
-/// The minimum size in bytes of a primary sliver that is stored in a blob file. Secondary slivers are always in SST files.
+/// The minimum size in bytes of a primary sliver that is stored in a blob file. Secondary slivers
+/// are always in SST files.
 const MIN_BLOB_SIZE: u64 = 32;
 
 /// Settings of a node's RocksDB. None of them may change a row.
@@ -117,14 +119,16 @@ pub(crate) fn all(shards: &BTreeSet<u16>) -> Vec<String> {
     always.map(ToOwned::to_owned).chain(of_shards).collect()
 }
 
-/// The shards for which the database in `path` has storage. The set is empty if the database does not exist.
+/// The shards for which the database in `path` has storage. The set is empty if the database does
+/// not exist.
 pub(crate) fn existing_shards(path: &Path) -> BTreeSet<u16> {
     let names = Db::list_cf(&Options::default(), path).unwrap_or_default();
     let shard = |name: &String| name.strip_prefix("shard-")?.split_once('/')?.0.parse().ok();
     names.iter().filter_map(shard).collect()
 }
 
-/// Describes all column families to RocksDB, to open them. Rows that cannot be merged are reported to `failures`.
+/// Describes all column families to RocksDB, to open them. Rows that cannot be merged are reported
+/// to `failures`.
 pub(crate) fn descriptors(
     tuning: Tuning,
     shards: &BTreeSet<u16>,
@@ -143,7 +147,8 @@ pub(crate) fn descriptors(
 /// Column families by name, each with a hash of its rows, and with its files and their levels.
 pub(crate) type Contents = BTreeMap<&'static str, String>;
 
-/// Reads column families without a merge operator from the closed database in `path`, and changes no file.
+/// Reads column families without a merge operator from the closed database in `path`, and changes
+/// no file.
 pub(crate) fn contents(path: &Path, names: &[&'static str]) -> Result<Contents> {
     let db = Db::open_cf_for_read_only(&Options::default(), path, names, false)?;
     let mut files = db.live_files()?;

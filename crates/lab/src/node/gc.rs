@@ -1,7 +1,7 @@
 //! Garbage collection (`docs/tables.md`, "Garbage collection").
 //!
-//! Phase 1 decides which rows a snapshot has, so its result depends on the tables and the epoch alone, and a second run
-//! changes nothing. `ReferenceNode` decides when each phase runs.
+//! Phase 1 decides which rows a snapshot has, so its result depends on the tables and the epoch
+//! alone, and a second run changes nothing. `ReferenceNode` decides when each phase runs.
 
 use std::collections::HashSet;
 
@@ -17,12 +17,14 @@ use snapshot_format::{
 use crate::node::point::Point;
 use crate::node::tables::{Tables, fixed};
 
-/// The number of entries at which a batch is written. The writes for one row are never split between batches.
+/// The number of entries at which a batch is written. The writes for one row are never split
+/// between batches.
 const BATCH: usize = 2000;
 
 pub type Collected = PerTable<u64>;
 
-/// Phase 1 for `epoch`: deletes the rows that have ended, pools first, and updates the aggregate rows of their blobs.
+/// Phase 1 for `epoch`: deletes the rows that have ended, pools first, and updates the aggregate
+/// rows of their blobs.
 ///
 /// The deletion of a row and the operand that goes with it are in one batch, so a crash in between
 /// neither loses nor repeats an operand. `watch` is called at each point.
@@ -74,8 +76,8 @@ fn has_ended(record: &Record, epoch: Epoch, pools: &HashSet<ObjectId>) -> bool {
     }
 }
 
-/// The merge operand that updates a blob's aggregate row when an object's row is removed. An object that is marked as deleted
-/// needs none, because its deletion already updated the aggregate row.
+/// The merge operand that updates a blob's aggregate row when an object's row is removed. An object
+/// that is marked as deleted needs none, because its deletion already updated the aggregate row.
 fn aggregate_operand(record: &Record) -> Option<(BlobId, BlobInfoOperand)> {
     match record {
         Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(object)) if !object.deleted => {
@@ -97,8 +99,9 @@ fn aggregate_operand(record: &Record) -> Option<(BlobId, BlobInfoOperand)> {
     }
 }
 
-/// Phase 2: scans the aggregate rows. Deletes the data of each blob that is no longer registered, and the aggregate rows without
-/// objects. Returns the number of these blobs. Phase 2 never changes the three tables of a snapshot.
+/// Phase 2: scans the aggregate rows. Deletes the data of each blob that is no longer registered,
+/// and the aggregate rows without objects. Returns the number of these blobs. Phase 2 never changes
+/// the three tables of a snapshot.
 pub fn phase_two(tables: &Tables) -> Result<u64> {
     let (mut batch, mut deleted) = (WriteBatch::default(), 0);
     tables.aggregates(|blob_id, info| {
@@ -118,7 +121,8 @@ pub fn phase_two(tables: &Tables) -> Result<u64> {
     Ok(deleted)
 }
 
-/// Whether an aggregate row counts no object. An invalid row has no counts, and may still have objects.
+/// Whether an aggregate row counts no object. An invalid row has no counts, and may still have
+/// objects.
 pub(crate) fn counts_nothing(info: &BlobInfo) -> bool {
     let row: ValidBlobInfoV2 = match info {
         BlobInfo::V1(BlobInfoV1::Valid(row)) => (*row).into(),

@@ -1,5 +1,5 @@
-//! Creates a realistic database from several epochs of events and garbage collection. The node stops at a boundary, with entries
-//! in compacted files, in level 0 and in the WAL.
+//! Creates a realistic database from several epochs of events and garbage collection. The node
+//! stops at a boundary, with entries in compacted files, in level 0 and in the WAL.
 //!
 //! `workload` decides which events happen, and this file when the node flushes, compacts and stops.
 
@@ -21,7 +21,8 @@ use crate::workload::{Mix, Workload};
 /// The database within the directory that was asked for.
 pub const DATABASE: &str = "db";
 
-/// The minimum number of live rows. With fewer, the compacted files, level 0 or the WAL could be empty.
+/// The minimum number of live rows. With fewer, the compacted files, level 0 or the WAL could be
+/// empty.
 const MIN_ENTRIES: u64 = 100;
 
 /// The minimum number of epochs: one each for the compacted files, level 0 and the WAL.
@@ -56,7 +57,8 @@ pub struct DemoDb {
     pub collected: Collected,
 }
 
-/// Creates `dir` if it is missing, and requires it to be empty. Hidden files are allowed, because callers use them as markers.
+/// Creates `dir` if it is missing, and requires it to be empty. Hidden files are allowed, because
+/// callers use them as markers.
 pub fn take_empty_dir(dir: &Path) -> Result<()> {
     let cannot = || format!("cannot make or list {}", dir.display());
     fs::create_dir_all(dir).with_context(cannot)?;
@@ -72,12 +74,14 @@ pub fn take_empty_dir(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Makes a database and a checkpoint of it in `dir`, which must be empty or missing. After an error, its files stay.
+/// Makes a database and a checkpoint of it in `dir`, which must be empty or missing. After an
+/// error, its files stay.
 pub fn make_db(dir: &Path, plan: &DemoPlan) -> Result<DemoDb> {
     let (entries, epochs) = (plan.entries, plan.epochs);
     ensure!(
         entries >= MIN_ENTRIES && epochs >= MIN_EPOCHS,
-        "at least {MIN_ENTRIES} entries and {MIN_EPOCHS} epochs are needed, got {entries} and {epochs}"
+        "at least {MIN_ENTRIES} entries and {MIN_EPOCHS} epochs are needed, got {entries} and \
+         {epochs}"
     );
     take_empty_dir(dir)?;
     let database = dir.join(DATABASE);
@@ -112,8 +116,8 @@ pub fn make_db(dir: &Path, plan: &DemoPlan) -> Result<DemoDb> {
     Ok(made)
 }
 
-/// Processes all epochs and stops at the last boundary, before the node finishes it. Returns that boundary, with the rows
-/// that garbage collection deleted in all epochs.
+/// Processes all epochs and stops at the last boundary, before the node finishes it. Returns that
+/// boundary, with the rows that garbage collection deleted in all epochs.
 fn run(node: &mut ReferenceNode, plan: &DemoPlan) -> Result<Boundary> {
     let (mut workload, epochs) = (Workload::new(plan.seed, Mix::NETWORK), plan.epochs.into());
     let share = |part: u64, parts: u64| plan.entries * part / parts;

@@ -1,10 +1,12 @@
 //! A small storage node that processes events and epoch boundaries, and takes blob info snapshots.
 //!
-//! `tables` defines the writes of each event, `gc` the deletions at a boundary, and `epoch_change` the handling of shards and
-//! blobs. This file defines their order: [`ReferenceNode::handle`] shows where a node calls the hook (`docs/lifecycle.md`).
+//! `tables` defines the writes of each event, `gc` the deletions at a boundary, and `epoch_change`
+//! the handling of shards and blobs. This file defines their order: [`ReferenceNode::handle`] shows
+//! where a node calls the hook (`docs/lifecycle.md`).
 //!
-//! Everything that can influence a snapshot works as in a real node: the column families, the merge operands, garbage collection,
-//! and the order of steps at an epoch boundary. The network, the committee and blob data are simulated.
+//! Everything that can influence a snapshot works as in a real node: the column families, the merge
+//! operands, garbage collection, and the order of steps at an epoch boundary. The network, the
+//! committee and blob data are simulated.
 
 pub mod bench_db;
 pub mod chain;
@@ -39,10 +41,12 @@ use crate::node::gc::Collected;
 use crate::node::point::{Point, Watch};
 use crate::node::tables::Tables;
 
-/// Background work that is due some events later. Delays count events and not seconds, so that runs can be repeated.
+/// Background work that is due some events later. Delays count events and not seconds, so that runs
+/// can be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeferredWork {
-    /// The finisher of an epoch change: attests that the node is synced, if it has all its data, and completes the event.
+    /// The finisher of an epoch change: attests that the node is synced, if it has all its data,
+    /// and completes the event.
     Finish(Event, Option<Epoch>),
     /// Fetches the missing slivers of a certified blob, and completes the event.
     Sync(Event, BlobId),
@@ -65,8 +69,8 @@ pub struct NodeConfig {
     pub prepare: bool,
     /// Whether upstream's snapshot writer runs in addition to the hook.
     pub released_writer: bool,
-    /// Whether the event handler waits for the file and votes. Otherwise the caller must call [`ReferenceNode::vote`], as a
-    /// background task would.
+    /// Whether the event handler waits for the file and votes. Otherwise the caller must call
+    /// [`ReferenceNode::vote`], as a background task would.
     pub votes_in_handler: bool,
     /// Events from a boundary to the finisher of its epoch change.
     pub finisher_delay: u64,
@@ -74,7 +78,8 @@ pub struct NodeConfig {
     pub phase_two_delay: u64,
     /// Events from a boundary to the node's own check of its tables.
     pub consistency_check_delay: u64,
-    /// The time to fetch blobs from other nodes, in events. The event cursor does not advance during a fetch.
+    /// The time to fetch blobs from other nodes, in events. The event cursor does not advance
+    /// during a fetch.
     pub sync_delay: u64,
 }
 
@@ -136,7 +141,8 @@ pub enum Handled {
 pub struct Boundary {
     pub at: EpochBoundary,
     pub collected: Collected,
-    /// Whether later events were already applied, so that the tables differ from other nodes' tables at this boundary.
+    /// Whether later events were already applied, so that the tables differ from other nodes'
+    /// tables at this boundary.
     pub reprocessing: bool,
 }
 
@@ -152,13 +158,14 @@ pub struct ReferenceNode {
     next_event_index: u64,
     /// The epoch in which the node has yet to vote.
     pending_vote: Option<Epoch>,
-    /// Jobs in the order in which they were scheduled, each with the index of the event before which it is due.
+    /// Jobs in the order in which they were scheduled, each with the index of the event before
+    /// which it is due.
     pub(crate) jobs: Vec<(u64, DeferredWork)>,
 }
 
 impl ReferenceNode {
-    /// Opens a node on the database in the directory `database`, which is created if missing. As on a real node, the hook's
-    /// directory is inside it.
+    /// Opens a node on the database in the directory `database`, which is created if missing. As on
+    /// a real node, the hook's directory is inside it.
     ///
     /// An interrupted garbage collection runs again.
     pub fn open(database: &Path, config: NodeConfig) -> Result<Self> {
@@ -201,8 +208,8 @@ impl ReferenceNode {
         Ok(node)
     }
 
-    /// The index of the next event to handle. After a crash, events from here on are replayed; those
-    /// that were handled already are skipped.
+    /// The index of the next event to handle. After a crash, events from here on are replayed;
+    /// those that were handled already are skipped.
     pub const fn next_event_index(&self) -> u64 {
         self.next_event_index
     }
@@ -219,8 +226,8 @@ impl ReferenceNode {
         &self.registry
     }
 
-    /// Handles an event. With blob info snapshots on, this needs a tokio runtime with time enabled. After an error, restart the
-    /// node and replay the event.
+    /// Handles an event. With blob info snapshots on, this needs a tokio runtime with time enabled.
+    /// After an error, restart the node and replay the event.
     pub async fn handle(&mut self, event: &Event) -> Result<Handled> {
         if event.index < self.next_event_index {
             return Ok(Handled::Skipped);
@@ -243,7 +250,8 @@ impl ReferenceNode {
         })
     }
 
-    /// As [`handle`](Self::handle), without a runtime. Blob info snapshots must be off, so that the handler never awaits.
+    /// As [`handle`](Self::handle), without a runtime. Blob info snapshots must be off, so that the
+    /// handler never awaits.
     pub fn handle_now(&mut self, event: &Event) -> Result<Handled> {
         let handling = pin!(self.handle(event));
         match handling.poll(&mut Context::from_waker(Waker::noop())) {
@@ -272,7 +280,8 @@ impl ReferenceNode {
         Ok(Handled::Boundary(boundary, outcome))
     }
 
-    /// Waits for the file of the latest boundary, reads it, and votes. Without a file the node casts no vote.
+    /// Waits for the file of the latest boundary, reads it, and votes. Without a file the node
+    /// casts no vote.
     pub async fn vote(&mut self, limit: Duration) -> Result<()> {
         if let Some(epoch) = self.pending_vote.take()
             && let Ok(file) = self.snapshots.snapshot_file(epoch, limit).await
@@ -282,8 +291,8 @@ impl ReferenceNode {
         Ok(())
     }
 
-    /// Runs the steps before the hook: finishes the previous epoch change, collects garbage, and detects whether the boundary is
-    /// a replay.
+    /// Runs the steps before the hook: finishes the previous epoch change, collects garbage, and
+    /// detects whether the boundary is a replay.
     pub fn reach_boundary(&mut self, event: &Event) -> Result<Boundary> {
         self.expect_next(event)?;
         let EventKind::EpochChangeStart(epoch) = event.kind else {
@@ -305,7 +314,8 @@ impl ReferenceNode {
         (self.watch)(Point::EarlierComplete)?;
         let collected = self.collect_garbage(epoch)?;
         (self.watch)(Point::Collected)?;
-        // Check this before the boundary is finished. Afterwards, the cursor would make a first run look like a replay.
+        // Check this before the boundary is finished. Afterwards, the cursor would make a first run
+        // look like a replay.
         let reprocessing = self.tables.latest_handled_event_index() >= Some(event.index);
         Ok(Boundary {
             at,
@@ -330,7 +340,8 @@ impl ReferenceNode {
             .await
     }
 
-    /// Runs the steps after the hook: executes the epoch change, and schedules its finisher and the consistency check.
+    /// Runs the steps after the hook: executes the epoch change, and schedules its finisher and the
+    /// consistency check.
     pub(crate) fn finish_boundary(&mut self, event: &Event, at: EpochBoundary) -> Result<()> {
         self.next_event_index = event.index + 1;
         self.change_epoch(event, at.epoch)?;
@@ -361,7 +372,8 @@ impl ReferenceNode {
         self.jobs.push((due, job));
     }
 
-    /// Removes and returns the first job that `matches`. The predicate gets the index at which the job is due, and the job.
+    /// Removes and returns the first job that `matches`. The predicate gets the index at which the
+    /// job is due, and the job.
     pub(crate) fn take_job(
         &mut self,
         matches: impl Fn(u64, &DeferredWork) -> bool,
@@ -380,7 +392,8 @@ impl ReferenceNode {
         Ok(())
     }
 
-    /// Runs all scheduled jobs, due or not. A job stays scheduled if no other node has the data that it needs.
+    /// Runs all scheduled jobs, due or not. A job stays scheduled if no other node has the data
+    /// that it needs.
     pub fn finish_jobs(&mut self) -> Result<()> {
         let mut waiting = Vec::new();
         // Phase 2 comes last, as only an active node deletes data.

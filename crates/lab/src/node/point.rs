@@ -1,6 +1,7 @@
 //! Points in a node's work at which a test may stop it, as a crash would.
 
-/// A point between two steps of a node's work. The writes of the earlier step are complete, and the later step has not started.
+/// A point between two steps of a node's work. The writes of the earlier step are complete, and the
+/// later step has not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, clap::ValueEnum)]
 pub enum Point {
     /// The database is open, and nothing was done with it yet.

@@ -1,4 +1,5 @@
-//! A model of upstream's snapshot writer. The hook replaces that writer, but must also work if a node runs both.
+//! A model of upstream's snapshot writer. The hook replaces that writer, but must also work if a
+//! node runs both.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -13,7 +14,8 @@ use snapshot_store::{CreateOptions, create_versioned};
 
 use crate::node::tables::Tables;
 
-/// Writes the counted snapshot of a boundary unless its file exists, and removes those of other epochs.
+/// Writes the counted snapshot of a boundary unless its file exists, and removes those of other
+/// epochs.
 pub(crate) fn write(tables: &Tables, at: EpochBoundary, version: FormatVersion) -> Result<()> {
     let directory = tables.path().join(DIRECTORY);
     fs::create_dir_all(&directory)?;

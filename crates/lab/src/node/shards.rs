@@ -53,7 +53,8 @@ impl Tables {
         self.put(&family, b"", &[status as u8])
     }
 
-    /// Stores the metadata of a blob and notes it in the aggregate row, as for a client's request at any time.
+    /// Stores the metadata of a blob and notes it in the aggregate row, as for a client's request
+    /// at any time.
     pub fn store_metadata(&self, blob_id: &BlobId) -> Result<()> {
         let mut batch = WriteBatch::default();
         batch.put_cf(&self.family(METADATA)?, blob_id, blob_id);
@@ -93,7 +94,8 @@ impl Tables {
         self.write(batch)
     }
 
-    /// Records that the slivers of a blob have yet to be fetched. Only the length of the value matches a real node.
+    /// Records that the slivers of a blob have yet to be fetched. Only the length of the value
+    /// matches a real node.
     pub(crate) fn add_pending(&self, blob_id: &BlobId) -> Result<()> {
         self.put(PENDING_RECOVER_BLOBS, blob_id.as_ref(), &[0; 13])
     }
@@ -107,7 +109,8 @@ impl Tables {
         Ok(())
     }
 
-    /// Removes the pending blobs of an earlier process. Their events are replayed, or the node checks all blobs.
+    /// Removes the pending blobs of an earlier process. Their events are replayed, or the node
+    /// checks all blobs.
     pub(crate) fn drain_pending(&self) -> Result<()> {
         let family = self.family(PENDING_RECOVER_BLOBS)?;
         for row in self.database().iterator_cf(&family, IteratorMode::Start) {
@@ -122,7 +125,8 @@ impl Tables {
         self.put(SNAPSHOT_PUBLICATION, b"", &value)
     }
 
-    /// The column families that hold blob data. Shards that have moved are excluded, because they keep their slivers.
+    /// The column families that hold blob data. Shards that have moved are excluded, because they
+    /// keep their slivers.
     fn data_families(&self) -> Result<Vec<String>> {
         let mut families = vec![METADATA.to_owned()];
         for &shard in &self.shards {

@@ -1,7 +1,8 @@
 //! A node's tables: opening them, applying events to them, reading them back.
 //!
-//! The write path is a node's: merge operands, one batch per event, everything through the write-ahead log.
-//! `ReferenceNode` decides when an event comes, `gc` what garbage collection deletes, and `shards` has the data of blobs.
+//! The write path is a node's: merge operands, one batch per event, everything through the
+//! write-ahead log. `ReferenceNode` decides when an event comes, `gc` what garbage collection
+//! deletes, and `shards` has the data of blobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -23,12 +24,14 @@ use snapshot_store::merge::MergeFailures;
 use crate::node::event::{Event, EventKind};
 use crate::node::families::{self, Tuning};
 
-/// A node's database. It is multi-threaded, so that shards can be created and dropped through a shared handle.
+/// A node's database. It is multi-threaded, so that shards can be created and dropped through a
+/// shared handle.
 pub type NodeDb = DBWithThreadMode<MultiThreaded>;
 
 /// The open tables of one node. Threads that serve clients use a clone.
 ///
-/// Dropping the last clone closes the database as a crash would: unflushed rows are only in the write-ahead log.
+/// Dropping the last clone closes the database as a crash would: unflushed rows are only in the
+/// write-ahead log.
 #[derive(Clone, Debug)]
 pub struct Tables {
     db: Arc<NodeDb>,
@@ -50,14 +53,15 @@ impl Tables {
         Self::open_with(path, tuning, families::existing_shards(path))
     }
 
-    /// As [`open`](Self::open), with storage for `shards`, which must include all existing ones. Creating them together is
-    /// much faster than one by one.
+    /// As [`open`](Self::open), with storage for `shards`, which must include all existing ones.
+    /// Creating them together is much faster than one by one.
     pub(crate) fn open_with(path: &Path, tuning: Tuning, shards: BTreeSet<u16>) -> Result<Self> {
         let failures = MergeFailures::new();
         let mut options = Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
-        // Small databases come and go by the thousand here: threads and statistics would take most of the time.
+        // Small databases come and go by the thousand here: threads and statistics would take most
+        // of the time.
         options.set_max_file_opening_threads(1);
         options.set_stats_dump_period_sec(0);
         if tuning.archive_logs {
@@ -82,8 +86,9 @@ impl Tables {
         Ok(tables)
     }
 
-    /// Applies an event: all its rows and the latest handled event index in one batch. Returns `false`, and writes nothing, if
-    /// it was applied before. An `EpochChangeStart` writes nothing here, and does not count as handled.
+    /// Applies an event: all its rows and the latest handled event index in one batch. Returns
+    /// `false`, and writes nothing, if it was applied before. An `EpochChangeStart` writes nothing
+    /// here, and does not count as handled.
     pub fn apply(&mut self, event: &Event) -> Result<bool> {
         if self.latest_handled_event_index >= Some(event.index) {
             return Ok(false);

@@ -18,7 +18,8 @@ use super::mutation::Mutation;
 use super::oracle::{DecodedRows, Expected, Oracle, encode};
 use super::report::Finding;
 
-/// Files that the hook must not touch. Some have names like its artifacts, and one is in the node's event storage.
+/// Files that the hook must not touch. Some have names like its artifacts, and one is in the node's
+/// event storage.
 const FOREIGN: [&str; 7] = [
     "../events/CURRENT",
     "notes.txt",
@@ -54,7 +55,8 @@ pub(super) fn check_foreign(directory: &Path) -> Result<(), Finding> {
 pub(super) struct Artifacts {
     directory: PathBuf,
     pub(super) names: Vec<ArtifactName>,
-    /// The snapshot names for which a list of invalid blobs exists, even if the snapshot is missing.
+    /// The snapshot names for which a list of invalid blobs exists, even if the snapshot is
+    /// missing.
     pub(super) listed: Vec<ArtifactName>,
 }
 
@@ -93,11 +95,12 @@ impl Artifacts {
         self.names.iter().filter(|name| !name.unfinished).copied()
     }
 
-    /// Checks that no temporary file and at most one artifact of each kind are left. Artifacts from epochs after `reached` do not
-    /// count.
+    /// Checks that no temporary file and at most one artifact of each kind are left. Artifacts from
+    /// epochs after `reached` do not count.
     ///
-    /// Mode `live` does not flush at a boundary, so a power failure can roll the database back to before a boundary whose
-    /// snapshot is durable. That snapshot stays until the boundary is replayed.
+    /// Mode `live` does not flush at a boundary, so a power failure can roll the database back to
+    /// before a boundary whose snapshot is durable. That snapshot stays until the boundary is
+    /// replayed.
     pub(super) fn require_tidy(&self, reached: Option<Epoch>) -> Result<(), Finding> {
         let is_one_of_many = |kind| {
             let of_past = self.finished().filter(|name| {
@@ -120,8 +123,8 @@ impl Artifacts {
         Err(Finding::Other(format!("{problem}: {self}")))
     }
 
-    /// Compares each finished artifact with what the oracle expects, and each list of invalid blobs. Artifacts for
-    /// which `is_new` is false are not read again, but their lists are.
+    /// Compares each finished artifact with what the oracle expects, and each list of invalid
+    /// blobs. Artifacts for which `is_new` is false are not read again, but their lists are.
     pub(super) fn compare(
         &self,
         oracle: &Oracle,
@@ -177,8 +180,9 @@ impl fmt::Display for Artifacts {
 }
 
 impl Oracle {
-    /// Checks the artifacts in a node's storage directory while the node is idle: every checkpoint and snapshot has the
-    /// expected bytes in both framings, nothing is unfinished, and there is at most one of each. Returns the artifacts.
+    /// Checks the artifacts in a node's storage directory while the node is idle: every checkpoint
+    /// and snapshot has the expected bytes in both framings, nothing is unfinished, and there is at
+    /// most one of each. Returns the artifacts.
     pub fn check(&self, storage: &Path) -> Result<Vec<ArtifactName>, Finding> {
         let artifacts = Artifacts::list(&storage.join(DIRECTORY))?;
         artifacts.require_tidy(None)?;
@@ -254,7 +258,8 @@ fn require_same(what: &str, found: &[u8], expected: &[u8]) -> Result<(), Finding
     }
     let pairs = found.iter().zip(expected);
     Err(Finding::Differs(format!(
-        "{what} differs from what every node must have: {} bytes instead of {}, the first difference at byte {}",
+        "{what} differs from what every node must have: {} bytes instead of {}, the first \
+         difference at byte {}",
         found.len(),
         expected.len(),
         pairs

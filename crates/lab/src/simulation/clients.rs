@@ -38,7 +38,8 @@ impl Clients {
         Ok(Self { thread, end })
     }
 
-    /// Waits until the current request has ended and the thread has dropped its clone of the tables.
+    /// Waits until the current request has ended and the thread has dropped its clone of the
+    /// tables.
     pub(super) fn stop(self) -> Result<()> {
         drop(self.end);
         let answered = self.thread.join();

@@ -1,4 +1,5 @@
-//! Runs one cluster from its first event to its last. In each epoch, the nodes run one after the other.
+//! Runs one cluster from its first event to its last. In each epoch, the nodes run one after the
+//! other.
 
 use std::path::Path;
 
@@ -13,8 +14,8 @@ use super::restoring::{self, RestorePlan};
 use crate::node::{NodeConfig, ReferenceNode};
 use crate::workload::{FIRST_EPOCH, Workload};
 
-/// Runs a cluster in the directory `dir`, and calls `on_boundary` after each boundary, with the digest of each node's
-/// sealed snapshot if the node had an artifact for that boundary.
+/// Runs a cluster in the directory `dir`, and calls `on_boundary` after each boundary, with the
+/// digest of each node's sealed snapshot if the node had an artifact for that boundary.
 pub fn simulate(
     cluster: &Cluster,
     dir: &Path,

@@ -1,5 +1,5 @@
-//! Injects faults. The node, its hook and its store call the injector before each operation, and the injector lets the operation
-//! succeed, fail or crash the simulated process.
+//! Injects faults. The node, its hook and its store call the injector before each operation, and
+//! the injector lets the operation succeed, fail or crash the simulated process.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -31,8 +31,8 @@ pub(super) struct Injector {
     gate: Condvar,
     /// Whether background work is paused at its planned step.
     held: watch::Sender<bool>,
-    /// Whether background work begins as soon as the hook has returned, because the handler waits for the file or
-    /// runs another writer.
+    /// Whether background work begins as soon as the hook has returned, because the handler waits
+    /// for the file or runs another writer.
     is_early: bool,
     mutation: Option<Mutation>,
 }
@@ -48,8 +48,8 @@ pub(super) struct State {
     /// The thread on which the hook works at a boundary.
     boundary: Option<ThreadId>,
     pub(super) is_starting: bool,
-    /// Whether event processing is waiting for the hook. Background work is blocked during that time, because otherwise thread
-    /// timing would make runs irreproducible.
+    /// Whether event processing is waiting for the hook. Background work is blocked during that
+    /// time, because otherwise thread timing would make runs irreproducible.
     waiting: bool,
     /// The number of the step at which background work has to wait.
     hold: Option<u32>,
@@ -95,7 +95,8 @@ impl Injector {
         state
     }
 
-    /// Notes that the hook is about to work at a boundary. Its later background work waits before step number `hold`.
+    /// Notes that the hook is about to work at a boundary. Its later background work waits before
+    /// step number `hold`.
     pub(super) fn begin_boundary(&self, hold: Option<u32>) {
         let mut state = self.lock();
         state.disk_full = false;
@@ -107,7 +108,8 @@ impl Injector {
         }
     }
 
-    /// Records that the hook has returned, and unblocks background work. Fails if a fault has ended the process.
+    /// Records that the hook has returned, and unblocks background work. Fails if a fault has ended
+    /// the process.
     pub(super) fn end_boundary(&self) -> Result<()> {
         let mut state = self.lock();
         let process = state.require_process();
@@ -155,7 +157,8 @@ impl Injector {
         state.require_process()
     }
 
-    /// Called before each step of the hook. In background work, this waits until the step may be taken.
+    /// Called before each step of the hook. In background work, this waits until the step may be
+    /// taken.
     fn wait_for_turn(&self, step: Step) -> MutexGuard<'_, State> {
         let mut state = self.lock();
         if state.crashed.is_none() {
@@ -178,7 +181,8 @@ impl Injector {
         state
     }
 
-    /// Called before each call of the node's store by the hook. Fails with the fault that is planned there.
+    /// Called before each call of the node's store by the hook. Fails with the fault that is
+    /// planned there.
     fn store_called(&self, trigger: Trigger) -> Result<(), Effect> {
         let mut state = self.lock();
         if state.crashed.is_some() {
@@ -222,7 +226,8 @@ impl State {
         self.seen.get(&trigger).copied().unwrap_or(0)
     }
 
-    /// Counts an occurrence of a trigger, and takes the fault that is planned there out of the plan.
+    /// Counts an occurrence of a trigger, and takes the fault that is planned there out of the
+    /// plan.
     fn occurs(&mut self, trigger: Trigger) -> Option<Effect> {
         let number = self.occurrences(trigger);
         self.seen.insert(trigger, number + 1);
@@ -231,7 +236,8 @@ impl State {
         Some(self.planned_faults.swap_remove(index).2)
     }
 
-    /// Fails a step of the hook's work on disk if the process has ended, the disk is full, or a fault is planned there.
+    /// Fails a step of the hook's work on disk if the process has ended, the disk is full, or a
+    /// fault is planned there.
     fn inject_fault(&mut self, step: Step) -> io::Result<()> {
         if self.crashed.is_some() {
             return Err(ErrorKind::Other.into());
@@ -281,8 +287,8 @@ impl State {
         self.stats.add(&format!("{kind}{place}: {effect}"), 1);
     }
 
-    /// A number that changes whenever the artifact of this name may have been replaced: after a rename to the name, and after
-    /// a power failure, which may undo renames.
+    /// A number that changes whenever the artifact of this name may have been replaced: after a
+    /// rename to the name, and after a power failure, which may undo renames.
     pub(super) fn version(&self, name: ArtifactName) -> u64 {
         self.power_failures + self.renames.get(&name).copied().unwrap_or(0)
     }

@@ -1,4 +1,5 @@
-//! Runs one node of the cluster across its crashes and restarts, and checks its artifacts after each start and boundary.
+//! Runs one node of the cluster across its crashes and restarts, and checks its artifacts after
+//! each start and boundary.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,10 +34,12 @@ use crate::workload::FIRST_EPOCH;
 /// The directory that keeps removed files until a sync makes their removal durable.
 const ASIDE: &str = "aside";
 
-/// An upper bound on the crashes that one epoch's plan can cause. More crashes indicate a bug in the simulation.
+/// An upper bound on the crashes that one epoch's plan can cause. More crashes indicate a bug in
+/// the simulation.
 const MAX_CRASHES: u32 = 64;
 
-/// One node and its directory. Its methods fail with [`Stopped`] when a fault has ended the process.
+/// One node and its directory. Its methods fail with [`Stopped`] when a fault has ended the
+/// process.
 pub(super) struct Member<'a> {
     /// The node's database directory, which also contains the hook's directory.
     pub(super) dir: PathBuf,
@@ -51,20 +54,23 @@ pub(super) struct Member<'a> {
     clients: Option<Clients>,
     /// The remaining plan for this epoch. The injector holds its faults.
     epoch: EpochPlan,
-    /// The artifacts that were already compared with the oracle, each with its number from `State::version`.
+    /// The artifacts that were already compared with the oracle, each with its number from
+    /// `State::version`.
     pub(super) compared: BTreeSet<(ArtifactName, u64)>,
     /// Whether the injector has paused the background work of the last boundary.
     held: bool,
     /// What the hook answered at the last boundary.
     pub(super) last: Option<(Epoch, Outcome)>,
-    /// The latest epoch in which the node could not vote, because it lagged or its background work was held.
+    /// The latest epoch in which the node could not vote, because it lagged or its background work
+    /// was held.
     pub(super) excused: Option<Epoch>,
     /// Whether faults and client requests are turned off, as they are for the final start.
     is_left_alone: bool,
 }
 
 impl<'a> Member<'a> {
-    /// Creates a node in `dir`. It starts with a copy of the empty database in `new`, because creating column families is slow.
+    /// Creates a node in `dir`. It starts with a copy of the empty database in `new`, because
+    /// creating column families is slow.
     pub(super) fn new(
         dir: PathBuf,
         new: &Path,
@@ -112,7 +118,8 @@ impl<'a> Member<'a> {
         Ok(())
     }
 
-    /// Simulates a lost disk: removes the directory of a stopped node, including its durable artifacts.
+    /// Simulates a lost disk: removes the directory of a stopped node, including its durable
+    /// artifacts.
     pub(super) fn lose_directory(&self) -> Result<(), Finding> {
         let mut state = self.injector.lock();
         state.durable = None;
@@ -203,7 +210,8 @@ impl<'a> Member<'a> {
             && let Some(event) = oracle.events.get(node.next_event_index() as usize)
         {
             self.handle(event, oracle)?;
-            // Remove the upkeep from the plan before running it, because a restart may replay this event.
+            // Remove the upkeep from the plan before running it, because a restart may replay this
+            // event.
             let at = event.index.checked_sub(first);
             let due = |(after, _): &(u64, Upkeep)| at == Some(*after);
             while let Some(index) = self.epoch.upkeep.iter().position(due) {
@@ -240,7 +248,8 @@ impl<'a> Member<'a> {
         oracle: &Oracle,
     ) -> Result<(), Finding> {
         let is_last = oracle.events.last() == Some(event);
-        // Work that has been paused since the previous boundary resumes after this boundary, so no new work is paused.
+        // Work that has been paused since the previous boundary resumes after this boundary, so no
+        // new work is paused.
         let hold = self.epoch.hold.filter(|_| is_last && !self.held);
         self.injector.begin_boundary(hold);
         let node = self.node.as_mut().context(Stopped)?;
@@ -288,8 +297,8 @@ impl<'a> Member<'a> {
             }));
     }
 
-    /// Waits for background work to end, and checks the invariants. Returns the artifacts if no fault was injected into that
-    /// work, because only then must they pass `check_tidy`.
+    /// Waits for background work to end, and checks the invariants. Returns the artifacts if no
+    /// fault was injected into that work, because only then must they pass `check_tidy`.
     fn settle(&mut self, oracle: &Oracle) -> Result<Option<Artifacts>, Finding> {
         self.injector.release();
         self.held = false;
@@ -349,7 +358,8 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Stops the node, unless it has crashed already. After a power failure, also discards unsynced changes.
+    /// Stops the node, unless it has crashed already. After a power failure, also discards unsynced
+    /// changes.
     pub(super) fn stop(&mut self) -> Result<(), Finding> {
         self.injector.kill();
         self.end_requests()?;

@@ -1,12 +1,14 @@
-//! Simulates a cluster of nodes that follow one stream of events while they crash and their disks fail.
+//! Simulates a cluster of nodes that follow one stream of events while they crash and their disks
+//! fail.
 //!
-//! The simulation tests that every honest node writes the same bytes, with real databases, the real hook and real files. A seed
-//! determines the events, each node's settings and all faults, so it reproduces a failure (`docs/testing.md`, "Simulated
-//! clusters").
+//! The simulation tests that every honest node writes the same bytes, with real databases, the real
+//! hook and real files. A seed determines the events, each node's settings and all faults, so it
+//! reproduces a failure (`docs/testing.md`, "Simulated clusters").
 //!
-//! After each boundary and each start, the simulation checks each node: its artifacts have the expected bytes in both framings;
-//! durable artifacts still exist; a skipped snapshot had a valid reason; at most one checkpoint, one snapshot and no temporary
-//! file are left; unrelated files are unchanged; a healthy node voted for the right blob ID; and the epoch continued.
+//! After each boundary and each start, the simulation checks each node: its artifacts have the
+//! expected bytes in both framings; durable artifacts still exist; a skipped snapshot had a valid
+//! reason; at most one checkpoint, one snapshot and no temporary file are left; unrelated files are
+//! unchanged; a healthy node voted for the right blob ID; and the epoch continued.
 
 mod artifacts;
 mod clients;

@@ -1,4 +1,5 @@
-//! Plausible bugs in a node, a hook or a restore, which tests inject to show that the simulation detects them.
+//! Plausible bugs in a node, a hook or a restore, which tests inject to show that the simulation
+//! detects them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use crate::node::event::Event;
 use crate::node::tables::Tables;
 use crate::node::{Handled, ReferenceNode, gc, vote};
 
-/// The ID of a blob that no event names. Before a restore of version 2, the old database gets a mark for it.
+/// The ID of a blob that no event names. Before a restore of version 2, the old database gets a
+/// mark for it.
 pub(super) const STRAY_BLOB: [u8; 32] = [0xee; 32];
 
 /// A deliberate mistake in every node.
@@ -129,8 +131,8 @@ impl Mutation {
         }
     }
 
-    /// Applies this bug to correctly restored tables. `expected` describes the snapshot, and `old` is the previous value of the
-    /// row from [`row_left`](Self::row_left).
+    /// Applies this bug to correctly restored tables. `expected` describes the snapshot, and `old`
+    /// is the previous value of the row from [`row_left`](Self::row_left).
     pub(super) fn damage(
         self,
         tables: &Tables,
@@ -186,7 +188,8 @@ pub(super) fn delete_invalid_objects(tables: &Tables) -> Result<()> {
     tables.write(batch)
 }
 
-/// A faulty view, which returns the rows at the time of reading instead of at the time of its creation.
+/// A faulty view, which returns the rows at the time of reading instead of at the time of its
+/// creation.
 pub(super) struct PresentView<'a> {
     pub(super) taken: &'a dyn NodeView,
     pub(super) store: &'a dyn NodeStore,

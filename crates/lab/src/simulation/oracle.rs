@@ -1,7 +1,8 @@
 //! Computes the expected snapshots at each boundary from an in-memory model of the tables.
 //!
-//! The oracle shares nothing with the nodes but the events and the types of the rows: it uses no RocksDB, no merge
-//! operator and not their garbage collection. `docs/tables.md` says what each event does.
+//! The oracle shares nothing with the nodes but the events and the types of the rows: it uses no
+//! RocksDB, no merge operator and not their garbage collection. `docs/tables.md` says what each
+//! event does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -18,8 +19,8 @@ use super::report::Finding;
 use crate::node::event::{BlobObject, Event, EventKind, Storage};
 use crate::workload::{Mix, Workload};
 
-/// The events of the simulation. Short lifetimes give every boundary garbage to collect, and invalid blobs are more common than
-/// on the real network.
+/// The events of the simulation. Short lifetimes give every boundary garbage to collect, and
+/// invalid blobs are more common than on the real network.
 pub(super) const MIX: Mix = Mix {
     invalidate: 20,
     invalidate_any: 15,
@@ -42,7 +43,8 @@ pub struct EventStream {
     /// Events in each epoch, excluding the final EpochChangeStart
     #[arg(long, default_value_t = 60)]
     pub events_per_epoch: u64,
-    /// The first epoch whose snapshot has format version 2; without it, all snapshots have version 1
+    /// The first epoch whose snapshot has format version 2; without it, all snapshots have version
+    /// 1
     #[arg(long, value_name = "EPOCH")]
     pub activation_epoch: Option<u32>,
 }
@@ -64,7 +66,8 @@ impl EventStream {
 #[derive(Debug, Default)]
 pub struct Oracle {
     activation_epoch: Option<Epoch>,
-    /// Each object with the epoch of its registration, the epoch of its certification, and its last event.
+    /// Each object with the epoch of its registration, the epoch of its certification, and its last
+    /// event.
     objects: BTreeMap<ObjectId, (BlobObject, Option<Epoch>, EventId)>,
     pools: BTreeMap<ObjectId, StoragePoolInfoV1>,
     invalid: BTreeMap<BlobId, InvalidBlob>,
@@ -128,7 +131,8 @@ pub(super) fn encode(
 }
 
 impl Oracle {
-    /// An oracle before the first event, for a network that switches to version 2 in `activation_epoch`.
+    /// An oracle before the first event, for a network that switches to version 2 in
+    /// `activation_epoch`.
     pub(super) fn empty(activation_epoch: Option<Epoch>) -> Self {
         Self {
             activation_epoch,
@@ -203,7 +207,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Drops the rows that expire when `epoch` starts, and returns the expected results at that boundary.
+    /// Drops the rows that expire when `epoch` starts, and returns the expected results at that
+    /// boundary.
     fn begin_epoch(&mut self, epoch: Epoch, event: Event) -> Result<Expected, Finding> {
         self.pools.retain(|_, pool| pool.end_epoch > epoch);
         self.objects.retain(|_, (blob, ..)| match blob.storage {

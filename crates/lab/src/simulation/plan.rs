@@ -27,7 +27,8 @@ pub struct Cluster {
     pub events: Option<usize>,
     /// Whether a node is down for a time, and is restored from a snapshot.
     pub restore: bool,
-    /// Replaces the seed's faults: every node except the first crashes when it first reaches this trigger in an epoch.
+    /// Replaces the seed's faults: every node except the first crashes when it first reaches this
+    /// trigger in an epoch.
     pub crash_at: Option<Trigger>,
     /// A deliberate mistake in every node.
     pub mutation: Option<Mutation>,
@@ -47,7 +48,8 @@ pub(super) struct ClusterPlan {
     /// The number of events in each epoch, excluding the final `EpochChangeStart`.
     pub(super) epochs: Vec<usize>,
     pub(super) nodes: Vec<NodePlan>,
-    /// The first epoch whose snapshot has format version 2. The last boundary always has that version.
+    /// The first epoch whose snapshot has format version 2. The last boundary always has that
+    /// version.
     pub(super) activation_epoch: Epoch,
 }
 
@@ -56,8 +58,8 @@ pub(super) struct NodePlan {
     pub(super) config: NodeConfig,
     /// Whether the hook's directory exists before the node first starts.
     pub(super) directory: bool,
-    /// Whether clients continuously store metadata. Nodes with faults have no clients, because a seed could not reproduce which
-    /// of their writes a power failure loses.
+    /// Whether clients continuously store metadata. Nodes with faults have no clients, because a
+    /// seed could not reproduce which of their writes a power failure loses.
     pub(super) requests: bool,
     /// The shards that it owns in each epoch, as [`Chain::new`] takes them.
     pub(super) shards: Vec<Vec<u16>>,
@@ -72,11 +74,13 @@ pub(super) struct EpochPlan {
     pub(super) faults: Vec<PlannedFault>,
     /// The number of the step at which background work pauses until the next boundary is over.
     pub(super) hold: Option<u32>,
-    /// Maintenance work of the node, each with the number of the epoch's event after which it is done.
+    /// Maintenance work of the node, each with the number of the epoch's event after which it is
+    /// done.
     pub(super) upkeep: Vec<(u64, Upkeep)>,
 }
 
-/// An event at which a fault can be injected. The injector counts its occurrences in each epoch, from 0.
+/// An event at which a fault can be injected. The injector counts its occurrences in each epoch,
+/// from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trigger {
     /// A point of the node's own work.
@@ -164,7 +168,8 @@ impl ClusterPlan {
         }
     }
 
-    /// Replaces the planned faults with a crash at `trigger`, and assigns the modes to the nodes round-robin.
+    /// Replaces the planned faults with a crash at `trigger`, and assigns the modes to the nodes
+    /// round-robin.
     fn crash_at(rng: &mut ChaCha8Rng, trigger: Trigger, nodes: &mut [NodePlan]) {
         let modes = [Mode::Checkpoint, Mode::Snapshot, Mode::Live];
         for (node, mode) in nodes.iter_mut().skip(1).zip(modes.into_iter().cycle()) {
@@ -182,7 +187,8 @@ impl ClusterPlan {
 impl NodePlan {
     fn new(rng: &mut ChaCha8Rng, epochs: &[usize], faults: bool) -> Self {
         let mode = pick(rng, &[Mode::Checkpoint, Mode::Snapshot, Mode::Live]);
-        // These are drawn from a copy of the generator, so that older seeds still give the same clusters.
+        // These are drawn from a copy of the generator, so that older seeds still give the same
+        // clusters.
         let mut more = rng.clone();
         let framing = pick(&mut more, &[Framing::Sealed, Framing::Counted]);
         let released_writer = pick(&mut more, &[false, true]);
@@ -212,10 +218,11 @@ impl NodePlan {
                 block_bytes: pick(rng, &[1 << 10, 4 << 10, 64 << 10]),
                 archive_logs: true,
             },
-            // The injector would mistake the thread of `prepare` for the boundary's thread, and a seed cannot reproduce its
-            // timing.
+            // The injector would mistake the thread of `prepare` for the boundary's thread, and a
+            // seed cannot reproduce its timing.
             prepare: false,
-            // With either setting, a seed cannot reproduce the order of the hook's background steps.
+            // With either setting, a seed cannot reproduce the order of the hook's background
+            // steps.
             released_writer: released_writer && !faults,
             votes_in_handler: pick(&mut more.clone(), &[false, true]) && !faults,
             finisher_delay: pick(rng, &[0, 1, 5, 40, 1000]),
@@ -227,7 +234,8 @@ impl NodePlan {
         let plans = epochs.iter();
         let plans = plans.map(|&events| EpochPlan::new(rng, events, mode, faults));
         let mut plans: Vec<EpochPlan> = plans.collect();
-        // The next boundary would cancel a paused view, so resume some views earlier, after half an epoch of events.
+        // The next boundary would cancel a paused view, so resume some views earlier, after half an
+        // epoch of events.
         for (number, &events) in epochs.iter().enumerate().skip(1) {
             if faults && mode == Mode::Live && more.random_range(0..4) == 0 {
                 plans[number - 1].hold.get_or_insert(0);

@@ -1,7 +1,8 @@
-//! Simulates a power failure, which loses unsynced renames and removals, and the end of the database's newest WAL.
+//! Simulates a power failure, which loses unsynced renames and removals, and the end of the
+//! database's newest WAL.
 //!
-//! File contents survive, because the hook syncs a file before it renames it. Each rename or removal since the last directory
-//! sync may be undone, independently of the others.
+//! File contents survive, because the hook syncs a file before it renames it. Each rename or
+//! removal since the last directory sync may be undone, independently of the others.
 
 use std::fs::{self, DirEntry, OpenOptions};
 use std::io;
@@ -18,7 +19,8 @@ pub(super) struct UnsyncedNames {
     changes: Vec<Change>,
     /// The hook's directory, if it is new and its parent has not been synced.
     made: Option<PathBuf>,
-    /// The sync in progress and its thread. The sync counts as complete when that thread reaches its next step.
+    /// The sync in progress and its thread. The sync counts as complete when that thread reaches
+    /// its next step.
     syncing: Option<(ThreadId, Step)>,
     /// The directory that holds hard links to removed files, so that a removal can be undone.
     aside: PathBuf,
@@ -98,7 +100,8 @@ impl UnsyncedNames {
             if rng.random_range(0..2) == 0 {
                 continue;
             }
-            // A later attempt may have reused the temporary name. The reverted file replaces that attempt's file.
+            // A later attempt may have reused the temporary name. The reverted file replaces that
+            // attempt's file.
             if is_unfinished(&before) && exists(&now) {
                 remove(&before)?;
             }
@@ -117,7 +120,8 @@ impl UnsyncedNames {
     }
 }
 
-/// The temporary path of an artifact. A snapshot and its list of invalid blobs use the same temporary path.
+/// The temporary path of an artifact. A snapshot and its list of invalid blobs use the same
+/// temporary path.
 pub(super) fn unfinished(path: &Path) -> PathBuf {
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("bin" | "invalid-blobs") => path.with_extension("bin.unfinished"),
@@ -137,8 +141,8 @@ fn exists(path: &Path) -> bool {
 
 /// Truncates the newest WAL of the database in `directory` to a random length.
 ///
-/// A node does not sync its WAL after each event. RocksDB syncs a WAL when it starts the next one, so only the newest WAL can
-/// lose records.
+/// A node does not sync its WAL after each event. RocksDB syncs a WAL when it starts the next one,
+/// so only the newest WAL can lose records.
 pub(super) fn cut_newest_log(directory: &Path, rng: &mut impl Rng) -> io::Result<()> {
     let entries: Vec<DirEntry> = fs::read_dir(directory)?.collect::<io::Result<_>>()?;
     let logs = entries.iter().map(DirEntry::path);
@@ -157,7 +161,8 @@ mod tests {
     use rand::SeedableRng as _;
     use rand_chacha::ChaCha8Rng;
 
-    /// The possible directory contents after a rename, an optional sync, the removal of an older file, and a power failure.
+    /// The possible directory contents after a rename, an optional sync, the removal of an older
+    /// file, and a power failure.
     fn survivors(sync: bool) -> Vec<Vec<String>> {
         let survivors = (0..32).map(|seed| {
             let dir = tempfile::tempdir().unwrap();

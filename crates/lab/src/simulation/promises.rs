@@ -11,7 +11,8 @@ use super::report::{CRASHES, FAULTS, Finding, Statistics};
 use crate::node::vote;
 
 impl Member<'_> {
-    /// Checks that the hook's outcome is justified. `latest` is the latest event that was handled before the boundary.
+    /// Checks that the hook's outcome is justified. `latest` is the latest event that was handled
+    /// before the boundary.
     pub(super) fn judge(
         &self,
         outcome: Outcome,
@@ -36,7 +37,8 @@ impl Member<'_> {
             return Ok(());
         }
         Err(Finding::Outcome(format!(
-            "the hook answered {outcome:?}, but it should have been {expected:?}; {faults} faults struck meanwhile"
+            "the hook answered {outcome:?}, but it should have been {expected:?}; {faults} faults \
+             struck meanwhile"
         )))
     }
 
@@ -75,8 +77,8 @@ impl Member<'_> {
         )))
     }
 
-    /// Checks the invariants: complete artifacts are correct, no durable artifact is lost, and unrelated files are unchanged.
-    /// Returns the artifacts.
+    /// Checks the invariants: complete artifacts are correct, no durable artifact is lost, and
+    /// unrelated files are unchanged. Returns the artifacts.
     pub(super) fn compare(&mut self, oracle: &Oracle) -> Result<Artifacts, Finding> {
         let directory = self.dir.join(DIRECTORY);
         let artifacts = Artifacts::list(&directory)?;
@@ -98,8 +100,9 @@ impl Member<'_> {
         Ok(artifacts)
     }
 
-    /// Checks that every vote is correct, and that a healthy node has voted at the last boundary. `before` has the node's counts
-    /// before that epoch. In mode `snapshot`, a node must vote even after a crash.
+    /// Checks that every vote is correct, and that a healthy node has voted at the last boundary.
+    /// `before` has the node's counts before that epoch. In mode `snapshot`, a node must vote even
+    /// after a crash.
     pub(super) fn check_votes(&self, oracle: &Oracle, before: &Statistics) -> Result<(), Finding> {
         let votes = self.chain.lock().votes.clone();
         let config = self.plan.config.blob_info_snapshot;
@@ -129,8 +132,8 @@ impl Member<'_> {
         Ok(())
     }
 
-    /// Checks an idle node after the last boundary: a committee member must be active, and must have the slivers of all certified
-    /// blobs.
+    /// Checks an idle node after the last boundary: a committee member must be active, and must
+    /// have the slivers of all certified blobs.
     pub(super) fn check_data(&self, oracle: &Oracle) -> Result<(), Finding> {
         let (Some(node), Some(expected)) = (&self.node, oracle.boundaries.last()) else {
             return Ok(());
@@ -161,8 +164,8 @@ impl Member<'_> {
         Ok(())
     }
 
-    /// Checks that an active node has deleted the data of all expired, deleted and invalid blobs. After a restore, this holds
-    /// once garbage collection has run.
+    /// Checks that an active node has deleted the data of all expired, deleted and invalid blobs.
+    /// After a restore, this holds once garbage collection has run.
     pub(super) fn check_collected(&self, oracle: &Oracle) -> Result<(), Finding> {
         let (Some(node), Some(expected)) = (&self.node, oracle.boundaries.last()) else {
             return Ok(());

@@ -69,7 +69,8 @@ pub enum Finding {
     /// The aggregate row of a blob differs between a restored node and one that saw all events.
     #[error("{0}")]
     Aggregate(String),
-    /// An idle node has the wrong status, is missing data, or keeps data that it should have deleted.
+    /// An idle node has the wrong status, is missing data, or keeps data that it should have
+    /// deleted.
     #[error("with all done, the node {0}")]
     Data(String),
     /// Files are missing, left over or changed, or a restore failed.

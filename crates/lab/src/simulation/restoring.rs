@@ -1,5 +1,6 @@
-//! Tests that a restore equals a replay. A node is down while the chain advances, and is restored from a snapshot. It processes
-//! the later events and fetches its missing data, and must then match the other nodes.
+//! Tests that a restore equals a replay. A node is down while the chain advances, and is restored
+//! from a snapshot. It processes the later events and fetches its missing data, and must then match
+//! the other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -32,17 +33,20 @@ const MAX_AGE: usize = 3;
 pub(super) struct RestorePlan {
     /// The node that is restored; never the first.
     pub(super) victim: usize,
-    /// The shards that it owns in each epoch, as [`Chain::new`](crate::node::chain::Chain::new) takes them.
+    /// The shards that it owns in each epoch, as [`Chain::new`](crate::node::chain::Chain::new)
+    /// takes them.
     pub(super) shards: Vec<Vec<u16>>,
     /// The last boundary that the node processes before it goes down.
     stops: usize,
-    /// The boundary of the snapshot, which may be before, at or after the old database's last boundary.
+    /// The boundary of the snapshot, which may be before, at or after the old database's last
+    /// boundary.
     snapshot: usize,
     /// The boundary that the chain is at when the node starts again; never the last.
     pub(super) starts: usize,
     /// Whether only its blob info tables are replaced.
     replace_tables: bool,
-    /// The framing of the snapshot, as an index into [`Expected::snapshots`](super::oracle::Expected::snapshots).
+    /// The framing of the snapshot, as an index into
+    /// [`Expected::snapshots`](super::oracle::Expected::snapshots).
     framing: usize,
 }
 
@@ -122,7 +126,8 @@ impl RestorePlan {
         let invalid = invalid.filter(|_| mutation != Some(Mutation::NoInvalidBlobs));
         self.restore(&file, &database, expected.epoch, invalid)
             .map_err(|error| Finding::Other(format!("restored from a snapshot: {error:#}")))?;
-        // The restore renames the node's artifacts from the snapshot's epoch on, because they may be stale.
+        // The restore renames the node's artifacts from the snapshot's epoch on, because they may
+        // be stale.
         let mut state = victim.injector.lock();
         state.durable = state.durable.filter(|epoch| *epoch < expected.epoch);
         drop(state);
@@ -181,8 +186,8 @@ impl RestorePlan {
     }
 }
 
-/// Compares the aggregate rows of a restored node with those of a node that saw all events, right after a boundary. Returns
-/// how many blobs were compared.
+/// Compares the aggregate rows of a restored node with those of a node that saw all events, right
+/// after a boundary. Returns how many blobs were compared.
 pub(super) fn compare(
     complete: &Member<'_>,
     restored: &Member<'_>,
@@ -222,12 +227,12 @@ fn mark(info: Option<&BlobInfo>) -> Option<(Epoch, EventId)> {
     }
 }
 
-/// The parts of an aggregate row that depend on the blob's objects alone: counts, permanent objects with their ends, and
-/// whether the blob is registered and certified.
+/// The parts of an aggregate row that depend on the blob's objects alone: counts, permanent objects
+/// with their ends, and whether the blob is registered and certified.
 type Facts = ([u32; 4], [Option<(u32, Epoch)>; 2], [bool; 2]);
 
-/// The facts of a row in `epoch`. A missing row equals a row whose counts are zero, because nodes delete such rows in phase 2 at
-/// different times.
+/// The facts of a row in `epoch`. A missing row equals a row whose counts are zero, because nodes
+/// delete such rows in phase 2 at different times.
 fn facts(info: Option<&BlobInfo>, epoch: Epoch) -> Facts {
     let (info, row): (_, ValidBlobInfoV2) = match info {
         Some(info @ BlobInfo::V1(BlobInfoV1::Valid(row))) => (info, (*row).into()),

@@ -11,8 +11,8 @@ use super::mutation::Mutation;
 use super::plan::Cluster;
 use super::report::Statistics;
 
-/// The free space that the nodes need, in bytes. With less, the hook removes the old checkpoint before it takes a new one, and
-/// the simulation would report that as data loss.
+/// The free space that the nodes need, in bytes. With less, the hook removes the old checkpoint
+/// before it takes a new one, and the simulation would report that as data loss.
 const ROOM: u64 = 2 << 30;
 
 /// Seeds after which a run says how far it is.
@@ -50,7 +50,8 @@ pub fn default_root() -> PathBuf {
     }
 }
 
-/// Runs seeds until the first [`Failure`](super::Failure). If several threads fail, returns the failure with the lowest seed.
+/// Runs seeds until the first [`Failure`](super::Failure). If several threads fail, returns the
+/// failure with the lowest seed.
 pub fn run(run: &Run) -> Result<Statistics> {
     let (free, root) = (space::available(&run.root)?, run.root.display());
     ensure!(

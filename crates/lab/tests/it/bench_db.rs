@@ -1,4 +1,5 @@
-//! Tests that the large database has the requested rows in the requested state, and that all of them can be read.
+//! Tests that the large database has the requested rows in the requested state, and that all of
+//! them can be read.
 
 use std::path::Path;
 

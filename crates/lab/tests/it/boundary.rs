@@ -1,4 +1,5 @@
-//! Tests what a node has after an epoch boundary: the rows that garbage collection leaves, and checkpoints.
+//! Tests what a node has after an epoch boundary: the rows that garbage collection leaves, and
+//! checkpoints.
 
 use lab::node::families::Tuning;
 use lab::node::gc::Collected;
@@ -53,7 +54,8 @@ fn a_checkpoint_has_all_rows_and_changes_none() {
     assert_eq!(all_tables(&tables(&path)), before);
 }
 
-/// The content digest that a node exports as a metric, after the metric's label, which stands for the epoch.
+/// The content digest that a node exports as a metric, after the metric's label, which stands for
+/// the epoch.
 fn exported(node: &ReferenceNode) -> Option<(String, f64)> {
     let families = node.registry().gather();
     let name = "blob_info_snapshot_content_digest";

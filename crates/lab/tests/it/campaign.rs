@@ -1,4 +1,5 @@
-//! Tests that the fault campaign passes a command that keeps its promises, and finds one that does not.
+//! Tests that the fault campaign passes a command that keeps its promises, and finds one that does
+//! not.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

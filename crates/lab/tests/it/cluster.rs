@@ -121,7 +121,8 @@ fn nodes_may_crash_at_every_step_of_the_hook() {
         let counts = crash_at(Trigger::Step(step));
         let crashes = counts.sum(CRASHES);
         if step == Step::SetAside {
-            // Only the node writes to this directory, so the hook never finds foreign files in its way.
+            // Only the node writes to this directory, so the hook never finds foreign files in its
+            // way.
             assert_eq!(crashes, 0);
             continue;
         }
@@ -155,7 +156,8 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
         Mutation::CheckpointBeforeGc | Mutation::ViewBeforeGc | Mutation::ViewAfterNextEvent => {
             matches!(finding, Finding::Differs { .. })
         }
-        // Extending a missing object can make the database fail before a boundary shows the mistake.
+        // Extending a missing object can make the database fail before a boundary shows the
+        // mistake.
         Mutation::PhaseTwoTouchesObjects => {
             matches!(finding, Finding::Differs { .. } | Finding::Node(_))
         }
@@ -168,7 +170,11 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
         Mutation::WrongAggregateRule => matches!(finding, Finding::Aggregate { .. }),
         Mutation::DroppedMark => matches!(finding, Finding::Aggregate(text) if lacks_mark(text)),
         Mutation::ExtraMark => {
-            matches!(finding, Finding::Aggregate(text) if text.contains("Invalid") && text.ends_with("another None"))
+            matches!(
+                finding,
+                Finding::Aggregate(text) if text.contains("Invalid")
+                    && text.ends_with("another None")
+            )
         }
         // The node waits forever for a blob with a certified object. Otherwise it only lacks marks.
         Mutation::NoInvalidBlobs => match finding {

@@ -1,5 +1,6 @@
-//! Tests `kill -9` of a real node at every step of the hook's work on disk, at every point of the node's own work, and while
-//! it handles events. The next process must lose nothing and leave nothing unfinished.
+//! Tests `kill -9` of a real node at every step of the hook's work on disk, at every point of the
+//! node's own work, and while it handles events. The next process must lose nothing and leave
+//! nothing unfinished.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,8 +33,8 @@ const ACTIVATION_EPOCH: u32 = 4;
 /// A number of epochs that no process reaches.
 const ENDLESS: u32 = u32::MAX;
 
-/// The number of steps in which every kind of step occurs: up to the end of the first snapshot, whose checkpoint is then
-/// removed, or of the second checkpoint, which replaces the first.
+/// The number of steps in which every kind of step occurs: up to the end of the first snapshot,
+/// whose checkpoint is then removed, or of the second checkpoint, which replaces the first.
 const STEPS: u64 = 41;
 
 /// The number of kinds of steps in each mode.
@@ -112,7 +113,8 @@ impl KilledNode {
         messages
     }
 
-    /// Runs a process that dies by SIGKILL. Returns the step or point before which it killed itself, if it did.
+    /// Runs a process that dies by SIGKILL. Returns the step or point before which it killed
+    /// itself, if it did.
     fn run_killed(&mut self, args: &[&str], lines: Option<usize>) -> Option<String> {
         let mut child = self.spawn(&self.storage(), ENDLESS, args);
         let messages = self.read_messages(&mut child, lines);
@@ -145,8 +147,8 @@ impl KilledNode {
         }
     }
 
-    /// Starts a node on a copy of the files that a killed process left. The next process finds the originals unchanged, and
-    /// can be killed there, too.
+    /// Starts a node on a copy of the files that a killed process left. The next process finds the
+    /// originals unchanged, and can be killed there, too.
     fn check_restart(&mut self) {
         let copy = self.dir.path().join("copy");
         copy_tree(&self.storage(), &copy);
@@ -180,7 +182,8 @@ impl KilledNode {
         checked.unwrap_or_else(|finding| panic!("{finding}; the node reported {messages:?}"))
     }
 
-    /// Runs the last process, which processes two more epochs without being killed, and checks its artifacts.
+    /// Runs the last process, which processes two more epochs without being killed, and checks its
+    /// artifacts.
     fn end(mut self) -> usize {
         let epochs = self.begun.0 + 1;
         let present = self.run_to_end(&self.storage(), epochs);
@@ -217,8 +220,8 @@ fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-/// Kills a new node before each step; then kills processes one after the other, each on the files of the previous one; and
-/// then kills processes that handle events beside the hook's work.
+/// Kills a new node before each step; then kills processes one after the other, each on the files
+/// of the previous one; and then kills processes that handle events beside the hook's work.
 fn killed_at_steps(kind: ArtifactKind, seed: u64, expected: usize) {
     let mut node = KilledNode::new(kind, seed);
     let (mut hit, mut step, mut processes) = (BTreeSet::new(), 0, 0);

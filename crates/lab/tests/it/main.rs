@@ -1,4 +1,5 @@
-//! Tests the reference node by its public API on real databases, and the three programs as processes.
+//! Tests the reference node by its public API on real databases, and the three programs as
+//! processes.
 //!
 //! All tests are in one program, since each program has to link RocksDB.
 

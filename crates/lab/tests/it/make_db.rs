@@ -29,7 +29,8 @@ fn uncompacted(path: &Path) -> Tables {
     Tables::open(path, Tuning::uncompacted()).expect("the tables open")
 }
 
-/// The numbers of entries and of merge operands in a table's SST files. `level` is a suffix of RocksDB's property.
+/// The numbers of entries and of merge operands in a table's SST files. `level` is a suffix of
+/// RocksDB's property.
 fn stored(tables: &Tables, table: ColumnFamily, level: &str) -> [u64; 2] {
     let family = tables.database().cf_handle(table.name()).expect("a family");
     let property = format!("rocksdb.aggregated-table-properties{level}");
@@ -77,9 +78,10 @@ fn the_boundary_is_where_the_report_says() {
     assert_eq!(checkpoint.latest_handled_event_index(), Some(index - 1));
     assert_eq!(made.latest_handled_event_index, Some(index - 1));
     let cursor = checkpoint.event_cursor().expect("readable").expect("there");
-    assert!(
-        matches!(cursor, StoredEventCursor::V1 { next_event_index, .. } if next_event_index == index)
-    );
+    assert!(matches!(
+        cursor,
+        StoredEventCursor::V1 { next_event_index, .. } if next_event_index == index
+    ));
     assert!(
         made.collected.iter().all(|(_, &rows)| rows > 0),
         "{:?}",

@@ -1,5 +1,5 @@
-//! Counts objects from their own rows, and compares the aggregate rows with these counts. This implementation of
-//! `docs/tables.md`, "Merge operands", shares nothing with the merge operators.
+//! Counts objects from their own rows, and compares the aggregate rows with these counts. This
+//! implementation of `docs/tables.md`, "Merge operands", shares nothing with the merge operators.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -148,7 +148,8 @@ fn counts_of(info: &BlobInfo) -> Option<(Counts, Option<Epoch>)> {
     }
 }
 
-/// Asserts that no row is left that ended with the beginning of `epoch`. Returns the number of rows.
+/// Asserts that no row is left that ended with the beginning of `epoch`. Returns the number of
+/// rows.
 pub(crate) fn assert_nothing_ended(tables: &Tables, epoch: Epoch) -> usize {
     let pools = dump(tables, ColumnFamily::StoragePoolInfo);
     for value in pools.values() {

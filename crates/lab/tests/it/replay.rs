@@ -73,7 +73,8 @@ fn a_node_that_crashes_and_replays_has_the_same_rows() {
     let events = stream(4, 4, 900);
     let (plain, skipped) = with_crashes(&events, &[]);
     assert_eq!(skipped, 0);
-    // The crashes are in the middle of an epoch, right before and after a boundary, and twice at the same event.
+    // The crashes are in the middle of an epoch, right before and after a boundary, and twice at
+    // the same event.
     let (crashed, skipped) = with_crashes(&events, &[450, 470, 900, 901, 1801, 1850, 1850, 2707]);
     assert!(
         skipped > 0,
@@ -124,7 +125,8 @@ fn a_boundary_that_later_events_have_passed_is_reprocessing() {
     handle_all(&mut first, before);
     first.reach_boundary(&rest[0]).expect("a boundary");
     drop(first);
-    // This is the order in a node that applied later events before it marked the boundary as complete.
+    // This is the order in a node that applied later events before it marked the boundary as
+    // complete.
     let mut passed = tables(dir.path());
     passed.apply(&rest[1]).expect("a valid event");
     drop(passed);

@@ -9,7 +9,8 @@ fn fixture(name: &str) -> PathBuf {
     path.join(name)
 }
 
-/// Closing a file drops all locks that the process has on it, so `restore` must not open and close a locked one.
+/// Closing a file drops all locks that the process has on it, so `restore` must not open and close
+/// a locked one.
 #[test]
 fn the_lock_file_of_a_database_is_not_opened_again_while_it_is_locked() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! Tests how a node's status and shards change with the database that it finds: each row of the table that describes real
-//! nodes, and the two states that stop them.
+//! Tests how a node's status and shards change with the database that it finds: each row of the
+//! table that describes real nodes, and the two states that stop them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,8 +34,9 @@ fn status(node: &ReferenceNode) -> NodeStatus {
     node.tables().status().expect("a status")
 }
 
-/// Returns a node's status after the boundary to epoch 4 and after all its work, and the epoch that it attested. It owns
-/// `shards` in epochs 1 to 4, and the chain was in epoch `seen` when the node came to the boundary to epoch 2.
+/// Returns a node's status after the boundary to epoch 4 and after all its work, and the epoch that
+/// it attested. It owns `shards` in epochs 1 to 4, and the chain was in epoch `seen` when the node
+/// came to the boundary to epoch 2.
 fn life(shards: [&[u16]; 4], seen: u32) -> (NodeStatus, NodeStatus, Epoch) {
     let dir = dir();
     let [one, two, three, four] = shards.map(<[u16]>::to_vec);

@@ -76,7 +76,8 @@ pub(crate) fn all_tables(tables: &Tables) -> [Rows; 6] {
     ColumnFamily::ALL.map(|table| dump(tables, table))
 }
 
-/// The aggregate rows that count objects or are invalid. Each node deletes the other ones at a time of its own.
+/// The aggregate rows that count objects or are invalid. Each node deletes the other ones at a time
+/// of its own.
 pub(crate) fn aggregate(tables: &Tables) -> BTreeMap<Vec<u8>, BlobInfo> {
     dump(tables, ColumnFamily::AggregateBlobInfo)
         .into_iter()

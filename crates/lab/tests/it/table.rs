@@ -7,7 +7,8 @@ use serde_json::Value;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_snapshot-bench");
 
-/// Runs a small benchmark. Returns the rows of its JSON, after checking that the text has each of them too.
+/// Runs a small benchmark. Returns the rows of its JSON, after checking that the text has each of
+/// them too.
 fn bench(args: &[&str]) -> Vec<Value> {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let json = dir.path().join("table.json");

@@ -1,5 +1,5 @@
-//! Tests that the event stream is the same for the same seed, and that a second, plain account of live objects finds every
-//! event legal.
+//! Tests that the event stream is the same for the same seed, and that a second, plain account of
+//! live objects finds every event legal.
 
 use std::collections::{HashMap, HashSet};
 

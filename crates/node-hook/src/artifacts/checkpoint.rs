@@ -19,11 +19,12 @@ use crate::panics::{self, lock};
 use crate::probe::Step;
 use crate::report;
 
-/// The checkpoint's name inside the directory with its unfinished name. RocksDB itself builds a checkpoint as
-/// `<path>.tmp`, so everything that a crash leaves is in that directory.
+/// The checkpoint's name inside the directory with its unfinished name. RocksDB itself builds a
+/// checkpoint as `<path>.tmp`, so everything that a crash leaves is in that directory.
 const INNER: &str = "checkpoint";
 
-/// The free bytes that a checkpoint may need. It flushes the node's memtables, which are smaller than this.
+/// The free bytes that a checkpoint may need. It flushes the node's memtables, which are smaller
+/// than this.
 const ROOM_FOR_CHECKPOINT: u64 = 1 << 30;
 
 impl Artifacts {
@@ -32,7 +33,8 @@ impl Artifacts {
         !matches!(room, Err(SpaceError::TooLittle { .. }))
     }
 
-    /// Takes the checkpoint of `boundary`. It is discarded if the handler leaves before its content is fixed.
+    /// Takes the checkpoint of `boundary`. It is discarded if the handler leaves before its content
+    /// is fixed.
     pub(crate) fn checkpoint(
         &self,
         boundary: &BoundaryRecord,
@@ -61,13 +63,14 @@ impl Artifacts {
                 };
                 self.probe.step(step, path)
             })?;
-            // A removed directory's blocks are freed when it is closed. With TRIM that takes as long as all the syncs
-            // above, so a background job closes it.
+            // A removed directory's blocks are freed when it is closed. With TRIM that takes as
+            // long as all the syncs above, so a background job closes it.
             *lock(&self.build_directory) = File::open(tmp).ok();
             report::cleanup(tmp, self.remove_all(tmp));
             self.step(Step::CheckpointDone, "publish", path)
         };
-        // A retry is valid only while the handler waits. After that, the tables may contain later events.
+        // A retry is valid only while the handler waits. After that, the tables may contain later
+        // events.
         self.write_with_retry(&paths, || claim.give_back(), build)
     }
 
@@ -94,8 +97,8 @@ impl Artifacts {
         Ok(synced.map_err(|source| PublishError::Sync { path, source })?)
     }
 
-    /// The format version that the checkpoint of `boundary` records, if the checkpoint exists. It is an error if it is
-    /// corrupt or from another boundary.
+    /// The format version that the checkpoint of `boundary` records, if the checkpoint exists. It
+    /// is an error if it is corrupt or from another boundary.
     pub(crate) fn existing_checkpoint(
         &self,
         boundary: &BoundaryRecord,

@@ -1,5 +1,5 @@
-//! Computes the content digest of a finished artifact. Nodes can compare it whatever kind of artifact each of them
-//! keeps.
+//! Computes the content digest of a finished artifact. Nodes can compare it whatever kind of
+//! artifact each of them keeps.
 
 use std::fs::File;
 use std::{io, thread};
@@ -31,8 +31,9 @@ impl Artifacts {
         progress.check().map_err(HookError::io("read", &path))?;
         let summary = if name.kind == ArtifactKind::Checkpoint {
             let (_, version) = self.record(name.epoch)?;
-            // The database is opened on this thread and not on the one with the lowest priority. RocksDB begins threads
-            // for it, which inherit the priority, and which the node's own database uses, too.
+            // The database is opened on this thread and not on the one with the lowest priority.
+            // RocksDB begins threads for it, which inherit the priority, and which the node's own
+            // database uses, too.
             let database = self.open_checkpoint(name.epoch, version)?;
             // The digest does not cover the header.
             let header = Header::Sealed(SealedHeader::offline(name.epoch));
@@ -54,12 +55,13 @@ impl Artifacts {
     }
 }
 
-/// Runs `work` on a new thread with the lowest priority, because a thread cannot raise its priority again. Threads that
-/// it begins inherit the priority.
+/// Runs `work` on a new thread with the lowest priority, because a thread cannot raise its priority
+/// again. Threads that it begins inherit the priority.
 pub(crate) fn at_lowest_priority<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     thread::scope(|scope| {
         let worker = thread::Builder::new().spawn_scoped(scope, || {
-            // On Linux, this changes only the calling thread. If it is not permitted, the priority stays.
+            // On Linux, this changes only the calling thread. If it is not permitted, the priority
+            // stays.
             let _ = setpriority_process(None, LOWEST);
             panics::caught(work)
         });

@@ -1,7 +1,8 @@
 //! Remembers which snapshot files are the hook's own, and which one was verified last.
 //!
-//! Released nodes have a writer of their own, which uses the same directory and file names. The hook replaces it. If
-//! both are active, the node is misconfigured, which shows by files that are not the hook's.
+//! Released nodes have a writer of their own, which uses the same directory and file names. The
+//! hook replaces it. If both are active, the node is misconfigured, which shows by files that are
+//! not the hook's.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
@@ -20,7 +21,8 @@ pub(crate) type Summary = Versioned<SnapshotSummary>;
 /// The device and inode numbers of a file. They change if another file takes its name.
 type Inode = (u64, u64);
 
-/// The inode, length and time of the latest change of a file. One of them differs if the file was changed.
+/// The inode, length and time of the latest change of a file. One of them differs if the file was
+/// changed.
 type Version = (Inode, u64, (i64, i64));
 
 #[derive(Debug, Default)]

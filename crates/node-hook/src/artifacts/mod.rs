@@ -1,5 +1,6 @@
-//! Lists and changes the directory of checkpoints, snapshots and attestations. All methods block, and report each
-//! change to the probe before they make it. The caller decides what is made and removed.
+//! Lists and changes the directory of checkpoints, snapshots and attestations. All methods block,
+//! and report each change to the probe before they make it. The caller decides what is made and
+//! removed.
 
 mod checkpoint;
 pub(crate) mod derived;
@@ -29,13 +30,15 @@ use crate::report;
 /// The name of the directory of checkpoints and snapshots, inside the node's storage directory.
 pub const DIRECTORY: &str = "blob_info_snapshots";
 
-/// The suffix of a temporary snapshot. Other artifacts use `.tmp`, but Walrus's own writer uses that for its snapshots.
+/// The suffix of a temporary snapshot. Other artifacts use `.tmp`, but Walrus's own writer uses
+/// that for its snapshots.
 const UNFINISHED: &str = ".unfinished";
 
 /// The extension of a corrupt artifact that was moved out of the way.
 const ASIDE: &str = "unsound";
 
-/// The maximum number of corrupt artifacts with the same original name. After that, an operator has to remove them.
+/// The maximum number of corrupt artifacts with the same original name. After that, an operator has
+/// to remove them.
 const MAX_SET_ASIDE: u32 = 9;
 
 pub(crate) struct Artifacts {
@@ -43,7 +46,8 @@ pub(crate) struct Artifacts {
     pub(crate) path: PathBuf,
     probe: Arc<dyn Probe>,
     is_name_durable: AtomicBool,
-    /// The directory in which the last checkpoint was built, from its removal until the background work closes it.
+    /// The directory in which the last checkpoint was built, from its removal until the background
+    /// work closes it.
     build_directory: Mutex<Option<fs::File>>,
     known: KnownFiles,
 }
@@ -67,8 +71,8 @@ impl Artifacts {
         }
     }
 
-    /// Checks that artifacts can be created, ignoring a full disk. The store may create a test file; after a crash, the
-    /// next start or check removes it.
+    /// Checks that artifacts can be created, ignoring a full disk. The store may create a test
+    /// file; after a crash, the next start or check removes it.
     pub(crate) fn check(
         storage: &Path,
         mode: Mode,
@@ -117,8 +121,8 @@ impl Artifacts {
 
     /// Lists the artifacts. A directory that does not exist has none.
     ///
-    /// Anything with an unfinished name belongs to the hook. With a finished name, only a directory can be a
-    /// checkpoint, and only a file any other artifact.
+    /// Anything with an unfinished name belongs to the hook. With a finished name, only a directory
+    /// can be a checkpoint, and only a file any other artifact.
     pub(crate) fn list(&self) -> Result<Vec<ArtifactName>> {
         self.step(Step::ReadDirectory, "read", &self.path)?;
         let mut names = Vec::new();
@@ -147,7 +151,8 @@ impl Artifacts {
         entries.map_err(HookError::io("read", &self.path))
     }
 
-    /// Removes the `.tmp` snapshots of Walrus's own writer and of older hooks, before such a writer can be active.
+    /// Removes the `.tmp` snapshots of Walrus's own writer and of older hooks, before such a writer
+    /// can be active.
     pub(crate) fn remove_foreign_temporary_files(&self) -> Result<()> {
         self.remove_matching(|name| ArtifactName::parse(name).is_some_and(is_unfinished_snapshot))
     }
@@ -170,8 +175,8 @@ impl Artifacts {
         Ok(())
     }
 
-    /// Removes a finished artifact. A checkpoint is renamed first, so that a crash half-way leaves nothing that looks
-    /// finished.
+    /// Removes a finished artifact. A checkpoint is renamed first, so that a crash half-way leaves
+    /// nothing that looks finished.
     fn remove_finished(&self, Paths { path, tmp }: &Paths) -> Result<()> {
         if !fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()) {
             return self.remove_all(path);
@@ -184,8 +189,9 @@ impl Artifacts {
         self.remove_all(tmp)
     }
 
-    /// Renames a corrupt artifact to a name that the hook does not use, and returns its new path. Only the latest
-    /// corrupt checkpoint is kept, because each keeps all files on disk that the database has deleted since.
+    /// Renames a corrupt artifact to a name that the hook does not use, and returns its new path.
+    /// Only the latest corrupt checkpoint is kept, because each keeps all files on disk that the
+    /// database has deleted since.
     pub(crate) fn set_aside(&self, name: ArtifactName) -> Result<PathBuf> {
         let path = self.path_of(name);
         if name.kind == ArtifactKind::Checkpoint {
@@ -233,11 +239,13 @@ impl Artifacts {
         if !self.path.is_dir() {
             made.map_err(HookError::io("create", &self.path))?;
         }
-        // The name is synced even if the directory exists: the run that made it may have been killed before it did so.
+        // The name is synced even if the directory exists: the run that made it may have been
+        // killed before it did so.
         let synced = self.probe.step(Step::SyncStorage, &self.storage);
         let synced = synced.and_then(|()| filesystem::sync_dir(&self.storage));
         if synced.is_err() && is_new && self.step(Step::Remove, "remove", &self.path).is_ok() {
-            // The directory is made again next time, because a second sync of this one would prove nothing.
+            // The directory is made again next time, because a second sync of this one would prove
+            // nothing.
             let _ = fs::remove_dir(&self.path);
         }
         synced.map_err(HookError::io("sync", &self.storage))?;
@@ -245,8 +253,8 @@ impl Artifacts {
         Ok(())
     }
 
-    /// Creates an artifact atomically. After a failed sync, it starts over once if `is_wanted` allows that, because a second
-    /// sync of the same file could succeed without the lost pages.
+    /// Creates an artifact atomically. After a failed sync, it starts over once if `is_wanted`
+    /// allows that, because a second sync of the same file could succeed without the lost pages.
     fn write_with_retry<T>(
         &self,
         paths: &Paths,
@@ -263,7 +271,8 @@ impl Artifacts {
         }
     }
 
-    /// Removes an artifact that could not be completed because of `error`. A durable artifact is never removed.
+    /// Removes an artifact that could not be completed because of `error`. A durable artifact is
+    /// never removed.
     fn discard(&self, paths: &Paths, error: &HookError) {
         if error.is_unsynced_name() {
             report::cleanup(&paths.path, self.remove_finished(paths));

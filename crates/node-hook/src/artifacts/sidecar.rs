@@ -1,5 +1,6 @@
-//! The small files beside a snapshot: the list of invalid blobs of version 1 (`docs/format.md`, "The list of invalid blobs") and the
-//! node's attestation. They are removed together with the snapshot.
+//! The small files beside a snapshot: the list of invalid blobs of version 1 (`docs/format.md`,
+//! "The list of invalid blobs") and the node's attestation. They are removed together with the
+//! snapshot.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,8 @@ impl Artifacts {
         invalid_blobs_path(&self.path_of(snapshot_name(epoch)))
     }
 
-    /// Whether the snapshot of `boundary` exists, for version 1 with its list. An unreadable file counts as absent.
+    /// Whether the snapshot of `boundary` exists, for version 1 with its list. An unreadable file
+    /// counts as absent.
     pub(crate) fn is_complete(&self, boundary: &BoundaryRecord, token: &Token) -> bool {
         let has_list = || !matches!(self.list_path(boundary.epoch).try_exists(), Ok(false));
         let existing = self.existing_snapshot(boundary, token);
@@ -40,7 +42,8 @@ impl Artifacts {
             Rows::Checkpoint => {
                 let checkpoint = self.path_of(checkpoint_name(epoch));
                 if matches!(checkpoint.try_exists(), Ok(false)) {
-                    // The boundary came again and made no checkpoint, as its snapshot existed already.
+                    // The boundary came again and made no checkpoint, as its snapshot existed
+                    // already.
                     return Ok(());
                 }
                 let opened = node::open_checkpoint_for_invalid_blobs(&checkpoint);
@@ -52,7 +55,8 @@ impl Artifacts {
         let list = list.map_err(|error| token.or(Box::new(error)))?;
         let paths = Paths {
             path: self.list_path(epoch),
-            // The unfinished name of the snapshot is free now, and a start after a crash removes files of that name.
+            // The unfinished name of the snapshot is free now, and a start after a crash removes
+            // files of that name.
             tmp: self.path_of(unfinished(snapshot_name(epoch))),
         };
         self.write_sidecar(&paths, &list.encode())
@@ -81,7 +85,8 @@ impl Artifacts {
         self.write_with_retry(paths, || true, write)
     }
 
-    /// Removes the lists whose snapshot does not exist. A directory or symlink with such a name is not the hook's.
+    /// Removes the lists whose snapshot does not exist. A directory or symlink with such a name is
+    /// not the hook's.
     pub(crate) fn remove_orphaned_lists(&self) -> Result<()> {
         self.remove_matching(|name| {
             let list = self.path.join(name);

@@ -22,7 +22,8 @@ use crate::probe::Step;
 use crate::report;
 use crate::scheduler::Token;
 
-/// The bytes that a snapshot leaves free. A memtable of the node needs them: RocksDB stops if it cannot flush it.
+/// The bytes that a snapshot leaves free. A memtable of the node needs them: RocksDB stops if it
+/// cannot flush it.
 pub(crate) const ROOM_FOR_THE_NODE: u64 = 64 << 20;
 
 /// Only one thread reads, because the node needs its processors and nobody waits for the snapshot.
@@ -51,8 +52,8 @@ pub(crate) struct SnapshotFile {
 }
 
 impl Artifacts {
-    /// The snapshot of `boundary`, if it exists, in any framing and version. It is an error if it is corrupt or from
-    /// another boundary.
+    /// The snapshot of `boundary`, if it exists, in any framing and version. It is an error if it
+    /// is corrupt or from another boundary.
     pub(crate) fn existing_snapshot(
         &self,
         boundary: &BoundaryRecord,
@@ -74,15 +75,16 @@ impl Artifacts {
         })
     }
 
-    /// The event of the boundary whose snapshot a crash left unfinished, if the file has its header already.
+    /// The event of the boundary whose snapshot a crash left unfinished, if the file has its header
+    /// already.
     pub(crate) fn event_of_unfinished(&self, epoch: Epoch) -> Option<u64> {
         let path = self.path_of(unfinished(snapshot_name(epoch)));
         let cursor = SnapshotReader::open(&path).ok()?.header().event_cursor();
         cursor.element_index.checked_sub(1)
     }
 
-    /// The snapshot of `epoch`, with the index of its boundary's event. It is an error if it is corrupt or was not made
-    /// at a boundary.
+    /// The snapshot of `epoch`, with the index of its boundary's event. It is an error if it is
+    /// corrupt or was not made at a boundary.
     pub(crate) fn valid_snapshot(
         &self,
         epoch: Epoch,
@@ -110,8 +112,8 @@ impl Artifacts {
         })
     }
 
-    /// Verifies the snapshot at `path`, if there is one. An unchanged file is not read again: after a restart, the
-    /// boundary may come again and wait for a snapshot that the start has just read.
+    /// Verifies the snapshot at `path`, if there is one. An unchanged file is not read again: after
+    /// a restart, the boundary may come again and wait for a snapshot that the start has just read.
     fn verify(&self, path: &Path, token: &Token) -> Result<Option<SnapshotFile>> {
         let fail = HookError::io("read", path);
         let Some(file) = existing_file(path)? else {
@@ -190,7 +192,8 @@ impl Artifacts {
         let summary = create_versioned(view, header, version, out, patch, &OPTIONS, &progress)
             .map_err(Box::new)?;
         self.sync_file(paths, &mut file)?;
-        // The durable file gets its final name only if the bytes on disk are those that were written.
+        // The durable file gets its final name only if the bytes on disk are those that were
+        // written.
         self.step(Step::ReadSnapshot, "read back", path)?;
         read_back(&mut file, &summary, &progress)
             .map_err(|source| HookError::ReadBack(path.clone(), Box::new(source)))?;
@@ -211,8 +214,9 @@ pub(crate) fn read(
 
 /// Checks that the disk has room for the snapshot and for the node.
 ///
-/// RocksDB's estimate can be several times too high, as it counts each unmerged operand as a row. So if the estimate
-/// does not fit, the rows are read once to compute the exact size. The estimate omits the few marks of version 2.
+/// RocksDB's estimate can be several times too high, as it counts each unmerged operand as a row.
+/// So if the estimate does not fit, the rows are read once to compute the exact size. The estimate
+/// omits the few marks of version 2.
 fn require_room(
     path: &Path,
     view: &dyn TableView,
@@ -232,8 +236,8 @@ fn require_room(
     }
 }
 
-/// Writes the snapshot, and fails if disk space gets scarce meanwhile: the estimate may have been too low, and the node
-/// writes, too.
+/// Writes the snapshot, and fails if disk space gets scarce meanwhile: the estimate may have been
+/// too low, and the node writes, too.
 struct SnapshotWriter<'a> {
     file: &'a mut AtomicFile,
     artifacts: &'a Artifacts,

@@ -1,5 +1,5 @@
-//! The same boundary again after a restart: what is there is kept if it is whole and of this boundary, and
-//! replaced if it is not.
+//! The same boundary again after a restart: what is there is kept if it is whole and of this
+//! boundary, and replaced if it is not.
 
 use std::fs;
 use std::path::Path;

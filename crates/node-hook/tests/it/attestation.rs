@@ -1,4 +1,5 @@
-//! What the node signs about its snapshot: good for a certificate, whole or not there, and gone with its file.
+//! What the node signs about its snapshot: good for a certificate, whole or not there, and gone
+//! with its file.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
@@ -51,13 +52,15 @@ fn statement(path: &Path) -> Statement {
     }
 }
 
-/// The document that `blob-snapshot attest` writes about the snapshot at `path` with the node's key.
+/// The document that `blob-snapshot attest` writes about the snapshot at `path` with the node's
+/// key.
 fn attested(path: &Path) -> Vec<u8> {
     let Ok(attestation) = Attestation::sign(statement(path), &key());
     attestation.to_json()
 }
 
-/// Checks that the snapshot of epoch 7, its list of invalid blobs and the right attestation are all there is.
+/// Checks that the snapshot of epoch 7, its list of invalid blobs and the right attestation are all
+/// there is.
 fn require_attested(directory: &Path) {
     assert_eq!(names(directory), [ATTESTATION, SNAPSHOT, LIST]);
     let written = fs::read(directory.join(ATTESTATION)).expect("there");
@@ -266,7 +269,8 @@ async fn each_step_of_writing_it_may_fail_or_be_the_last() {
 
 const CHILD: &str = "NODE_HOOK_TEST_STORAGE";
 
-/// The child's life: it dies by SIGKILL once the snapshot is there, before the attestation has a name.
+/// The child's life: it dies by SIGKILL once the snapshot is there, before the attestation has a
+/// name.
 async fn die(mode: Mode, at: Step, dir: &Path) {
     let node = Node::new_in(dir);
     let probe = Ask(move |step, path: &Path| {

@@ -144,8 +144,8 @@ async fn what_cannot_work_is_told_when_the_node_starts_and_costs_no_snapshot() {
         let text = refused(too_few);
         assert_eq!(
             text,
-            "n_shards is 3; set it to the number of shards of the Walrus network: blobs are encoded for 4 to 49155 \
-             shards, not for 3"
+            "n_shards is 3; set it to the number of shards of the Walrus network: blobs are \
+             encoded for 4 to 49155 shards, not for 3"
         );
         // Nobody asks for blob IDs.
         let unused = BlobInfoSnapshotConfig {
@@ -169,7 +169,8 @@ async fn neither_the_next_boundary_nor_the_end_waits_for_it() {
         let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
         assert_eq!(outcome, Outcome::Taken);
         keeper.wait();
-        // The file is there and counted, and the one who computes its ID does not move until the gate opens.
+        // The file is there and counted, and the one who computes its ID does not move until the
+        // gate opens.
         assert_eq!(node.names(), written(7));
         assert_eq!(hook.metric("last_epoch"), Some(7.0));
 
@@ -203,7 +204,8 @@ async fn neither_the_next_boundary_nor_the_end_waits_for_it() {
     }
 }
 
-/// Stops the blob ID job at its first step. Then reports its next action: a pause, or writing the attestation.
+/// Stops the blob ID job at its first step. Then reports its next action: a pause, or writing the
+/// attestation.
 struct PauseWatch(Arc<Gate>, mpsc::Sender<&'static str>);
 
 impl Probe for PauseWatch {

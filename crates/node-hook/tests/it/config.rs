@@ -51,8 +51,9 @@ fn every_key_is_read() {
         ("live", Mode::Live, Framing::Counted),
     ] {
         let yaml = format!(
-            "name: a node\nblob_info_snapshot:\n  enabled: true\n  mode: {name}\n  framing: {framing}\n  \
-             checkpoint_timeout_secs: 5\n  content_digest: false\n  blob_id: true\n  n_shards: 10\n"
+            "name: a node\nblob_info_snapshot:\n  enabled: true\n  mode: {name}\n  framing: \
+             {framing}\n  checkpoint_timeout_secs: 5\n  content_digest: false\n  blob_id: true\n  \
+             n_shards: 10\n"
         );
         let config = read(&yaml).expect("read");
         assert_eq!((config.mode, config.framing), (mode, framing));
@@ -100,7 +101,8 @@ fn what_is_written_reads_back() {
     let yaml = serde_yaml_ng::to_string(&config).expect("text");
     assert_eq!(
         yaml,
-        "enabled: true\nmode: snapshot\nframing: sealed\ncheckpoint_timeout_secs: 60\ncontent_digest: true\n\
+        "enabled: true\nmode: snapshot\nframing: sealed\ncheckpoint_timeout_secs: 60\n\
+         content_digest: true\n\
          blob_id: false\nn_shards: 1000\n"
     );
     assert_eq!(

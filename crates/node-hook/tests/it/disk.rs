@@ -13,8 +13,8 @@ use snapshot_store::{Database, OpenOptions, TableView as _};
 
 const PART: &str = "NODE_HOOK_TEST_PART";
 
-/// Runs a test of this binary again as a child, whose `/mnt` is a file system of so many MiB. Returns
-/// whether this is the child.
+/// Runs a test of this binary again as a child, whose `/mnt` is a file system of so many MiB.
+/// Returns whether this is the child.
 fn is_child(test: &str, megabytes: u32) -> bool {
     if env::var_os(PART).is_some() {
         return true;

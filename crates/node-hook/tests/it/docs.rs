@@ -1,4 +1,5 @@
-//! What documents and `ops/` say of the hook is what it does. `REWRITE_DOCS=1` writes the example configuration.
+//! What documents and `ops/` say of the hook is what it does. `REWRITE_DOCS=1` writes the example
+//! configuration.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -119,8 +120,8 @@ fn the_example_configuration_has_every_setting_with_its_default() {
     let source = file("crates/node-hook/src/config.rs");
     let table = file("docs/lifecycle.md");
     let mut example =
-        "# The hook's section of the storage node's configuration, with every setting at its default. \
-        See docs/lifecycle.md.\nblob_info_snapshot_hook:\n"
+        "# The hook's section of the storage node's configuration, with every setting at its \
+         default. See docs/lifecycle.md.\nblob_info_snapshot_hook:\n"
             .to_owned();
     for line in serde_yaml_ng::to_string(&defaults).expect("text").lines() {
         let (setting, default) = line.split_once(": ").expect("a setting");

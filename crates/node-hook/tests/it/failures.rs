@@ -1,4 +1,5 @@
-//! Whatever fails, the boundary goes on, the failure is counted, and the next boundary is as good as ever.
+//! Whatever fails, the boundary goes on, the failure is counted, and the next boundary is as good
+//! as ever.
 
 use std::fs;
 use std::future::Future;

@@ -1,4 +1,5 @@
-//! The list of invalid blobs beside a snapshot: that of the boundary, whole or not there, and never at the snapshot's cost.
+//! The list of invalid blobs beside a snapshot: that of the boundary, whole or not there, and never
+//! at the snapshot's cost.
 
 use std::fs;
 use std::path::Path;

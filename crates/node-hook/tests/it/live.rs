@@ -1,4 +1,5 @@
-//! Mode `live`: the file has the rows of the boundary, whatever the node writes meanwhile, and costs it nothing.
+//! Mode `live`: the file has the rows of the boundary, whatever the node writes meanwhile, and
+//! costs it nothing.
 
 use std::fs;
 use std::path::Path;

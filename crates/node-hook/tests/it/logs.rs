@@ -48,7 +48,8 @@ impl Subscriber for Collector {
     fn exit(&self, _: &Id) {}
 }
 
-/// What is logged while `work` runs, on any thread of its runtime: other tests log at the same time.
+/// What is logged while `work` runs, on any thread of its runtime: other tests log at the same
+/// time.
 pub(crate) fn logged(work: impl Future<Output = ()>) -> Vec<String> {
     // While there is only one, what a thread without any logs first is switched off for all.
     let _second = Dispatch::new(Collector::default());
@@ -156,7 +157,8 @@ fn what_is_doubtful_about_a_checkpoint_that_is_read_is_logged() {
         fs::write(node.path("checkpoint_epoch_7/999999.log"), half).expect("written");
         assert_eq!(hook.boundary(7).await, Outcome::Taken);
     });
-    let doubt = "WARN message=the checkpoint is read all the same name=checkpoint_epoch_7 warning=rows may be missing";
+    let doubt = "WARN message=the checkpoint is read all the same name=checkpoint_epoch_7 \
+        warning=rows may be missing";
     assert!(log.iter().any(|line| line.starts_with(doubt)), "{log:?}");
 }
 

@@ -1,4 +1,5 @@
-//! What is misconfigured is told when the node starts, and not at the first boundary, two weeks later; but the node starts.
+//! What is misconfigured is told when the node starts, and not at the first boundary, two weeks
+//! later; but the node starts.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -19,7 +20,8 @@ fn refused(mode: Mode, storage: &Path, store: &Arc<dyn NodeStore>) -> String {
     told(config(mode), storage, store)
 }
 
-/// The error that a faulty configuration is reported with. The node starts all the same, and counts one error.
+/// The error that a faulty configuration is reported with. The node starts all the same, and counts
+/// one error.
 pub(crate) fn told(
     config: BlobInfoSnapshotConfig,
     storage: &Path,

@@ -1,4 +1,5 @@
-//! Mounts: RocksDB copies where it cannot link, so a checkpoint is refused where no link can be made.
+//! Mounts: RocksDB copies where it cannot link, so a checkpoint is refused where no link can be
+//! made.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

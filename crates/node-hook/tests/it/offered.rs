@@ -1,5 +1,5 @@
-//! The listing of the metrics, `api/metrics.txt`, which dashboards and alerts rely on: names, labels and types as
-//! Prometheus scrapes them after a boundary.
+//! The listing of the metrics, `api/metrics.txt`, which dashboards and alerts rely on: names,
+//! labels and types as Prometheus scrapes them after a boundary.
 
 use std::collections::BTreeSet;
 

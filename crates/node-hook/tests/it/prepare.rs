@@ -1,4 +1,5 @@
-//! The flush before a boundary: it shortens the pause, and whatever becomes of it, the boundary is as good as ever.
+//! The flush before a boundary: it shortens the pause, and whatever becomes of it, the boundary is
+//! as good as ever.
 
 use std::path::Path;
 use std::pin::pin;

@@ -50,7 +50,8 @@ fn of_kind(names: &[ArtifactName], kind: ArtifactKind) -> Vec<Epoch> {
     names.map(|name| name.epoch).collect()
 }
 
-/// The finished ones, each with the index of its event if it is valid: mostly as boundaries give them.
+/// The finished ones, each with the index of its event if it is valid: mostly as boundaries give
+/// them.
 fn valid(present: &[ArtifactName], chosen: &[(bool, bool)]) -> Vec<ValidArtifact> {
     let finished = present.iter().filter(|name| !name.unfinished);
     let chosen = finished.zip(chosen);
@@ -113,9 +114,11 @@ proptest! {
             });
             // Of the checkpoints that are not valid, the newest serves whoever looks into them.
             let is_damaged = |name: &ArtifactName| {
-                name.kind == ArtifactKind::Checkpoint && valid.iter().all(|valid| valid.name != *name)
+                name.kind == ArtifactKind::Checkpoint
+                    && valid.iter().all(|valid| valid.name != *name)
             };
-            let is_looked_into = |other: &ArtifactName| other.epoch > name.epoch && is_damaged(other);
+            let is_looked_into = |other: &ArtifactName| other.epoch > name.epoch
+                && is_damaged(other);
             let one_of_many = is_damaged(name) && rest.iter().any(is_looked_into);
             prop_assert!(replaced || one_of_many, "{} of {:?}", name, valid);
         }

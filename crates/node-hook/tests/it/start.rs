@@ -65,7 +65,8 @@ async fn only_the_newest_stay_and_what_is_not_ours_is_not_touched() {
         for name in files {
             fs::write(node.path(name), "half").expect("written");
         }
-        // Whatever has an unfinished name goes, be it of the wrong kind; a finished name proves nothing.
+        // Whatever has an unfinished name goes, be it of the wrong kind; a finished name proves
+        // nothing.
         fs::write(node.path("checkpoint_epoch_11.tmp"), "a file").expect("written");
         fs::create_dir(node.path("snapshot_epoch_11.bin.tmp")).expect("made");
         fs::write(node.path("checkpoint_epoch_99"), "a file").expect("written");

@@ -1,4 +1,5 @@
-//! A node goes on with what the hook of a released commit left: the directories in `golden-vectors/stored`.
+//! A node goes on with what the hook of a released commit left: the directories in
+//! `golden-vectors/stored`.
 
 use std::path::Path;
 

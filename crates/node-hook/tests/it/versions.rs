@@ -1,4 +1,5 @@
-//! Format versions: the node chooses one for each boundary, and the hook keeps it across crashes and replays.
+//! Format versions: the node chooses one for each boundary, and the hook keeps it across crashes
+//! and replays.
 
 use std::fs;
 use std::path::Path;

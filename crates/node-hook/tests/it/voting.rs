@@ -1,4 +1,5 @@
-//! A node that votes: it waits for the snapshot file, keeps its own configuration and metrics, and is checked at startup.
+//! A node that votes: it waits for the snapshot file, keeps its own configuration and metrics, and
+//! is checked at startup.
 
 use std::fs;
 use std::pin::pin;

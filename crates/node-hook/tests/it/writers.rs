@@ -1,4 +1,5 @@
-//! Another writer of snapshots in the same directory: that of released nodes, which the hook replaces, left switched on.
+//! Another writer of snapshots in the same directory: that of released nodes, which the hook
+//! replaces, left switched on.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,9 @@
-//! The merge operator of `aggregate_blob_info`, the summary of all objects of one blob ID (`docs/tables.md`, "Merge
-//! operands").
+//! The merge operator of `aggregate_blob_info`, the summary of all objects of one blob ID
+//! (`docs/tables.md`, "Merge operands").
 //!
-//! An operand that does not fit an existing row leaves it unchanged, as in a node. This hides no damage:
-//! the same event also changes the row of its object, and the merge operator there returns an error.
+//! An operand that does not fit an existing row leaves it unchanged, as in a node. This hides no
+//! damage: the same event also changes the row of its object, and the merge operator there returns
+//! an error.
 
 use std::num::NonZeroU32;
 
@@ -28,8 +29,8 @@ pub fn apply(
         BlobInfoOperand::PooledBlobChangeStatus { .. } | BlobInfoOperand::PoolExpired { .. }
     );
     let row = match row {
-        // Only version 2 counts pooled objects. A row of version 1 is converted first, even an invalid one, in which
-        // nothing else changes.
+        // Only version 2 counts pooled objects. A row of version 1 is converted first, even an
+        // invalid one, in which nothing else changes.
         BlobInfo::V1(row) if is_pooled => BlobInfo::V2(row.into()),
         row => row,
     };
@@ -184,7 +185,8 @@ impl Counts {
         Ok(())
     }
 
-    /// Counts a certified object. Returns `false`, and changes nothing, if no registered object is left to certify.
+    /// Counts a certified object. Returns `false`, and changes nothing, if no registered object is
+    /// left to certify.
     fn certify(&mut self, info: &ChangeInfo) -> Result<bool, ApplyError> {
         let row = &mut self.row;
         if info.deletable {
@@ -228,7 +230,8 @@ impl Counts {
         if row.count_deletable_total == 0 {
             row.latest_seen_deletable_registered_end_epoch = None;
         }
-        // An extension may have set this epoch while no object was certified. It then stays, as in a node.
+        // An extension may have set this epoch while no object was certified. It then stays, as in
+        // a node.
         if was_certified && row.count_deletable_certified == 0 {
             row.latest_seen_deletable_certified_end_epoch = None;
         }
@@ -254,8 +257,9 @@ impl Counts {
         self.unset_certified();
     }
 
-    /// Updates `initial_certified_epoch` after a certification in `epoch`. The stored epoch is kept if it is earlier,
-    /// unless `before` shows that the certified objects it stands for have ended by `epoch`.
+    /// Updates `initial_certified_epoch` after a certification in `epoch`. The stored epoch is kept
+    /// if it is earlier, unless `before` shows that the certified objects it stands for have ended
+    /// by `epoch`.
     fn set_certified(&mut self, epoch: Epoch, before: &BlobInfo) {
         let since = &mut self.row.initial_certified_epoch;
         let known = since.filter(|_| before.is_certified_at(epoch));
@@ -309,8 +313,8 @@ fn add_permanent(
     Ok(())
 }
 
-/// Takes over end epoch and event, if the end epoch is later. Of several events with the same end epoch the first
-/// stays.
+/// Takes over end epoch and event, if the end epoch is later. Of several events with the same end
+/// epoch the first stays.
 fn extend_permanent(permanent: &mut PermanentBlobInfo, info: &ChangeInfo) {
     if info.end_epoch > permanent.end_epoch {
         permanent.end_epoch = info.end_epoch;

@@ -29,7 +29,8 @@ pub enum ApplyError {
     NotCertified { change: ChangeType },
     #[error("cannot delete: was_certified is {got}, but must be {expected} for this object")]
     WasCertifiedMismatch { expected: bool, got: bool },
-    /// A node extends pooled objects through their pool, and deletes their rows instead of merging a deletion.
+    /// A node extends pooled objects through their pool, and deletes their rows instead of merging
+    /// a deletion.
     #[error("cannot {change} a pooled object by a merge")]
     NotForPooled { change: ChangeType },
     #[error("cannot create a storage pool twice")]

@@ -1,10 +1,10 @@
 //! The five merge operators of a node's tables (`docs/tables.md`, "Merge operands").
 //!
-//! Each operator is a pure function `apply` in a file of its own, which takes a row and an operand. [`merge`] applies
-//! encoded operands to an encoded row.
+//! Each operator is a pure function `apply` in a file of its own, which takes a row and an operand.
+//! [`merge`] applies encoded operands to an encoded row.
 //!
-//! A node skips an operand that it cannot read, and panics at one that does not fit the row. Here both are errors: a
-//! snapshot must not lose a row in silence, and a reader must not crash.
+//! A node skips an operand that it cannot read, and panics at one that does not fit the row. Here
+//! both are errors: a snapshot must not lose a row in silence, and a reader must not crash.
 
 pub mod aggregate;
 pub mod cursor;
@@ -26,7 +26,8 @@ use crate::aggregate::BlobInfo;
 use crate::family::ColumnFamily;
 use crate::status::StoredEventCursor;
 
-/// Applies encoded `operands`, the oldest first, to an encoded row of `family`, and returns the new row.
+/// Applies encoded `operands`, the oldest first, to an encoded row of `family`, and returns the new
+/// row.
 ///
 /// # Errors
 ///
@@ -65,7 +66,8 @@ pub fn merge<'a>(
     }
 }
 
-/// Decodes the row, then decodes and applies one operand after the other. The row is not encoded in between.
+/// Decodes the row, then decodes and applies one operand after the other. The row is not encoded in
+/// between.
 #[inline]
 fn apply_all<'a, Row, Operand>(
     existing: Option<&[u8]>,

@@ -1,8 +1,8 @@
-//! The merge operands that a node writes (`docs/tables.md`, "Merge operands"): types, encoding and decoding. The
-//! operator of each table, in a file beside this one, applies them.
+//! The merge operands that a node writes (`docs/tables.md`, "Merge operands"): types, encoding and
+//! decoding. The operator of each table, in a file beside this one, applies them.
 //!
-//! Encoding is derived by serde. Decoding is written by hand, since every unmerged row passes through it, and tests
-//! compare the two.
+//! Encoding is derived by serde. Decoding is written by hand, since every unmerged row passes
+//! through it, and tests compare the two.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -37,8 +37,8 @@ impl fmt::Display for ChangeType {
     }
 }
 
-/// An event about a blob object that owns its storage. `epoch` is that of the event, and `end_epoch` the first one in
-/// which the object is no longer stored.
+/// An event about a blob object that owns its storage. `epoch` is that of the event, and
+/// `end_epoch` the first one in which the object is no longer stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ChangeInfo {
     pub blob_id: BlobId,
@@ -73,7 +73,8 @@ pub enum PooledOperand {
     },
 }
 
-/// An operand of `storage_pool_info`. The pool stores blobs from `start_epoch` to the epoch before `end_epoch`.
+/// An operand of `storage_pool_info`. The pool stores blobs from `start_epoch` to the epoch before
+/// `end_epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum StoragePoolOperand {
     /// The pool was created.

@@ -1,6 +1,7 @@
 //! The merge operator of `per_object_pooled_blob_info`, the blob objects in storage pools.
 //!
-//! Operands only register and certify: an object ends with its pool, and a node deletes the row of a deleted object.
+//! Operands only register and certify: an object ends with its pool, and a node deletes the row of
+//! a deleted object.
 
 use snapshot_format::{PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1};
 

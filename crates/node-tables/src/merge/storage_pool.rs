@@ -4,7 +4,8 @@ use snapshot_format::{StoragePoolInfo, StoragePoolInfoV1};
 
 use super::{ApplyError, StoragePoolOperand};
 
-/// Applies `operand` to the row of a pool, or creates the row. An extension to an earlier epoch changes nothing.
+/// Applies `operand` to the row of a pool, or creates the row. An extension to an earlier epoch
+/// changes nothing.
 ///
 /// # Errors
 ///

@@ -90,8 +90,9 @@ pub(crate) fn merge(
     common::merge(FAMILY, row, operands)
 }
 
-/// A V1 row and a V2 row of a blob that is certified since epoch 4, with 3 deletable objects (2 certified) and 2
-/// permanent ones (1 certified). The V2 row also has 2 pooled objects (1 certified).
+/// A V1 row and a V2 row of a blob that is certified since epoch 4, with 3 deletable objects (2
+/// certified) and 2 permanent ones (1 certified). The V2 row also has 2 pooled objects (1
+/// certified).
 pub(crate) fn rows() -> (ValidBlobInfoV1, ValidBlobInfoV2) {
     let v1 = ValidBlobInfoV1 {
         is_metadata_stored: true,
@@ -116,8 +117,8 @@ pub(crate) fn rows() -> (ValidBlobInfoV1, ValidBlobInfoV2) {
     (v1, v2)
 }
 
-/// Applies `operand` to both [`rows`]. Expects the V1 row to change as `expect` changes it, and the fields that the V2
-/// row also has to change there in the same way.
+/// Applies `operand` to both [`rows`]. Expects the V1 row to change as `expect` changes it, and the
+/// fields that the V2 row also has to change there in the same way.
 pub(crate) fn on_both(operand: BlobInfoOperand, expect: impl FnOnce(&mut ValidBlobInfoV1)) {
     let (mut one, two) = rows();
     let merged = [v1(one), v2(two)].map(|row| merge(Some(row), &[operand]));

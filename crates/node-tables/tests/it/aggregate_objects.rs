@@ -1,4 +1,5 @@
-//! `aggregate_blob_info`: operands about objects that own their storage, applied to both versions of a row.
+//! `aggregate_blob_info`: operands about objects that own their storage, applied to both versions
+//! of a row.
 
 use node_tables::ValidBlobInfoV1;
 use node_tables::merge::ChangeType;
@@ -37,7 +38,8 @@ fn deletable_certification_needs_an_uncertified_object() {
     let certify = change(ChangeType::Certify, DELETABLE, 99, 9);
     let (mut one, mut two) = rows();
     one.initial_certified_epoch = Some(Epoch(8));
-    // Counts fall independently of each other, so more objects can be certified than there are in total.
+    // Counts fall independently of each other, so more objects can be certified than there are in
+    // total.
     for certified in [3, 4] {
         one.count_deletable_certified = certified;
         two.count_deletable_certified = certified;

@@ -68,7 +68,8 @@ pub(crate) fn bad_row<T>(source: ValueError) -> Result<T, MergeError> {
     Err(MergeError::StoredValue { source })
 }
 
-/// The error for a value that ends within `field`, at `offset`: the field needs more bytes than are `left`.
+/// The error for a value that ends within `field`, at `offset`: the field needs more bytes than are
+/// `left`.
 pub(crate) fn too_short(
     field: &'static str,
     offset: usize,

@@ -1,5 +1,5 @@
-//! Merge operators applied to encoded rows (`docs/tables.md`, "Merge operands"), and `aggregate_blob_info` rebuilt from
-//! objects.
+//! Merge operators applied to encoded rows (`docs/tables.md`, "Merge operands"), and
+//! `aggregate_blob_info` rebuilt from objects.
 
 mod aggregate;
 mod aggregate_objects;

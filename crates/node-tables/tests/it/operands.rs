@@ -1,4 +1,5 @@
-//! Encoded operands: compared with bytes that were assembled by hand, and with serde's BCS for random operands.
+//! Encoded operands: compared with bytes that were assembled by hand, and with serde's BCS for
+//! random operands.
 
 use node_tables::merge::{
     ApplyError, BlobInfoOperand, ChangeInfo, ChangeType, CursorOperand, PerObjectOperand,
@@ -42,7 +43,8 @@ fn pooled_info_bytes() -> Vec<u8> {
     bytes(&[&[&[7; 32], &[3, 0, 0, 0], &[8; 32]], &EVENT_5])
 }
 
-/// Asserts that `$operand` encodes to `$parts` and back, and that no shorter or longer bytes decode.
+/// Asserts that `$operand` encodes to `$parts` and back, and that no shorter or longer bytes
+/// decode.
 macro_rules! assert_bytes {
     ($operand:expr, $type:ty, $parts:expr) => {{
         let (operand, expected): ($type, Vec<u8>) = ($operand, $parts.concat());
@@ -282,7 +284,8 @@ fn blob_info_operands() -> impl Strategy<Value = BlobInfoOperand> {
     ]
 }
 
-/// Changes some bytes, and cuts or extends the rest to `len`. The result is mostly invalid, sometimes another operand.
+/// Changes some bytes, and cuts or extends the rest to `len`. The result is mostly invalid,
+/// sometimes another operand.
 fn damage(mut bytes: Vec<u8>, changes: &[(prop::sample::Index, u8)], len: usize) -> Vec<u8> {
     for (place, byte) in changes {
         let place = place.index(bytes.len());

@@ -64,8 +64,8 @@ fn a_log_missing_between_two_others_is_a_gap() {
     assert_eq!(
         error.to_string(),
         format!(
-            "writes are missing: {} continues at byte 0 with sequence number 11, but the next sequence number \
-             after {} is 5; copy the database again with all its .log files",
+            "writes are missing: {} continues at byte 0 with sequence number 11, but the next \
+             sequence number after {} is 5; copy the database again with all its .log files",
             path("000100.log"),
             path("000004.log")
         )
@@ -398,8 +398,9 @@ fn damage_does_not_matter_where_the_next_log_makes_up_for_it() {
     }
 }
 
-/// A database of which one column family was never flushed, so that it needs the logs 6, 8 and 10, and another was
-/// flushed twice: first the operations 1 to 4, which log 6 has, then 7 and 8 of the four in log 8. Log 10 is empty.
+/// A database of which one column family was never flushed, so that it needs the logs 6, 8 and 10,
+/// and another was flushed twice: first the operations 1 to 4, which log 6 has, then 7 and 8 of the
+/// four in log 8. Log 10 is empty.
 fn flushed_twice() -> tempfile::TempDir {
     let mut manifest = LogWriter::default();
     for edit in [

@@ -8,7 +8,8 @@ use rocksdb_logs::{copy_manifest_renaming, drop_column_families, read_manifest};
 use super::log_writer::LogWriter;
 use super::{BLOCK, unpack};
 
-/// A record of `length` bytes with one field that readers skip: its tag, its length in three bytes, and zeroes.
+/// A record of `length` bytes with one field that readers skip: its tag, its length in three bytes,
+/// and zeroes.
 fn padding(length: usize) -> Vec<u8> {
     let [low, middle, high] = [0, 7, 14].map(|shift| ((length - 5) >> shift) as u8 & 0x7f);
     let mut record = vec![0xe3, 0x40, low | 0x80, middle | 0x80, high];

@@ -25,11 +25,14 @@ use crate::input::{
 use crate::output::{DocumentArgs, Output, quoted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The signature states that your node wrote exactly this file at this epoch boundary. Attest only a file that your own node ",
-    "wrote, never one that you downloaded. The file is verified first. Pass the digest that the node logged with ",
+    "The signature states that your node wrote exactly this file at this epoch boundary. Attest \
+     only a file that your own node ",
+    "wrote, never one that you downloaded. The file is verified first. Pass the digest that the \
+     node logged with ",
     "--expect-digest, because a counted file has no checksum.\n",
     "\n",
-    "The key is the node's protocol key (protocol_key_pair in its configuration). The key file is never modified. ",
+    "The key is the node's protocol key (protocol_key_pair in its configuration). The key file is \
+     never modified. ",
     "It should be readable only by its owner (chmod 600).\n",
     "\n",
     "Examples:\n",
@@ -63,7 +66,8 @@ pub(crate) struct AttestArgs {
 pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     let inputs = [args.file.clone(), Source::of(args.key.clone())];
     args.output.prepare(&inputs, out)?;
-    // The key is read first: verifying the snapshot takes long, and would be in vain if the key cannot be used.
+    // The key is read first: verifying the snapshot takes long, and would be in vain if the key
+    // cannot be used.
     let key = read_key(&args.key, out)?;
     let name = args.file.name();
     if let Some(list) = read_if_list(&args.file)? {
@@ -79,11 +83,15 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     }
     if framing == Framing::Sealed {
         out.note(
-            "this file is sealed, but nodes write counted files: all signers must attest the same framing",
+            "this file is sealed, but nodes write counted files: all signers must attest the same \
+             framing",
         );
     }
     if summary.header.event_cursor().event_id.is_none() {
-        out.warn("no node can resume from this snapshot, as it has no event cursor: attest the file that your node wrote");
+        out.warn(
+            "no node can resume from this snapshot, as it has no event cursor: attest the file \
+             that your node wrote",
+        );
     }
     let metadata = blob.encode(args.n_shards, out.meter())?;
     let statement = statement_versioned(args.network, &summary, &metadata);
@@ -131,8 +139,9 @@ fn attest_list(
 /// The mode that `walrus-node` gives to a key, whose file it calls `protocol.key`.
 const NODE_MODE: u32 = 0o644;
 
-/// Reads a key. A file that others than its owner can access is refused, unless it is as `walrus-node` writes it, or its mode
-/// cannot be changed here. The text of the file is erased from memory.
+/// Reads a key. A file that others than its owner can access is refused, unless it is as
+/// `walrus-node` writes it, or its mode cannot be changed here. The text of the file is erased from
+/// memory.
 fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
     let file = File::open(path).map_err(|error| unusable(path, error))?;
     // This comes first, so that `chmod` is never advised for a file that is not a key.

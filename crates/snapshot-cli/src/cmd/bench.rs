@@ -1,4 +1,5 @@
-//! `bench`: measures how fast this machine creates, verifies, loads and compresses a snapshot of a database.
+//! `bench`: measures how fast this machine creates, verifies, loads and compresses a snapshot of a
+//! database.
 //!
 //! No step holds a whole snapshot in memory.
 
@@ -26,8 +27,10 @@ use crate::output::{
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Temporary files are created next to the output, next to the database or in $TMPDIR, whichever has ",
-    "enough space first, and are deleted at the end. The database may be read from the page cache: run twice ",
+    "Temporary files are created next to the output, next to the database or in $TMPDIR, whichever \
+     has ",
+    "enough space first, and are deleted at the end. The database may be read from the page cache: \
+     run twice ",
     "for stable results.\n",
     "\n",
     "Examples:\n",
@@ -176,8 +179,8 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     }
     let database = open_database(db, args.header.version(db, None), &args.open, out)?;
     let header = args.header.resolve(db, out)?;
-    // At the same time there are the loaded tables, one compressed file, and the snapshot itself if it is not kept in an
-    // output file. None of them is larger than the snapshot.
+    // At the same time there are the loaded tables, one compressed file, and the snapshot itself if
+    // it is not kept in an output file. None of them is larger than the snapshot.
     let files: u64 = if output.is_some() { 2 } else { 3 };
     let size = max_size(header.framing(), &database.opened.estimated_counts());
     let scratch = Scratch::new(args, size.saturating_mul(files).saturating_add(MARGIN))?;
@@ -236,7 +239,8 @@ struct FurtherSteps<'a> {
 }
 
 impl FurtherSteps<'_> {
-    /// Loads the snapshot into a temporary database. Deleting the database is not part of the measured time.
+    /// Loads the snapshot into a temporary database. Deleting the database is not part of the
+    /// measured time.
     fn bulk_load(&self) -> Result<LoadStep> {
         let db = self.dir.join("database");
         let (loaded, step) = self.measure("loading", |progress| {
@@ -255,7 +259,8 @@ impl FurtherSteps<'_> {
         let measure = || -> io::Result<ZstdStep> {
             let ((), compress) = self.measure("compressing", |progress| {
                 let mut encoder = zstd::Encoder::new(File::create_new(&path)?, level)?;
-                // With a checksum, decompressing verifies the content, as it does for files that operators exchange.
+                // With a checksum, decompressing verifies the content, as it does for files that
+                // operators exchange.
                 encoder.include_checksum(true)?;
                 copy(File::open(self.path)?, &mut encoder, progress)?;
                 encoder.finish().map(drop)
@@ -298,13 +303,15 @@ impl FurtherSteps<'_> {
     }
 }
 
-/// Copies all bytes, in pieces of 256 KiB. Like [`io::copy`], but it counts them in `progress` and can be interrupted.
+/// Copies all bytes, in pieces of 256 KiB. Like [`io::copy`], but it counts them in `progress` and
+/// can be interrupted.
 fn copy(from: impl Read, sink: impl Write, progress: &Progress) -> io::Result<()> {
     let mut from = BufReader::with_capacity(256 * 1024, from);
     io::copy(&mut from, &mut CountingWriter { sink, progress }).map(drop)
 }
 
-/// A temporary directory, deleted when this is dropped. The next run deletes what a killed run left behind.
+/// A temporary directory, deleted when this is dropped. The next run deletes what a killed run left
+/// behind.
 struct Scratch {
     dir: TempDir,
     /// The lock tells other runs that the directory is in use.
@@ -321,8 +328,8 @@ const LOCK: &str = "lock";
 impl Scratch {
     /// Creates the directory in the first place that has `needed` bytes free.
     ///
-    /// The disks of the output and of the database come first, as operators want to measure those. The system's directory
-    /// for temporary files is often in memory.
+    /// The disks of the output and of the database come first, as operators want to measure those.
+    /// The system's directory for temporary files is often in memory.
     fn new(args: &BenchArgs, needed: u64) -> Result<Self> {
         let beside = |path: &Path| filesystem::parent(path).to_path_buf();
         let places = match &args.scratch_dir {
@@ -343,7 +350,8 @@ impl Scratch {
         }
         let tried = tried.join(", ");
         let message = format!(
-            "the benchmark needs a writable directory with {needed} bytes free, and found none: {tried}"
+            "the benchmark needs a writable directory with {needed} bytes free, and found none: \
+             {tried}"
         );
         Err(CliError::new("scratch", message).advise("choose another directory with --scratch-dir"))
     }
@@ -356,7 +364,8 @@ impl Scratch {
         }
         let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
         filesystem::inherit_owner(&File::open(&dir)?, parent);
-        // The lock file is locked before it gets its name: other runs delete directories whose lock file is unlocked.
+        // The lock file is locked before it gets its name: other runs delete directories whose lock
+        // file is unlocked.
         let unnamed = dir.path().join("new-lock");
         let lock = File::create_new(&unnamed)?;
         filesystem::inherit_owner(&lock, parent);
@@ -366,7 +375,8 @@ impl Scratch {
     }
 }
 
-/// Deletes the directories that killed runs left in `parent`: those whose lock file no process has locked.
+/// Deletes the directories that killed runs left in `parent`: those whose lock file no process has
+/// locked.
 fn remove_leftovers(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let name = entry.file_name();

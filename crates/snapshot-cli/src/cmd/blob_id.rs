@@ -12,8 +12,10 @@ use crate::input::{Blob, Bytes, Source, shards};
 use crate::output::{Content, Destination, Escaped, ForceArg, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Each line is the blob ID and the path, separated by two spaces. The ID commits to every byte of the file, and ",
-    "Walrus uses it as the file's address; nodes log the blob ID of each snapshot. Files can be of any kind. A file that is compressed ",
+    "Each line is the blob ID and the path, separated by two spaces. The ID commits to every byte \
+     of the file, and ",
+    "Walrus uses it as the file's address; nodes log the blob ID of each snapshot. Files can be of \
+     any kind. A file that is compressed ",
     "with Zstandard is decompressed first, because nodes store snapshots uncompressed.\n",
     "\n",
     "Temporary files take up to 1.5 times the size of the file, in TMPDIR or /tmp.\n",
@@ -48,7 +50,8 @@ struct FileReport {
     blob_id: Option<BlobId>,
     decimal: Option<String>,
     root_hash: Option<RootHash>,
-    /// Size in bytes of the content that the ID is of: after decompression, unless `--as-is` is given.
+    /// Size in bytes of the content that the ID is of: after decompression, unless `--as-is` is
+    /// given.
     size: Option<u64>,
     error: Option<String>,
 }
@@ -98,8 +101,8 @@ fn encode(args: &BlobIdArgs, source: &Source, out: &mut Output) -> Result<BlobMe
     let blob = Blob::open_as(source, bytes, args.n_shards, out.meter())?;
     if blob.is_decompressed {
         out.note(format_args!(
-            "{} is compressed: this is the ID of its content, which is what nodes store; for the ID of the \
-             compressed file, add --as-is",
+            "{} is compressed: this is the ID of its content, which is what nodes store; for the \
+             ID of the compressed file, add --as-is",
             Escaped(source.name())
         ));
     }

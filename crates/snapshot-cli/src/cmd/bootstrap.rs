@@ -1,4 +1,5 @@
-//! `bootstrap`: creates or repairs a node's database from a snapshot, which is restored while it is downloaded.
+//! `bootstrap`: creates or repairs a node's database from a snapshot, which is restored while it is
+//! downloaded.
 
 use std::path::{Path, PathBuf};
 
@@ -17,11 +18,14 @@ use crate::output::{Escaped, Output, bytes};
 use crate::recovery::{self, Origin, Outcome};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Downloads the newest snapshot that the chain has certified, or that more than half of the peers list, and installs its ",
-    "tables atomically if every check passes. With --config, the database directory, the network and the full nodes come ",
+    "Downloads the newest snapshot that the chain has certified, or that more than half of the \
+     peers list, and installs its ",
+    "tables atomically if every check passes. With --config, the database directory, the network \
+     and the full nodes come ",
     "from the node's configuration. Stop the node first, and run this as the node's user.\n",
     "\n",
-    "The download is kept as DIR.snapshot.part, or inside DIR if that is a mount point, until the restore is complete. If the ",
+    "The download is kept as DIR.snapshot.part, or inside DIR if that is a mount point, until the \
+     restore is complete. If the ",
     "command is interrupted, run it again to resume.\n",
     "\n",
     "Examples:\n",
@@ -71,7 +75,8 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         return out.json_result(&json!({ "db": db, "exists": true }));
     }
     out.if_interrupted(
-        "interrupted: no database was created or changed, and the same command resumes the download",
+        "interrupted: no database was created or changed, and the same command resumes the \
+         download",
     );
     let mirrors = fetching.mirrors(args.recovery.first_available_event, Some(db), out)?;
     let origin = Origin::Mirrors(&mirrors);
@@ -140,8 +145,8 @@ fn print_plan(
         out.line(preflight_passed(out.warning_count()))?;
     } else {
         out.line(format_args!(
-            "{shown} already has a database, which would not be changed: without --replace-tables, the command \
-             fails if its tables differ from the snapshot"
+            "{shown} already has a database, which would not be changed: without --replace-tables, \
+             the command fails if its tables differ from the snapshot"
         ))?;
     }
     out.json_result(&json!({

@@ -1,4 +1,5 @@
-//! `certify`: merges the statements of several nodes into a certificate, if enough nodes signed the same.
+//! `certify`: merges the statements of several nodes into a certificate, if enough nodes signed the
+//! same.
 
 use std::path::PathBuf;
 use std::slice;
@@ -14,10 +15,13 @@ use crate::input::{
 use crate::output::{DocumentArgs, DocumentReport, Escaped, Output, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "A certificate shows that storage nodes with more than two thirds of all shards wrote the same file. If too few nodes signed, ",
-    "a signature is invalid, or the statements conflict, nothing is written and the exit code is 1.\n",
+    "A certificate shows that storage nodes with more than two thirds of all shards wrote the same \
+     file. If too few nodes signed, ",
+    "a signature is invalid, or the statements conflict, nothing is written and the exit code is \
+     1.\n",
     "\n",
-    "Create the committee file yourself (docs/certificates.md). Never take it from the source of the snapshot or certificate.\n",
+    "Create the committee file yourself (docs/certificates.md). Never take it from the source of \
+     the snapshot or certificate.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot certify node-a.json node-b.json node-c.json \\\n",

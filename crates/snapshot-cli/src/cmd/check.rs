@@ -1,4 +1,5 @@
-//! `check`: whether the tables of a database agree with each other, and with `--files` whether a node can start on it.
+//! `check`: whether the tables of a database agree with each other, and with `--files` whether a
+//! node can start on it.
 
 use std::path::{Path, PathBuf};
 
@@ -20,8 +21,10 @@ use crate::input::{
 use crate::output::{Escaped, Output, counted, require_outside};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Validates each row of the three snapshot tables, and compares the objects of each blob ID with its row ",
-    "in aggregate_blob_info. Prints one line per violation, with the row's key. The database is not ",
+    "Validates each row of the three snapshot tables, and compares the objects of each blob ID \
+     with its row ",
+    "in aggregate_blob_info. Prints one line per violation, with the row's key. The database is \
+     not ",
     "modified.\n",
     "\n",
     "Examples:\n",
@@ -39,11 +42,17 @@ pub(crate) struct CheckArgs {
     /// Epoch that has just started: also report rows that garbage collection should have deleted
     #[arg(long, value_name = "N")]
     epoch: Option<Epoch>,
-    /// Format version of the content digest [default: the version in the checkpoint's BOUNDARY file, or else 1]
+    /// Format version of the content digest [default: the version in the checkpoint's BOUNDARY
+    /// file, or else 1]
     #[arg(long, value_name = "VERSION", value_parser = format_version())]
     format_version: Option<FormatVersion>,
-    /// Only check that no file is missing and no restore is unfinished, without opening the database
-    #[arg(long, conflicts_with_all = ["epoch", "format_version", "scratch_dir", "wal_recovery", "allow_live", "threads"])]
+    /// Only check that no file is missing and no restore is unfinished, without opening the
+    /// database
+    #[arg(
+        long,
+        conflicts_with_all =
+            ["epoch", "format_version", "scratch_dir", "wal_recovery", "allow_live", "threads"]
+    )]
     files: bool,
     /// Directory for temporary files, 41 bytes for each object [default: $TMPDIR]
     #[arg(long, value_name = "DIR")]
@@ -145,12 +154,16 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         listed,
     })?;
     if checked.next_event_index.is_none() {
-        out.note("event_cursor is empty, so a node cannot resume from these tables: restore a snapshot that has an event cursor");
+        out.note(
+            "event_cursor is empty, so a node cannot resume from these tables: restore a snapshot \
+             that has an event cursor",
+        );
     }
     // Garbage collection removes storage pools before their objects.
     if !ok && only_pools && database.node_state().is_collecting().unwrap_or(false) {
         out.note(
-            "the node was stopped during garbage collection, and completes it at its next start: check again afterwards",
+            "the node was stopped during garbage collection, and completes it at its next start: \
+             check again afterwards",
         );
     }
     out.check(ok);

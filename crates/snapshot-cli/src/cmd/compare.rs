@@ -1,6 +1,8 @@
-//! `compare`: shows which snapshots, checkpoints and fingerprints agree, and where the others differ.
+//! `compare`: shows which snapshots, checkpoints and fingerprints agree, and where the others
+//! differ.
 //!
-//! `snapshot_tools::compare` finds the differences. This file prints them, with the commands that locate them closer.
+//! `snapshot_tools::compare` finds the differences. This file prints them, with the commands that
+//! locate them closer.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -29,13 +31,17 @@ use crate::input::{
 use crate::output::{Escaped, Output, UnreadableInput, counted, joined, quoted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, and ",
-    "so are the header fields that both sides have. A file that is named twice, through a link, or with its own fingerprint counts as one node. ",
+    "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, \
+     and ",
+    "so are the header fields that both sides have. A file that is named twice, through a link, or \
+     with its own fingerprint counts as one node. ",
     "If fingerprints cover only a range of keys, other inputs are ",
-    "compared in that range. Run the suggested commands and repeat until one key remains; if you have both ",
+    "compared in that range. Run the suggested commands and repeat until one key remains; if you \
+     have both ",
     "snapshots, `diff` shows all differing rows at once.\n",
     "\n",
-    "Format version 2 adds the table invalid_blobs. Databases are read in the newest version among the ",
+    "Format version 2 adds the table invalid_blobs. Databases are read in the newest version among \
+     the ",
     "inputs. If the versions differ, invalid_blobs is not compared, and the exit code is 1.\n",
     "\n",
     "Examples:\n",
@@ -46,7 +52,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
 
 #[derive(Debug, Args)]
 pub(crate) struct CompareArgs {
-    /// Fingerprints, snapshot files, checkpoints, or databases of stopped nodes; use - for standard input
+    /// Fingerprints, snapshot files, checkpoints, or databases of stopped nodes; use - for standard
+    /// input
     #[arg(required = true, num_args = 2.., value_name = "PATH", value_hint = ValueHint::AnyPath)]
     sources: Vec<Source>,
     /// Accept a single chunk of a split snapshot
@@ -76,7 +83,8 @@ struct InputReport {
     content: ContentDigest,
     #[serde(skip_serializing_if = "is_version_1")]
     version: FormatVersion,
-    /// Whether the input was given as a fingerprint, so that its snapshot may be on another machine.
+    /// Whether the input was given as a fingerprint, so that its snapshot may be on another
+    /// machine.
     #[serde(skip)]
     is_document: bool,
 }
@@ -105,7 +113,8 @@ struct NextCommands {
     /// If both snapshots are here: commands that list all rows that differ.
     #[serde(skip)]
     diffs: Vec<String>,
-    /// Otherwise: commands that take a fingerprint of the first range that differs, each on the node with the snapshot.
+    /// Otherwise: commands that take a fingerprint of the first range that differs, each on the
+    /// node with the snapshot.
     #[serde(skip)]
     fingerprints: Vec<String>,
     #[serde(skip)]
@@ -162,8 +171,8 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     for index in (0..inputs.len()).rev() {
         if let Some(own) = inputs.iter().find(|it| inputs[index].is_fingerprint_of(it)) {
             out.warn(format_args!(
-                "{} has the path and rows of {}, so both count as one node; if it is from another node, pass a copy of \
-                 your snapshot with another name",
+                "{} has the path and rows of {}, so both count as one node; if it is from another \
+                 node, pass a copy of your snapshot with another name",
                 Escaped(&inputs[index].path),
                 Escaped(&own.path)
             ));
@@ -199,7 +208,8 @@ fn open(input: Input) -> Result<OpenedInput> {
     Ok(OpenedInput::Fingerprint(Box::new(fingerprint)))
 }
 
-/// The range of keys to take fingerprints of: that of the given ones, if these are all of one range.
+/// The range of keys to take fingerprints of: that of the given ones, if these are all of one
+/// range.
 fn common_focus(opened: &[Result<OpenedInput>]) -> AnyFocus {
     let mut ranges = opened.iter().filter_map(|opened| match opened {
         Ok(OpenedInput::Fingerprint(print)) => print.focus(),
@@ -210,8 +220,9 @@ fn common_focus(opened: &[Result<OpenedInput>]) -> AnyFocus {
         .filter(|first| ranges.all(|range| range == *first))
 }
 
-/// The name of the file for the closer fingerprint of an input that the `n`th suggested `compare` reads: `a.json` is
-/// followed by `a.2.json`, for the second `compare` by `a.3.json`, and `a.2.json` by `a.3.json`.
+/// The name of the file for the closer fingerprint of an input that the `n`th suggested `compare`
+/// reads: `a.json` is followed by `a.2.json`, for the second `compare` by `a.3.json`, and
+/// `a.2.json` by `a.3.json`.
 fn next_document(inputs: &[InputReport], index: usize, n: usize) -> String {
     let file_name = |index: usize| {
         let mut parts = inputs[index].path.rsplit('/');
@@ -225,7 +236,8 @@ fn next_document(inputs: &[InputReport], index: usize, n: usize) -> String {
     let numbered = parts.and_then(|(stem, number)| Some((stem, number.parse().ok()?)));
     let (stem, number): (&str, usize) = numbered.unwrap_or((stem, 1));
     let number = number.saturating_add(n);
-    // Inputs in different directories can have the same file name; their fingerprints must not overwrite each other.
+    // Inputs in different directories can have the same file name; their fingerprints must not
+    // overwrite each other.
     if (0..index).any(|other| file_name(other) == name) {
         return format!("{stem}-{}.{number}.json", index + 1);
     }
@@ -288,8 +300,8 @@ impl Display for CompareReport {
         if self.epochs.len() > 1 {
             writeln!(
                 f,
-                "the inputs are from different epochs, so their rows are expected to differ; only inputs of the same \
-                 epoch are compared"
+                "the inputs are from different epochs, so their rows are expected to differ; only \
+                 inputs of the same epoch are compared"
             )?;
         }
         for of_epoch in &self.epochs {
@@ -391,7 +403,8 @@ impl CompareReport {
     }
 }
 
-/// Why a group's marks differ from the majority's. Where keys are not listed, only the difference in numbers is known.
+/// Why a group's marks differ from the majority's. Where keys are not listed, only the difference
+/// in numbers is known.
 fn causes_of_marks(table: &VersionedDifference) -> impl Iterator<Item = Cause> {
     let (rows, extra) = match (&table.located, table.rows) {
         (Located::Keys { only, .. }, _) => (only.a.len() as u64, only.b.len() as u64),
@@ -441,13 +454,17 @@ fn place(table: &VersionedDifference) -> String {
     };
     match &table.located {
         Located::Ranges { differing, .. } if differing.is_empty() => {
-            ", but the fingerprints cannot locate the difference (a hash collision or a forged fingerprint): use `diff`".to_owned()
+            ", but the fingerprints cannot locate the difference (a hash collision or a forged \
+             fingerprint): use `diff`"
+                .to_owned()
         }
         Located::Ranges { differing, .. } => {
             let listed = differing.iter().take(MAX_RANGES);
             let ranges = listed.map(|range| match range.rows {
                 Sides { a, b } if a == b => format!("{} ({})", range.prefix, counted(a, "row")),
-                Sides { a, b } => format!("{} ({} instead of {a})", range.prefix, counted(b, "row")),
+                Sides { a, b } => {
+                    format!("{} ({} instead of {a})", range.prefix, counted(b, "row"))
+                }
             });
             let ranges = joined(ranges, ", ");
             let more = match differing.len().saturating_sub(MAX_RANGES) {

@@ -1,4 +1,5 @@
-//! `convert`: writes the same content in the other framing, with a more complete header, or in format version 1.
+//! `convert`: writes the same content in the other framing, with a more complete header, or in
+//! format version 1.
 
 use std::slice;
 
@@ -11,15 +12,21 @@ use crate::input::{ExpectArgs, InputArgs, Source, require_whole};
 use crate::output::{Content, Escaped, Output, OutputArgs, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The input is verified before anything is written. Without --framing, a sealed file becomes counted and a counted file ",
-    "becomes sealed. Header options fill in missing header fields; they cannot change existing ones. A counted file needs ",
-    "an event cursor, which is missing if the snapshot was created from a database without a BOUNDARY file.\n",
+    "The input is verified before anything is written. Without --framing, a sealed file becomes \
+     counted and a counted file ",
+    "becomes sealed. Header options fill in missing header fields; they cannot change existing \
+     ones. A counted file needs ",
+    "an event cursor, which is missing if the snapshot was created from a database without a \
+     BOUNDARY file.\n",
     "\n",
-    "A counted file has no checksum. When you convert it, verify it with --expect-content (the content digest of other ",
+    "A counted file has no checksum. When you convert it, verify it with --expect-content (the \
+     content digest of other ",
     "nodes) or --expect-digest (the file digest in the node's log).\n",
     "\n",
-    "The output has the format version of the input. --format-version 1 drops the table invalid_blobs from a version 2 ",
-    "file, and keeps the framing unless --framing is given. A version 1 file cannot be converted to version 2.\n",
+    "The output has the format version of the input. --format-version 1 drops the table \
+     invalid_blobs from a version 2 ",
+    "file, and keeps the framing unless --framing is given. A version 1 file cannot be converted \
+     to version 2.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot convert snapshot_epoch_11.bin --output sealed.bin \\\n",
@@ -31,13 +38,15 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "  blob-snapshot convert - -o sealed.bin.zst < counted.bin"
 );
 
-// Lists of invalid blobs cannot be converted. Their option is hidden and not removed, as scripts may use it.
+// Lists of invalid blobs cannot be converted. Their option is hidden and not removed, as scripts
+// may use it.
 #[derive(Debug, Args)]
 #[command(mut_arg("expect_invalid_blobs", |option| option.hide(true)))]
 pub(crate) struct ConvertArgs {
     #[command(flatten)]
     expect: ExpectArgs,
-    /// Has no effect. Earlier versions required it to convert a counted file without an expected digest.
+    /// Has no effect. Earlier versions required it to convert a counted file without an expected
+    /// digest.
     #[arg(long, hide = true, conflicts_with_all = ["expect_digest", "expect_content"])]
     _without_digest: bool,
     #[command(flatten)]
@@ -63,27 +72,31 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     if version != summary.version {
         if version.has_marks() {
             return Err(CliError::usage(format!(
-                "cannot convert {} to format version {version}: a version 1 file does not have the marks of invalid \
-                 blobs; run `blob-snapshot create --format-version {version}` on a checkpoint of that epoch",
+                "cannot convert {} to format version {version}: a version 1 file does not have the \
+                 marks of invalid blobs; run `blob-snapshot create --format-version \
+                 {version}` on a checkpoint of that epoch",
                 source.name()
             )));
         }
         options.framing.get_or_insert(input.framing);
         out.warn(format_args!(
-            "dropping {} of invalid blobs from {}: format version {version} cannot hold marks; to restore the output, you \
-             will need a list of invalid blobs",
+            "dropping {} of invalid blobs from {}: format version {version} cannot hold marks; to \
+             restore the output, you will need a list of invalid blobs",
             counted(summary.marks, "mark"),
             Escaped(source.name())
         ));
     }
-    // The output would get a checksum of content that has none, and that no expected file digest proves.
+    // The output would get a checksum of content that has none, and that no expected file digest
+    // proves.
     let has_no_checksum = input.origin() == Origin::Found && input.framing == Framing::Counted;
     let is_unproven = has_no_checksum && args.expect.expect_digest.is_none();
     if is_unproven && options.framing != Some(Framing::Counted) {
         let remark = if args.expect.expect_content.is_some() {
-            "its rows have the expected digest, but corruption of its epoch or event cursor would go unnoticed"
+            "its rows have the expected digest, but corruption of its epoch or event cursor would \
+             go unnoticed"
         } else {
-            "existing corruption would go unnoticed; pass --expect-content or --expect-digest to verify it"
+            "existing corruption would go unnoticed; pass --expect-content or --expect-digest to \
+             verify it"
         };
         let name = Escaped(source.name());
         out.warn(format_args!("{name} has no checksum: {remark}"));
@@ -97,7 +110,8 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
         && from.prev_snapshot_blob_id != BlobId::ZERO
     {
         out.warn(format_args!(
-            "a counted file cannot store the previous snapshot's blob ID; it is dropped from {}: {}",
+            "a counted file cannot store the previous snapshot's blob ID; it is dropped from {}: \
+             {}",
             Escaped(source.name()),
             from.prev_snapshot_blob_id
         ));

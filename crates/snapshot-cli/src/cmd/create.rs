@@ -22,12 +22,16 @@ use crate::output::{
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The file is read back and verified before it is renamed into place, so an interrupted run leaves no partial file. ",
+    "The file is read back and verified before it is renamed into place, so an interrupted run \
+     leaves no partial file. ",
     "Compare the printed content digest with other nodes.\n",
     "\n",
-    "A checkpoint taken by the snapshot hook records the event cursor and format version in its BOUNDARY file. ",
-    "The result is then identical to the node's own snapshot. Options override BOUNDARY. Any other checkpoint or database ",
-    "has no event cursor: unless you pass the cursor options, you can compare the snapshot, but a node cannot resume from it.\n",
+    "A checkpoint taken by the snapshot hook records the event cursor and format version in its \
+     BOUNDARY file. ",
+    "The result is then identical to the node's own snapshot. Options override BOUNDARY. Any other \
+     checkpoint or database ",
+    "has no event cursor: unless you pass the cursor options, you can compare the snapshot, but a \
+     node cannot resume from it.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot create /data/blob_info_snapshots/checkpoint_epoch_11\n",
@@ -46,7 +50,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct CreateArgs {
     #[command(flatten)]
     db: DatabaseArg,
-    /// Output file, compressed if the name ends in .zst; use - for standard output [default: snapshot_epoch_<N>.bin]
+    /// Output file, compressed if the name ends in .zst; use - for standard output [default:
+    /// snapshot_epoch_<N>.bin]
     #[arg(long, short, value_name = "FILE")]
     output: Option<Destination>,
     /// Split a larger snapshot into chunk files of at most this size, for example 100MiB
@@ -94,8 +99,8 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     let database = open_database(db, args.header.version(db, None), &args.open, out)?;
     if header.event_cursor().event_id.is_none() {
         out.note(
-            "a node cannot resume from this snapshot, because its event cursor is unknown; you can still compare it, \
-             and add the cursor with `convert`",
+            "a node cannot resume from this snapshot, because its event cursor is unknown; you can \
+             still compare it, and add the cursor with `convert`",
         );
     } else if !args.header.cursor.is_given() {
         out.note(format_args!(

@@ -21,13 +21,18 @@ use crate::input::{
 use crate::output::{Escaped, Output, SnapshotReport, cells, counted, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Prints one line per differing row: - for rows only in A, + for rows only in B, and M with the fields ",
-    "that differ. A summary by table and field follows, with likely causes. Both inputs are verified. ",
-    "A header field is compared only if both sides have it. The event cursor of a checkpoint comes from its BOUNDARY file; ",
-    "a database without that file has none unless you set it with the header options. With --json, each difference is ",
+    "Prints one line per differing row: - for rows only in A, + for rows only in B, and M with the \
+     fields ",
+    "that differ. A summary by table and field follows, with likely causes. Both inputs are \
+     verified. ",
+    "A header field is compared only if both sides have it. The event cursor of a checkpoint comes \
+     from its BOUNDARY file; ",
+    "a database without that file has none unless you set it with the header options. With --json, \
+     each difference is ",
     "one line, and the last line is the summary.\n",
     "\n",
-    "Format version 2 adds the table invalid_blobs. A database is read in the format version of the other input. If the ",
+    "Format version 2 adds the table invalid_blobs. A database is read in the format version of \
+     the other input. If the ",
     "versions differ, invalid_blobs is not compared, and the exit code is 1.\n",
     "\n",
     "Examples:\n",
@@ -44,7 +49,8 @@ pub(crate) struct DiffArgs {
     /// Snapshot file, checkpoint, or database to compare it with
     #[arg(value_name = "B", value_hint = ValueHint::AnyPath)]
     b: Source,
-    /// Maximum number of rows to print, or `all`; the summary covers all rows [default: 100, all with --json]
+    /// Maximum number of rows to print, or `all`; the summary covers all rows [default: 100, all
+    /// with --json]
     #[arg(long, value_name = "N", value_parser = row_limit)]
     limit: Option<u64>,
     /// Print only rows of this table; the summary covers all tables
@@ -89,7 +95,8 @@ struct SummaryReport {
     b: SideReport,
     differences: u64,
     printed: u64,
-    /// The number of rows that the limit left out. Rows of other tables than `--table` are not counted.
+    /// The number of rows that the limit left out. Rows of other tables than `--table` are not
+    /// counted.
     #[serde(skip)]
     left_out: u64,
     header: Vec<HeaderDifference>,

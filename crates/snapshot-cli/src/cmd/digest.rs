@@ -18,20 +18,28 @@ use crate::input::{
 use crate::output::{Escaped, Output, SnapshotReport, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Each line is the content digest, the file digest, the epoch and the path, separated by two spaces; \"-\" ",
-    "means that the value is unknown for a database. The content digest covers only the rows: it is the same for a checkpoint ",
-    "and for files of either framing, with or without an event cursor. Exit code 1 means that rows or epochs ",
+    "Each line is the content digest, the file digest, the epoch and the path, separated by two \
+     spaces; \"-\" ",
+    "means that the value is unknown for a database. The content digest covers only the rows: it \
+     is the same for a checkpoint ",
+    "and for files of either framing, with or without an event cursor. Exit code 1 means that rows \
+     or epochs ",
     "differ.\n",
     "\n",
-    "The content digest also depends on the format version. A database gets the version of the files that it is ",
-    "compared with. Inputs of different versions never agree, but their three common tables are compared.\n",
+    "The content digest also depends on the format version. A database gets the version of the \
+     files that it is ",
+    "compared with. Inputs of different versions never agree, but their three common tables are \
+     compared.\n",
     "\n",
-    "With --files, each line is a file digest and the path, and only files of the same framing and epoch are ",
+    "With --files, each line is a file digest and the path, and only files of the same framing and \
+     epoch are ",
     "compared. For a database, that is the file that `create` would write with the same options.\n",
     "\n",
-    "For a list of invalid blobs, the digest of the list is printed in place of the content digest.\n",
+    "For a list of invalid blobs, the digest of the list is printed in place of the content \
+     digest.\n",
     "\n",
-    "The content digest of a chunk covers only the rows in that chunk. For the complete snapshot, join the chunks.\n",
+    "The content digest of a chunk covers only the rows in that chunk. For the complete snapshot, \
+     join the chunks.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot digest snapshot_epoch_11.bin\n",
@@ -72,7 +80,8 @@ struct InputReport {
     /// `None` for a database if neither its name nor an option has the epoch.
     #[serde(skip)]
     epoch: Option<Epoch>,
-    /// The content digest in version 1, which covers the three tables; `None` if all inputs have version 2.
+    /// The content digest in version 1, which covers the three tables; `None` if all inputs have
+    /// version 2.
     #[serde(skip)]
     tables: Option<ContentDigest>,
 }
@@ -136,7 +145,8 @@ impl DigestArgs {
         })
     }
 
-    /// Reads `source` to its end, and adds what it is to `input`. Returns how it differs from what is expected.
+    /// Reads `source` to its end, and adds what it is to `input`. Returns how it differs from what
+    /// is expected.
     fn read(
         &self,
         source: &Source,
@@ -187,7 +197,8 @@ impl DigestArgs {
                 summary.version
             ));
         }
-        // A database has no file digest of its own: the expected one can be that of any file made from it.
+        // A database has no file digest of its own: the expected one can be that of any file made
+        // from it.
         let without_cursor = (self.expect).match_without_cursor(&mut opened, &summary, out)?;
         let origin = opened.origin();
         if let (Origin::Assumed, Some(without_cursor)) = (origin, without_cursor) {
@@ -255,8 +266,8 @@ fn compare_rows(snapshots: &[&InputReport], out: &mut Output) -> Vec<CliError> {
         let chunks = by_key(epoch.members, |it| it.snapshot.map(|it| it.header.chunk()));
         if chunks.len() > 1 {
             out.warn(
-                "a chunk is compared only with the same chunk of other nodes; to compare complete snapshots, run \
-                 `blob-snapshot join` first",
+                "a chunk is compared only with the same chunk of other nodes; to compare complete \
+                 snapshots, run `blob-snapshot join` first",
             );
         }
         for chunk in chunks {
@@ -274,12 +285,15 @@ fn compare_rows(snapshots: &[&InputReport], out: &mut Output) -> Vec<CliError> {
     reasons
 }
 
-/// Reports snapshots of one epoch that have different format versions, and whether their three tables are equal.
+/// Reports snapshots of one epoch that have different format versions, and whether their three
+/// tables are equal.
 fn compare_versions(snapshots: &[&InputReport], epoch: &str) -> Option<CliError> {
     let tables = if by_key(snapshots, |it| it.tables).len() == 1 {
-        "the three tables that both versions have are equal; upgrade the older node, or check the nodes' activation epochs"
+        "the three tables that both versions have are equal; upgrade the older node, or check the \
+         nodes' activation epochs"
     } else {
-        "the three tables that both versions have are not equal either; `blob-snapshot diff` shows where"
+        "the three tables that both versions have are not equal either; `blob-snapshot diff` shows \
+         where"
     };
     disagreement(
         snapshots.iter().copied(),
@@ -301,11 +315,13 @@ fn compare_files(snapshots: &[&InputReport], out: &mut Output) -> Vec<CliError> 
         let versions = by_key(&kind.members, |file| file.version());
         let headers = by_key(&kind.members, |file| file.snapshot.map(|it| it.header));
         let how: &str = match differing_counts(&kind.members) {
-            _ if versions.len() > 1 => "in their format versions: omit --files to compare the three tables",
+            _ if versions.len() > 1 => {
+                "in their format versions: omit --files to compare the three tables"
+            }
             Some(counts) => &format!("in the number of rows ({counts})"),
             None if headers.len() > 1 => {
-                "in their headers (event cursor or previous blob ID), and possibly in their rows: omit --files to \
-                 compare rows"
+                "in their headers (event cursor or previous blob ID), and possibly in their rows: \
+                 omit --files to compare rows"
             }
             None => "in the values of their rows",
         };
@@ -315,8 +331,8 @@ fn compare_files(snapshots: &[&InputReport], out: &mut Output) -> Vec<CliError> 
     differ.collect()
 }
 
-/// Checks that all inputs have the same `value`. If they differ, the result is `what`, and a line for each value with the
-/// inputs that have it, the most frequent value first.
+/// Checks that all inputs have the same `value`. If they differ, the result is `what`, and a line
+/// for each value with the inputs that have it, the most frequent value first.
 fn disagreement<'a>(
     inputs: impl IntoIterator<Item = &'a InputReport>,
     value: impl Fn(&InputReport) -> String,

@@ -25,13 +25,18 @@ use crate::output::{
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "All tables share one set of columns: table, key, blob_id, registered_epoch, certified_epoch, ",
-    "start_epoch, end_epoch, deletable, deleted, storage_pool_id, event_tx_digest, event_seq. Columns that a ",
-    "table does not have are empty or null. In invalid_blobs (format version 2), key and blob_id are the blob ID, and ",
+    "start_epoch, end_epoch, deletable, deleted, storage_pool_id, event_tx_digest, event_seq. \
+     Columns that a ",
+    "table does not have are empty or null. In invalid_blobs (format version 2), key and blob_id \
+     are the blob ID, and ",
     "start_epoch is the epoch in which the blob was declared invalid.\n",
     "\n",
-    "The format comes from --format or the file extension: .jsonl, .csv, .parquet, or .jsonl.zst and .csv.zst for ",
-    "compressed output. In CSV, a blob ID that starts with - is prefixed with an apostrophe, so that spreadsheets treat ",
-    "it as text. Rows are printed before the input is fully verified: discard them if the exit code is 3. An output file ",
+    "The format comes from --format or the file extension: .jsonl, .csv, .parquet, or .jsonl.zst \
+     and .csv.zst for ",
+    "compressed output. In CSV, a blob ID that starts with - is prefixed with an apostrophe, so \
+     that spreadsheets treat ",
+    "it as text. Rows are printed before the input is fully verified: discard them if the exit \
+     code is 3. An output file ",
     "is created only on success.\n",
     "\n",
     "Examples:\n",
@@ -128,7 +133,8 @@ fn write<W: Write + Send>(
             }
             _ => Ok(()),
         });
-        // The input is read to its end even if the output fails: an invalid input is the more important error.
+        // The input is read to its end even if the output fails: an invalid input is the more
+        // important error.
         let summary = input.scan(Hashing::File, out, |item| rows.item(item))?;
         require_tables(&args.filter.tables, summary.version, &args.source)?;
         rows.finish().map_err(failed)?;
@@ -163,8 +169,8 @@ fn write<W: Write + Send>(
 
 fn write_line(sink: &mut impl Write, format: Format, row: &Row) -> io::Result<()> {
     if format == Format::Csv {
-        // No value needs quotes: names, hex, base64, base58, numbers. A blob ID that begins with a hyphen would be a
-        // formula in a spreadsheet; an apostrophe has it stay text.
+        // No value needs quotes: names, hex, base64, base58, numbers. A blob ID that begins with a
+        // hyphen would be a formula in a spreadsheet; an apostrophe has it stay text.
         sink.write_all(row.table().name().as_bytes())?;
         for cell in row.cells() {
             let cell = cell.to_string();
@@ -193,7 +199,8 @@ const FOREIGN: [&str; 10] = [
 ];
 
 impl Format {
-    /// The format of the extension, which the option `asked` must not contradict, or else of the option, or JSON Lines.
+    /// The format of the extension, which the option `asked` must not contradict, or else of the
+    /// option, or JSON Lines.
     fn of(path: &Path, asked: Option<Self>) -> Result<Self> {
         let is_compressed = is_named_compressed(path);
         let end = extension(path);
@@ -206,16 +213,19 @@ impl Format {
         let path = path.display();
         let message = match (named.or(asked), asked) {
             (Some(named), Some(asked)) if named != asked => format!(
-                "the extension of {path} implies {}, but --format is {}: change the name or the option",
+                "the extension of {path} implies {}, but --format is {}: change the name or the \
+                 option",
                 named.name(),
                 asked.name()
             ),
             (Some(Self::Parquet), _) if is_compressed => format!(
-                "cannot write {path}: Parquet has built-in compression, and its readers do not support .zst; use the extension .parquet"
+                "cannot write {path}: Parquet has built-in compression, and its readers do not \
+                 support .zst; use the extension .parquet"
             ),
             (Some(format), _) => return Ok(format),
             (None, _) if FOREIGN.contains(&end.as_str()) => format!(
-                "cannot write {path}: unsupported format {end}; use .jsonl, .csv or .parquet, or set --format"
+                "cannot write {path}: unsupported format {end}; use .jsonl, .csv or .parquet, or \
+                 set --format"
             ),
             (None, _) => return Ok(Self::Jsonl),
         };

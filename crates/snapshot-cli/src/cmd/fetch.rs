@@ -19,17 +19,24 @@ use crate::output::{Content, Destination, Escaped, ForceArg, Output, SnapshotRep
 use crate::recovery::{ListSearch, Mirrors, require_resumable};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "No mirror is trusted: every byte is checked against a blob ID from the chain, from a majority of peers, from the ",
-    "command line or from the certificate next to the snapshot. A mirror that sends wrong bytes is dropped and named, and the others continue.\n",
+    "No mirror is trusted: every byte is checked against a blob ID from the chain, from a majority \
+     of peers, from the ",
+    "command line or from the certificate next to the snapshot. A mirror that sends wrong bytes is \
+     dropped and named, and the others continue.\n",
     "\n",
-    "The download goes to OUTPUT.part until it is complete. After an interruption, the same command verifies that file and resumes. Exit code 1 means that the downloaded data is wrong. Exit code 3 means that the download failed: retry ",
+    "The download goes to OUTPUT.part until it is complete. After an interruption, the same \
+     command verifies that file and resumes. Exit code 1 means that the downloaded data is wrong. \
+     Exit code 3 means that the download failed: retry ",
     "later, or use another mirror.\n",
     "\n",
-    "A restore of a version 1 snapshot also needs the list of invalid blobs. If a mirror has the list, it is written next ",
+    "A restore of a version 1 snapshot also needs the list of invalid blobs. If a mirror has the \
+     list, it is written next ",
     "to the snapshot as NAME.invalid-blobs. A version 2 snapshot needs no list.\n",
     "\n",
-    "Mirrors are directories, http://, https://, s3://, gs:// and az:// URLs that `publish` wrote to, and Walrus ",
-    "aggregators, as walrus+https://aggregator.example.com. Buckets take credentials from the environment.\n",
+    "Mirrors are directories, http://, https://, s3://, gs:// and az:// URLs that `publish` wrote \
+     to, and Walrus ",
+    "aggregators, as walrus+https://aggregator.example.com. Buckets take credentials from the \
+     environment.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot fetch --peer https://b.example.com \\\n",
@@ -132,9 +139,11 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
     let (output, fetching) = (&args.output.path, &args.fetching);
     let is_special = matches!(args.output.kind, Some(Kind::Stdout | Kind::Special));
     if is_special || is_named_compressed(output) {
-        // A snapshot is fetched in parts, in any order, which neither a stream nor a compressed file allows.
+        // A snapshot is fetched in parts, in any order, which neither a stream nor a compressed
+        // file allows.
         return Err(CliError::usage(format!(
-            "{} is not an uncompressed regular file, which a download requires: choose another --output",
+            "{} is not an uncompressed regular file, which a download requires: choose another \
+             --output",
             output.display()
         )));
     }
@@ -205,7 +214,8 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
 }
 
 impl FetchArgs {
-    /// Writes the list of invalid blobs beside the snapshot. That there is none is a warning, unless one was expected.
+    /// Writes the list of invalid blobs beside the snapshot. That there is none is a warning,
+    /// unless one was expected.
     fn list(
         &self,
         mirrors: &Mirrors,
@@ -219,7 +229,8 @@ impl FetchArgs {
             Ok(fetched) => fetched,
             Err(cause) => {
                 out.warn(format_args!(
-                    "{cause}, and a restored node may never become active without it: create it on a healthy node with `{}`",
+                    "{cause}, and a restored node may never become active without it: create it on \
+                     a healthy node with `{}`",
                     writing_command_of(epoch)
                 ));
                 return Ok(None);
@@ -227,7 +238,8 @@ impl FetchArgs {
         };
         if !fetched.is_verified {
             out.warn(
-                "the list of invalid blobs is unverified: before a restore, compare its digest with operators you trust",
+                "the list of invalid blobs is unverified: before a restore, compare its digest \
+                 with operators you trust",
             );
         }
         let output = Destination::of(invalid_blobs_path(&self.output.path));

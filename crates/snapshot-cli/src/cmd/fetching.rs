@@ -20,15 +20,25 @@ use crate::output::{Escaped, Meter, Output, Reporter, one_line};
 use crate::peers::{NodeId, ask};
 use crate::recovery::{Authority, ChainSource, Mirrors, ignore_future_epochs};
 
-/// Options for fetching a snapshot. Flatten them last: clap puts the options that follow under the last heading.
+/// Options for fetching a snapshot. Flatten them last: clap puts the options that follow under the
+/// last heading.
 #[derive(Debug, Args)]
 #[command(group(
-    ArgGroup::new("proof").args(["certified", "expect_blob_id", "expect_blob_id_decimal", "committee"])
+    ArgGroup::new("proof").args(
+        ["certified", "expect_blob_id", "expect_blob_id_decimal", "committee"]
+    )
 ))]
 pub(crate) struct FetchingArgs {
-    /// Mirror to fetch from: a directory, web server, bucket or Walrus aggregator (walrus+https://HOST); repeat for more
-    /// [default with --certified: the network's public aggregator]
-    #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = SOURCE)]
+    /// Mirror to fetch from: a directory, web server, bucket or Walrus aggregator
+    /// (walrus+https://HOST); repeat for more [default with --certified: the network's public
+    /// aggregator]
+    #[arg(
+        long,
+        value_name = "URL",
+        value_parser = location(),
+        value_hint = ValueHint::Url,
+        help_heading = SOURCE
+    )]
     from: Vec<Location>,
     /// Fetch the snapshot of this epoch only
     #[arg(long, value_name = "N", help_heading = SOURCE)]
@@ -41,19 +51,38 @@ pub(crate) struct FetchingArgs {
     no_fallback: bool,
     /// Store of another operator; repeat for more. More than half of the peers must list the
     /// snapshot, unless the chain has certified that epoch, and each mark of an invalid blob
-    #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url, help_heading = PROOF)]
+    #[arg(
+        long,
+        value_name = "URL",
+        value_parser = location(),
+        value_hint = ValueHint::Url,
+        help_heading = PROOF
+    )]
     peer: Vec<Location>,
-    /// Use the newest snapshot that the chain has certified; implied by --config without another proof
+    /// Use the newest snapshot that the chain has certified; implied by --config without another
+    /// proof
     #[arg(long, conflicts_with = "n_shards", help_heading = PROOF)]
     certified: bool,
     /// Walrus blob ID of the snapshot, 43 characters, from a source you trust
-    #[arg(long, value_name = "BLOB_ID", allow_hyphen_values = true, value_parser = parse_expected_blob_id, help_heading = PROOF)]
+    #[arg(
+        long,
+        value_name = "BLOB_ID",
+        allow_hyphen_values = true,
+        value_parser = parse_expected_blob_id,
+        help_heading = PROOF
+    )]
     expect_blob_id: Option<BlobId>,
     /// Expected Walrus blob ID as a decimal number, as chain explorers show it
     #[arg(long, value_name = "NUMBER", value_parser = decimal::parse, help_heading = PROOF)]
     expect_blob_id_decimal: Option<BlobId>,
     /// Number of shards that the expected blob ID is for
-    #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), help_heading = PROOF)]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "1000",
+        value_parser = shards(),
+        help_heading = PROOF
+    )]
     n_shards: ShardCount,
     /// Committee whose signatures count, from a source you trust; repeat for more epochs
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = PROOF)]
@@ -64,7 +93,13 @@ pub(crate) struct FetchingArgs {
     #[command(flatten)]
     pub(crate) chain: ChainArgs,
     /// Concurrent requests per mirror
-    #[arg(long, value_name = "N", default_value = "4", value_parser = threads(), help_heading = TRANSFER)]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "4",
+        value_parser = threads(),
+        help_heading = TRANSFER
+    )]
     parallel: NonZeroUsize,
     /// Minimum bytes per second; a slower mirror's ranges are reassigned to other mirrors
     #[arg(long, value_name = "SIZE", default_value = "64KiB", help_heading = TRANSFER)]
@@ -82,8 +117,8 @@ const PROOF: &str = "Proof of origin (one is required)";
 const TRANSFER: &str = "Transfer options";
 
 impl FetchingArgs {
-    /// Asks the chain and the peers which snapshots may be taken, for the database `db` of a node that can get events from
-    /// `first_available_event` on.
+    /// Asks the chain and the peers which snapshots may be taken, for the database `db` of a node
+    /// that can get events from `first_available_event` on.
     pub(crate) fn mirrors(
         &self,
         first_available_event: Option<u64>,
@@ -211,12 +246,14 @@ impl FetchingArgs {
             None if !self.certified && !self.peer.is_empty() => Ok(Authority::Peers),
             None if self.certified || self.chain.config_path().is_some() => Ok(Authority::Chain),
             None => Err(CliError::usage(
-                "a proof is required: pass --peer, --certified, --config, --expect-blob-id or --committee",
+                "a proof is required: pass --peer, --certified, --config, --expect-blob-id or \
+                 --committee",
             )),
         }
     }
 
-    /// Reads the chain, if the options name one, for a run that has another proof and so can do without it.
+    /// Reads the chain, if the options name one, for a run that has another proof and so can do
+    /// without it.
     fn read_chain_if_possible(&self, deadline: Instant, out: &mut Output) -> Option<ChainState> {
         let chain = self.chain.trusted_chain(out).transpose()?;
         let state = chain.and_then(|chain| read_chain(&chain.until(Some(deadline)), out));

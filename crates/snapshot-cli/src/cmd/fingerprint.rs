@@ -18,9 +18,12 @@ use crate::input::{Input, InputArgs, Source, Summary, note_unproven, require_who
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Prints one line of JSON, at most 18 KiB: the header, digests, row counts, and a digest for each range of keys. All ",
-    "nodes use the same ranges, so `compare` can find the range that differs and print the next command to run. --prefix ",
-    "breaks one range down into smaller ranges, then keys, then the fields of one row. Format version 2 adds the table ",
+    "Prints one line of JSON, at most 18 KiB: the header, digests, row counts, and a digest for \
+     each range of keys. All ",
+    "nodes use the same ranges, so `compare` can find the range that differs and print the next \
+     command to run. --prefix ",
+    "breaks one range down into smaller ranges, then keys, then the fields of one row. Format \
+     version 2 adds the table ",
     "invalid_blobs.\n",
     "\n",
     "Examples:\n",
@@ -35,9 +38,16 @@ pub(crate) struct FingerprintArgs {
     /// Break down only this table [default: all tables]
     #[arg(long, value_name = "TABLE", value_parser = table())]
     table: Option<AnyTable>,
-    /// Break down only keys that start with these hex digits; 64 digits, or a blob ID in invalid_blobs, select one row
+    /// Break down only keys that start with these hex digits; 64 digits, or a blob ID in
+    /// invalid_blobs, select one row
     // URL-safe base64 may begin with a hyphen.
-    #[arg(long, value_name = "HEX", requires = "table", allow_hyphen_values = true, value_parser = prefix)]
+    #[arg(
+        long,
+        value_name = "HEX",
+        requires = "table",
+        allow_hyphen_values = true,
+        value_parser = prefix
+    )]
     prefix: Option<Prefix>,
     /// Accept a single chunk of a split snapshot
     #[arg(long)]
@@ -74,7 +84,10 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
     };
     fingerprint.digests = Digests { sealed, counted };
     if input.is_stream() {
-        out.note("the file digest of the other framing is omitted, because a stream cannot be read twice; use a file to include it");
+        out.note(
+            "the file digest of the other framing is omitted, because a stream cannot be read \
+             twice; use a file to include it",
+        );
     }
     out.document(&fingerprint)
 }

@@ -16,8 +16,10 @@ use crate::input::{Source, parse_blob_id, warn_of_chunk};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Prints each matching row on one line: table, key and fields, or a JSON object with --json. In a database, ",
-    "--object-id is a direct lookup, as is --blob-id with --table invalid_blobs. All other searches read and verify the ",
+    "Prints each matching row on one line: table, key and fields, or a JSON object with --json. In \
+     a database, ",
+    "--object-id is a direct lookup, as is --blob-id with --table invalid_blobs. All other \
+     searches read and verify the ",
     "entire input. The exit code is 1 if no row is found.\n",
     "\n",
     "Examples:\n",
@@ -69,7 +71,8 @@ pub(crate) fn run(args: &GetArgs, out: &mut Output) -> Result<()> {
     let (ids, admits) = (&args.ids, args.filter.filter(&[]));
     // The names of the IDs that matched a printed row.
     let mut found = BTreeSet::new();
-    // Each row is printed as soon as it matches: collecting the blobs of a large pool would take much memory.
+    // Each row is printed as soon as it matches: collecting the blobs of a large pool would take
+    // much memory.
     let mut search = |row: Row| {
         let matches = ids.matching(&row);
         if matches.is_empty() || !admits(&row) {

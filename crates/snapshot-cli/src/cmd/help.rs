@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 
 use clap::{Arg, Command};
 
-/// All commands by the job they are for, as `--help` lists them. A build without some features has fewer.
+/// All commands by the job they are for, as `--help` lists them. A build without some features has
+/// fewer.
 #[rustfmt::skip]
 pub(super) const GROUPS: [(&str, &str); 6] = [
     ("Everyday commands", "status bootstrap publish"),
@@ -17,10 +18,10 @@ pub(super) const GROUPS: [(&str, &str); 6] = [
 ];
 
 /// The options that `-h` leaves out.
-const UNCOMMON: &str = "allow-live allow-other-blobs chunk color event-seq event-tx-digest expect-blob-id-decimal \
-    first-available-event invalid-blobs-certificate min-epoch min-speed n-shards next-event-index no-fallback no-verify \
-    parallel prev-snapshot-blob-id progress system-object threads threshold unproven-invalid-blobs wal-recovery \
-    without-cursor";
+const UNCOMMON: &str = "allow-live allow-other-blobs chunk color event-seq event-tx-digest \
+    expect-blob-id-decimal first-available-event invalid-blobs-certificate min-epoch min-speed \
+    n-shards next-event-index no-fallback no-verify parallel prev-snapshot-blob-id progress \
+    system-object threads threshold unproven-invalid-blobs wal-recovery without-cursor";
 
 /// The characters that fit next to the longest option, in 100 columns.
 const MAX_HELP: usize = 64;
@@ -60,7 +61,8 @@ pub(super) fn asks_for_short(args: impl Iterator<Item = OsString>) -> bool {
     (options.find(|arg| arg == "-h" || arg == "--help")).is_some_and(|arg| arg == "-h")
 }
 
-/// Changes the help of `cli` to one line for each common option, and one line for each group of other commands.
+/// Changes the help of `cli` to one line for each common option, and one line for each group of
+/// other commands.
 pub(super) fn shortened(cli: Command) -> Command {
     let mut commands = String::new();
     for (index, (job, names)) in GROUPS.into_iter().enumerate() {

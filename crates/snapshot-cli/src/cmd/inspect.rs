@@ -19,8 +19,10 @@ use crate::input::{
 use crate::output::{Escaped, Output, SnapshotReport, bytes, cells, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The entire input is read and verified. It can also be one chunk of a split snapshot, or a list of invalid blobs. ",
-    "Format version 2 adds the table invalid_blobs, whose start epoch is the epoch in which the blob was declared invalid.\n",
+    "The entire input is read and verified. It can also be one chunk of a split snapshot, or a \
+     list of invalid blobs. ",
+    "Format version 2 adds the table invalid_blobs, whose start epoch is the epoch in which the \
+     blob was declared invalid.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot inspect snapshot_epoch_11.bin\n",
@@ -31,11 +33,18 @@ pub(crate) const HELP: &str = with_exit_codes!(
 
 #[derive(Debug, Args)]
 pub(crate) struct InspectArgs {
-    /// Also compute the file's Walrus blob ID; this is slower and needs temporary disk space (see `blob-id`)
+    /// Also compute the file's Walrus blob ID; this is slower and needs temporary disk space (see
+    /// `blob-id`)
     #[arg(long)]
     blob_id: bool,
     /// Number of shards in the network, which the blob ID depends on
-    #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), requires = "blob_id")]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "1000",
+        value_parser = shards(),
+        requires = "blob_id"
+    )]
     n_shards: ShardCount,
     #[command(flatten)]
     input: InputArgs,

@@ -1,4 +1,5 @@
-//! `invalid-blobs`: writes the list of invalid blobs that a restored node needs with a version 1 snapshot.
+//! `invalid-blobs`: writes the list of invalid blobs that a restored node needs with a version 1
+//! snapshot.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -20,13 +21,16 @@ use crate::input::{Input, ListReport, Source, epoch_of_checkpoint, open_families
 use crate::output::{Content, Destination, DocumentReport, Escaped, ForceArg, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The network can declare a blob invalid. A version 1 snapshot does not record this, so a restore needs this list: pass ",
+    "The network can declare a blob invalid. A version 1 snapshot does not record this, so a \
+     restore needs this list: pass ",
     "it to `restore --invalid-blobs`. A version 2 snapshot needs no list.\n",
     "\n",
-    "Use --all. It lists every blob that was declared invalid before the epoch, and the node can keep running. Every healthy ",
+    "Use --all. It lists every blob that was declared invalid before the epoch, and the node can \
+     keep running. Every healthy ",
     "node that has reached the epoch writes the same file: compare the files with `digest`.\n",
     "\n",
-    "Without --all, the list has only the blobs with a certified object, and the node must be stopped. A node that is ",
+    "Without --all, the list has only the blobs with a certified object, and the node must be \
+     stopped. A node that is ",
     "restored with such a list differs from other nodes once the network writes version 2.\n",
     "\n",
     "Examples:\n",
@@ -74,16 +78,17 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
         && is_foreign(&database, snapshot, out)?
     {
         out.warn(format_args!(
-            "the database {} has none of the blobs in {}, so they are probably from different networks, and the list is useless: \
-             use the database of a node on the snapshot's network",
+            "the database {} has none of the blobs in {}, so they are probably from different \
+             networks, and the list is useless: use the database of a node on the snapshot's \
+             network",
             Escaped(path.display()),
             Escaped(snapshot.display())
         ));
     }
     if let Some(gap) = Gap::of(&database)? {
         out.warn(format_args!(
-            "the node that uses {} {gap}, so the list may be incomplete even if it is labeled complete: use the database of \
-             another node that is Active",
+            "the node that uses {} {gap}, so the list may be incomplete even if it is labeled \
+             complete: use the database of another node that is Active",
             Escaped(path.display())
         ));
     }
@@ -188,7 +193,10 @@ impl InvalidBlobsArgs {
             let epoch = self.epoch(&database, out)?;
             meter.stages(|progress| invalid_blobs(&database, epoch, progress))?
         };
-        out.note("this list has only the blobs with a certified object: add --all, or the restored node will differ from others in format version 2");
+        out.note(
+            "this list has only the blobs with a certified object: add --all, or the restored node \
+             will differ from others in format version 2",
+        );
         Ok((database, list))
     }
 
@@ -205,8 +213,8 @@ impl InvalidBlobsArgs {
             ))
         })?;
         out.note(format_args!(
-            "the list is for epoch {epoch}, the node's current epoch; to compare it with other nodes, pass the snapshot of \
-             that epoch with --snapshot"
+            "the list is for epoch {epoch}, the node's current epoch; to compare it with other \
+             nodes, pass the snapshot of that epoch with --snapshot"
         ));
         Ok(epoch)
     }

@@ -9,8 +9,10 @@ use crate::input::Source;
 use crate::output::{Content, Output, OutputArgs};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Pass all chunks of one snapshot, in any order. They are verified, and nothing is written if a chunk is ",
-    "missing or belongs to another snapshot. The result is identical to a snapshot that was never split, ",
+    "Pass all chunks of one snapshot, in any order. They are verified, and nothing is written if a \
+     chunk is ",
+    "missing or belongs to another snapshot. The result is identical to a snapshot that was never \
+     split, ",
     "and has the same digest.\n",
     "\n",
     "Examples:\n",

@@ -1,5 +1,6 @@
-//! The command line as a whole: every command, what `--help` says of it, and what runs it. Each command has a file with its
-//! options, its help, its steps and its result, and prints only through [`Output`].
+//! The command line as a whole: every command, what `--help` says of it, and what runs it. Each
+//! command has a file with its options, its help, its steps and its result, and prints only through
+//! [`Output`].
 
 mod attest;
 #[cfg(feature = "database")]
@@ -62,7 +63,13 @@ const HELP: &str = with_exit_codes!(
 
 /// Check and repair a Walrus storage node's blob info tables, using snapshots of them.
 #[derive(Debug, Parser)]
-#[command(name = "blob-snapshot", bin_name = "blob-snapshot", version, after_help = HELP, max_term_width = 100)]
+#[command(
+    name = "blob-snapshot",
+    bin_name = "blob-snapshot",
+    version,
+    after_help = HELP,
+    max_term_width = 100
+)]
 #[command(
     propagate_version = true,
     subcommand_required = true,
@@ -83,7 +90,8 @@ pub(crate) fn command(args: impl Iterator<Item = OsString>) -> clap::Command {
     }
 }
 
-/// Refuses a path that begins with `~/`, as in `--output=~/x`: the shell did not replace it by the home directory.
+/// Refuses a path that begins with `~/`, as in `--output=~/x`: the shell did not replace it by the
+/// home directory.
 pub(crate) fn require_expanded(args: impl Iterator<Item = OsString>) -> Result<(), clap::Error> {
     for arg in args.skip(1) {
         let arg = arg.to_string_lossy();
@@ -100,8 +108,9 @@ pub(crate) fn require_expanded(args: impl Iterator<Item = OsString>) -> Result<(
     Ok(())
 }
 
-/// An error of the command line `args`. What may be a password or a signature in an address is left out. If the value of an
-/// option begins with a hyphen, the error has the right tip: that of clap makes the value an argument of its own.
+/// An error of the command line `args`. What may be a password or a signature in an address is left
+/// out. If the value of an option begins with a hyphen, the error has the right tip: that of clap
+/// makes the value an argument of its own.
 pub(crate) fn with_tip(
     mut error: clap::Error,
     args: impl Iterator<Item = OsString>,
@@ -125,7 +134,8 @@ pub(crate) fn with_tip(
             is_named && arg.get_action().takes_values() && !arg.is_allow_hyphen_values_set()
         })
     };
-    // clap takes `-final.bin` for short flags. If the first exists, the error is about the option before it.
+    // clap takes `-final.bin` for short flags. If the first exists, the error is about the option
+    // before it.
     let is_cluster =
         |word: &str| word.len() > 2 && word.starts_with('-') && !word.starts_with("--");
     let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();

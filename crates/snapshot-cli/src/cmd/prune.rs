@@ -54,15 +54,16 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     }
     for epoch in &pruned.damaged {
         out.warn(format_args!(
-            "the snapshot of epoch {epoch} in {location} is corrupt: delete its .bin file, and publish it again"
+            "the snapshot of epoch {epoch} in {location} is corrupt: delete its .bin file, and \
+             publish it again"
         ));
     }
     let out_of_order = catalog.out_of_order().filter(|it| pruned.kept.contains(it));
     let out_of_order = joined(out_of_order, ", ");
     if !out_of_order.is_empty() {
         out.warn(format_args!(
-            "keeping epochs that were published out of order: {out_of_order}; if the network was reset, publish to a new, \
-             empty store"
+            "keeping epochs that were published out of order: {out_of_order}; if the network was \
+             reset, publish to a new, empty store"
         ));
     }
     let would = if args.dry_run {

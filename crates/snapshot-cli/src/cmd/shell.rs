@@ -1,4 +1,5 @@
-//! `completions` and `man`: shell completions and manual pages, generated from the definition of the command line.
+//! `completions` and `man`: shell completions and manual pages, generated from the definition of
+//! the command line.
 
 use std::iter;
 use std::path::PathBuf;
@@ -50,7 +51,8 @@ pub(crate) fn completions(
     clap_complete::generate(args.shell, &mut command, "blob-snapshot", &mut generated);
     let generated = String::from_utf8_lossy(&generated);
     let script = match args.shell {
-        // The labels spell the hyphen of `blob-snapshot` in two ways (clap-rs/clap#6421), so bash would complete nothing.
+        // The labels spell the hyphen of `blob-snapshot` in two ways (clap-rs/clap#6421), so bash
+        // would complete nothing.
         Shell::Bash => generated.replace(
             "blob__subcmd__snapshot__subcmd__",
             "blob__snapshot__subcmd__",
@@ -85,7 +87,8 @@ pub(crate) fn man(args: &ManArgs, command: Command, out: &mut Output) -> Result<
     Ok(())
 }
 
-/// Gives `command` the usage line of `--help` as its synopsis, and moves the text before its examples into the description.
+/// Gives `command` the usage line of `--help` as its synopsis, and moves the text before its
+/// examples into the description.
 fn for_man(mut command: Command) -> Command {
     let usage = command.render_usage().to_string();
     let help = command.get_after_long_help().or(command.get_after_help());

@@ -25,8 +25,10 @@ use crate::output::{
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "For --output NAME.bin, the chunks are named NAME.chunk-0-of-3.bin and so on. Each chunk is a valid ",
-    "sealed file, and the same input and size always give the same chunks. A snapshot that fits in one chunk ",
+    "For --output NAME.bin, the chunks are named NAME.chunk-0-of-3.bin and so on. Each chunk is a \
+     valid ",
+    "sealed file, and the same input and size always give the same chunks. A snapshot that fits in \
+     one chunk ",
     "is written as NAME.bin.\n",
     "\n",
     "Examples:\n",
@@ -97,8 +99,8 @@ pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output
 }
 
 impl ChunkOutput<'_> {
-    /// Rejects invalid outputs before anything is opened, and restores chunks that a killed run had moved aside. They stay
-    /// restored even if this run fails later.
+    /// Rejects invalid outputs before anything is opened, and restores chunks that a killed run had
+    /// moved aside. They stay restored even if this run fails later.
     pub(crate) fn prepare(&self, source: &Source, out: &Output) -> Result<()> {
         // Whether a chunk would overwrite the input is checked when the number of chunks is known.
         let inputs = match source {
@@ -184,7 +186,8 @@ impl ChunkOutput<'_> {
         })
     }
 
-    /// Rejects outputs that would overwrite the input, and warns of files that stay: only chunks replace other chunks.
+    /// Rejects outputs that would overwrite the input, and warns of files that stay: only chunks
+    /// replace other chunks.
     fn check_files(&self, source: &Source, count: u32, out: &mut Output) -> Result<()> {
         let others = chunks_beside(self.output, count);
         let chunk = |index| chunk_path(self.output, ChunkPosition { index, count });
@@ -234,7 +237,7 @@ impl ChunkOutput<'_> {
 
 pub(crate) fn not_sealed(name: &str) -> CliError {
     CliError::usage(format!(
-        "cannot split {name}: it is a counted file, and only sealed snapshots can be split; convert it first with \
-         `blob-snapshot convert`"
+        "cannot split {name}: it is a counted file, and only sealed snapshots can be split; \
+         convert it first with `blob-snapshot convert`"
     ))
 }

@@ -17,14 +17,19 @@ use crate::input::{
 use crate::output::{Escaped, Output, SnapshotReport};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "A file is valid if all of it follows the format and it matches its built-in checksum. A counted ",
-    "file has no checksum: to detect corrupt values, pass the content digest that other nodes have with ",
+    "A file is valid if all of it follows the format and it matches its built-in checksum. A \
+     counted ",
+    "file has no checksum: to detect corrupt values, pass the content digest that other nodes have \
+     with ",
     "--expect-content, or the file digest that the node logged with --expect-digest.\n",
     "\n",
-    "A list of invalid blobs has a built-in checksum. To verify its origin, pass --expect-invalid-blobs or a certificate.\n",
+    "A list of invalid blobs has a built-in checksum. To verify its origin, pass \
+     --expect-invalid-blobs or a certificate.\n",
     "\n",
-    "A file digest detects corruption, not forgery. To verify a file from another operator, pass --certified, which ",
-    "asks the chain. On a network that certifies no snapshots, pass a blob ID or a certificate from sources you trust ",
+    "A file digest detects corruption, not forgery. To verify a file from another operator, pass \
+     --certified, which ",
+    "asks the chain. On a network that certifies no snapshots, pass a blob ID or a certificate \
+     from sources you trust ",
     "(docs/trust.md); both work offline.\n",
     "\n",
     "Examples:\n",
@@ -59,7 +64,8 @@ pub(crate) struct VerifyArgs {
 struct FileReport {
     path: String,
     ok: bool,
-    /// Whether the file is a valid snapshot or list of invalid blobs; `null` if it could not be read.
+    /// Whether the file is a valid snapshot or list of invalid blobs; `null` if it could not be
+    /// read.
     sound: Option<bool>,
     proof: Option<Proof>,
     /// Computed only if `--expect-blob-id` or a certificate says what it must be.
@@ -151,7 +157,8 @@ impl VerifyArgs {
         out: &mut Output,
     ) -> Result<Vec<CliError>> {
         let (summary, mut differences) = match claim {
-            // The metadata of the blob is computed only for a claim, which can be about the blob ID.
+            // The metadata of the blob is computed only for a claim, which can be about the blob
+            // ID.
             Some(claim) => {
                 let mut blob = Blob::open(source, claim.shards, out.meter())?;
                 let summary = blob.verify(out.meter())?;
@@ -192,7 +199,8 @@ impl VerifyArgs {
         Ok(differences)
     }
 
-    /// The proof of a snapshot without a certificate or an expected blob ID. A note names what stays unproven.
+    /// The proof of a snapshot without a certificate or an expected blob ID. A note names what
+    /// stays unproven.
     fn proof(&self, source: &Source, summary: &Summary, out: &Output) -> Option<Proof> {
         let framing = summary.header.framing();
         let proof = self.expect.proof(summary);
@@ -202,8 +210,8 @@ impl VerifyArgs {
         }
         if proof == Some(Proof::ExpectedContent) && framing == Framing::Counted {
             out.note(format_args!(
-                "{} is a counted file, which has no checksum: its rows have the expected digest, but corruption of \
-                 its epoch or event cursor cannot be detected",
+                "{} is a counted file, which has no checksum: its rows have the expected digest, \
+                 but corruption of its epoch or event cursor cannot be detected",
                 Escaped(source.name())
             ));
         }
@@ -223,7 +231,8 @@ impl VerifyArgs {
         report.proof = Some(match self.trust.proof() {
             Some(proof) if is_expected => proof,
             _ if is_expected && self.expect.expect_invalid_blobs.is_some() => Proof::ExpectedDigest,
-            // The file holds the digest of the list, so it is free of corruption even if nothing was expected.
+            // The file holds the digest of the list, so it is free of corruption even if nothing
+            // was expected.
             _ => Proof::Checksum,
         });
         differences

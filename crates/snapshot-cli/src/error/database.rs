@@ -104,10 +104,11 @@ impl CliError {
     /// The error of a restore, which needs `needed` of the disk.
     pub(crate) fn restoring(error: RestoreError, needed: impl Display) -> Self {
         match &error {
-            RestoreError::Io { source, .. } if matches!(errno(&**source), Some(Errno::NOSPC | Errno::DQUOT)) => Self::new("restore", error)
+            RestoreError::Io { source, .. } if matches!(errno(&**source), Some(Errno::NOSPC | Errno::DQUOT)) =>
+                Self::new("restore", error)
                 .context(format_args!(
-                    "the disk became full: a restore needs about {needed} free; its partial output was removed, and \
-                     nothing else was changed"
+                    "the disk became full: a restore needs about {needed} free; its partial output \
+                     was removed, and nothing else was changed"
                 ))
                 .advise("free enough disk space, and run the same command again"),
             _ => error.into(),
@@ -115,7 +116,8 @@ impl CliError {
     }
 }
 
-/// The system errors that have advice, with their messages. RocksDB reports only the message, after `IO error: `.
+/// The system errors that have advice, with their messages. RocksDB reports only the message, after
+/// `IO error: `.
 const SYSTEM_ERRORS: [(Errno, &str); 6] = [
     (Errno::NOSPC, "No space left on device"),
     (Errno::DQUOT, "Disk quota exceeded"),
@@ -162,7 +164,8 @@ fn as_node(path: &Path) -> String {
     if let Some(point) = mount::missing(path) {
         return advice_on_mounting(&point);
     }
-    // The path is canonical, because `chown -R` does not follow a symlink. It must never be a directory above the database.
+    // The path is canonical, because `chown -R` does not follow a symlink. It must never be a
+    // directory above the database.
     let found = nearest_existing(path).unwrap_or_default();
     let is_named_db = (path.ends_with("db") && path.exists())
         || (path.ends_with("db/CURRENT") && parent(path).exists());
@@ -206,8 +209,8 @@ fn advice_on_finding(finding: &Finding) -> Advice {
             on_cursor("omit --event-tx-digest, --event-seq and --next-event-index")
         }
         Finding::Cursor(CursorError::Unknown) => on_cursor(
-            "add --event-tx-digest, --event-seq and --next-event-index, or use a snapshot that a node wrote; \
-             --without-cursor replaces the tables anyway",
+            "add --event-tx-digest, --event-seq and --next-event-index, or use a snapshot that a \
+             node wrote; --without-cursor replaces the tables anyway",
         ),
         Finding::Cursor(CursorError::NoIndex) => on_cursor("add --next-event-index"),
         Finding::Cursor(CursorError::NoEvent) => on_cursor("add --event-tx-digest and --event-seq"),
@@ -217,20 +220,22 @@ fn advice_on_finding(finding: &Finding) -> Advice {
 }
 
 fn advice_on_replacing(error: &OpenError) -> Advice {
-    const LOST: &str = "if there is no other copy, no node can open this database: move its files aside (docs/recovery.md, \
-        \"A lost database\"), or restore to a new directory";
+    const LOST: &str = "if there is no other copy, no node can open this database: move its files \
+        aside (docs/recovery.md, \"A lost database\"), or restore to a new directory";
     let further = match error {
         // RocksDB opens a blob file when one of its values is read.
         OpenError::MissingFile { file, .. } | OpenError::WrongSize { file, .. }
             if file.extension().is_some_and(|it| it == "blob") =>
         {
-            "if there is no other copy, only the slivers in that file are lost: the node can still start on this database"
+            "if there is no other copy, only the slivers in that file are lost: the node can still \
+             start on this database"
         }
         OpenError::MissingFile { .. }
         | OpenError::WrongSize { .. }
         | OpenError::CutTable { .. }
         | OpenError::Log(WalError::Current { .. }) => LOST,
-        // A log, which has an extension, holds only the last writes. A file without one is the manifest.
+        // A log, which has an extension, holds only the last writes. A file without one is the
+        // manifest.
         OpenError::Log(error @ WalError::Io { path, .. })
             if is_missing(error) && path.extension().is_none() =>
         {
@@ -241,7 +246,8 @@ fn advice_on_replacing(error: &OpenError) -> Advice {
             "first look for the log in a `wal_dir` or a backup, because it has the last writes"
         }
         OpenError::Log(error) if is_about_logs(error) => {
-            "or start the node once and stop it, so that it recovers its log as far as it can, and run this again"
+            "or start the node once and stop it, so that it recovers its log as far as it can, and \
+             run this again"
         }
         _ => "",
     };
@@ -252,7 +258,8 @@ fn advice_on_opening(error: &OpenError) -> Advice {
     let on_wal = |text| Advice::with("wal-recovery", text);
     let advice = match error {
         OpenError::InUse { .. } => {
-            let text = "--allow-live opens it anyway, but results from a running node's database may be inconsistent";
+            let text = "--allow-live opens it anyway, but results from a running node's database \
+                may be inconsistent";
             return Advice::with("allow-live", text);
         }
         OpenError::Unfinished { path, .. } => &format!(
@@ -260,7 +267,8 @@ fn advice_on_opening(error: &OpenError) -> Advice {
             quoted_path(path)
         ),
         OpenError::Unrestored { .. } => {
-            "if none is running, run the same `blob-snapshot restore` or `blob-snapshot bootstrap` again"
+            "if none is running, run the same `blob-snapshot restore` or `blob-snapshot bootstrap` \
+             again"
         }
         OpenError::Unreadable { path, source }
         | OpenError::Log(WalError::Io { path, source })
@@ -284,8 +292,8 @@ fn advice_on_opening(error: &OpenError) -> Advice {
         }
         OpenError::Log(error) if is_about_logs(error) => {
             return on_wal(
-                "--wal-recovery point-in-time drops all writes from that point on, with a warning, if RocksDB can recover \
-             the rest",
+                "--wal-recovery point-in-time drops all writes from that point on, with a warning, \
+                 if RocksDB can recover the rest",
             );
         }
         OpenError::RocksDb { path, source } => &advice_on_limits(path, source),
@@ -306,8 +314,8 @@ fn is_missing(error: &WalError) -> bool {
 
 fn rewrite_current(database: &Path) -> String {
     format!(
-        "if the directory has one MANIFEST-* file, write its name and a newline to CURRENT, and run `blob-snapshot check {} \
-         --files`; otherwise take CURRENT from a backup",
+        "if the directory has one MANIFEST-* file, write its name and a newline to CURRENT, and \
+         run `blob-snapshot check {} --files`; otherwise take CURRENT from a backup",
         quoted_path(database)
     )
 }
@@ -317,8 +325,8 @@ fn has_manifest(database: &Path) -> bool {
     entries.any(|entry| entry.file_name().to_string_lossy().starts_with("MANIFEST-"))
 }
 
-const MISSING: &str = "the file is missing or is a dangling symlink: look for it in a backup, or where the database was \
-    copied from";
+const MISSING: &str = "the file is missing or is a dangling symlink: look for it in a backup, or \
+    where the database was copied from";
 
 const fn is_about_logs(error: &WalError) -> bool {
     matches!(

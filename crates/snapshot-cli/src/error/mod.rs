@@ -1,7 +1,7 @@
 //! Why a command failed, or a check: exit code, message, advice and cause.
 //!
-//! Errors of the libraries are passed on as they are, with advice about options, which libraries do not know. Nothing
-//! here prints.
+//! Errors of the libraries are passed on as they are, with advice about options, which libraries do
+//! not know. Nothing here prints.
 
 #[cfg(feature = "database")]
 mod database;
@@ -22,7 +22,8 @@ pub(crate) use self::transport::VerifyOptions;
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
 
-/// How a command ended, which scripts rely on. When a command has several inputs, the highest code wins.
+/// How a command ended, which scripts rely on. When a command has several inputs, the highest code
+/// wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
     #[default]
@@ -35,7 +36,8 @@ pub(crate) enum Exit {
 }
 
 impl Exit {
-    /// The code of an error. It `is_verdict` if an input was read and is wrong, so that trying again cannot help.
+    /// The code of an error. It `is_verdict` if an input was read and is wrong, so that trying
+    /// again cannot help.
     pub(crate) const fn of_error(is_verdict: bool) -> Self {
         if is_verdict {
             Self::CheckFailed
@@ -72,12 +74,14 @@ pub(crate) struct CliError {
     /// The kind of error, as `--json` prints it: scripts rely on these words.
     pub(crate) kind: &'static str,
     pub(crate) exit: Exit,
-    /// Whether an input was read and is not a sound snapshot. For `verify`, that is an answer and no failure.
+    /// Whether an input was read and is not a sound snapshot. For `verify`, that is an answer and
+    /// no failure.
     pub(crate) is_unsound: bool,
     /// Whether a sound snapshot or list was rejected, as it would be again.
     pub(crate) is_rejection: bool,
     pub(crate) advice: Advice,
-    /// The output that is complete although the command failed. It is printed in place of the advice.
+    /// The output that is complete although the command failed. It is printed in place of the
+    /// advice.
     pub(crate) completed: Option<String>,
 }
 
@@ -120,7 +124,8 @@ impl CliError {
         }
     }
 
-    /// The command line, or an input, takes a feature that this build was made without: it does not `do_this`.
+    /// The command line, or an input, takes a feature that this build was made without: it does not
+    /// `do_this`.
     pub(crate) fn not_built(kind: &'static str, do_this: impl Display) -> Self {
         let message = format!(
             "this build of blob-snapshot does not {do_this}; install the complete build with \
@@ -141,7 +146,8 @@ impl CliError {
     }
 
     pub(crate) fn not_a_file(name: impl Display) -> Self {
-        let why = "can be read only once, and this command reads its inputs twice: save it to a file first";
+        let why = "can be read only once, and this command reads its inputs twice: save it to a \
+            file first";
         Self::new("snapshot", format!("{name} {why}"))
     }
 
@@ -165,7 +171,8 @@ impl CliError {
             .advise(advice)
     }
 
-    /// For the error of an input that should be a `needed` file: if it is another kind of file, reports that instead.
+    /// For the error of an input that should be a `needed` file: if it is another kind of file,
+    /// reports that instead.
     pub(crate) fn expecting(self, path: &Path, needed: FileKind) -> Self {
         self.or_wrong_kind(WrongKind::new(path, FileKind::of(path), needed))
     }

@@ -65,7 +65,8 @@ impl CliError {
             .advise(advice)
     }
 
-    /// The error of a fetch from the mirrors `from`. With the options `proof`, `verify` checks a file that was to be fetched.
+    /// The error of a fetch from the mirrors `from`. With the options `proof`, `verify` checks a
+    /// file that was to be fetched.
     pub(crate) fn fetch(error: FetchError, from: &[Location], proof: VerifyOptions) -> Self {
         let exit = Exit::of_error(error.is_verdict());
         let advice = match &error {
@@ -102,31 +103,36 @@ fn advice_on_address(
     };
     let last = path.trim_end_matches('/').rsplit('/').next()?;
     let query = format!("&{}&", query.unwrap_or_default().to_ascii_lowercase());
-    // As S3, Google, CloudFront and Azure sign. With a policy, a signature can be for several files.
+    // As S3, Google, CloudFront and Azure sign. With a policy, a signature can be for several
+    // files.
     let signatures = ["&x-amz-", "&x-goog-", "&signature=", "&sr=b&"];
     let is_signed = signatures.iter().any(|it| query.contains(it)) && !query.contains("&policy=");
     let problem = if is_signed {
-        "is signed for one file, but a download needs several files: get a URL that is signed for the whole directory"
+        "is signed for one file, but a download needs several files: get a URL that is signed for \
+         the whole directory"
     } else if last.ends_with(".bin") || is_named_compressed(last.as_ref()) {
         "is one file, but a mirror is a directory with catalog.json: use that directory"
     } else if last == "blob_info_snapshots" {
-        "is a node's snapshot directory, but a mirror is a directory that `publish` wrote: use such a directory"
+        "is a node's snapshot directory, but a mirror is a directory that `publish` wrote: use \
+         such a directory"
     } else if is_unauthorized {
         let (scheme, address) = name.split_once("://")?;
         let host = address.split_once("***@").map_or(address, |(_, host)| host);
         return Some(format!(
-            "put the correct user name and password in the URL, with %23 for #, %2F for / and %3F for ?: \
-             `{scheme}://USER:PASSWORD@{host}`; token headers are not supported for mirrors"
+            "put the correct user name and password in the URL, with %23 for #, %2F for / and %3F \
+             for ?: `{scheme}://USER:PASSWORD@{host}`; token headers are not supported for mirrors"
         ));
     } else {
         return None;
     };
     Some(format!(
-        "`{name}` {problem}, or copy the snapshot manually and verify it: `blob-snapshot verify FILE {proof}`"
+        "`{name}` {problem}, or copy the snapshot manually and verify it: \
+         `blob-snapshot verify FILE {proof}`"
     ))
 }
 
-/// What to do when nothing was fetched. Of several mirrors, the one with the clearest mistake decides.
+/// What to do when nothing was fetched. Of several mirrors, the one with the clearest mistake
+/// decides.
 fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOptions) -> String {
     let Some(failures) = failures_in(error) else {
         return String::new();

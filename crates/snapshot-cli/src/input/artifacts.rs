@@ -75,10 +75,12 @@ pub(crate) fn changed(path: &Path) -> Option<SystemTime> {
     Some(UNIX_EPOCH + Duration::new(seconds.ok()?, nanos.ok()?))
 }
 
-/// Opens a snapshot or a checkpoint of the node. A checkpoint is read in the version that it records, or else in `like`.
+/// Opens a snapshot or a checkpoint of the node. A checkpoint is read in the version that it
+/// records, or else in `like`.
 pub(crate) fn open(path: &Path, like: Option<FormatVersion>, out: &mut Output) -> Result<Input> {
     let (header, mut open) = (HeaderArgs::default(), OpenArgs::default());
-    // The checkpoint of a busy node may end in a truncated record, which holds no row (`docs/lifecycle.md`, "Modes").
+    // The checkpoint of a busy node may end in a truncated record, which holds no row
+    // (`docs/lifecycle.md`, "Modes").
     open.wal_recovery = WalMode::TolerateTornTail;
     let like = like.filter(|_| recorded_version(path).is_none());
     ReadArgs { header, open }.open_like(&Source::of(path.into()), like, out)
@@ -112,7 +114,8 @@ impl Digests {
             let id = |shards: &ShardCount| Ok(blob.encode(*shards, meter)?.blob_id());
             shards.iter().map(id).collect()
         };
-        // The marks follow the tables, so each row is hashed once for the content digests of both format versions.
+        // The marks follow the tables, so each row is hashed once for the content digests of both
+        // format versions.
         let (mut tables, mut with_marks) = (ContentHasher::new(), None);
         let on_item = |item: Item<'_>| match item {
             Item::Mark(_) => with_marks.get_or_insert_with(|| tables.clone()).item(&item),

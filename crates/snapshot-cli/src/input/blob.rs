@@ -1,5 +1,6 @@
-//! Files whose Walrus blob ID is computed. This reads a file several times and at any offset, so streams and compressed files are
-//! copied to a temporary file first. A snapshot is verified in the very bytes that its blob ID is computed of.
+//! Files whose Walrus blob ID is computed. This reads a file several times and at any offset, so
+//! streams and compressed files are copied to a temporary file first. A snapshot is verified in the
+//! very bytes that its blob ID is computed of.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _};
@@ -30,7 +31,8 @@ pub(crate) fn shards() -> impl TypedValueParser<Value = ShardCount> {
     clap::value_parser!(u16).try_map(ShardCount::new)
 }
 
-/// The blob ID of the snapshot that `input` has read. `None` for a database, and for a stream that was not copied.
+/// The blob ID of the snapshot that `input` has read. `None` for a database, and for a stream that
+/// was not copied.
 pub(crate) fn blob_id(
     input: &Input,
     summary: &Summary,
@@ -56,7 +58,8 @@ pub(crate) fn blob_id(
     Ok(Some(blob.encode(shards, out.meter())?.blob_id()))
 }
 
-/// Which bytes of a file are the blob. A snapshot is decompressed too, and other content is not copied to its end.
+/// Which bytes of a file are the blob. A snapshot is decompressed too, and other content is not
+/// copied to its end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bytes {
     AsIs,
@@ -179,7 +182,8 @@ impl Blob {
         Ok(Self::of(&Source::File(first), file))
     }
 
-    /// A path by which the file can be opened again while this exists, even if it was renamed or removed.
+    /// A path by which the file can be opened again while this exists, even if it was renamed or
+    /// removed.
     pub(crate) fn descriptor(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
     }

@@ -20,15 +20,16 @@ use crate::output::{Output, quoted};
 /// The node's configuration in the official installation.
 const DEFAULT_CONFIG: &str = "/opt/walrus/config/walrus-node.yaml";
 
-/// The variable with a provider's headers, one per line. An option would show the token in the process list.
+/// The variable with a provider's headers, one per line. An option would show the token in the
+/// process list.
 pub(crate) const HEADER_VARIABLE: &str = "BLOB_SNAPSHOT_SUI_HEADER";
 
 const HEADING: &str = "Chain options";
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct ChainArgs {
-    /// The node's walrus-node.yaml, which names the storage path, the network and its full nodes [default without other
-    /// chain options: /opt/walrus/config/walrus-node.yaml]
+    /// The node's walrus-node.yaml, which names the storage path, the network and its full nodes
+    /// [default without other chain options: /opt/walrus/config/walrus-node.yaml]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = HEADING)]
     config: Option<PathBuf>,
     /// Walrus network: mainnet or testnet
@@ -37,8 +38,9 @@ pub(crate) struct ChainArgs {
     /// System object of the Walrus network, for example a private one
     #[arg(long, value_name = "ID", conflicts_with = "network", help_heading = HEADING)]
     system_object: Option<ObjectId>,
-    /// gRPC endpoint of a Sui full node that you trust; repeat for fallbacks. The first endpoint gets the header in
-    /// BLOB_SNAPSHOT_SUI_HEADER, such as 'x-api-key: TOKEN' [default: from the configuration, or the public full node]
+    /// gRPC endpoint of a Sui full node that you trust; repeat for fallbacks. The first endpoint
+    /// gets the header in BLOB_SNAPSHOT_SUI_HEADER, such as 'x-api-key: TOKEN' [default: from the
+    /// configuration, or the public full node]
     #[arg(long, value_name = "URL", value_hint = ValueHint::Url, help_heading = HEADING)]
     sui_rpc: Vec<String>,
     /// The contents of `config`, which may be a pipe or change during a run. Clones share them.
@@ -87,8 +89,8 @@ impl ChainArgs {
         match (self.named_network(), config.network) {
             (Some(named), Some(configured)) if named != configured => {
                 Err(CliError::usage(format!(
-                    "the command line names the network {named}, but {} is for {configured}: remove --network or \
-                 --system-object, or pass that network's configuration",
+                    "the command line names the network {named}, but {} is for {configured}: \
+                     remove --network or --system-object, or pass that network's configuration",
                     path.display()
                 )))
             }
@@ -118,7 +120,8 @@ impl ChainArgs {
             (all.iter().flat_map(Chain::hosts)).partition(|host| is_authenticated(host));
         if let (None, Some(host)) = (trusted.first(), others.first()) {
             return Err(CliError::usage(forgeable(host, "cannot be a proof")).advise(
-                "pass an https:// full node with --sui-rpc, or reach this one through a tunnel on localhost",
+                "pass an https:// full node with --sui-rpc, or reach this one through a tunnel on \
+                 localhost",
             ));
         }
         for host in others {
@@ -142,7 +145,8 @@ impl ChainArgs {
         let has_wanted_hosts = |chain: Chain| chain.hosts().all(|it| is_wanted(&it));
         let is_usable = |url: &&String| {
             let alone = Chain::new(network, std::slice::from_ref(url));
-            // A node runs with an invalid endpoint beside a valid one. On the command line, it is an error.
+            // A node runs with an invalid endpoint beside a valid one. On the command line, it is
+            // an error.
             alone.map_or(configured.is_none(), has_wanted_hosts)
         };
         let usable: Vec<String> = all.iter().filter(is_usable).cloned().collect();
@@ -202,9 +206,21 @@ impl ChainArgs {
             Some(_) => "its nodes have not certified any snapshot yet",
             None => "its contract does not certify snapshots",
         };
-        Err(CliError::new("chain", format!("there is no certified snapshot on {}: {cause}", chain.network)).advise(
-            Advice::with("peer", "use other operators' stores as the only proof, with --peer (docs/recovery.md)").and(
-                "pass a blob ID from operators you trust with --expect-blob-id; for a certificate, pass --committee",
+        Err(CliError::new(
+            "chain",
+            format!(
+                "there is no certified snapshot on {}: {cause}",
+                chain.network
+            ),
+        )
+        .advise(
+            Advice::with(
+                "peer",
+                "use other operators' stores as the only proof, with --peer (docs/recovery.md)",
+            )
+            .and(
+                "pass a blob ID from operators you trust with --expect-blob-id; for a certificate, \
+                 pass --committee",
             ),
         ))
     }
@@ -220,7 +236,8 @@ fn is_only_host(url: &str) -> bool {
 
 fn no_network() -> CliError {
     CliError::usage(
-        "the network is unknown: pass --network, --system-object, or a --config that has sui.system_object",
+        "the network is unknown: pass --network, --system-object, or a --config that has \
+         sui.system_object",
     )
 }
 
@@ -248,7 +265,8 @@ pub(crate) fn read_chain(chain: &Chain, out: &mut Output) -> Result<ChainState> 
 
 fn advice_on_fault(fault: ChainFault) -> Advice {
     let key = format!(
-        "put the provider's API key in the URL, or for the first full node in {HEADER_VARIABLE}, as in `x-api-key: KEY`"
+        "put the provider's API key in the URL, or for the first full node in {HEADER_VARIABLE}, \
+         as in `x-api-key: KEY`"
     );
     let other = "or name another full node with --sui-rpc";
     let or_other = |step| Advice::with("sui-rpc", format!("{step}, {other}"));

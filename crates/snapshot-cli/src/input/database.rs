@@ -114,7 +114,8 @@ fn options(args: &OpenArgs) -> OpenOptions {
 }
 
 impl Database {
-    /// Writes a snapshot to `sink`. `file` is the file that has exactly the bytes written to `sink`, if there is one.
+    /// Writes a snapshot to `sink`. `file` is the file that has exactly the bytes written to
+    /// `sink`, if there is one.
     pub(crate) fn write(
         &self,
         header: &Header,

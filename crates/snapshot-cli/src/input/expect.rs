@@ -26,7 +26,8 @@ pub(crate) struct ExpectArgs {
 /// The options as the command line has them: either digest can be given with either option.
 #[derive(Args)]
 struct ExpectOptions {
-    /// Expected content digest (64 hex digits), which covers only the rows; 16 digits are taken as a file digest
+    /// Expected content digest (64 hex digits), which covers only the rows; 16 digits are taken as
+    /// a file digest
     #[arg(long, value_name = "HEX")]
     expect_content: Option<AnyDigest>,
     /// Expected file digest (16 hex digits) or content digest (64 hex digits)
@@ -55,8 +56,9 @@ impl FromStr for AnyDigest {
         let parsed = content.or_else(|_| text.parse().map(Self::File));
         parsed.map_err(|ParseIdError { input, .. }| ParseIdError {
             input,
-            expected: "a digest: expected the 64 hex digits of a content digest, which `blob-snapshot digest` \
-                       prints, or the 16 of a file digest, which `blob-snapshot digest --files` prints",
+            expected: "a digest: expected the 64 hex digits of a content digest, which \
+                `blob-snapshot digest` prints, or the 16 of a file digest, which \
+                `blob-snapshot digest --files` prints",
         })
     }
 }
@@ -85,7 +87,8 @@ impl FromArgMatches for ExpectArgs {
                 AnyDigest::File(digest) => expected.expect_digest.replace(digest).is_some(),
             };
             if is_second {
-                let what = "--expect-content and --expect-digest were given the same kind of digest: omit one\n";
+                let what = "--expect-content and --expect-digest were given the same kind of \
+                    digest: omit one\n";
                 return Err(clap::Error::raw(ErrorKind::ArgumentConflict, what));
             }
         }
@@ -107,16 +110,16 @@ impl ExpectArgs {
             .map(|error| match summary.version {
                 FormatVersion::V1 => error,
                 version => CliError::unexpected(format!(
-                    "{error}; this snapshot has format version {version}, and the same tables have a different content \
-                     digest in version 1"
+                    "{error}; this snapshot has format version {version}, and the same tables have \
+                     a different content digest in version 1"
                 )),
             });
         let expects_list = self.expect_invalid_blobs.is_some() && !self.expects_snapshot();
         let other_file = mismatch(name, "file digest", self.expect_digest, summary.digest);
         let digest = other_file.map(|error| {
             CliError::unexpected(format!(
-                "{error}; `blob-snapshot digest` prints the content digest, which is the same in both framings and with \
-                 any event cursor"
+                "{error}; `blob-snapshot digest` prints the content digest, which is the same in \
+                 both framings and with any event cursor"
             ))
         });
         let differences = [
@@ -143,8 +146,9 @@ impl ExpectArgs {
         self.expect_content.is_some() || self.expect_digest.is_some()
     }
 
-    /// The summary of the same rows under a header without the event cursor, if that has the expected file digest. Files
-    /// that were made of checkpoints had no event cursor before nodes recorded it there.
+    /// The summary of the same rows under a header without the event cursor, if that has the
+    /// expected file digest. Files that were made of checkpoints had no event cursor before nodes
+    /// recorded it there.
     pub(crate) fn match_without_cursor(
         &self,
         input: &mut Input,
@@ -161,8 +165,8 @@ impl ExpectArgs {
         let matching = without_cursor.filter(|summary| summary.digest == expected);
         if matching.is_some() {
             out.warn(format_args!(
-                "the expected file digest {expected} matches the same rows without an event cursor; to get that file from a \
-                 checkpoint, pass --next-event-index 0"
+                "the expected file digest {expected} matches the same rows without an event \
+                 cursor; to get that file from a checkpoint, pass --next-event-index 0"
             ));
         }
         Ok(matching)
@@ -194,7 +198,8 @@ pub(crate) fn mismatch<T: Copy + PartialEq + Display>(
 
 pub(crate) fn list_for_snapshot(name: &str) -> CliError {
     CliError::unexpected(format!(
-        "{name} is a list of invalid blobs, not a snapshot: pass its expected digest with --expect-invalid-blobs"
+        "{name} is a list of invalid blobs, not a snapshot: pass its expected digest with \
+         --expect-invalid-blobs"
     ))
 }
 

@@ -93,7 +93,8 @@ impl FilesCheck {
     }
 }
 
-/// Refuses a database with tables that this user may not read. Their names and sizes alone do not show that a node can.
+/// Refuses a database with tables that this user may not read. Their names and sizes alone do not
+/// show that a node can.
 fn require_readable(db: &Path) -> Result<()> {
     for file in fs::read_dir(db).into_iter().flatten().flatten() {
         let path = file.path();

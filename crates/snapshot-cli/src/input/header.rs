@@ -1,5 +1,6 @@
-//! The header of a snapshot made from a database: from the options, from what a node recorded in its checkpoint,
-//! and the epoch from the name of the directory (`docs/lifecycle.md`, "Offline serialization of a checkpoint").
+//! The header of a snapshot made from a database: from the options, from what a node recorded in
+//! its checkpoint, and the epoch from the name of the directory (`docs/lifecycle.md`, "Offline
+//! serialization of a checkpoint").
 
 use std::path::Path;
 
@@ -21,10 +22,12 @@ pub(crate) struct HeaderArgs {
     /// Framing of the snapshot [default: sealed; for `convert`: the other framing]
     #[arg(long, value_parser = framing())]
     pub(crate) framing: Option<Framing>,
-    /// Format version [default: the version of the input files or in the checkpoint's BOUNDARY file, or else 1]
+    /// Format version [default: the version of the input files or in the checkpoint's BOUNDARY
+    /// file, or else 1]
     #[arg(long, value_name = "VERSION", value_parser = format_version())]
     pub(crate) format_version: Option<FormatVersion>,
-    /// Epoch at whose start the snapshot is taken [default: from the directory name, checkpoint_epoch_<N>]
+    /// Epoch at whose start the snapshot is taken [default: from the directory name,
+    /// checkpoint_epoch_<N>]
     #[arg(long, value_name = "N")]
     pub(crate) epoch: Option<Epoch>,
     #[command(flatten)]
@@ -76,7 +79,8 @@ impl HeaderArgs {
     pub(crate) fn check(&self) -> Result<()> {
         let may_be_recorded = !self.cursor.is_given() && self.prev_snapshot_blob_id.is_none();
         if self.framing == Some(Framing::Counted) && may_be_recorded {
-            // The counted format requires an event cursor, which the node may have recorded in its checkpoint.
+            // The counted format requires an event cursor, which the node may have recorded in its
+            // checkpoint.
             return Ok(());
         }
         self.header(Epoch::default()).map(drop)
@@ -90,8 +94,8 @@ impl HeaderArgs {
             || self.prev_snapshot_blob_id.is_some()
     }
 
-    /// The format version of a snapshot of the database at `path`. `like` is the newest version among the inputs that
-    /// the database is compared with.
+    /// The format version of a snapshot of the database at `path`. `like` is the newest version
+    /// among the inputs that the database is compared with.
     pub(crate) fn version(&self, path: &Path, like: Option<FormatVersion>) -> FormatVersion {
         self.format_version
             .or_else(|| recorded_version(path).max(like))
@@ -101,7 +105,8 @@ impl HeaderArgs {
     /// The header of a snapshot of the database at `path`. Warnings say what is doubtful about it.
     pub(crate) fn resolve(&self, path: &Path, out: &mut Output) -> Result<Header> {
         if !path.join("CURRENT").exists() {
-            // There is no database, which is the error to report. Warnings about its header would distract from it.
+            // There is no database, which is the error to report. Warnings about its header would
+            // distract from it.
             return self.header(self.epoch.unwrap_or_default());
         }
         let record_path = path.join(BoundaryRecord::FILE);
@@ -135,7 +140,8 @@ impl HeaderArgs {
         if self.framing != Some(Framing::Counted) {
             if event_id.is_some() && index.is_none() {
                 return Err(CliError::usage(
-                    "--event-tx-digest and --event-seq require --next-event-index: an event cursor consists of all three",
+                    "--event-tx-digest and --event-seq require --next-event-index: an event cursor \
+                     consists of all three",
                 ));
             }
             return Ok(Header::Sealed(SealedHeader {
@@ -149,8 +155,8 @@ impl HeaderArgs {
         }
         if self.prev_snapshot_blob_id.is_some() {
             return Err(CliError::usage(
-                "a counted file cannot store the previous snapshot's blob ID: omit --prev-snapshot-blob-id, \
-                 or use --framing sealed",
+                "a counted file cannot store the previous snapshot's blob ID: omit \
+                 --prev-snapshot-blob-id, or use --framing sealed",
             ));
         }
         let missing = match (event_id, index) {
@@ -170,10 +176,12 @@ impl HeaderArgs {
         )))
     }
 
-    /// The header for the content of the snapshot `from`: with what the options add, and by default in the other framing.
+    /// The header for the content of the snapshot `from`: with what the options add, and by default
+    /// in the other framing.
     pub(crate) fn converted(&self, from: &Header) -> Result<Header> {
         let cursor = from.event_cursor();
-        // An index of 0 without an event is that of a snapshot made offline, whose cursor is unknown.
+        // An index of 0 without an event is that of a snapshot made offline, whose cursor is
+        // unknown.
         let index = (cursor != EventCursor::default()).then_some(cursor.element_index);
         let event = reconcile("--event-tx-digest", self.cursor.event_id(), cursor.event_id)?;
         let index = reconcile("--next-event-index", self.cursor.next_event_index, index)?;
@@ -189,7 +197,8 @@ impl HeaderArgs {
         Self {
             framing: Some(framing),
             cursor: CursorArgs::new(event, index),
-            // The counted format drops the blob ID that `from` has, and refuses one that an option gives.
+            // The counted format drops the blob ID that `from` has, and refuses one that an option
+            // gives.
             prev_snapshot_blob_id: match framing {
                 Framing::Sealed => previous,
                 Framing::Counted => given,
@@ -207,8 +216,8 @@ impl HeaderArgs {
                 "--epoch {given} overrides epoch {named} of {shown}"
             )),
             (None, None) => out.warn(format_args!(
-                "cannot infer the epoch from the directory name {shown} (expected checkpoint_epoch_<N>): \
-                 using epoch 0; set --epoch to compare it with other nodes"
+                "cannot infer the epoch from the directory name {shown} (expected \
+                 checkpoint_epoch_<N>): using epoch 0; set --epoch to compare it with other nodes"
             )),
             _ => {}
         }
@@ -216,7 +225,8 @@ impl HeaderArgs {
     }
 }
 
-/// The value that `option` gives, or the one found in the header. They must not contradict each other.
+/// The value that `option` gives, or the one found in the header. They must not contradict each
+/// other.
 fn reconcile<T: PartialEq + std::fmt::Display>(
     option: &'static str,
     given: Option<T>,
@@ -237,7 +247,8 @@ pub(crate) fn recorded_version(path: &Path) -> Option<FormatVersion> {
 }
 
 /// The note for a database whose format version was neither given nor recorded.
-pub(crate) const ASSUMED_VERSION: &str = "databases are read as format version 1; to compare with a version 2 snapshot, pass --format-version 2";
+pub(crate) const ASSUMED_VERSION: &str = "databases are read as format version 1; to compare with \
+    a version 2 snapshot, pass --format-version 2";
 
 /// The epoch of a checkpoint, by its name or by what the node recorded in it.
 pub(crate) fn epoch_of_checkpoint(path: &Path) -> Option<Epoch> {
@@ -245,7 +256,8 @@ pub(crate) fn epoch_of_checkpoint(path: &Path) -> Option<Epoch> {
     epoch_from_name(path).or_else(|| Some(recorded()?.0.epoch))
 }
 
-/// The epoch in the name of a checkpoint. As `.`, `..` and links have none, it can also come from the canonical path.
+/// The epoch in the name of a checkpoint. As `.`, `..` and links have none, it can also come from
+/// the canonical path.
 fn epoch_from_name(path: &Path) -> Option<Epoch> {
     let epoch = |path: &Path| {
         let name = ArtifactName::parse(path.file_name()?.to_str()?)?;

@@ -1,4 +1,5 @@
-//! Lists of invalid blobs among the files that commands are given. Their first bytes tell them from snapshots.
+//! Lists of invalid blobs among the files that commands are given. Their first bytes tell them from
+//! snapshots.
 
 use std::fmt::{self, Display, Formatter};
 use std::io;
@@ -15,8 +16,8 @@ use crate::hint::quoted_path;
 use crate::input::{LIST_DIGEST, Source, open};
 use crate::output::counted;
 
-/// The longest list that is read, in bytes. It has more than three million blobs, where a network has a few. Without a limit,
-/// a small compressed file could take all memory.
+/// The longest list that is read, in bytes. It has more than three million blobs, where a network
+/// has a few. Without a limit, a small compressed file could take all memory.
 const MAX_LEN: usize = 256 << 20;
 
 /// The properties of a list, as every command prints them.
@@ -55,14 +56,16 @@ pub(crate) fn writing_command(db: &Path, snapshot: &Path, list: &Path) -> String
     format!("blob-snapshot invalid-blobs {db} --all --snapshot {snapshot} -o {list}")
 }
 
-/// As [`writing_command`], for the snapshot that nodes write of `epoch`. The path of a healthy node's database is left to fill in.
+/// As [`writing_command`], for the snapshot that nodes write of `epoch`. The path of a healthy
+/// node's database is left to fill in.
 pub(crate) fn writing_command_of(epoch: Epoch) -> String {
     let snapshot = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
     let list = invalid_blobs_path(&snapshot);
     writing_command("/path/to/db".as_ref(), &snapshot, &list)
 }
 
-/// Reads the list in `source`, if that is a file that begins as one. Streams are taken for snapshots.
+/// Reads the list in `source`, if that is a file that begins as one. Streams are taken for
+/// snapshots.
 pub(crate) fn read_if_list(source: &Source) -> Result<Option<InvalidBlobs>> {
     match source {
         Source::File(path) if FileKind::of(path) == Some(FileKind::InvalidBlobs) => {

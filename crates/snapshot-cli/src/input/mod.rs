@@ -1,4 +1,5 @@
-//! What commands read: snapshots, databases and documents, wherever they are, and what is expected of them.
+//! What commands read: snapshots, databases and documents, wherever they are, and what is expected
+//! of them.
 //!
 //! An [`Input`] is open: it can be read, often more than once, and on any thread.
 
@@ -115,7 +116,8 @@ pub(crate) struct ReadArgs {
 }
 
 impl ReadArgs {
-    /// Rejects inputs and options that contradict each other, and warns of options that have no effect.
+    /// Rejects inputs and options that contradict each other, and warns of options that have no
+    /// effect.
     pub(crate) fn check(&self, sources: &[Source], out: &mut Output) -> Result<()> {
         self.header.check()?;
         Source::require_distinct(sources)?;
@@ -130,7 +132,8 @@ impl ReadArgs {
         Ok(())
     }
 
-    /// Opens `source`. A database gets the version `like`, unless an option or its checkpoint names another one.
+    /// Opens `source`. A database gets the version `like`, unless an option or its checkpoint names
+    /// another one.
     pub(crate) fn open_like(
         &self,
         source: &Source,
@@ -166,7 +169,8 @@ enum Medium {
     File,
     /// The bytes of a pipe or device that are yet to be read.
     Stream(Box<dyn Read + Send>),
-    /// The copy of a stream, in a temporary file without a name, which the system removes when the process ends.
+    /// The copy of a stream, in a temporary file without a name, which the system removes when the
+    /// process ends.
     Copied(File),
     /// A database, and the header with which it is serialized.
     #[cfg(feature = "database")]
@@ -174,8 +178,8 @@ enum Medium {
 }
 
 impl Input {
-    /// Opens `source`, and prints all warnings. A database is serialized in `version`; without options for its `header`, only
-    /// the rows are of use.
+    /// Opens `source`, and prints all warnings. A database is serialized in `version`; without
+    /// options for its `header`, only the rows are of use.
     pub(crate) fn open(
         source: &Source,
         version: FormatVersion,
@@ -296,7 +300,8 @@ impl Input {
         (out.meter()).stage(self.stage(), |it| self.read(hashing, it, on_item))
     }
 
-    /// As [`Self::read`], for the summary alone: the rows of a database are not decoded. Shows the progress.
+    /// As [`Self::read`], for the summary alone: the rows of a database are not decoded. Shows the
+    /// progress.
     pub(crate) fn summarize(&mut self, hashing: Hashing, out: &Output) -> Result<Summary> {
         out.meter().stage(self.stage(), |progress| {
             #[cfg(feature = "database")]
@@ -307,7 +312,8 @@ impl Input {
         })
     }
 
-    /// As [`Self::read`] with both digests, and shows the progress. A stream is copied, so that it can be read again.
+    /// As [`Self::read`] with both digests, and shows the progress. A stream is copied, so that it
+    /// can be read again.
     pub(crate) fn read_keeping_copy(
         &mut self,
         out: &Output,
@@ -333,7 +339,8 @@ impl Input {
         }
     }
 
-    /// Writes the same rows with `header`, of either framing, to `out`. `summary` comes from an earlier reading.
+    /// Writes the same rows with `header`, of either framing, to `out`. `summary` comes from an
+    /// earlier reading.
     ///
     /// `version` must be the input's version, or 1 to drop the marks of a file.
     pub(crate) fn write_as(
@@ -363,7 +370,8 @@ impl Input {
             Header::Counted(header) => Encoder::counted_versioned(sink, header, counts),
         }
         .map_err(|error| self.not_encoded(error))?;
-        // The other framing has its tables in another order, so that the input is read several times.
+        // The other framing has its tables in another order, so that the input is read several
+        // times.
         let mut passes = passes(self.framing, header.framing());
         passes.retain(|pass| pass.iter().any(|table| counts[*table] > 0));
         if passes.is_empty() && marks > 0 {
@@ -391,7 +399,8 @@ impl Input {
         }))
     }
 
-    /// The summary of the same rows under `header`, if there is one. `None` if the input cannot be read again.
+    /// The summary of the same rows under `header`, if there is one. `None` if the input cannot be
+    /// read again.
     pub(crate) fn summarize_as(
         &mut self,
         header: Option<Header>,
@@ -445,7 +454,8 @@ impl Input {
         Ok(plain_text(&bytes).into_owned())
     }
 
-    /// The error of an input that was sound and cannot be encoded: either the output fails, or the input has changed.
+    /// The error of an input that was sound and cannot be encoded: either the output fails, or the
+    /// input has changed.
     fn not_encoded(&self, error: EncodeError<io::Error>) -> CliError {
         match error {
             EncodeError::Sink(error) => error.into(),
@@ -470,7 +480,8 @@ fn cannot_open(path: &Path, source: io::Error) -> CliError {
     VerifyError::Open { path, source }.into()
 }
 
-/// The first bytes, which tell the framing. There may be fewer: errors are reported when the input is read to its end.
+/// The first bytes, which tell the framing. There may be fewer: errors are reported when the input
+/// is read to its end.
 fn first_bytes(reader: impl Read) -> Vec<u8> {
     let (mut begin, limit) = (Vec::new(), Framing::DETECTION_LEN as u64);
     // The vector has the bytes that were read before an error.
@@ -500,7 +511,8 @@ fn version_of(begin: &[u8]) -> Option<FormatVersion> {
     version
 }
 
-/// A temporary file without a name, which the system removes when the process ends, and the directory that took it.
+/// A temporary file without a name, which the system removes when the process ends, and the
+/// directory that took it.
 pub(crate) fn temporary_file() -> Result<(File, PathBuf)> {
     let made = in_temporary_dir(OUTPUT_DISK.get().cloned(), |dir| tempfile::tempfile_in(dir));
     let context = "cannot create a temporary file: set TMPDIR to a writable directory";

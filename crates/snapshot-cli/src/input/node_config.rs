@@ -1,6 +1,7 @@
 //! Reads the storage path, the chain and the node's names from a node's `walrus-node.yaml`.
 //!
-//! The file can hold private keys and tokens, so no error quotes it, not even through the parser's message.
+//! The file can hold private keys and tokens, so no error quotes it, not even through the parser's
+//! message.
 
 mod yaml;
 
@@ -113,7 +114,8 @@ impl NodeConfig {
         } else if path.starts_with("~") {
             "storage_path begins with ~, and the home directory of the node's user is unknown"
         } else if path.is_relative() {
-            "storage_path is relative, and the node resolves it against its own working directory, which is unknown"
+            "storage_path is relative, and the node resolves it against its own working directory, \
+             which is unknown"
         } else {
             return Ok(path);
         };
@@ -134,7 +136,8 @@ fn is_control(c: char) -> bool {
     c.is_control() && !"\t\r\n\u{85}".contains(c)
 }
 
-/// Describes `error`. Editors and web pages leave characters that are hard to see, and the parser may fail at another line.
+/// Describes `error`. Editors and web pages leave characters that are hard to see, and the parser
+/// may fail at another line.
 fn explain(text: &str, error: &YamlError) -> String {
     let found = text.lines().zip(1..).find_map(|(line, number)| {
         let problem = match line.split('#').next()?.trim_matches(' ') {
@@ -156,7 +159,8 @@ fn explain(text: &str, error: &YamlError) -> String {
     })
 }
 
-/// The home directory of the node's user, who is the user of this command. For root, the file's `owner` stands in.
+/// The home directory of the node's user, who is the user of this command. For root, the file's
+/// `owner` stands in.
 fn home_of(owner: u32) -> Option<PathBuf> {
     if owner == 0 || !rustix::process::geteuid().is_root() {
         return std::env::home_dir();

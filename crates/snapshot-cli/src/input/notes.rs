@@ -8,7 +8,8 @@ use crate::hint::Advice;
 use crate::output::{Escaped, Output, one_line};
 use crate::source::{Proof, Source};
 
-/// The sources that count as nodes: a file or directory with several names counts once, with a warning.
+/// The sources that count as nodes: a file or directory with several names counts once, with a
+/// warning.
 pub(crate) fn distinct_nodes(sources: &[Source], out: &mut Output) -> Vec<Source> {
     let mut distinct: Vec<Source> = Vec::new();
     for source in sources {
@@ -28,9 +29,9 @@ pub(crate) fn distinct_nodes(sources: &[Source], out: &mut Output) -> Vec<Source
 pub(crate) fn note_unproven(source: &Source, framing: Framing, out: &Output) {
     if Proof::of(source, framing) == Some(Proof::Rules) {
         out.note(format_args!(
-            "{} is a counted file, which has no checksum: its structure is checked, but corrupt values \
-             cannot be detected; compare its content digest with other nodes, or its file digest with the one that \
-             its node logged",
+            "{} is a counted file, which has no checksum: its structure is checked, but corrupt \
+             values cannot be detected; compare its content digest with other nodes, or its file \
+             digest with the one that its node logged",
             Escaped(source.name())
         ));
     }

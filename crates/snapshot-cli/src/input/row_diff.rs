@@ -1,5 +1,5 @@
-//! Compares two inputs row by row, while both are read, and names likely causes. The command decides what to do with the
-//! differences.
+//! Compares two inputs row by row, while both are read, and names likely causes. The command
+//! decides what to do with the differences.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -24,14 +24,16 @@ pub(crate) enum DiffEvent<'a> {
     /// Both headers, and the collector, which knows the fields in which they differ.
     Headers(&'a Sides<Header>, &'a Collector),
     Row(&'a Difference),
-    /// Neither input can be read. This is the error of the first; [`diff_rows`] returns that of the second.
+    /// Neither input can be read. This is the error of the first; [`diff_rows`] returns that of the
+    /// second.
     Unreadable(&'a CliError),
 }
 
 pub(crate) struct ComparedRows {
     pub(crate) snapshots: Sides<Summary>,
     pub(crate) differences: VersionedSummary,
-    /// The last epoch in which a row was registered, for an input whose rows are too old for its epoch.
+    /// The last epoch in which a row was registered, for an input whose rows are too old for its
+    /// epoch.
     outdated: Sides<Option<Epoch>>,
 }
 
@@ -48,7 +50,8 @@ pub(crate) struct CauseReport {
     pub(crate) text: String,
 }
 
-/// What is known about other nodes. It decides the advice if two inputs cannot show which of them is wrong.
+/// What is known about other nodes. It decides the advice if two inputs cannot show which of them
+/// is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Others {
     Unknown,
@@ -93,12 +96,13 @@ impl ComparedRows {
                     let advice = match others {
                         Others::Status { .. } => "its node has missed the events since then",
                         _ => {
-                            "compare it with a snapshot of that epoch; for a database, set the epoch with --epoch"
+                            "compare it with a snapshot of that epoch; for a database, set the \
+                             epoch with --epoch"
                         }
                     };
                     format!(
-                        "{name} appears to be from epoch {last} or {}: it has no later registrations, and some of its rows \
-                         have expired since; {advice}",
+                        "{name} appears to be from epoch {last} or {}: it has no later \
+                         registrations, and some of its rows have expired since; {advice}",
                         last.0 + 1
                     )
                 }
@@ -119,9 +123,11 @@ impl ComparedRows {
     }
 }
 
-/// Calls `open` for inputs that are compared with each other, and returns the results in the order of `sources`.
+/// Calls `open` for inputs that are compared with each other, and returns the results in the order
+/// of `sources`.
 ///
-/// Databases come last, and `open` is given the newest version among the other inputs. `version` finds it in a result.
+/// Databases come last, and `open` is given the newest version among the other inputs. `version`
+/// finds it in a result.
 pub(crate) fn open_each<T>(
     sources: &[Source],
     mut open: impl FnMut(&Source, Option<FormatVersion>) -> Result<T>,
@@ -144,8 +150,8 @@ fn table_order(inputs: &Sides<&mut Input>) -> Result<Framing> {
     let (a, b) = (&inputs.a, &inputs.b);
     match (a.is_stream(), b.is_stream()) {
         (true, true) if a.framing != b.framing => Err(CliError::usage(
-            "the inputs have different framings (sealed and counted), so one of them must be read twice: save it to a \
-             file first",
+            "the inputs have different framings (sealed and counted), so one of them must be read \
+             twice: save it to a file first",
         )),
         (false, true) => Ok(b.framing),
         _ => Ok(a.framing),
@@ -191,8 +197,8 @@ pub(crate) fn diff_rows(
     )
     .map_err(|error| {
         CliError::new("limit", error).context(
-            "cannot spawn 2 threads: raise the limit on processes (`ulimit -u`, TasksMax of a service, or pids.max of \
-             a container)",
+            "cannot spawn 2 threads: raise the limit on processes (`ulimit -u`, TasksMax of a \
+             service, or pids.max of a container)",
         )
     })?;
     // An input that cannot be read interrupts the comparison too, so its own error comes first.
@@ -208,8 +214,9 @@ pub(crate) fn diff_rows(
     }
 }
 
-/// Finds inputs that look as if their node never removed rows, but are only of an earlier epoch than they say. A network
-/// registers blobs in every epoch, so the last epoch with a registration, which is returned, is about the real one.
+/// Finds inputs that look as if their node never removed rows, but are only of an earlier epoch
+/// than they say. A network registers blobs in every epoch, so the last epoch with a registration,
+/// which is returned, is about the real one.
 fn outdated(
     inputs: &mut Sides<&mut Input>,
     differences: &VersionedSummary,

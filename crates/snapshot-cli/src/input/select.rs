@@ -32,7 +32,8 @@ pub(crate) fn version_for(tables: &[AnyTable]) -> Option<FormatVersion> {
     has_marks.then_some(FormatVersion::V2)
 }
 
-/// Rejects a request for the marks of a version 1 input: an empty result would suggest that no blob is invalid.
+/// Rejects a request for the marks of a version 1 input: an empty result would suggest that no blob
+/// is invalid.
 pub(crate) fn require_tables(
     tables: &[AnyTable],
     version: FormatVersion,
@@ -42,8 +43,8 @@ pub(crate) fn require_tables(
         return Ok(());
     }
     Err(CliError::usage(format!(
-        "{} has no table invalid_blobs in format version {version}: use a version 2 snapshot, or a database with \
-         --format-version 2",
+        "{} has no table invalid_blobs in format version {version}: use a version 2 snapshot, or a \
+         database with --format-version 2",
         source.name()
     )))
 }
@@ -54,17 +55,29 @@ pub(crate) struct FilterArgs {
     /// Only rows of this table; can be repeated
     #[arg(long = "table", value_name = "TABLE", value_parser = table())]
     pub(crate) tables: Vec<AnyTable>,
-    /// Only rows whose end epoch is less than this; leaves out pooled blobs and marks, which have none
+    /// Only rows whose end epoch is less than this; leaves out pooled blobs and marks, which have
+    /// none
     #[arg(long, value_name = "EPOCH")]
     expiring_before: Option<Epoch>,
-    /// Only rows whose end epoch is greater than this; leaves out pooled blobs and marks, which have none
+    /// Only rows whose end epoch is greater than this; leaves out pooled blobs and marks, which
+    /// have none
     #[arg(long, value_name = "EPOCH")]
     expiring_after: Option<Epoch>,
     /// Only blob objects that are certified, or that are not; leaves out storage pools and marks
-    #[arg(long, value_name = "YES|NO", value_parser = PossibleValuesParser::new(["yes", "no"]).map(|it| it == "yes"))]
+    #[arg(
+        long,
+        value_name = "YES|NO",
+        value_parser = PossibleValuesParser::new(["yes", "no"]).map(|it| it == "yes")
+    )]
     certified: Option<bool>,
-    /// Format version in which to read a database [default: 2 with --table invalid_blobs, else from its BOUNDARY file, else 1]
-    #[arg(long, value_name = "VERSION", value_parser = format_version(), help_heading = "Database options")]
+    /// Format version in which to read a database [default: 2 with --table invalid_blobs, else from
+    /// its BOUNDARY file, else 1]
+    #[arg(
+        long,
+        value_name = "VERSION",
+        value_parser = format_version(),
+        help_heading = "Database options"
+    )]
     format_version: Option<FormatVersion>,
 }
 

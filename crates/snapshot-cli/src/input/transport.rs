@@ -46,7 +46,8 @@ fn is_list_of_locations(text: &str) -> bool {
         || parts.iter().all(|part| is_url(part) || is_directory(part))
 }
 
-/// The option `name` for each of `locations`. A password is shown as ***, and a query is not shown at all.
+/// The option `name` for each of `locations`. A password is shown as ***, and a query is not shown
+/// at all.
 pub(crate) fn location_options(name: &str, locations: &[Location]) -> String {
     let option = |location: &Location| {
         let query = match location {

@@ -1,6 +1,8 @@
-//! Why a file is believed: the options for it, and what certificates and committees prove of a file.
+//! Why a file is believed: the options for it, and what certificates and committees prove of a
+//! file.
 //!
-//! `snapshot-trust` decides what signatures prove. Only committees that the command line names are trusted.
+//! `snapshot-trust` decides what signatures prove. Only committees that the command line names are
+//! trusted.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -27,22 +29,42 @@ use crate::input::{
 };
 use crate::output::{Escaped, Output, counted, joined};
 
-/// Options that prove that a file is the right one. Flatten them last: clap puts the options that follow under this heading.
+/// Options that prove that a file is the right one. Flatten them last: clap puts the options that
+/// follow under this heading.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Proof of origin")]
 pub(crate) struct TrustArgs {
     /// Require the blob ID that the chain has certified, for the snapshot's epoch
     #[cfg(feature = "transport")]
-    #[arg(long, conflicts_with_all = ["expect_blob_id", "expect_blob_id_decimal", "n_shards", "certificate"])]
+    #[arg(
+        long,
+        conflicts_with_all = ["expect_blob_id", "expect_blob_id_decimal", "n_shards", "certificate"]
+    )]
     certified: bool,
     /// Expected Walrus blob ID, 43 characters
-    #[arg(long, value_name = "BLOB_ID", allow_hyphen_values = true, value_parser = parse_expected_blob_id)]
+    #[arg(
+        long,
+        value_name = "BLOB_ID",
+        allow_hyphen_values = true,
+        value_parser = parse_expected_blob_id
+    )]
     expect_blob_id: Option<BlobId>,
     /// Expected Walrus blob ID as a decimal number, as chain explorers show it
-    #[arg(long, value_name = "NUMBER", conflicts_with = "expect_blob_id", value_parser = decimal::parse)]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        conflicts_with = "expect_blob_id",
+        value_parser = decimal::parse
+    )]
     expect_blob_id_decimal: Option<BlobId>,
     /// Number of shards that the expected blob ID is for
-    #[arg(long, value_name = "N", default_value = "1000", value_parser = shards(), conflicts_with = "certificate")]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "1000",
+        value_parser = shards(),
+        conflicts_with = "certificate"
+    )]
     n_shards: ShardCount,
     /// File's certificate from `certify`
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "committee")]
@@ -58,9 +80,9 @@ pub(crate) struct TrustArgs {
     chain: crate::input::ChainArgs,
 }
 
-/// Parses the value of `option`, a blob ID as people copy it: with quotes and spaces, with the apostrophe by which a
-/// spreadsheet keeps a cell as text that begins with a hyphen, with the padding of base64, or with the dashes that editors make
-/// of hyphens.
+/// Parses the value of `option`, a blob ID as people copy it: with quotes and spaces, with the
+/// apostrophe by which a spreadsheet keeps a cell as text that begins with a hyphen, with the
+/// padding of base64, or with the dashes that editors make of hyphens.
 pub(crate) fn parse_blob_id(option: &str, text: &str) -> Result<BlobId, String> {
     let is_around = |c: char| c.is_whitespace() || ['"', '\'', '='].contains(&c);
     let is_dash = |c: char| {
@@ -85,7 +107,8 @@ pub(crate) fn parse_expected_blob_id(text: &str) -> Result<BlobId, String> {
 }
 
 impl TrustArgs {
-    /// Refuses a committee if there is no certificate that it could have signed: neither of the file nor `other`.
+    /// Refuses a committee if there is no certificate that it could have signed: neither of the
+    /// file nor `other`.
     pub(crate) fn require_certificate(&self, other: Option<&Path>) -> Result<()> {
         match (&self.committee, self.certificate.as_deref().or(other)) {
             (Some(_), None) => Err(CliError::usage(
@@ -117,7 +140,8 @@ impl TrustArgs {
         }
     }
 
-    /// The claim that files must fulfil, if the options make one. A certificate that proves nothing is an error.
+    /// The claim that files must fulfil, if the options make one. A certificate that proves nothing
+    /// is an error.
     pub(crate) fn claim(&self, out: &mut Output) -> Result<Option<Claim>> {
         let mut claim = Claim {
             blob_id: self.expect_blob_id.or(self.expect_blob_id_decimal),
@@ -184,7 +208,8 @@ pub(crate) struct CertificateArgs {
 }
 
 impl CertificateArgs {
-    /// Reads the certificate of `list`. One that proves nothing to the committee, or is without a list, is an error.
+    /// Reads the certificate of `list`. One that proves nothing to the committee, or is without a
+    /// list, is an error.
     pub(crate) fn read_for_list(
         &self,
         name: &str,
@@ -197,7 +222,8 @@ impl CertificateArgs {
         let certificate = read_certificate(path, OF_LIST)?;
         let list = list.ok_or_else(|| {
             CliError::usage(
-                "--invalid-blobs-certificate needs a list of invalid blobs, and there is none next to the snapshot: pass --invalid-blobs",
+                "--invalid-blobs-certificate needs a list of invalid blobs, and there is none next \
+                 to the snapshot: pass --invalid-blobs",
             )
         })?;
         if let Some(committee) = &self.committee {
@@ -209,7 +235,8 @@ impl CertificateArgs {
         uncertified(name, certificate.statement(), list).map_or(Ok(Some(certificate)), Err)
     }
 
-    /// Reads the certificate of the snapshot, and its claim. One that proves nothing to the committee is an error.
+    /// Reads the certificate of the snapshot, and its claim. One that proves nothing to the
+    /// committee is an error.
     pub(crate) fn read(&self, out: &mut Output) -> Result<Option<(Certificate, Claim)>> {
         let Some(path) = &self.certificate else {
             return Ok(None);
@@ -223,9 +250,14 @@ impl CertificateArgs {
         if self.committee.is_none() {
             let document = read_document(path, FileKind::Certificate)?;
             if serde_json::from_slice::<Attestation>(&plain_text(&document)).is_ok() {
-                return Err(unusable(path, "it is the attestation of one node, not a certificate")
-                    .exiting(Exit::CheckFailed)
-                    .advise("merge the attestations of enough nodes with `blob-snapshot certify`, or omit --certificate"));
+                return Err(
+                    unusable(path, "it is the attestation of one node, not a certificate")
+                        .exiting(Exit::CheckFailed)
+                        .advise(
+                            "merge the attestations of enough nodes with `blob-snapshot certify`, \
+                             or omit --certificate",
+                        ),
+                );
             }
             let statement = certificate.statement().to_bytes();
             check_signatures(path, &statement, certificate.signatures(), out)?;
@@ -265,7 +297,8 @@ fn check_signatures(
     Err(unusable(path, cause).exiting(Exit::CheckFailed))
 }
 
-/// The properties that an expected blob ID, a certificate or the chain requires. Only the right file has them.
+/// The properties that an expected blob ID, a certificate or the chain requires. Only the right
+/// file has them.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
     blob_id: Option<BlobId>,
@@ -335,9 +368,12 @@ fn not_on_chain(
         ),
     };
     let advice = match summary.header.framing() {
-        Framing::Sealed => "nodes certify the counted file: convert this file first, see `blob-snapshot convert --help`".to_owned(),
+        Framing::Sealed => "nodes certify the counted file: convert this file first, see \
+            `blob-snapshot convert --help`"
+            .to_owned(),
         Framing::Counted => format!(
-            "`blob-snapshot fetch --certified{options} -o certified.bin` downloads the newest certified snapshot"
+            "`blob-snapshot fetch --certified{options} -o certified.bin` downloads the newest \
+             certified snapshot"
         ),
     };
     Some(CliError::unexpected(format!("{name} is not certified: {cause}")).advise(advice))
@@ -357,8 +393,8 @@ fn uncertified(
         .or_else(|| mismatch(name, LIST_DIGEST, digest, list.digest()))
 }
 
-/// Counts who of the `committee` signed the certificates of a snapshot at `paths`. Attestations are certificates with one
-/// signature. A `threshold` replaces the quorum.
+/// Counts who of the `committee` signed the certificates of a snapshot at `paths`. Attestations are
+/// certificates with one signature. A `threshold` replaces the quorum.
 pub(crate) fn judge_snapshot(
     paths: &[PathBuf],
     committee: &Path,
@@ -410,11 +446,13 @@ fn judge_files<C, T>(
 fn advice_on_signatures(error: &JudgeError) -> String {
     let advice = match error {
         JudgeError::Alarm(alarm) if differ_only_in_shards(alarm) => {
-            "the files seem identical, but were attested for different numbers of shards: attest again with the network's number"
+            "the files seem identical, but were attested for different numbers of shards: attest \
+             again with the network's number"
         }
         JudgeError::Alarm(_) => {
-            "do not restore any of them; each signer runs `blob-snapshot fingerprint FILE > NAME.fingerprint.json`, \
-             and `blob-snapshot compare *.fingerprint.json` shows who differs and where; then certify without the wrong \
+            "do not restore any of them; each signer runs `blob-snapshot fingerprint FILE > \
+             NAME.fingerprint.json`, and `blob-snapshot compare \
+             *.fingerprint.json` shows who differs and where; then certify without the wrong \
              statement, or, if all rows agree, attest the nodes' own files again"
         }
         JudgeError::Unfit { difference, .. } => {
@@ -425,7 +463,8 @@ fn advice_on_signatures(error: &JudgeError) -> String {
     advice.to_owned()
 }
 
-/// Whether the statements differ in their number of shards, and the files have the same size and digest.
+/// Whether the statements differ in their number of shards, and the files have the same size and
+/// digest.
 fn differ_only_in_shards(alarm: &Alarm) -> bool {
     let statements = || alarm.sides.iter().map(|side| side.statement);
     let files: BTreeSet<_> = statements().map(|it| (it.size, it.digest.0)).collect();
@@ -466,11 +505,13 @@ impl Signers<'_> {
 pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
     let document = read_document(path, FileKind::Committee)?;
     Committee::from_json(&document).map_err(|error| {
-        // The network and epoch do not matter here: the question is whether Walrus's client printed the document.
+        // The network and epoch do not matter here: the question is whether Walrus's client printed
+        // the document.
         match Committee::from_walrus_info(&document, Network::MAINNET, Epoch(0)) {
             Ok(_) => unusable(
                 path,
-                "`walrus info committee --json` does not print the network and epoch: add them as shown in docs/certificates.md",
+                "`walrus info committee --json` does not print the network and epoch: add them as \
+                 shown in docs/certificates.md",
             ),
             Err(_) => unusable(path, error).expecting(path, FileKind::Committee),
         }
@@ -491,8 +532,8 @@ pub(crate) fn unknown_keys(unknown: &[PublicKey]) -> Option<String> {
 pub(crate) fn warn_of_low_threshold(threshold: u16, total: u16, out: &mut Output) {
     if threshold <= total / 2 {
         out.warn(format_args!(
-            "a threshold of {threshold} is not more than half of {total}: two groups could certify two different snapshots; \
-             pass --threshold {} or more",
+            "a threshold of {threshold} is not more than half of {total}: two groups could certify \
+             two different snapshots; pass --threshold {} or more",
             total / 2 + 1
         ));
     }

@@ -1,7 +1,8 @@
-//! Outputs: the options that name them, and writing them. A snapshot is read back before it appears under its name.
+//! Outputs: the options that name them, and writing them. A snapshot is read back before it appears
+//! under its name.
 //!
-//! Outputs are refused before anything is read: an input of the command, a path inside a database, or the extension of another
-//! format.
+//! Outputs are refused before anything is read: an input of the command, a path inside a database,
+//! or the extension of another format.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
@@ -36,7 +37,12 @@ pub(crate) struct Destination {
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct ForceArg {
     /// Overwrite the output if it exists
-    #[arg(long = "force", short = 'f', action = ArgAction::SetTrue, value_parser = BoolValueParser::new().map(replace_if))]
+    #[arg(
+        long = "force",
+        short = 'f',
+        action = ArgAction::SetTrue,
+        value_parser = BoolValueParser::new().map(replace_if)
+    )]
     pub(crate) replace: Replace,
 }
 
@@ -142,8 +148,8 @@ impl Destination {
         (self.kind != Some(Kind::Stdout)).then_some(&self.path)
     }
 
-    /// Rejects a terminal, and outputs that would overwrite one of `inputs`, before anything is read. If the output is
-    /// standard output, results are printed to standard error from now on.
+    /// Rejects a terminal, and outputs that would overwrite one of `inputs`, before anything is
+    /// read. If the output is standard output, results are printed to standard error from now on.
     pub(crate) fn prepare(
         &self,
         content: Content,
@@ -159,7 +165,8 @@ impl Destination {
             };
             if let Some(what) = unfit.filter(|_| io::stdout().is_terminal()) {
                 return Err(CliError::usage(format!(
-                    "refusing to write {what} to a terminal: redirect standard output, or name a file with --output"
+                    "refusing to write {what} to a terminal: redirect standard output, or name a \
+                     file with --output"
                 )));
             }
             out.results_to_stderr = true;
@@ -167,10 +174,12 @@ impl Destination {
         Ok(())
     }
 
-    /// Starts to write a file. From now on, signals remove what is unfinished before they end the command.
+    /// Starts to write a file. From now on, signals remove what is unfinished before they end the
+    /// command.
     pub(crate) fn begin(&self, force: ForceArg) -> Result<OutputFile> {
         let file = OutputFile::create(&self.path, force.replace)?;
-        // A device or pipe leaves no file to remove, and may block the command: signals end that at once.
+        // A device or pipe leaves no file to remove, and may block the command: signals end that at
+        // once.
         if self.kind != Some(Kind::Special) {
             interrupt::clean_up_on_signals();
         }
@@ -195,8 +204,8 @@ impl Destination {
         Ok(())
     }
 
-    /// Writes the snapshot that `write` makes. A file is read back before it appears under its name. `write` also gets the file
-    /// that the bytes end in as they are, if there is one.
+    /// Writes the snapshot that `write` makes. A file is read back before it appears under its
+    /// name. `write` also gets the file that the bytes end in as they are, if there is one.
     pub(crate) fn write(
         &self,
         args: WriteArgs,
@@ -241,18 +250,21 @@ impl Destination {
 pub(crate) fn open_stdout() -> Result<File> {
     let descriptor = io::stdout().as_fd().try_clone_to_owned();
     let stdout = File::from(descriptor.map_err(CliError::stdout)?);
-    // If standard output is closed at the start, Rust opens /dev/null in its place, for reading too: all would be lost.
+    // If standard output is closed at the start, Rust opens /dev/null in its place, for reading
+    // too: all would be lost.
     let is_readable = fcntl_getfl(&stdout).is_ok_and(|flags| flags.contains(OFlags::RDWR));
     if is_readable && is_same_file(Path::new("/dev/stdout"), Path::new("/dev/null")) {
         return Err(CliError::new(
             "output",
-            "standard output is closed: redirect it, or name a file with --output; /dev/null discards the output",
+            "standard output is closed: redirect it, or name a file with --output; /dev/null \
+             discards the output",
         ));
     }
     Ok(stdout)
 }
 
-/// Prints the warnings about outputs that are in place, such as that a directory could not be synced.
+/// Prints the warnings about outputs that are in place, such as that a directory could not be
+/// synced.
 pub(crate) fn warn_of(warnings: &[PublishWarning], out: &mut Output) {
     out.warn_all(warnings.iter().map(|it| one_line(it)));
 }
@@ -313,7 +325,8 @@ impl Content {
     }
 }
 
-/// The extension of `path` in lower case, or nothing. `.zst` does not count, as it only says that the output is compressed.
+/// The extension of `path` in lower case, or nothing. `.zst` does not count, as it only says that
+/// the output is compressed.
 pub(crate) fn extension(path: &Path) -> String {
     let inner = if is_named_compressed(path) {
         Path::new(path.file_stem().unwrap_or_default())
@@ -324,13 +337,14 @@ pub(crate) fn extension(path: &Path) -> String {
     end.unwrap_or_default().to_ascii_lowercase()
 }
 
-/// Rejects an output that would overwrite one of `inputs` or a database, or whose extension is wrong.
+/// Rejects an output that would overwrite one of `inputs` or a database, or whose extension is
+/// wrong.
 pub(crate) fn check_output(output: &Path, content: Content, inputs: &[Source]) -> Result<Kind> {
     let shown = output.display();
     if let Some(foreign) = Foreign::of_name(output) {
         return Err(CliError::usage(format!(
-            "{shown} has the extension of {}, which is not supported: use .zst for Zstandard, or compress the file \
-             afterwards",
+            "{shown} has the extension of {}, which is not supported: use .zst for Zstandard, or \
+             compress the file afterwards",
             foreign.name()
         )));
     }
@@ -344,7 +358,8 @@ pub(crate) fn check_output(output: &Path, content: Content, inputs: &[Source]) -
     let to_stdout = kind == Kind::Stdout;
     if to_stdout && is_named_compressed(output) {
         return Err(CliError::usage(format!(
-            "{shown} is standard output, which is never compressed: use --output - and pipe it to `zstd`"
+            "{shown} is standard output, which is never compressed: use --output - and pipe it to \
+             `zstd`"
         )));
     }
     // Standard output may be redirected to an input, too.
@@ -368,8 +383,8 @@ pub(crate) fn would_overwrite(name: &str) -> CliError {
     ))
 }
 
-/// Rejects `path`, which was given with `option`, if `dir` is, or is inside, the directory of a database. It is
-/// detected by its files, so that neither links nor mounts hide it.
+/// Rejects `path`, which was given with `option`, if `dir` is, or is inside, the directory of a
+/// database. It is detected by its files, so that neither links nor mounts hide it.
 pub(crate) fn require_outside(path: &Path, dir: &Path, option: &'static str) -> Result<()> {
     let Ok(dir) = dir.canonicalize() else {
         // Creating a file in a directory that does not exist fails, and says so.
@@ -377,7 +392,8 @@ pub(crate) fn require_outside(path: &Path, dir: &Path, option: &'static str) -> 
     };
     match dir.ancestors().find(|dir| is_database(dir)) {
         Some(database) => Err(CliError::usage(format!(
-            "{} is inside the database directory {}, which must not be modified: choose another path with {option}",
+            "{} is inside the database directory {}, which must not be modified: choose another \
+             path with {option}",
             path.display(),
             database.display()
         ))),
@@ -401,7 +417,8 @@ fn is_database(dir: &Path) -> bool {
         && fs::read_dir(dir).is_ok_and(|entries| entries.flatten().any(is_manifest))
 }
 
-/// Whether writing to `output` overwrites `input`. Terminals and sockets can be both, as they keep no content.
+/// Whether writing to `output` overwrites `input`. Terminals and sockets can be both, as they keep
+/// no content.
 pub(crate) fn is_overwritten(input: &Source, output: &Path) -> bool {
     let has_content = fs::metadata(input.path())
         .is_ok_and(|metadata| metadata.is_file() || metadata.file_type().is_fifo());

@@ -14,13 +14,19 @@ impl<T: Display> Display for Escaped<T> {
     }
 }
 
-/// Untrusted text: control characters and those that change the text direction are escaped. `maud` escapes markup.
+/// Untrusted text: control characters and those that change the text direction are escaped. `maud`
+/// escapes markup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plain<'a>(pub(crate) &'a str);
 
 impl Render for Plain<'_> {
     fn render_to(&self, buffer: &mut String) {
-        let is_steering = |c: char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let is_steering = |c: char| {
+            matches!(
+                c,
+                '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+            )
+        };
         escaped(self.0, |c| c.is_control() || is_steering(c)).render_to(buffer);
     }
 }

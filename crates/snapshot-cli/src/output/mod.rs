@@ -1,9 +1,9 @@
 //! The only place that prints: results, warnings, notes and errors, as text or as JSON.
 //!
 //! Results go to standard output, everything else to standard error; when standard output carries a
-//! snapshot, results go to standard error too. It is not an error if the reader of a text result closes the pipe.
-//! Each command has one type for its result, which is both its text and its JSON object. A command can also print lines of text
-//! as it goes, and its result as JSON alone.
+//! snapshot, results go to standard error too. It is not an error if the reader of a text result
+//! closes the pipe. Each command has one type for its result, which is both its text and its JSON
+//! object. A command can also print lines of text as it goes, and its result as JSON alone.
 
 mod destination;
 mod escape;
@@ -57,13 +57,16 @@ const NOTE: Style = AnsiColor::Cyan.on_default();
 
 #[derive(Debug, Default)]
 pub(crate) struct Output {
-    /// The highest exit code so far: a command with several inputs goes on after one of them failed.
+    /// The highest exit code so far: a command with several inputs goes on after one of them
+    /// failed.
     pub(crate) exit: Exit,
     pub(crate) is_json: bool,
     quiet: bool,
-    /// Set when standard output carries a snapshot or another document, which results must not be mixed with.
+    /// Set when standard output carries a snapshot or another document, which results must not be
+    /// mixed with.
     pub(crate) results_to_stderr: bool,
-    /// No more results are printed: the reader closed the pipe, as `head` does, or a signal left them incomplete.
+    /// No more results are printed: the reader closed the pipe, as `head` does, or a signal left
+    /// them incomplete.
     is_silenced: bool,
     warnings: Vec<String>,
     /// The hint to give if the result cannot be printed: which output is complete all the same.
@@ -126,24 +129,28 @@ impl Output {
         state.into_inner().1.map(|()| done)
     }
 
-    /// Sets the message for when a signal ends the command, which by default says that unfinished output was removed.
+    /// Sets the message for when a signal ends the command, which by default says that unfinished
+    /// output was removed.
     pub(crate) fn if_interrupted(&mut self, message: impl Display) {
         self.interrupted = Some(message.to_string());
     }
 
-    /// Records that an output is complete. If the result cannot be printed afterwards, the error says so.
+    /// Records that an output is complete. If the result cannot be printed afterwards, the error
+    /// says so.
     pub(crate) fn completed(&mut self, what: impl Display) {
         self.completed = Some(what.to_string());
         self.if_interrupted("interrupted after the output was complete");
     }
 
-    /// Prints the result of a command: as text, or with `--json` as one object that includes all warnings.
+    /// Prints the result of a command: as text, or with `--json` as one object that includes all
+    /// warnings.
     pub(crate) fn result(&mut self, result: &(impl Serialize + Display)) -> Result<()> {
         self.line(result)?;
         self.json_result(result)
     }
 
-    /// Prints the result of a command whose text was already printed by [`line`](Self::line): only with `--json`.
+    /// Prints the result of a command whose text was already printed by [`line`](Self::line): only
+    /// with `--json`.
     pub(crate) fn json_result(&mut self, result: &impl Serialize) -> Result<()> {
         if !self.is_json {
             return Ok(());
@@ -153,7 +160,8 @@ impl Output {
         self.print(&object)
     }
 
-    /// Prints one of many results: a line of `text`, or with `--json` the `record` on a line of its own.
+    /// Prints one of many results: a line of `text`, or with `--json` the `record` on a line of its
+    /// own.
     pub(crate) fn record(&mut self, record: &impl Serialize, text: impl Display) -> Result<()> {
         if self.is_json {
             self.print(&to_json(record)?)
@@ -162,7 +170,8 @@ impl Output {
         }
     }
 
-    /// Prints a line of text before the rest of the result is known. With `--json`, the final object includes it.
+    /// Prints a line of text before the rest of the result is known. With `--json`, the final
+    /// object includes it.
     pub(crate) fn line(&mut self, line: impl Display) -> Result<()> {
         if self.is_json {
             return Ok(());
@@ -170,7 +179,8 @@ impl Output {
         self.print(&line)
     }
 
-    /// Prints a document that is always JSON, on one line. A reader that closes the pipe has only a part: an error.
+    /// Prints a document that is always JSON, on one line. A reader that closes the pipe has only a
+    /// part: an error.
     pub(crate) fn document(&mut self, document: &impl Serialize) -> Result<()> {
         self.print(&to_json(document)?)?;
         if self.is_silenced {
@@ -238,7 +248,8 @@ impl Output {
         }
     }
 
-    /// Refuses an input with `differences` from what is expected. All but the last, which is the error, are printed here.
+    /// Refuses an input with `differences` from what is expected. All but the last, which is the
+    /// error, are printed here.
     pub(crate) fn require_expected(
         &self,
         differences: impl IntoIterator<Item = CliError>,
@@ -249,7 +260,8 @@ impl Output {
         last.map_or(Ok(()), Err)
     }
 
-    /// Reports that `signal` ends the command. If it `succeeded`, the signal came too late to cancel it.
+    /// Reports that `signal` ends the command. If it `succeeded`, the signal came too late to
+    /// cancel it.
     pub(crate) fn interrupted(&self, signal: i32, succeeded: bool) {
         let message = match &self.interrupted {
             _ if succeeded => "interrupted after the output was complete",
@@ -323,7 +335,8 @@ impl Output {
         self.stderr(&format_args!("{style}{label}:{style:#} {message}"));
     }
 
-    /// Prints a line on standard error. A failure to do so is ignored: it could only be reported there.
+    /// Prints a line on standard error. A failure to do so is ignored: it could only be reported
+    /// there.
     pub(crate) fn stderr(&self, text: &dyn Display) {
         let text = without_secrets(text.to_string());
         let _ = writeln!(anstream::stderr().lock(), "{text}");
@@ -341,8 +354,8 @@ fn to_json(value: &impl Serialize) -> Result<String> {
     serde_json::to_string(value).map_err(|error| CliError::stdout(error.into()))
 }
 
-/// The messages of an error and of its causes. Only that of the error itself may have several lines: causes can quote
-/// untrusted documents, so their control characters are escaped.
+/// The messages of an error and of its causes. Only that of the error itself may have several
+/// lines: causes can quote untrusted documents, so their control characters are escaped.
 fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
     let causes = iter::successors(error.source(), |&error| error.source());
     let messages = causes.map(|cause| Escaped(cause).to_string());
@@ -352,7 +365,8 @@ fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
 /// Where temporary files go if no other directory takes them: where a command writes its result.
 pub(crate) static OUTPUT_DISK: OnceLock<PathBuf> = OnceLock::new();
 
-/// An error with its causes. The indented lines of a list, such as one for each full node, are joined.
+/// An error with its causes. The indented lines of a list, such as one for each full node, are
+/// joined.
 pub(crate) fn one_line(error: &(dyn Error + 'static)) -> String {
     Escaped(with_causes(error).replace("\n  ", " ")).to_string()
 }

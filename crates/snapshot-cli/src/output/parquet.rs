@@ -15,7 +15,8 @@ use parquet::schema::types::Type;
 use snapshot_tools::columns::{COLUMNS, Cell, ColumnKind, NAMES};
 use snapshot_tools::row::Row;
 
-/// Rows of a row group. Their text takes about 250 bytes each, so that a group and its pages stay below 24 MiB.
+/// Rows of a row group. Their text takes about 250 bytes each, so that a group and its pages stay
+/// below 24 MiB.
 const GROUP_ROWS: usize = 32 * 1024;
 
 pub(crate) struct ParquetWriter<W: Write + Send> {
@@ -75,7 +76,8 @@ impl<W: Write + Send> ParquetWriter<W> {
     }
 }
 
-/// Writes one column of the rows, other than the first. Every column but the first two may be empty.
+/// Writes one column of the rows, other than the first. Every column but the first two may be
+/// empty.
 fn write_column<W: Write + Send>(
     group: &mut SerializedRowGroupWriter<'_, W>,
     kind: ColumnKind,

@@ -1,5 +1,5 @@
-//! Progress on standard error, only of work that takes more than a second: a bar on a terminal, or lines of JSON for
-//! programs that ask for them.
+//! Progress on standard error, only of work that takes more than a second: a bar on a terminal, or
+//! lines of JSON for programs that ask for them.
 //!
 //! The job updates a [`Progress`], and another thread displays it.
 
@@ -21,7 +21,8 @@ const BAR_DELAY: Duration = Duration::from_secs(1);
 
 const BAR_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time between two lines of JSON. It is one second because the speed is the difference between two lines.
+/// Time between two lines of JSON. It is one second because the speed is the difference between two
+/// lines.
 const JSON_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How progress is shown. The names are the values of `--progress`.
@@ -35,7 +36,8 @@ pub(crate) enum Meter {
 }
 
 impl Meter {
-    /// Erases the bar, so that a message can be printed in its line. The bar is drawn again below the message.
+    /// Erases the bar, so that a message can be printed in its line. The bar is drawn again below
+    /// the message.
     pub(crate) fn make_room(self) {
         if self == Self::Bar {
             // Carriage return, then the control sequence that erases the line.
@@ -73,7 +75,8 @@ impl Meter {
             Self::Json => print_json_lines,
         };
         thread::scope(|scope| {
-            // The displaying thread ends when `running` is dropped: after the job, or when the job panics.
+            // The displaying thread ends when `running` is dropped: after the job, or when the job
+            // panics.
             let (running, ended) = mpsc::channel::<()>();
             // If no thread can be started, no progress is shown.
             let _ = thread::Builder::new().spawn_scoped(scope, move || display(progress, &ended));
@@ -130,7 +133,8 @@ fn print_json_lines(progress: &Progress, ended: &Receiver<()>) {
             "per_second": per_second,
             "seconds_left": left.and_then(|left| left.checked_div(per_second)),
         } });
-        // The job goes on if standard error is closed: it does not depend on its progress being read.
+        // The job goes on if standard error is closed: it does not depend on its progress being
+        // read.
         let _ = writeln!(io::stderr(), "{line}");
     }
 }
@@ -168,7 +172,8 @@ fn update(bar: &ProgressBar, progress: &Progress, width: u16) {
         return;
     };
     let (done, total, detail) = (progress.done(), progress.total(), progress.detail());
-    // Each setter may draw the bar. The style is set last, so that a new style is never drawn with old figures.
+    // Each setter may draw the bar. The style is set last, so that a new style is never drawn with
+    // old figures.
     bar.set_position(done);
     bar.set_length(total.max(done));
     // The figures beside the prefix take some 50 columns.
@@ -178,7 +183,8 @@ fn update(bar: &ProgressBar, progress: &Progress, width: u16) {
     } else {
         name.to_owned()
     });
-    // The total of a database is an estimate, which `done` can exceed. At the start, the remaining time is unknown.
+    // The total of a database is an estimate, which `done` can exceed. At the start, the remaining
+    // time is unknown.
     let is_total_known = (1..=total).contains(&done);
     let style = ProgressStyle::with_template(template(unit, is_total_known, width));
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());

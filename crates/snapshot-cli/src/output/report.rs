@@ -1,5 +1,5 @@
-//! Parts of results that several commands share. A type whose name ends in `Report` is what a command prints of a thing,
-//! both as text and as JSON.
+//! Parts of results that several commands share. A type whose name ends in `Report` is what a
+//! command prints of a thing, both as text and as JSON.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;

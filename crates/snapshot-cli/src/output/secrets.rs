@@ -1,4 +1,5 @@
-//! Keeps the secrets of URLs on the command line out of all output, also where a URL was taken for a path or did not parse.
+//! Keeps the secrets of URLs on the command line out of all output, also where a URL was taken for
+//! a path or did not parse.
 
 use std::env;
 use std::path::Path;

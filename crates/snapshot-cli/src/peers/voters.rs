@@ -179,8 +179,8 @@ impl Peers {
         Count::new(self.lists_of_stores(epoch, &[])).once_per_node()
     }
 
-    /// The list of `epoch` that each store has. A store that fails has its `earlier` list, and still
-    /// belongs to its earlier node, so that a failure changes no count.
+    /// The list of `epoch` that each store has. A store that fails has its `earlier` list, and
+    /// still belongs to its earlier node, so that a failure changes no count.
     pub(crate) fn lists_of_stores(
         &self,
         epoch: Epoch,
@@ -194,7 +194,8 @@ impl Peers {
             let Some(before) = earlier_vote(&vote.voter) else {
                 continue;
             };
-            // Of the stores of its earlier node, one that answers knows best which node that is now.
+            // Of the stores of its earlier node, one that answers knows best which node that is
+            // now.
             let sibling = present
                 .iter()
                 .filter(|other| earlier_vote(&other.voter).is_some_and(|it| it.node == before.node))

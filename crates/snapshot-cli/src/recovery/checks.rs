@@ -1,5 +1,5 @@
-//! The checks before the switch (`docs/recovery.md`, "Checks before the switch"): what rejects a snapshot, and what deserves
-//! a warning. Nothing here does I/O.
+//! The checks before the switch (`docs/recovery.md`, "Checks before the switch"): what rejects a
+//! snapshot, and what deserves a warning. Nothing here does I/O.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -19,7 +19,8 @@ const EVENT_EPOCHS: u32 = 53;
 
 const AGGREGATE: &str = "aggregate_blob_info";
 
-const EXPIRED: &str = "the snapshot has none of the node's sampled blobs, which is normal only if the node was stopped until they expired";
+const EXPIRED: &str = "the snapshot has none of the node's sampled blobs, which is normal only if \
+    the node was stopped until they expired";
 
 type Report = Versioned<RestoreReport>;
 
@@ -43,7 +44,8 @@ impl Warning {
     }
 }
 
-/// Compares a snapshot's `epoch` with the chain. A download that no node can resume from is rejected.
+/// Compares a snapshot's `epoch` with the chain. A download that no node can resume from is
+/// rejected.
 pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>> {
     let Some((current, snapshots)) = request.origin.chain() else {
         return Ok(None);
@@ -70,7 +72,8 @@ pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>
     }
 }
 
-/// What shows that the snapshot is the right one: the proof that is already `known`, or an expected digest.
+/// What shows that the snapshot is the right one: the proof that is already `known`, or an expected
+/// digest.
 pub(super) fn proof(request: &Request<'_>, known: Option<Proof>, report: &Report) -> Option<Proof> {
     let (options, snapshot) = (&request.options, &report.snapshot);
     let has_content =
@@ -107,14 +110,16 @@ pub(super) fn rejections(
             RestoreWarning::OtherBlobs { known, found } => {
                 other_blobs(&report.target, known, found)
             }
-            // A network with much higher epochs looks the same. Only the chain can show that the epoch is the node's.
+            // A network with much higher epochs looks the same. Only the chain can show that the
+            // epoch is the node's.
             RestoreWarning::ExpiredBlobs if request.is_chain_unread => {
                 format!("{EXPIRED}, and the chain cannot be read to confirm its epoch")
             }
             _ => continue,
         };
         rejections.push(CliError::rejection("restore", format!("nothing was installed: {problem}")).advise(
-            "check that the snapshot and the database belong to the same network; if they do, pass --allow-other-blobs",
+            "check that the snapshot and the database belong to the same network; if they do, pass \
+             --allow-other-blobs",
         ));
     }
     rejections
@@ -122,16 +127,17 @@ pub(super) fn rejections(
 
 fn contradictions(report: &Report) -> String {
     format!(
-        "in {}, an object was certified before it was registered, so the snapshot is probably corrupt: get it from \
-         another node",
+        "in {}, an object was certified before it was registered, so the snapshot is probably \
+         corrupt: get it from another node",
         counted(report.contradictory_objects, "row")
     )
 }
 
 fn other_blobs(db: &Path, known: u64, found: u64) -> String {
     format!(
-        "the snapshot has only {found} of {known} sampled blobs that {} should still have, so it is probably from \
-         another network, and the node's garbage collection would delete its slivers",
+        "the snapshot has only {found} of {known} sampled blobs that {} should still have, so it \
+         is probably from another network, and the node's garbage collection would delete its \
+         slivers",
         Escaped(db.display())
     )
 }
@@ -148,7 +154,8 @@ pub(super) fn before_download(
     warnings
 }
 
-/// The warnings about a snapshot that was read to its end. `is_possible` is false if the restore has obstacles.
+/// The warnings about a snapshot that was read to its end. `is_possible` is false if the restore
+/// has obstacles.
 pub(super) fn warnings(
     request: &Request<'_>,
     report: &Report,
@@ -166,25 +173,26 @@ pub(super) fn warnings(
     }
     if report.ended_objects > 0 {
         warn(format!(
-            "{} had ended when epoch {} started: the snapshot was not taken directly after garbage collection, or has \
-             the wrong epoch",
+            "{} had ended when epoch {} started: the snapshot was not taken directly after garbage \
+             collection, or has the wrong epoch",
             counted(report.ended_objects, "object"),
             report.snapshot.header.epoch()
         ));
     }
     if report.deleted_objects > 0 {
         warn(format!(
-            "the snapshot has {} marked as deleted, so it was not taken directly after garbage collection; \
-             aggregate_blob_info does not count such objects",
+            "the snapshot has {} marked as deleted, so it was not taken directly after garbage \
+             collection; aggregate_blob_info does not count such objects",
             counted(report.deleted_objects, "object")
         ));
     }
     // A missing event cursor may be one of the obstacles.
     if is_possible && report.next_event_index.is_none() {
         warn(
-            "a node cannot resume from these tables: the snapshot has no event cursor, so event_cursor and \
-             latest_handled_event_index are empty; restore with --event-tx-digest, --event-seq and \
-             --next-event-index, or use a snapshot that a node wrote"
+            "a node cannot resume from these tables: the snapshot has no event cursor, so \
+             event_cursor and latest_handled_event_index are empty; restore with \
+             --event-tx-digest, --event-seq and --next-event-index, or use a snapshot that a node \
+             wrote"
                 .to_owned(),
         );
     }
@@ -227,7 +235,8 @@ fn missing_marks(
     Some(Warning::needing(
         "the node does not get the disputed marks, and may not become active without a true one",
         format!(
-            "if the committee reports the disputed blobs as invalid, add their marks with {commands}"
+            "if the committee reports the disputed blobs as invalid, add their marks with \
+             {commands}"
         ),
     ))
 }
@@ -279,15 +288,16 @@ fn of_database(request: &Request<'_>, db: &Path, warnings: &[RestoreWarning]) ->
     let word = |warning: &'_ RestoreWarning| match warning {
         RestoreWarning::TakenLate { objects } => Some(Warning::needing(
             format!(
-                "the snapshot has {} from after the epoch began, so it was taken too late, and a node that resumes from it \
-                 processes some events twice and may crash",
+                "the snapshot has {} from after the epoch began, so it was taken too late, and a \
+                 node that resumes from it processes some events twice and may crash",
                 counted(*objects, "object")
             ),
             "restore a snapshot that was taken at the epoch boundary".to_owned(),
         )),
         RestoreWarning::Owner { path } => Some(Warning::needing(
             format!(
-                "cannot set the owner and group of the new files in {}, because this user is not permitted to",
+                "cannot set the owner and group of the new files in {}, because this user is not \
+                 permitted to",
                 Escaped(path.display())
             ),
             format!(
@@ -300,8 +310,9 @@ fn of_database(request: &Request<'_>, db: &Path, warnings: &[RestoreWarning]) ->
             let effect = match *family {
                 AGGREGATE => "the node's blobs were listed from the metadata column family instead",
                 "metadata" => {
-                    "the node will not delete the data of some expired blobs, and may fail when it reads metadata, which a \
-                     restore does not replace; if it fails, restore to a new directory"
+                    "the node will not delete the data of some expired blobs, and may fail when it \
+                     reads metadata, which a restore does not replace; if it fails, restore to a \
+                     new directory"
                 }
                 _ => "the restore replaces it",
             };
@@ -311,8 +322,9 @@ fn of_database(request: &Request<'_>, db: &Path, warnings: &[RestoreWarning]) ->
             Some(text.into())
         }
         RestoreWarning::GoesBack { database, snapshot } => Some(Warning::from(format!(
-            "the snapshot is from epoch {snapshot}, but the node was in epoch {database}: the node goes back by {}, and \
-             must replay all later events before it is Active; use the snapshot of epoch {database} to avoid this",
+            "the snapshot is from epoch {snapshot}, but the node was in epoch {database}: the node \
+             goes back by {}, and must replay all later events before it is Active; use the \
+             snapshot of epoch {database} to avoid this",
             counted(database.0.saturating_sub(snapshot.0).into(), "epoch")
         ))),
         RestoreWarning::OtherBlobs { known, found } if request.allow_other_blobs => Some(
@@ -333,8 +345,8 @@ fn of_database(request: &Request<'_>, db: &Path, warnings: &[RestoreWarning]) ->
             count => format!(", like {} next to it", counted(count as u64, "other file")),
         };
         worded.push(Warning::from(format!(
-            "{} {verb} renamed to {}{others}, so that the node does not use it: it may come from wrong tables; remove it when \
-             the node is Active",
+            "{} {verb} renamed to {}{others}, so that the node does not use it: it may come from \
+             wrong tables; remove it when the node is Active",
             Escaped(path.display()),
             Escaped(renamed.display())
         )));

@@ -1,7 +1,7 @@
 //! Keeps the download of `bootstrap` until the database is installed.
 //!
-//! The download keeps its partial name, `<db>.snapshot.part`. A file `<db>.snapshot` may be the operator's: it is read if
-//! it is the right snapshot, and never changed.
+//! The download keeps its partial name, `<db>.snapshot.part`. A file `<db>.snapshot` may be the
+//! operator's: it is read if it is the right snapshot, and never changed.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -21,7 +21,8 @@ use super::{Mirrors, Reporter};
 use crate::error::{CliError, Result};
 use crate::output::Escaped;
 
-/// The name of the download inside a database directory, and the end of its name if the usual one is taken.
+/// The name of the download inside a database directory, and the end of its name if the usual one
+/// is taken.
 const HIDDEN: &str = ".blob-snapshot-bootstrap";
 
 pub(super) struct Download {
@@ -81,7 +82,8 @@ impl Download {
         }
     }
 
-    /// Removes the download after a recovery, unless that ended with an `error` after which the same command resumes.
+    /// Removes the download after a recovery, unless that ended with an `error` after which the
+    /// same command resumes.
     pub(super) fn clean_up(&self, error: Option<&CliError>, reporter: Reporter<'_>) {
         let is_final = |error: &CliError| match error.cause::<RestoreError>() {
             Some(cause) => cause.is_verdict() || matches!(cause, RestoreError::Refused { .. }),

@@ -19,7 +19,8 @@ use crate::input::{Blob, Claim, Source as Input, Summary};
 use crate::interrupt;
 use crate::output::{Escaped, OUTPUT_DISK, bytes, one_line};
 
-/// Restores a snapshot as `request` says. The database changes only in the last step, and only if every check has passed.
+/// Restores a snapshot as `request` says. The database changes only in the last step, and only if
+/// every check has passed.
 pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outcome> {
     let mut recovery = Recovery::new(request, reporter);
     target::require_mounted(request.db)?;
@@ -103,7 +104,8 @@ impl<'a> Recovery<'a> {
         interrupt::clean_up_on_signals();
         let tables = self.stage(|progress| plan.build(progress))?;
         self.outcome.seconds.build = self.lap();
-        // The builder has hashed the bytes that it read. The file may have changed since its blob ID was computed.
+        // The builder has hashed the bytes that it read. The file may have changed since its blob
+        // ID was computed.
         if let Some((blob, summary)) = &proven
             && summary != tables.snapshot_versioned()
         {
@@ -135,8 +137,8 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Checks `files` against `claim`. Returns the bytes that were checked, and their digests. A temporary copy of the bytes
-    /// may be next to the database.
+    /// Checks `files` against `claim`. Returns the bytes that were checked, and their digests. A
+    /// temporary copy of the bytes may be next to the database.
     fn prove(&self, files: &[PathBuf], claim: &Claim) -> Result<(Blob, Summary)> {
         let (db, meter) = (self.request.db, self.reporter.meter);
         let disk = if db.is_dir() {
@@ -221,8 +223,8 @@ impl<'a> Recovery<'a> {
         Ok(plan)
     }
 
-    /// Runs the checks that need only the header, and adds the list of invalid blobs. A restore that continues verifies
-    /// this header with the rest of the snapshot.
+    /// Runs the checks that need only the header, and adds the list of invalid blobs. A restore
+    /// that continues verifies this header with the rest of the snapshot.
     fn plan(
         &mut self,
         destination: Destination,
@@ -276,7 +278,8 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Runs the checks on the verified rows, builds the remaining tables, and switches the database to them.
+    /// Runs the checks on the verified rows, builds the remaining tables, and switches the database
+    /// to them.
     fn install(&mut self, tables: Tables) -> Result<()> {
         let snapshot = *tables.snapshot_versioned();
         self.content = snapshot.content;
@@ -313,7 +316,8 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Warns about the database and the snapshot. `is_possible` is false if the restore has obstacles.
+    /// Warns about the database and the snapshot. `is_possible` is false if the restore has
+    /// obstacles.
     fn conclude(&mut self, report: Versioned<RestoreReport>, is_possible: bool) {
         let is_proven = self.outcome.proof.is_some();
         let warnings = checks::warnings(self.request, &report, &self.marks, is_proven, is_possible);

@@ -361,7 +361,8 @@ pub(super) fn partial(output: &Path) -> PathBuf {
     part.into()
 }
 
-/// Fails if the partial download of `output` exists and this user may not continue it, as after a run with sudo.
+/// Fails if the partial download of `output` exists and this user may not continue it, as after a
+/// run with sudo.
 pub(crate) fn require_resumable(output: &Path) -> Result<()> {
     let part = partial(output);
     let Err(errno @ (Errno::ACCESS | Errno::ROFS)) =

@@ -22,7 +22,8 @@ pub(crate) struct Request<'a> {
     /// Whether the options name a chain that could not be read.
     pub(crate) is_chain_unread: bool,
     pub(crate) dry_run: bool,
-    /// The command line without the options for a list and for an existing database, which advice adds.
+    /// The command line without the options for a list and for an existing database, which advice
+    /// adds.
     pub(crate) again: String,
 }
 
@@ -65,7 +66,8 @@ pub(crate) struct Outcome {
     pub(crate) free: Option<u64>,
     pub(crate) wal: Wal,
     pub(crate) seconds: Times,
-    /// In a dry run: everything that prevents the restore, and the error that the real run would end with.
+    /// In a dry run: everything that prevents the restore, and the error that the real run would
+    /// end with.
     pub(crate) obstacles: Option<(Vec<String>, CliError)>,
     /// What the operator must do before starting the node.
     pub(crate) actions: Vec<String>,

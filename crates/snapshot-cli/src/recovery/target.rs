@@ -1,4 +1,5 @@
-//! The checks of the database's directory that depend on the host: its disk, its owner, and whether it is needed at all.
+//! The checks of the database's directory that depend on the host: its disk, its owner, and whether
+//! it is needed at all.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, Path};
@@ -19,7 +20,8 @@ use crate::input::{FilesCondition, check_files};
 use crate::mount;
 use crate::output::{Escaped, one_line};
 
-/// Rejects a directory whose disk is not mounted: the disk would hide the new database from the node.
+/// Rejects a directory whose disk is not mounted: the disk would hide the new database from the
+/// node.
 pub(super) fn require_mounted(db: &Path) -> Result<()> {
     let Some(point) = mount::missing(db) else {
         return Ok(());
@@ -35,8 +37,8 @@ pub(super) fn require_mounted(db: &Path) -> Result<()> {
     Err((CliError::new("restore", cause).context(message)).advise(advice_on_mounting(&point)))
 }
 
-/// Implements `--if-absent`: whether `db` has a database. A database that no node can resume from is an error, whose
-/// advice begins with the command `again`.
+/// Implements `--if-absent`: whether `db` has a database. A database that no node can resume from
+/// is an error, whose advice begins with the command `again`.
 #[cfg(feature = "transport")]
 pub(crate) fn is_present(
     db: &Path,
@@ -84,8 +86,9 @@ pub(crate) fn is_present(
     let advice = match reporter.meter.stages(examine) {
         Ok(()) => format!("replace its tables with `{again} --replace-tables`"),
         Err(_) => format!(
-            "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` shows why; to begin anew, move \
-             its files aside as in \"A lost database\" in docs/recovery.md, and run `{again}`"
+            "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` \
+             shows why; to begin anew, move its files aside as in \"A lost database\" in \
+             docs/recovery.md, and run `{again}`"
         ),
     };
     let context = format!(
@@ -103,21 +106,23 @@ pub(super) fn require_space(db: &Path, needed: u64) -> Result<(), RestoreError> 
     space::require(db, needed).map_err(|error| Finding::Space(error).into())
 }
 
-/// Warns if this user cannot rename the node's snapshots. Which of them are stale is known only after the download.
+/// Warns if this user cannot rename the node's snapshots. Which of them are stale is known only
+/// after the download.
 #[cfg(feature = "transport")]
 pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
     let own = preflight.target.join(SNAPSHOTS);
     (own.is_dir() && filesystem::require_writable_dir(&own).is_err()).then(|| {
         let problem = format!(
-            "this user cannot write to {}, so the restore fails if it has to rename a snapshot there",
+            "this user cannot write to {}, so the restore fails if it has to rename a snapshot \
+             there",
             Escaped(own.display())
         );
         Warning::needing(problem, format!("run {}", Escaped(chown(&own))))
     })
 }
 
-/// Warns if a new database in `db` will belong to root by accident. It gets the owner of its directory, and the root
-/// directory of a new file system belongs to root.
+/// Warns if a new database in `db` will belong to root by accident. It gets the owner of its
+/// directory, and the root directory of a new file system belongs to root.
 pub(super) fn owned_by_root(db: &Path, preflight: &Preflight) -> Option<Warning> {
     let target = &preflight.target;
     let dir = if target.exists() {
@@ -146,7 +151,8 @@ pub(super) fn owned_by_root(db: &Path, preflight: &Preflight) -> Option<Warning>
     };
     Some(Warning::needing(
         format!(
-            "the new database will belong to root, like {}, so a node that runs as another user cannot open it",
+            "the new database will belong to root, like {}, so a node that runs as another user \
+             cannot open it",
             Escaped(dir.display())
         ),
         format!(

@@ -1,4 +1,5 @@
-//! `blob-id`, and `verify` with an expected blob ID: the IDs are those that released software computes.
+//! `blob-id`, and `verify` with an expected blob ID: the IDs are those that released software
+//! computes.
 
 use std::fs::{self, File};
 use std::io::Write as _;

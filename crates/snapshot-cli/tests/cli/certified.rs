@@ -13,7 +13,8 @@ use crate::stand_in::StandIn;
 
 const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
 
-/// A network of 10 shards in epoch 11, which has certified `older.bin` and `good.bin`, but not `wrong.bin`.
+/// A network of 10 shards in epoch 11, which has certified `older.bin` and `good.bin`, but not
+/// `wrong.bin`.
 struct Network {
     dir: TempDir,
     servers: StandIn,
@@ -26,7 +27,8 @@ impl Network {
         let dir = temp_dir();
         let good = fixture_bytes("counted-v2.bin");
         let (mut older, mut wrong) = (good.clone(), good.clone());
-        // The epoch is the first field of the header, and the file ends with the event number of a mark.
+        // The epoch is the first field of the header, and the file ends with the event number of a
+        // mark.
         older[9] = 10;
         *wrong.last_mut().expect("bytes") ^= 1;
         for (name, bytes) in [
@@ -82,7 +84,8 @@ impl Network {
             false => self.path().join(db).display().to_string(),
         };
         let text = format!(
-            "storage_path: {db}\nprotocol_key_pair: SECRET\nsui:\n  rpc: {rpc}\n  system_object: {TESTNET}\n{more}"
+            "storage_path: {db}\nprotocol_key_pair: SECRET\nsui:\n  rpc: {rpc}\n  system_object: \
+             {TESTNET}\n{more}"
         );
         fs::write(self.path().join("node.yaml"), text).expect("written");
     }

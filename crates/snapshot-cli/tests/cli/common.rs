@@ -120,7 +120,8 @@ pub(crate) fn run(command: &mut Command) -> Outcome {
     outcome
 }
 
-/// Requires that the command has every option that its hints mention. Text in backticks is about other commands.
+/// Requires that the command has every option that its hints mention. Text in backticks is about
+/// other commands.
 #[track_caller]
 fn assert_hints_apply(command: &Command, stderr: &str) {
     let listing = include_str!("../../../../api/blob-snapshot.txt");

@@ -11,7 +11,8 @@ use crate::verify::write_chunk;
 /// Where the first row of the counted fixture has its `registered_epoch`.
 pub(crate) const REGISTERED_EPOCH: usize = 4 + 4 + 1 + 54 + 1 + 8 + 1 + 32 + 1 + 1 + 32;
 
-/// `s.bin`, `c.bin`, and `bad.bin`: `c.bin` with one bit of its first row's `registered_epoch` flipped.
+/// `s.bin`, `c.bin`, and `bad.bin`: `c.bin` with one bit of its first row's `registered_epoch`
+/// flipped.
 pub(crate) fn snapshots(dir: &Path) {
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copy");
     fs::copy(fixture("counted.bin"), dir.join("c.bin")).expect("copy");

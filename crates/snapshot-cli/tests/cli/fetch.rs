@@ -1,4 +1,5 @@
-//! `fetch` from servers on loopback, and killed at any moment: under the final name is the right file or nothing.
+//! `fetch` from servers on loopback, and killed at any moment: under the final name is the right
+//! file or nothing.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -533,7 +534,8 @@ fn random(what: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Kills a run once it has written a part that the seed says, or lets it end before that. Tells whether it was killed.
+/// Kills a run once it has written a part that the seed says, or lets it end before that. Tells
+/// whether it was killed.
 fn kill_in_the_middle(mut command: Command, part: &Path, random: u64, length: u64) -> bool {
     command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = command.spawn().expect("the binary starts");

@@ -1,4 +1,5 @@
-//! Lists of invalid blobs as files: recognised by every command, signed and certified, and never taken for a snapshot.
+//! Lists of invalid blobs as files: recognised by every command, signed and certified, and never
+//! taken for a snapshot.
 
 use std::fs;
 
@@ -22,7 +23,8 @@ pub(crate) fn list(epoch: u32) -> InvalidBlobs {
     InvalidBlobs::new(Epoch(epoch), vec![blob]).expect("a list")
 }
 
-/// The keys and documents of [`attested`], with the lists `list` of epoch 11 and `other` of epoch 12.
+/// The keys and documents of [`attested`], with the lists `list` of epoch 11 and `other` of
+/// epoch 12.
 fn prepared() -> TempDir {
     let dir = temp_dir();
     attested(dir.path());

@@ -1,5 +1,5 @@
-//! Outputs and inputs that are no plain files or not what their name says: standard output by another name, pipes,
-//! an input as output, names that promise another format, temporary files.
+//! Outputs and inputs that are no plain files or not what their name says: standard output by
+//! another name, pipes, an input as output, names that promise another format, temporary files.
 
 use std::fs;
 use std::os::unix::fs::symlink;

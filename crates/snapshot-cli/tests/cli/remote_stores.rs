@@ -1,4 +1,5 @@
-//! Mirrors, aggregators, publishers and buckets as they really behave, and the secrets that requests to them contain.
+//! Mirrors, aggregators, publishers and buckets as they really behave, and the secrets that
+//! requests to them contain.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +24,8 @@ fn published() -> TempDir {
     dir
 }
 
-/// Runs `line`, which may start with variables. No other variables are set, and the metadata service is a closed local port.
+/// Runs `line`, which may start with variables. No other variables are set, and the metadata
+/// service is a closed local port.
 #[track_caller]
 fn shell(dir: &TempDir, line: &str) -> Outcome {
     let mut command = blob_snapshot();
@@ -84,7 +86,8 @@ fn listing(root: &Path) -> Answer {
             path.metadata().expect("a file").len(),
         );
         xml += &format!(
-            "<Contents><Key>{}</Key><Size>{size}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>",
+            "<Contents><Key>{}</Key><Size>{size}</Size><LastModified>2026-01-01T00:00:00Z</\
+             LastModified></Contents>",
             key.display()
         );
     }
@@ -108,7 +111,8 @@ fn mirror_redirect_sends_no_secret_to_another_host() {
         _ if request.header("authorization") != Some(&format!("Basic {BASIC}")) => answer(401, ""),
         Some(name) => with_header(
             302,
-            // The query is reordered, embedded in another parameter, and part of the target's own parameter.
+            // The query is reordered, embedded in another parameter, and part of the target's own
+            // parameter.
             &format!("Location: {target}/{name}?n=1&rd=%2F%3Fkey%3D{SECRET}&own=1&key={SECRET}"),
         ),
         None => with_header(
@@ -214,10 +218,12 @@ fn errors_hide_secrets_that_a_server_repeats() {
         format!("publish 11.bin --to walrus+http://user:{SECRET}@{denial}/?key={SECRET}"),
         format!("WALRUS_PUBLISHER_TOKEN={SECRET} publish 11.bin --to walrus+http://{denial}"),
         format!(
-            "AWS_ENDPOINT_URL=http://{denial} {KEYS} AWS_SESSION_TOKEN={SECRET} publish 11.bin --to s3://bucket"
+            "AWS_ENDPOINT_URL=http://{denial} {KEYS} AWS_SESSION_TOKEN={SECRET} publish 11.bin \
+             --to s3://bucket"
         ),
         format!(
-            "AWS_ENDPOINT_URL=http://{page} {KEYS} AWS_SESSION_TOKEN={SECRET} publish 11.bin --to s3://bucket"
+            "AWS_ENDPOINT_URL=http://{page} {KEYS} AWS_SESSION_TOKEN={SECRET} publish 11.bin --to \
+             s3://bucket"
         ),
         format!(
             "AWS_ENDPOINT_URL=http://{page} {KEYS} AWS_SESSION_TOKEN={SECRET} {FETCH} s3://bucket"
@@ -369,8 +375,9 @@ fn aws_virtual_hosted_requests_name_the_bucket() {
 fn aws_variables_of_other_tools_are_not_validated() {
     let dir = published();
     let server = bucket(&dir, |_| None);
-    let variables = "AWS_S3_US_EAST_1_REGIONAL_ENDPOINT=regional AWS_USE_FIPS_ENDPOINT=False AWS_USE_DUALSTACK_ENDPOINT=0 \
-        AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=False AWS_ENDPOINT_URL_DYNAMODB=localhost:8000 AWS_SDK_UA_APP_ID=caf\u{e9}";
+    let variables = "AWS_S3_US_EAST_1_REGIONAL_ENDPOINT=regional AWS_USE_FIPS_ENDPOINT=False \
+        AWS_USE_DUALSTACK_ENDPOINT=0 AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=False \
+        AWS_ENDPOINT_URL_DYNAMODB=localhost:8000 AWS_SDK_UA_APP_ID=caf\u{e9}";
     let with = |endpoint: &str| {
         shell(
             &dir,
@@ -392,7 +399,8 @@ fn aws_settings_are_used_or_reported() {
         shell(
             &dir,
             &format!(
-                "HTTPS_PROXY=http://127.0.0.1:9 AWS_CONFIG_FILE=config {variables} {FETCH} s3://bucket"
+                "HTTPS_PROXY=http://127.0.0.1:9 AWS_CONFIG_FILE=config {variables} {FETCH} \
+                 s3://bucket"
             ),
         )
     };
@@ -410,7 +418,8 @@ fn aws_settings_are_used_or_reported() {
         "",
     )
     .refused(3, &["export-credentials"]);
-    let container = "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:9 AWS_CONTAINER_AUTHORIZATION_TOKEN=opensesame";
+    let container = "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:9 \
+        AWS_CONTAINER_AUTHORIZATION_TOKEN=opensesame";
     assert_no_secret(
         &with(&default, container)
             .refused(3, &["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"])

@@ -1,5 +1,5 @@
-//! `report`: the page itself, what it loads (nothing), what it says of sound and of broken inputs, and that a
-//! browser shows it.
+//! `report`: the page itself, what it loads (nothing), what it says of sound and of broken inputs,
+//! and that a browser shows it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -51,8 +51,8 @@ pub(crate) fn variant(epoch: u32, dropped: Option<usize>) -> Vec<u8> {
     altered(epoch, |index, row| (Some(index) != dropped).then_some(*row))
 }
 
-/// What is left of the fixture by `epoch`, if nothing happens but garbage collection; with what `change` makes
-/// of each row.
+/// What is left of the fixture by `epoch`, if nothing happens but garbage collection; with what
+/// `change` makes of each row.
 pub(crate) fn later(
     epoch: u32,
     mut change: impl FnMut(usize, &Record) -> Option<Record>,
@@ -262,7 +262,12 @@ fn epochs_are_a_series_and_a_gap_is_named() {
 #[test]
 fn what_cannot_happen_between_epochs_is_a_problem() {
     let dir = with_fixture();
-    let is_permanent = |row: &Record| matches!(row, Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) if !row.deletable);
+    let is_permanent = |row: &Record| {
+        matches!(
+            row,
+            Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) if !row.deletable
+        )
+    };
     let mut lost = 0;
     let without_two = later(12, |_, row| {
         lost += u32::from(is_permanent(row));

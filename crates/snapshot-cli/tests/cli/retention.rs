@@ -1,4 +1,5 @@
-//! `publish` and `prune` lose no snapshot or signature that is needed, and work on full disks and for several users.
+//! `publish` and `prune` lose no snapshot or signature that is needed, and work on full disks and
+//! for several users.
 
 use std::fs;
 use std::path::Path;
@@ -44,7 +45,9 @@ fn combine(dir: &Path, attestations: &[&str]) {
     let signatures = documents
         .iter()
         .map(|it| json!({"public_key": it["public_key"], "signature": it["signature"]}));
-    let certificate = json!({"statement": documents[0]["statement"], "signatures": signatures.collect::<Vec<_>>()});
+    let certificate = json!(
+        {"statement": documents[0]["statement"], "signatures": signatures.collect::<Vec<_>>()}
+    );
     fs::write(dir.join("cert.json"), certificate.to_string()).expect("written");
 }
 
@@ -160,7 +163,8 @@ fn prune_replaces_a_certified_snapshot_only_by_one_with_all_its_signers() {
         let pruned = command(dir, "prune store --keep 1 --json").exits(0);
         assert_eq!(pruned.json()["kept"], kept, "{network} {signers:?}");
 
-        // With nothing to remove, an hourly run does not verify a snapshot, and so does not notice this.
+        // With nothing to remove, an hourly run does not verify a snapshot, and so does not notice
+        // this.
         let newest = dir.join("store/13/snapshot_epoch_13.bin");
         fs::write(&newest, vec![0; fixture_bytes("counted.bin").len()]).expect("written");
         assert_eq!(command(dir, "prune store --keep 1").exits(0).stderr, "");
@@ -269,7 +273,8 @@ fn prune_continues_after_an_unreadable_file() {
     }
 }
 
-/// A store with the certified snapshot of epoch 11, whose blob ID for the default number of shards is another one.
+/// A store with the certified snapshot of epoch 11, whose blob ID for the default number of shards
+/// is another one.
 fn with_certified() -> TempDir {
     let dir = with_store(&[]);
     attested(dir.path());
@@ -302,10 +307,10 @@ fn publish_on_a_full_disk_keeps_what_it_would_replace() {
     if !can_mount() {
         return test_support::skip("no file system can be mounted");
     }
-    let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat /dev/zero >full/other; \
-                 truncate -s -12k full/other; \
-                 for how in --dry-run --quiet; do blob-snapshot publish c.bin --to full --force $how && exit 9; done; \
-                 diff -r -x other store full";
+    let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat \
+        /dev/zero >full/other; truncate -s -12k full/other; for how in --dry-run --quiet; do \
+        blob-snapshot publish c.bin --to full --force $how && exit 9; done; diff -r -x other store \
+        full";
     let stderr = script(dir.path(), &["unshare", "-rm"], lines)
         .exits(0)
         .stderr;
@@ -318,8 +323,8 @@ fn prune_frees_a_full_disk() {
     if !can_mount() {
         return test_support::skip("no file system can be mounted");
     }
-    let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat /dev/zero >full/other; \
-                 blob-snapshot prune full --keep 1; cp -r full after";
+    let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat \
+        /dev/zero >full/other; blob-snapshot prune full --keep 1; cp -r full after";
     script(dir.path(), &["unshare", "-rm"], lines).exits(0);
     assert_eq!(
         names(&dir.path().join("after")),

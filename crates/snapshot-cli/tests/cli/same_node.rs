@@ -1,4 +1,5 @@
-//! Commands that count nodes: a file with several names is one node, and advice fits the number of nodes.
+//! Commands that count nodes: a file with several names is one node, and advice fits the number of
+//! nodes.
 
 use std::fs;
 use std::os::unix::fs::symlink;

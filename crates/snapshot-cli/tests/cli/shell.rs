@@ -8,8 +8,8 @@ use crate::common::{TempDir, blob_snapshot, cleaned, names, run, run_with_input,
 
 const COMMANDS: [&str; 5] = ["verify", "report", "split", "convert", "compare"];
 
-/// What is typed before the tabulator key, and what stands there after it: a command, an option of a command, one
-/// of the values of an option, and files.
+/// What is typed before the tabulator key, and what stands there after it: a command, an option of
+/// a command, one of the values of an option, and files.
 const TYPED: [(&str, &str); 5] = [
     ("fing", "fingerprint"),
     ("verify --expect-fr", "verify --expect-framing"),
@@ -47,7 +47,8 @@ fn shell(name: &str, dir: &Path) -> Option<Command> {
     Some(command)
 }
 
-/// The keys that type each of `TYPED`, complete it, and have the shell write it to the file `typed`.
+/// The keys that type each of `TYPED`, complete it, and have the shell write it to the file
+/// `typed`.
 fn keys() -> String {
     let line =
         |(typed, _): (&str, &str)| format!("blob-snapshot {typed}\t\u{1}echo \u{5} >>typed\n");
@@ -76,8 +77,8 @@ fn zsh_completes() {
     let Some(mut zsh) = shell("zsh", dir.path()) else {
         return;
     };
-    // Its line editor wants a terminal, which it can make. Keys that come at once are taken for pasted text, in which
-    // nothing is completed, unless it is told otherwise.
+    // Its line editor wants a terminal, which it can make. Keys that come at once are taken for
+    // pasted text, in which nothing is completed, unless it is told otherwise.
     let script = "zmodload zsh/zpty; zpty shell zsh -f -i
         zpty -w shell 'fpath=($PWD $fpath); autoload -Uz compinit; compinit -u -D'
         zpty -w shell \"zstyle ':completion:*' insert-tab false\"

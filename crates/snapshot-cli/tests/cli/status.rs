@@ -18,7 +18,8 @@ use crate::stand_in::StandIn;
 
 const WRONG: &str = "abababababababababababababababababababababababababababababababab";
 
-/// A node's storage path `db` and its configuration, and counted files: `10.bin` to `13.bin`, and `wrong.bin` of epoch 11.
+/// A node's storage path `db` and its configuration, and counted files: `10.bin` to `13.bin`, and
+/// `wrong.bin` of epoch 11.
 struct Node(TempDir);
 
 impl Node {
@@ -180,7 +181,8 @@ fn status_shows_row_and_repair_and_downloads_once() {
     for part in [
         "+ per_object_blob_info 0x6976e5f8",
         "per_object_blob_info: 0 only in A, 1 only in B",
-        "systemctl stop walrus-node\n  sudo -u walrus blob-snapshot bootstrap --config node.yaml --network testnet",
+        "systemctl stop walrus-node\n  sudo -u walrus blob-snapshot bootstrap --config node.yaml \
+         --network testnet",
     ] {
         assert!(text.contains(part), "{text}");
     }

@@ -1,4 +1,5 @@
-//! `attest`, `certify`, and `verify` with a certificate: what a quorum signed is proven, and nothing else is.
+//! `attest`, `certify`, and `verify` with a certificate: what a quorum signed is proven, and
+//! nothing else is.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,7 +15,8 @@ use crate::common::{
 /// The blob ID of the counted fixture for 10 shards.
 const BLOB_ID: &str = "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U";
 
-/// Key files, and the shards of their owners: the first two have a quorum of 10, the others together lack one.
+/// Key files, and the shards of their owners: the first two have a quorum of 10, the others
+/// together lack one.
 const MEMBERS: [(&str, u16); 4] = [
     ("BACsXeIZ7a5i+f3uoPw/OvSP2DLyL6xQggrBEXTW4Gi9", 4),
     ("BAB7pfLGyRCf5cRKBpbzkzeWB0k6N39SLuJ9mnrjIn2J", 3),
@@ -31,9 +33,9 @@ fn write(dir: &Path, name: &str, document: &Value) {
     fs::write(dir.join(name), document.to_string()).expect("written");
 }
 
-/// Writes the keys `k0` to `k3`, what they say of `c.bin` to `a0.json` to `a3.json`, and their `committee.json`; in
-/// `other.json`, what the last says of another snapshot, in `forged.json` what the second did not sign, and in
-/// `strangers.json` a committee without the third.
+/// Writes the keys `k0` to `k3`, what they say of `c.bin` to `a0.json` to `a3.json`, and their
+/// `committee.json`; in `other.json`, what the last says of another snapshot, in `forged.json` what
+/// the second did not sign, and in `strangers.json` a committee without the third.
 pub(crate) fn attested(dir: &Path) {
     fs::copy(fixture("counted.bin"), dir.join("c.bin")).expect("copied");
     let mut members = Vec::new();
@@ -283,7 +285,8 @@ fn no_document_that_is_cut_or_changed_proves_anything() {
             };
             verify(certificate, committee).refused(3, &[message]);
         }
-        // In each part of the document. What is no JSON any more, or no such document, is refused as that.
+        // In each part of the document. What is no JSON any more, or no such document, is refused
+        // as that.
         for place in (0..whole.len()).step_by(whole.len() / 24) {
             let mut changed = whole.clone();
             // Another digit or letter, mostly.
@@ -359,7 +362,11 @@ fn a_committee_as_walrus_prints_it_lacks_network_and_epoch() {
     let dir = prepared();
     let dir = dir.path();
     let committee = read(dir, "committee.json");
-    let node = |(index, member): (usize, &Value)| json!({"name": member["name"], "publicKey": member["public_key"], "shardIds": [index]});
+    let node = |(index, member): (usize, &Value)| {
+        json!(
+            {"name": member["name"], "publicKey": member["public_key"], "shardIds": [index]}
+        )
+    };
     let members = committee["members"].as_array().expect("members");
     let nodes: Vec<_> = members.iter().enumerate().map(node).collect();
     let info = json!({"nShards": nodes.len(), "currentStorageNodes": nodes});

@@ -1,5 +1,5 @@
-//! Finds out what an output path names, before anything is read or written. So no command mixes its messages into a
-//! snapshot on standard output, or overwrites its own input.
+//! Finds out what an output path names, before anything is read or written. So no command mixes its
+//! messages into a snapshot on standard output, or overwrites its own input.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -15,8 +15,8 @@ use crate::filesystem::{end_of_links, file_id, if_exists, leads_through_descript
 /// What an output path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// Standard output: `-`, `/dev/stdout`, `/dev/fd/1`, a link to these, or the file that standard output is
-    /// redirected to.
+    /// Standard output: `-`, `/dev/stdout`, `/dev/fd/1`, a link to these, or the file that standard
+    /// output is redirected to.
     Stdout,
     /// A device, pipe or socket. It is written directly, and cannot be read back.
     Special,
@@ -31,8 +31,8 @@ impl Destination {
     ///
     /// # Errors
     ///
-    /// If `path` names a directory, a descriptor other than standard output that is a file or not open, or something
-    /// inaccessible.
+    /// If `path` names a directory, a descriptor other than standard output that is a file or not
+    /// open, or something inaccessible.
     pub fn of(path: &Path) -> Result<Self, PublishError> {
         if path.as_os_str() == "-" {
             return Ok(Self::Stdout);

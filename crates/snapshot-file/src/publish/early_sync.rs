@@ -1,13 +1,15 @@
-//! Syncs a large file while it is still being written, so that the final sync has little left to do.
+//! Syncs a large file while it is still being written, so that the final sync has little left to
+//! do.
 
 use std::fs::File;
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
-/// The number of bytes between two syncs. Disks with a write cache, and disks of virtual machines, begin to make bytes
-/// durable only when a sync asks for it. On the 2-core machine of the measurements, `create` takes 0.60 s with this
-/// value for 248 MiB, and 0.77 s without early syncs; 16, 64 and 128 MiB take 0.64 to 0.65 s.
+/// The number of bytes between two syncs. Disks with a write cache, and disks of virtual machines,
+/// begin to make bytes durable only when a sync asks for it. On the 2-core machine of the
+/// measurements, `create` takes 0.60 s with this value for 248 MiB, and 0.77 s without early syncs;
+/// 16, 64 and 128 MiB take 0.64 to 0.65 s.
 const STRIDE: u64 = 32 << 20;
 
 /// Syncs a file on another thread, one sync at a time.
@@ -22,8 +24,9 @@ struct Progress {
 }
 
 impl EarlySync {
-    /// Counts `length` bytes that were written to `file`, and begins a sync if there are enough. Returns the error of
-    /// the previous sync: the kernel reports it only once, so the final sync may succeed after it.
+    /// Counts `length` bytes that were written to `file`, and begins a sync if there are enough.
+    /// Returns the error of the previous sync: the kernel reports it only once, so the final sync
+    /// may succeed after it.
     pub(super) fn count(&self, file: &File, length: usize) -> io::Result<()> {
         let mut progress = self.lock();
         progress.unsynced += length as u64;
@@ -60,7 +63,8 @@ impl Progress {
 }
 
 impl Drop for EarlySync {
-    /// The thread's descriptor shares the lock on the file, which must be released when the output is dropped.
+    /// The thread's descriptor shares the lock on the file, which must be released when the output
+    /// is dropped.
     fn drop(&mut self) {
         let _ = self.finish();
     }

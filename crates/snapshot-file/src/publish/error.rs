@@ -16,7 +16,8 @@ pub enum PublishError {
     #[error("{path} names a directory; name a file inside it")]
     IsDirectory { path: PathBuf },
     #[error(
-        "{path} is an open file descriptor, which cannot be replaced: name the file itself, or redirect standard output"
+        "{path} is an open file descriptor, which cannot be replaced: name the file itself, or \
+         redirect standard output"
     )]
     Descriptor { path: PathBuf },
     #[error("{path} is a descriptor that is not open: name a file, or redirect standard output")]
@@ -24,13 +25,15 @@ pub enum PublishError {
     #[error("cannot write {path}: there is no directory {dir}; create it first")]
     NoDirectory { path: PathBuf, dir: PathBuf },
     #[error(
-        "another run is writing {path} and has locked {tmp}; wait until it is done, or choose another path"
+        "another run is writing {path} and has locked {tmp}; wait until it is done, or choose \
+         another path"
     )]
     Busy { path: PathBuf, tmp: PathBuf },
     #[error("cannot write {path}: {tmp} exists and is not a regular file; move it elsewhere")]
     Occupied { path: PathBuf, tmp: PathBuf },
     #[error(
-        "cannot write the chunks of {path}: {stage} exists and was not created by this tool; move it elsewhere"
+        "cannot write the chunks of {path}: {stage} exists and was not created by this tool; move \
+         it elsewhere"
     )]
     NotStage { path: PathBuf, stage: PathBuf },
     /// There is not enough space. This was found before anything was written.
@@ -38,8 +41,8 @@ pub enum PublishError {
     Space(#[from] SpaceError),
     /// The file system or the user's quota is full.
     #[error(
-        "no space left for {path} after {written} bytes, with {free} bytes free on its file system; free \
-         some space, or choose a path on another file system"
+        "no space left for {path} after {written} bytes, with {free} bytes free on its file \
+         system; free some space, or choose a path on another file system"
     )]
     DiskFull {
         path: PathBuf,
@@ -48,7 +51,8 @@ pub enum PublishError {
         source: io::Error,
     },
     #[error(
-        "cannot write {path}: it is larger than {limit} bytes, the file size limit of this process; raise the limit (ulimit -f)"
+        "cannot write {path}: it is larger than {limit} bytes, the file size limit of this \
+         process; raise the limit (ulimit -f)"
     )]
     FileSizeLimit { path: PathBuf, limit: u64 },
     #[error("no permission to write {path}")]
@@ -59,23 +63,25 @@ pub enum PublishError {
         path: PathBuf,
         source: io::Error,
     },
-    /// A sync failed. The output is discarded, because the kernel may have dropped pages that it could not write, and a
-    /// second sync could succeed without them.
+    /// A sync failed. The output is discarded, because the kernel may have dropped pages that it
+    /// could not write, and a second sync could succeed without them.
     #[error("{path} could not be synced and was discarded; check the disk and retry")]
     Sync { path: PathBuf, source: io::Error },
     #[error(
-        "{path} was written, but its directory could not be synced; check the disk and write the file again"
+        "{path} was written, but its directory could not be synced; check the disk and write the \
+         file again"
     )]
     SyncDirectory { path: PathBuf, source: io::Error },
     #[error("cannot write {path}: another process removed its temporary file {tmp}; run again")]
     Lost { path: PathBuf, tmp: PathBuf },
     #[error(
-        "{path} was not written by the interrupted run that left {stage}; move it away and run again, or take the \
-         previous files from {stage}/old and remove {stage}"
+        "{path} was not written by the interrupted run that left {stage}; move it away and run \
+         again, or take the previous files from {stage}/old and remove {stage}"
     )]
     Foreign { path: PathBuf, stage: PathBuf },
     #[error(
-        "the previous files could not be put back and are in {stage}/old: run again, which puts them back"
+        "the previous files could not be put back and are in {stage}/old: run again, which puts \
+         them back"
     )]
     NotPutBack {
         stage: PathBuf,
@@ -91,12 +97,13 @@ pub enum PublishError {
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum PublishWarning {
     #[error(
-        "{path} did not keep the owner, mode, ACL or attributes of the file that it replaced; set them if other \
-         programs read it"
+        "{path} did not keep the owner, mode, ACL or attributes of the file that it replaced; set \
+         them if other programs read it"
     )]
     Owner { path: PathBuf, source: io::Error },
     #[error(
-        "the file system of {path} cannot sync directories: the file may be missing after a power failure"
+        "the file system of {path} cannot sync directories: the file may be missing after a power \
+         failure"
     )]
     Directory { path: PathBuf },
 }

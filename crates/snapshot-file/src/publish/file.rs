@@ -20,18 +20,19 @@ use crate::filesystem::{
 };
 use crate::space::{self, SpaceError};
 
-/// The kernel is told to start writing after each of this many bytes. On the 2-core machine of the measurements,
-/// writing and syncing 256 MiB takes 0.15 s this way, and 0.25 s if the sync has to write everything; 4 to 32 MiB are
-/// equally good.
+/// The kernel is told to start writing after each of this many bytes. On the 2-core machine of the
+/// measurements, writing and syncing 256 MiB takes 0.15 s this way, and 0.25 s if the sync has to
+/// write everything; 4 to 32 MiB are equally good.
 const WRITEBACK_STRIDE: u64 = 8 << 20;
 
-/// An output file that is being written. It appears by [`commit`](Self::commit); if it is dropped before, it is
-/// removed, unless [`leave_unfinished`](Self::leave_unfinished) was called.
+/// An output file that is being written. It appears by [`commit`](Self::commit); if it is dropped
+/// before, it is removed, unless [`leave_unfinished`](Self::leave_unfinished) was called.
 ///
-/// Until then the file has no name, so that a killed run leaves nothing. If the file system cannot do that, it has a
-/// hidden name in the same directory, and the next run removes what is left. If it replaces a file, it gets that file's
-/// mode and, if permitted, its owner, ACL and other extended attributes. A new file of root gets the owner of its
-/// directory. A device or pipe is written directly.
+/// Until then the file has no name, so that a killed run leaves nothing. If the file system cannot
+/// do that, it has a hidden name in the same directory, and the next run removes what is left. If
+/// it replaces a file, it gets that file's mode and, if permitted, its owner, ACL and other
+/// extended attributes. A new file of root gets the owner of its directory. A device or pipe is
+/// written directly.
 #[derive(Debug)]
 pub struct AtomicFile {
     file: File,
@@ -83,8 +84,8 @@ impl AtomicFile {
         })
     }
 
-    /// As [`create`](Self::create), with the name `tmp`, in the same directory, for the unfinished file. A lock on it
-    /// keeps other runs away. The unfinished file of a killed run is replaced.
+    /// As [`create`](Self::create), with the name `tmp`, in the same directory, for the unfinished
+    /// file. A lock on it keeps other runs away. The unfinished file of a killed run is replaced.
     ///
     /// # Errors
     ///
@@ -96,12 +97,14 @@ impl AtomicFile {
         })
     }
 
-    /// Continues the unfinished file of an earlier run, or begins one. Its name is that of the output with `suffix`.
-    /// The caller finds out which bytes are already right, and writes the others by [`write_at`](Self::write_at).
+    /// Continues the unfinished file of an earlier run, or begins one. Its name is that of the
+    /// output with `suffix`. The caller finds out which bytes are already right, and writes the
+    /// others by [`write_at`](Self::write_at).
     ///
     /// # Errors
     ///
-    /// As [`create`](Self::create), if `path` is a device or pipe, or if another run is writing the file.
+    /// As [`create`](Self::create), if `path` is a device or pipe, or if another run is writing the
+    /// file.
     pub fn resume(path: &Path, suffix: &str, replace: Replace) -> Result<Self, PublishError> {
         let file = Self::start(path, replace, |path, _| {
             let mut name = file_name(path)?.to_owned();
@@ -183,8 +186,8 @@ impl AtomicFile {
         self.written
     }
 
-    /// Reserves `bytes` of disk space for the whole output. If the file system cannot do that, this only checks whether
-    /// they are free.
+    /// Reserves `bytes` of disk space for the whole output. If the file system cannot do that, this
+    /// only checks whether they are free.
     ///
     /// # Errors
     ///
@@ -246,7 +249,8 @@ impl AtomicFile {
         Ok(())
     }
 
-    /// Fails if `bytes` at `offset` exceed the file size limit. The system would kill the process, without a message.
+    /// Fails if `bytes` at `offset` exceed the file size limit. The system would kill the process,
+    /// without a message.
     fn require_limit(&self, offset: u64, bytes: &[u8]) -> Result<(), PublishError> {
         match self.limit {
             Some(limit) if offset.saturating_add(bytes.len() as u64) > limit => {
@@ -265,8 +269,8 @@ impl AtomicFile {
         synced.map_err(PublishError::syncing(&self.path))
     }
 
-    /// Writes `bytes` at `offset`. Several threads may do this at once. [`written`](Self::written) does not count these
-    /// bytes.
+    /// Writes `bytes` at `offset`. Several threads may do this at once. [`written`](Self::written)
+    /// does not count these bytes.
     ///
     /// # Errors
     ///
@@ -278,8 +282,8 @@ impl AtomicFile {
         self.sync_early(bytes.len())
     }
 
-    /// Lets the disk begin to write, so that the sync has less to do. `DontNeed` makes the kernel start writing dirty
-    /// pages, without waiting for them.
+    /// Lets the disk begin to write, so that the sync has less to do. `DontNeed` makes the kernel
+    /// start writing dirty pages, without waiting for them.
     fn start_writeback(&mut self) {
         let length = self.written - self.in_writeback;
         if self.is_file() && length >= WRITEBACK_STRIDE {
@@ -299,8 +303,9 @@ impl AtomicFile {
         Ok(())
     }
 
-    /// Makes the written bytes durable, and gives the output mode, owner and attributes of the file that it will
-    /// replace. [`commit`](Self::commit) does this too, so call this only to read the output back before.
+    /// Makes the written bytes durable, and gives the output mode, owner and attributes of the file
+    /// that it will replace. [`commit`](Self::commit) does this too, so call this only to read the
+    /// output back before.
     ///
     /// # Errors
     ///
@@ -329,14 +334,16 @@ impl AtomicFile {
         Ok(())
     }
 
-    /// Gives the output mode, owner and attributes of the file that it will replace, if there is one.
+    /// Gives the output mode, owner and attributes of the file that it will replace, if there is
+    /// one.
     fn take_over_attributes(&self) -> io::Result<()> {
         if self.replace == Replace::Allow
             && let Ok(old) = fs::symlink_metadata(&self.path)
             && old.is_file()
         {
             let given = give_attributes(&self.path, &self.file);
-            // The mode comes last, because it also limits the ACL if the group could not be changed.
+            // The mode comes last, because it also limits the ACL if the group could not be
+            // changed.
             return given.and(Owner::of(&old).give(&self.file));
         }
         Ok(())
@@ -346,13 +353,14 @@ impl AtomicFile {
     ///
     /// # Errors
     ///
-    /// If anything failed, now or before. The output is then removed, except after [`PublishError::SyncDirectory`].
+    /// If anything failed, now or before. The output is then removed, except after
+    /// [`PublishError::SyncDirectory`].
     pub fn commit(self) -> Result<Vec<PublishWarning>, PublishError> {
         self.commit_watched(|_| Ok(()))
     }
 
-    /// As [`commit`](Self::commit), but calls `before` before each step. If `before` fails, the step is not taken and
-    /// counts as failed.
+    /// As [`commit`](Self::commit), but calls `before` before each step. If `before` fails, the
+    /// step is not taken and counts as failed.
     #[doc(hidden)]
     pub fn commit_watched(
         mut self,

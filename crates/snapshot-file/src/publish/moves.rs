@@ -8,8 +8,8 @@ use super::error::PublishError;
 use crate::filesystem::{Owner, if_exists, parent, rename_new, sync_dir};
 use crate::progress::Progress;
 
-/// A step that makes an output durable or visible. For a file or directory the steps have this order; a set of files
-/// takes some of them several times.
+/// A step that makes an output durable or visible. For a file or directory the steps have this
+/// order; a set of files takes some of them several times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PublishStep {
     /// The written bytes are synced.
@@ -20,19 +20,19 @@ pub enum PublishStep {
     SyncDirectory,
 }
 
-/// Renames the complete directory `tmp` to `path`, and makes the name durable. The content of its files must be durable
-/// already.
+/// Renames the complete directory `tmp` to `path`, and makes the name durable. The content of its
+/// files must be durable already.
 ///
 /// # Errors
 ///
-/// If `path` exists, or `tmp` cannot be synced or renamed. The caller must then remove `tmp`, or `path` after
-/// [`PublishError::SyncDirectory`].
+/// If `path` exists, or `tmp` cannot be synced or renamed. The caller must then remove `tmp`, or
+/// `path` after [`PublishError::SyncDirectory`].
 pub fn publish_dir(tmp: &Path, path: &Path) -> Result<(), PublishError> {
     publish_dir_watched(tmp, path, |_| Ok(()))
 }
 
-/// As [`publish_dir`], but calls `before` before each step. If `before` fails, the step is not taken and counts as
-/// failed.
+/// As [`publish_dir`], but calls `before` before each step. If `before` fails, the step is not
+/// taken and counts as failed.
 #[expect(clippy::missing_errors_doc, reason = "they are those of `publish_dir`")]
 pub fn publish_dir_watched(
     tmp: &Path,
@@ -53,16 +53,18 @@ pub fn publish_dir_watched(
         })
 }
 
-/// The number of files whose owner is changed before the first of them is synced. One sync then writes all these
-/// changes. They are all open at the same time.
+/// The number of files whose owner is changed before the first of them is synced. One sync then
+/// writes all these changes. They are all open at the same time.
 const SYNCED_AT_ONCE: usize = 16;
 
-/// Moves the files `names` durably from the directory `from` to the directory `to`, which must be on the same file
-/// system. The files get `owner`; returns `false` if this user may not change that.
+/// Moves the files `names` durably from the directory `from` to the directory `to`, which must be
+/// on the same file system. The files get `owner`; returns `false` if this user may not change
+/// that.
 ///
 /// # Errors
 ///
-/// If a file cannot be moved, or its name is taken. The error names it, and the files before it have moved.
+/// If a file cannot be moved, or its name is taken. The error names it, and the files before it
+/// have moved.
 pub fn move_files(
     from: &Path,
     to: &Path,

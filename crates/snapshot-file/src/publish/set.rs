@@ -1,12 +1,15 @@
 //! Makes several files appear together, which may replace others.
 //!
-//! No system call exchanges several files at once, and a reader could take a mixture of old and new files for a
-//! complete set. So all old files are moved away before the first new one gets its name:
+//! No system call exchanges several files at once, and a reader could take a mixture of old and new
+//! files for a complete set. So all old files are moved away before the first new one gets its
+//! name:
 //!
-//! 1. The new files are written to `new` in the *stage*, the directory `.<name>.chunks.tmp` beside them, and synced.
-//! 2. The record `set` in the stage gets name, inode number and length of each new file, and is synced.
-//! 3. The old files with these names, and others that the set replaces, are moved to `old` in the stage. Both
-//!    directories are synced.
+//! 1. The new files are written to `new` in the *stage*, the directory `.<name>.chunks.tmp` beside
+//!    them, and synced.
+//! 2. The record `set` in the stage gets name, inode number and length of each new file, and is
+//!    synced.
+//! 3. The old files with these names, and others that the set replaces, are moved to `old` in the
+//!    stage. Both directories are synced.
 //! 4. The new files get their names, and the directory is synced.
 //! 5. The directory `done` is created in the stage and synced, and the stage is removed.
 //!
@@ -14,11 +17,13 @@
 //!
 //! - Without a complete record, nothing was moved, and the stage is removed.
 //! - With `done`, or if all new files have their names, the old files are removed.
-//! - Otherwise all new files that have their names are removed, and then the old ones are moved back. Inode and length
-//!   in the record tell the new files from those of others, which are never removed.
+//! - Otherwise all new files that have their names are removed, and then the old ones are moved
+//!   back. Inode and length in the record tell the new files from those of others, which are never
+//!   removed.
 //!
-//! A failed step is undone in the same way at once. So there are never old and new files side by side, and one set is
-//! always complete, in its place or in the stage. A lock on the record keeps other runs away.
+//! A failed step is undone in the same way at once. So there are never old and new files side by
+//! side, and one set is always complete, in its place or in the stage. A lock on the record keeps
+//! other runs away.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirEntry, File, OpenOptions};
@@ -44,8 +49,8 @@ const NEW: &str = "new";
 const OLD: &str = "old";
 const DONE: &str = "done";
 
-/// Files that are being written, and will appear together by [`publish`](Self::publish). If the set is dropped before,
-/// they are removed.
+/// Files that are being written, and will appear together by [`publish`](Self::publish). If the set
+/// is dropped before, they are removed.
 #[derive(Debug)]
 pub struct FileSet {
     stage: Stage,
@@ -57,12 +62,13 @@ pub struct FileSet {
 }
 
 impl FileSet {
-    /// Begins a set of files in the directory of `whole`, whose name identifies the set. If an earlier run with this
-    /// name was killed, this first restores order.
+    /// Begins a set of files in the directory of `whole`, whose name identifies the set. If an
+    /// earlier run with this name was killed, this first restores order.
     ///
     /// # Errors
     ///
-    /// If another run is making the set, order cannot be restored, or the directory is not writable.
+    /// If another run is making the set, order cannot be restored, or the directory is not
+    /// writable.
     pub fn begin(whole: &Path, replace: Replace) -> Result<Self, PublishError> {
         let stage = Stage::enter(whole)?;
         let new = stage.path.join(NEW);
@@ -76,7 +82,8 @@ impl FileSet {
         })
     }
 
-    /// Restores order after a killed run, if there was one. Returns whether old files were moved back.
+    /// Restores order after a killed run, if there was one. Returns whether old files were moved
+    /// back.
     ///
     /// # Errors
     ///
@@ -90,7 +97,8 @@ impl FileSet {
         Ok(Stage::enter(whole)?.put_back)
     }
 
-    /// Begins the file of the set with the final path `path`, which must be in the directory of the set.
+    /// Begins the file of the set with the final path `path`, which must be in the directory of the
+    /// set.
     ///
     /// # Errors
     ///
@@ -116,7 +124,8 @@ impl FileSet {
         Ok(AtomicFile::new(file, path, Place::Member, self.replace))
     }
 
-    /// Makes the set also replace `path`, a file in its directory, although no new file gets that name.
+    /// Makes the set also replace `path`, a file in its directory, although no new file gets that
+    /// name.
     ///
     /// # Errors
     ///
@@ -152,14 +161,14 @@ impl FileSet {
     ///
     /// # Errors
     ///
-    /// If anything failed. The old files are then in their place again; if they could not be moved back,
-    /// [`PublishError::NotPutBack`] says where they are.
+    /// If anything failed. The old files are then in their place again; if they could not be moved
+    /// back, [`PublishError::NotPutBack`] says where they are.
     pub fn publish(self) -> Result<Vec<PublishWarning>, PublishError> {
         self.publish_watched(|_| Ok(()))
     }
 
-    /// As [`publish`](Self::publish), but calls `before` before each step. If `before` fails, the step is not taken and
-    /// counts as failed.
+    /// As [`publish`](Self::publish), but calls `before` before each step. If `before` fails, the
+    /// step is not taken and counts as failed.
     #[doc(hidden)]
     pub fn publish_watched(
         mut self,
@@ -460,8 +469,8 @@ fn remove_all(dir: &Path) -> io::Result<()> {
     if_exists(fs::remove_dir_all(dir)).map(drop)
 }
 
-/// The first line of a record. A line `<inode> <length> <name in hex>` follows for each file, and then [`LAST`],
-/// without which the record is incomplete.
+/// The first line of a record. A line `<inode> <length> <name in hex>` follows for each file, and
+/// then [`LAST`], without which the record is incomplete.
 const FIRST: &str = "files of a set, 1";
 const LAST: &str = "end";
 

@@ -1,14 +1,16 @@
 //! The unfinished file of an output, until it gets its final name.
 //!
-//! If possible the file has no name (`O_TMPFILE`), so that a killed run leaves nothing. When it is complete, it is
-//! linked to its final path. A link cannot replace an existing file, but a rename can; then the file is first linked to
-//! a hidden name, `.<name>.<inode>-<random>.tmp`, and renamed.
+//! If possible the file has no name (`O_TMPFILE`), so that a killed run leaves nothing. When it is
+//! complete, it is linked to its final path. A link cannot replace an existing file, but a rename
+//! can; then the file is first linked to a hidden name, `.<name>.<inode>-<random>.tmp`, and
+//! renamed.
 //!
-//! If the file system has no files without a name, the file has a hidden name from the beginning. A killed run leaves
-//! it, and the next run with the same output removes it. The inode number in the name, and a lock that every living run
-//! holds, make sure that only such a leftover is removed.
+//! If the file system has no files without a name, the file has a hidden name from the beginning. A
+//! killed run leaves it, and the next run with the same output removes it. The inode number in the
+//! name, and a lock that every living run holds, make sure that only such a leftover is removed.
 //!
-//! The caller may also choose a fixed name, which is used only if it is free or belongs to a leftover.
+//! The caller may also choose a fixed name, which is used only if it is free or belongs to a
+//! leftover.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -26,10 +28,12 @@ use super::destination::Replace;
 use super::error::PublishError;
 use crate::filesystem::{if_exists, inherit_owner, is_immutable, is_same, parent, rename_new};
 
-/// The number of attempts, if other processes take the same name or remove the file at the same moment.
+/// The number of attempts, if other processes take the same name or remove the file at the same
+/// moment.
 const ROUNDS: u32 = 8;
 
-/// Creates the unfinished file of `path` in `dir`, the directory of `path`. Returns its name, if it has one.
+/// Creates the unfinished file of `path` in `dir`, the directory of `path`. Returns its name, if it
+/// has one.
 pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBuf>)> {
     // An append-only directory accepts the file, but allows neither renaming nor removing it.
     if is_immutable(&parent(path).join(".")) {
@@ -38,7 +42,8 @@ pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBu
     if let Some(file) = anonymous(dir, OFlags::empty())?
         && can_link(path, dir)
     {
-        // Some file systems have no locks. Leftovers then remain, because nothing removes a file without locking it.
+        // Some file systems have no locks. Leftovers then remain, because nothing removes a file
+        // without locking it.
         let _ = try_lock(&file);
         return Ok((file, None));
     }
@@ -49,7 +54,8 @@ pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBu
 fn hidden(path: &Path) -> io::Result<(File, PathBuf)> {
     let (file, first) = with_hidden_name(path, 0, |tmp| File::create_new(tmp))?;
     let _ = try_lock(&file);
-    // The inode number is known only now. If the rename fails, a leftover of this file is never removed.
+    // The inode number is known only now. If the rename fails, a leftover of this file is never
+    // removed.
     let inode = file.metadata()?.ino();
     let named = with_hidden_name(path, inode, |tmp| rename_new(&first, tmp));
     Ok((file, named.map_or(first, |((), tmp)| tmp)))
@@ -74,7 +80,8 @@ pub(super) fn publish(
     }
 }
 
-/// Creates a temporary file in the directory `dir`. It vanishes when it is closed, even if the process is killed.
+/// Creates a temporary file in the directory `dir`. It vanishes when it is closed, even if the
+/// process is killed.
 ///
 /// # Errors
 ///
@@ -95,8 +102,8 @@ pub(super) fn remove(tmp: &Path, file: &File) {
     }
 }
 
-/// Creates a file without a name; `None` if the file system cannot do that, or `/proc` is missing, by which it gets a
-/// name.
+/// Creates a file without a name; `None` if the file system cannot do that, or `/proc` is missing,
+/// by which it gets a name.
 fn anonymous(dir: &File, flags: OFlags) -> io::Result<Option<File>> {
     let flags = flags | OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
     match rustix::fs::openat(dir, ".", flags, Mode::from_raw_mode(0o666)) {
@@ -112,11 +119,11 @@ fn anonymous(dir: &File, flags: OFlags) -> io::Result<Option<File>> {
     }
 }
 
-/// Whether the file system and the security policy allow linking an anonymous file into `dir`, the directory of `path`.
-/// Finding that out when the output is complete would waste the run.
+/// Whether the file system and the security policy allow linking an anonymous file into `dir`, the
+/// directory of `path`. Finding that out when the output is complete would waste the run.
 ///
-/// The test creates no name, which a kill would leave behind: a file opened with `O_EXCL` can never be linked, but Linux
-/// reports that, as `ENOENT`, only after all permission checks.
+/// The test creates no name, which a kill would leave behind: a file opened with `O_EXCL` can never
+/// be linked, but Linux reports that, as `ENOENT`, only after all permission checks.
 fn can_link(path: &Path, dir: &File) -> bool {
     let Ok(Some(probe)) = anonymous(dir, OFlags::EXCL) else {
         return false;
@@ -139,8 +146,8 @@ fn link_open(file: &File, path: &Path) -> io::Result<()> {
     Ok(rustix::fs::linkat(CWD, from, CWD, path, flags)?)
 }
 
-/// Calls `make` with hidden names for `path` until one is free. `inode` is the inode number of the file, or 0 if it is
-/// not known yet.
+/// Calls `make` with hidden names for `path` until one is free. `inode` is the inode number of the
+/// file, or 0 if it is not known yet.
 fn with_hidden_name<T>(
     path: &Path,
     inode: u64,
@@ -163,7 +170,8 @@ fn with_hidden_name<T>(
 
 /// The beginning of the hidden names for `path`.
 fn hidden_prefix(path: &Path) -> OsString {
-    /// The maximum number of bytes that are taken from the name of `path`. A file name has at most 255.
+    /// The maximum number of bytes that are taken from the name of `path`. A file name has at
+    /// most 255.
     const KEPT: usize = 200;
 
     let name = path.file_name().unwrap_or_default().as_bytes();
@@ -227,7 +235,8 @@ pub(super) fn resume_named(path: &Path, tmp: &Path) -> Result<File, PublishError
     leftover.map_or_else(|| create_named(path, tmp), Ok)
 }
 
-/// Removes a leftover. It is not overwritten instead, because an earlier sync of this file may have failed.
+/// Removes a leftover. It is not overwritten instead, because an earlier sync of this file may have
+/// failed.
 fn remove_leftover(path: &Path, tmp: &Path) -> Result<(), PublishError> {
     // While this holds the lock, no other run removes or renames the file.
     if let Some(_locked) = open_leftover(path, tmp, Purpose::Remove)? {
@@ -244,8 +253,8 @@ enum Purpose {
 
 /// Opens and locks a leftover; `None` if there is none.
 ///
-/// It is opened for writing, since NFS can lock no other file. To remove a file that this user may not write to,
-/// opening it for reading is enough.
+/// It is opened for writing, since NFS can lock no other file. To remove a file that this user may
+/// not write to, opening it for reading is enough.
 fn open_leftover(path: &Path, tmp: &Path, purpose: Purpose) -> Result<Option<File>, PublishError> {
     let fail = PublishError::io("replace", tmp);
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();

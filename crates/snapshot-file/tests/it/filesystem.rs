@@ -1,4 +1,5 @@
-//! Tests that directories for temporary files are tried in order, and that nothing outside a tree is removed with it.
+//! Tests that directories for temporary files are tried in order, and that nothing outside a tree
+//! is removed with it.
 
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;

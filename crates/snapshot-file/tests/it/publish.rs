@@ -428,7 +428,8 @@ fn a_file_that_takes_the_place_of_another_gets_its_mode_and_owner() {
 fn a_file_that_takes_the_place_of_another_gets_its_acl_and_attributes_and_no_others() {
     /// That of a directory, which its new files inherit, and that of a file.
     const ACLS: [&str; 2] = ["system.posix_acl_default", "system.posix_acl_access"];
-    // The user 4711 may read: version 2, then tag, rights and ID of owner, user, group, mask and others.
+    // The user 4711 may read: version 2, then tag, rights and ID of owner, user, group, mask and
+    // others.
     let acl = [
         (1, 6, !0),
         (2, 4, 4711),

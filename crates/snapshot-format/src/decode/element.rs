@@ -1,9 +1,10 @@
 //! Reads single elements of a snapshot from contiguous bytes.
 //!
-//! Each field is checked before the next one is read, so that the error for some bytes does not depend on what follows
-//! them. `state` checks what depends on earlier elements.
+//! Each field is checked before the next one is read, so that the error for some bytes does not
+//! depend on what follows them. `state` checks what depends on earlier elements.
 //!
-//! The functions for an entry are always inlined: passing their results through memory costs more than reading.
+//! The functions for an entry are always inlined: passing their results through memory costs more
+//! than reading.
 
 use crate::error::DecodeError;
 use crate::framing::{Framing, sealed};

@@ -1,7 +1,7 @@
 //! The streaming decoder: it takes input in slices of any size and emits borrowed items.
 //!
-//! `element` parses single elements from contiguous bytes, and `state` enforces their order. This module reassembles
-//! elements that span two slices and computes the digest.
+//! `element` parses single elements from contiguous bytes, and `state` enforces their order. This
+//! module reassembles elements that span two slices and computes the digest.
 
 mod element;
 mod event;
@@ -48,14 +48,21 @@ pub(crate) fn entries(
 
 /// Adapts a fallible callback for [`Decoder::push`] or [`VersionedDecoder::push`].
 ///
-/// After the first error, the callback is not called again and [`finish`](Self::finish) returns that error. The decoder
-/// still reads all input, so the caller can report an invalid snapshot in preference to the callback's error.
+/// After the first error, the callback is not called again and [`finish`](Self::finish) returns
+/// that error. The decoder still reads all input, so the caller can report an invalid snapshot in
+/// preference to the callback's error.
 ///
 /// ```
-/// use snapshot_format::{Encoder, Epoch, Event, FallibleCallback, FormatVersion, Item, SealedHeader, VersionedDecoder};
+/// use snapshot_format::{
+///     Encoder, Epoch, Event, FallibleCallback, FormatVersion, Item, SealedHeader, VersionedDecoder
+/// };
 ///
 /// let header = SealedHeader::offline(Epoch(7));
-/// let file = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?.finish_versioned()?.base.sink;
+/// let file = Encoder::sealed_versioned(
+///     Vec::new(),
+///     &header,
+///     FormatVersion::V2
+/// )?.finish_versioned()?.base.sink;
 /// let mut callback = FallibleCallback::of_items(|item| match item {
 ///     Item::Event(Event::SectionStart(table)) => Err(table),
 ///     _ => Ok(()),
@@ -136,17 +143,22 @@ pub struct Decoded {
     pub counts: PerTable<u64>,
 }
 
-/// Decodes a snapshot of any version and framing, strictly (`docs/format.md`, "Rules of the decoder").
+/// Decodes a snapshot of any version and framing, strictly (`docs/format.md`, "Rules of the
+/// decoder").
 ///
-/// Only the canonical encoding is accepted. The items and the result do not depend on how the input is sliced. Memory
-/// use is bounded by the longest entry, whatever lengths the input claims. After an error, every call returns the same
-/// error.
+/// Only the canonical encoding is accepted. The items and the result do not depend on how the input
+/// is sliced. Memory use is bounded by the longest entry, whatever lengths the input claims. After
+/// an error, every call returns the same error.
 ///
 /// ```
 /// use snapshot_format::{Encoder, Epoch, FormatVersion, Item, SealedHeader, VersionedDecoder};
 ///
 /// let header = SealedHeader::offline(Epoch(7));
-/// let file = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?.finish_versioned()?.base.sink;
+/// let file = Encoder::sealed_versioned(
+///     Vec::new(),
+///     &header,
+///     FormatVersion::V2
+/// )?.finish_versioned()?.base.sink;
 ///
 /// let mut decoder = VersionedDecoder::new();
 /// let mut marks = 0;
@@ -189,9 +201,9 @@ impl VersionedDecoder {
         Self::begin(Some(framing), false)
     }
 
-    /// Creates a decoder that extracts rows without validating or hashing them. Use it only for a file that another
-    /// decoder validates or that an [`Encoder`](crate::Encoder) just wrote. The counts of a counted file need not be
-    /// filled in yet.
+    /// Creates a decoder that extracts rows without validating or hashing them. Use it only for a
+    /// file that another decoder validates or that an [`Encoder`](crate::Encoder) just wrote. The
+    /// counts of a counted file need not be filled in yet.
     #[must_use]
     pub fn of_validated() -> Self {
         Self::begin(None, true)
@@ -219,7 +231,8 @@ impl VersionedDecoder {
     ///
     /// # Errors
     ///
-    /// The first violation of the format. Items that were already emitted belong to an invalid file.
+    /// The first violation of the format. Items that were already emitted belong to an invalid
+    /// file.
     pub fn push(
         &mut self,
         input: &[u8],
@@ -324,8 +337,8 @@ impl VersionedDecoder {
         }
     }
 
-    /// Completes the element that the previous slice left incomplete, and returns the rest of `input`, or `None` if the
-    /// element is still incomplete. `base` is the file offset of `input`.
+    /// Completes the element that the previous slice left incomplete, and returns the rest of
+    /// `input`, or `None` if the element is still incomplete. `base` is the file offset of `input`.
     fn join<'a>(
         &mut self,
         input: &'a [u8],

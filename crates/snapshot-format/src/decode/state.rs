@@ -1,5 +1,5 @@
-//! Knows in which order the elements of a snapshot follow each other, and checks the rules about several elements: the
-//! order of keys, and counts.
+//! Knows in which order the elements of a snapshot follow each other, and checks the rules about
+//! several elements: the order of keys, and counts.
 
 use alloc::boxed::Box;
 
@@ -41,7 +41,8 @@ pub(super) enum State {
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
     expected: Option<Framing>,
-    /// Whether another decoder or the encoder vouches for rows and checksum, so that they are not validated.
+    /// Whether another decoder or the encoder vouches for rows and checksum, so that they are not
+    /// validated.
     validated: bool,
     /// The newest version that is accepted.
     pub(super) newest: FormatVersion,
@@ -124,8 +125,8 @@ impl Machine {
         self.framing().tables().get(index).copied()
     }
 
-    /// Reads one element, or all complete entries that follow each other, from the beginning of `bytes`, and returns
-    /// their length. `offset` is the place of `bytes` in the file.
+    /// Reads one element, or all complete entries that follow each other, from the beginning of
+    /// `bytes`, and returns their length. `offset` is the place of `bytes` in the file.
     ///
     /// `digest` must cover all bytes before the trailer when the trailer is read.
     #[inline]
@@ -317,7 +318,8 @@ impl Machine {
     }
 }
 
-/// Decodes a mark and passes it on. Inlined, this would slow down the loops over the rows of the three tables.
+/// Decodes a mark and passes it on. Inlined, this would slow down the loops over the rows of the
+/// three tables.
 #[cold]
 #[inline(never)]
 fn mark(
@@ -329,8 +331,8 @@ fn mark(
     Ok(())
 }
 
-// The errors about an entry are made in functions of their own. Inlined, they would make the compiler take every key
-// apart for their layout, also that of a valid entry.
+// The errors about an entry are made in functions of their own. Inlined, they would make the
+// compiler take every key apart for their layout, also that of a valid entry.
 
 #[cold]
 #[inline(never)]

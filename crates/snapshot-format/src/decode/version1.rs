@@ -5,8 +5,8 @@ use crate::error::DecodeError;
 use crate::framing::Framing;
 use crate::version::FormatVersion;
 
-/// A decoder that emits [`Event`]s and accepts only version 1, because events cannot represent the marks of invalid
-/// blobs. Otherwise it behaves like [`VersionedDecoder`].
+/// A decoder that emits [`Event`]s and accepts only version 1, because events cannot represent the
+/// marks of invalid blobs. Otherwise it behaves like [`VersionedDecoder`].
 #[derive(Clone, Debug)]
 pub struct Decoder {
     inner: VersionedDecoder,

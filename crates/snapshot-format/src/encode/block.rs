@@ -13,7 +13,8 @@ use crate::table::Table;
 
 /// Entries of one table in key order, encoded as in a file.
 ///
-/// Any thread can fill a block. [`Encoder::append`](crate::Encoder::append) writes it, and checks the order of blocks.
+/// Any thread can fill a block. [`Encoder::append`](crate::Encoder::append) writes it, and checks
+/// the order of blocks.
 #[derive(Clone, Debug)]
 pub struct EntryBlock {
     framing: Framing,
@@ -48,8 +49,8 @@ impl EntryBlock {
     ///
     /// # Errors
     ///
-    /// If the key is not 32 bytes or is out of order, or the value is not the canonical BCS of a known variant. The
-    /// block is left unchanged.
+    /// If the key is not 32 bytes or is out of order, or the value is not the canonical BCS of a
+    /// known variant. The block is left unchanged.
     #[inline]
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), EntryError> {
         let Ok(key) = <&[u8; KEY_LEN]>::try_from(key) else {
@@ -73,7 +74,8 @@ impl EntryBlock {
         Ok(())
     }
 
-    /// Removes all entries but keeps the allocation. The next key must still be greater than the last one.
+    /// Removes all entries but keeps the allocation. The next key must still be greater than the
+    /// last one.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.count = 0;

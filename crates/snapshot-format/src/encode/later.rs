@@ -1,4 +1,5 @@
-//! Fills in the counts of the counted framing after all entries are written, so that one pass over the rows is enough.
+//! Fills in the counts of the counted framing after all entries are written, so that one pass over
+//! the rows is enough.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -33,8 +34,9 @@ pub trait AmendableSink: Sink {
     /// If a read fails.
     fn read_again(&mut self, on_bytes: &mut dyn FnMut(&[u8])) -> Result<(), Self::Error>;
 
-    /// Like [`read_again`](Self::read_again), but the sink may call `on_bytes` on another thread while it reads ahead.
-    /// The encoder calls this method. The default implementation does not read ahead.
+    /// Like [`read_again`](Self::read_again), but the sink may call `on_bytes` on another thread
+    /// while it reads ahead. The encoder calls this method. The default implementation does not
+    /// read ahead.
     ///
     /// # Errors
     ///
@@ -51,14 +53,16 @@ pub trait AmendableSink: Sink {
 pub(super) struct LaterCounts<S: Sink> {
     /// The offset and the value of each section's count, in file order.
     counts: Vec<(u64, u64)>,
-    /// A checksum of the bytes written so far, to verify the read-back. It is not part of the format, so it uses XXH3,
-    /// which is twice as fast as the digest.
+    /// A checksum of the bytes written so far, to verify the read-back. It is not part of the
+    /// format, so it uses XXH3, which is twice as fast as the digest.
     written: Box<XxHash3_64>,
-    /// A function pointer, because [`Encoder`](super::Encoder) also accepts sinks that cannot be amended.
+    /// A function pointer, because [`Encoder`](super::Encoder) also accepts sinks that cannot be
+    /// amended.
     fill: Fill<S>,
 }
 
-/// Writes numbers at their offsets. Takes the checksum that the bytes had before, and returns the digest they have after.
+/// Writes numbers at their offsets. Takes the checksum that the bytes had before, and returns the
+/// digest they have after.
 type Fill<S> = fn(&mut S, &[(u64, u64)], u64) -> Result<Digest, EncodeError<<S as Sink>::Error>>;
 
 impl<S: AmendableSink> LaterCounts<S> {
@@ -101,7 +105,8 @@ impl<S: Sink> fmt::Debug for LaterCounts<S> {
     }
 }
 
-/// Writes numbers at their offsets, in the place of zeros, and reads all bytes again for their digest.
+/// Writes numbers at their offsets, in the place of zeros, and reads all bytes again for their
+/// digest.
 fn fill<S: AmendableSink>(
     sink: &mut S,
     fields: &[(u64, u64)],

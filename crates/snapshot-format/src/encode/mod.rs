@@ -1,7 +1,7 @@
 //! The streaming encoder: it takes entries in order and writes them to a sink in constant memory.
 //!
-//! Only [`EntryBlock`] frames table entries. Threads may fill blocks concurrently; the output depends only on the
-//! entries.
+//! Only [`EntryBlock`] frames table entries. Threads may fill blocks concurrently; the output
+//! depends only on the entries.
 
 mod block;
 mod later;
@@ -40,9 +40,9 @@ pub struct Encoded<S> {
 
 /// Encodes a snapshot of either framing into a sink (`docs/format.md`).
 ///
-/// Entries must come in the order of [`Framing::tables`], and by key within a table. In version 2, the
-/// [marks](Self::mark) of invalid blobs follow. Sections may be empty. After an error, further calls return
-/// [`EncodeError::Poisoned`], and the sink holds no valid snapshot.
+/// Entries must come in the order of [`Framing::tables`], and by key within a table. In version 2,
+/// the [marks](Self::mark) of invalid blobs follow. Sections may be empty. After an error, further
+/// calls return [`EncodeError::Poisoned`], and the sink holds no valid snapshot.
 ///
 /// ```
 /// use snapshot_format::{Encoder, Epoch, ObjectId, Record, SealedHeader, StoragePoolInfo};
@@ -50,7 +50,8 @@ pub struct Encoded<S> {
 ///
 /// let header = SealedHeader::offline(Epoch(7));
 /// let mut encoder = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1)?;
-/// let pool = StoragePoolInfo::V1(StoragePoolInfoV1 { start_epoch: Epoch(1), end_epoch: Epoch(9) });
+/// let pool =
+///     StoragePoolInfo::V1(StoragePoolInfoV1 { start_epoch: Epoch(1), end_epoch: Epoch(9) });
 /// encoder.record(&ObjectId::new([0xab; 32]), &Record::StoragePoolInfo(pool))?;
 /// let snapshot = encoder.finish_versioned()?.base;
 /// assert_eq!(snapshot.sink.len(), 12 + 53 + 10 + 10 + (10 + 41 + 9) + 8);
@@ -226,8 +227,8 @@ impl<S: Sink> Encoder<S> {
     ///
     /// # Errors
     ///
-    /// If the key is not 32 bytes or is out of order, the value is not canonical, the table's section is already
-    /// closed, or the sink fails.
+    /// If the key is not 32 bytes or is out of order, the value is not canonical, the table's
+    /// section is already closed, or the sink fails.
     pub fn entry(
         &mut self,
         table: Table,
@@ -257,8 +258,8 @@ impl<S: Sink> Encoder<S> {
     ///
     /// # Errors
     ///
-    /// If the block has the wrong framing, its table's section is already closed, its first key is out of order, or the
-    /// sink fails.
+    /// If the block has the wrong framing, its table's section is already closed, its first key is
+    /// out of order, or the sink fails.
     pub fn append(&mut self, block: &EntryBlock) -> Result<(), EncodeError<S::Error>> {
         self.guarded(|encoder| {
             if block.framing() != encoder.framing() {
@@ -463,7 +464,8 @@ impl<S: Sink> Encoder<S> {
         Ok(())
     }
 
-    /// Writes a block to the open section, after checking that its keys are above those of the section.
+    /// Writes a block to the open section, after checking that its keys are above those of the
+    /// section.
     fn write_block(&mut self, block: &EntryBlock) -> Result<(), EncodeError<S::Error>> {
         let (Some(first), Some(last)) = (block.first_key(), block.last_key()) else {
             return Ok(());

@@ -1,4 +1,5 @@
-//! The two framings and their detection. `sealed` and `counted` implement what differs between them.
+//! The two framings and their detection. `sealed` and `counted` implement what differs between
+//! them.
 
 pub(crate) mod counted;
 pub(crate) mod sealed;
@@ -19,7 +20,8 @@ use crate::table::Table;
 pub enum Framing {
     /// The canonical framing: fixed-width lengths, a count after each section, a checksum trailer.
     Sealed,
-    /// The framing that nodes write since v1.51: ULEB128 lengths, a count before each section, no trailer.
+    /// The framing that nodes write since v1.51: ULEB128 lengths, a count before each section, no
+    /// trailer.
     Counted,
 }
 

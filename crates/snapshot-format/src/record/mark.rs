@@ -32,7 +32,8 @@ impl InvalidBlob {
     /// Length in bytes of a mark's value in a snapshot.
     pub const VALUE_LEN: usize = 46;
 
-    /// The mark's key in a snapshot: the bytes of the blob ID, in the key type that all tables share.
+    /// The mark's key in a snapshot: the bytes of the blob ID, in the key type that all tables
+    /// share.
     #[must_use]
     pub const fn key(&self) -> ObjectId {
         ObjectId::new(*self.blob_id.as_bytes())

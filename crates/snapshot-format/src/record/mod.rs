@@ -1,6 +1,7 @@
 //! The values of the three tables: typed, and validated in place (`docs/format.md`, "Values").
 //!
-//! `decode` is written by hand and `encode` is derived by serde, so tests can check one against the other.
+//! `decode` is written by hand and `encode` is derived by serde, so tests can check one against the
+//! other.
 
 mod mark;
 mod per_object;
@@ -80,7 +81,8 @@ pub fn validate(table: Table, value: &[u8]) -> Result<(), ValueError> {
     explain(table, value)
 }
 
-/// The compiler reduces this function to a few comparisons, because it needs neither the value nor the error.
+/// The compiler reduces this function to a few comparisons, because it needs neither the value nor
+/// the error.
 #[inline(never)]
 fn is_valid(table: Table, value: &[u8]) -> bool {
     read(table, value).is_ok()

@@ -43,7 +43,8 @@ impl PerObjectPooledBlobInfo {
         Self::read(value)
     }
 
-    /// Like [`Self::decode`]. This is always inlined, so that [`validate`](super::validate) does not build the value.
+    /// Like [`Self::decode`]. This is always inlined, so that [`validate`](super::validate) does
+    /// not build the value.
     #[inline(always)]
     pub(super) fn read(value: &[u8]) -> Result<Self, ValueError> {
         let mut fields = Fields::new(value);

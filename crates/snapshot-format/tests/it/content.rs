@@ -8,7 +8,8 @@ use snapshot_format::{
     VersionedDecoder,
 };
 
-/// The digest of the rows in a file, whether they are handed out by a decoder or found in slices of it.
+/// The digest of the rows in a file, whether they are handed out by a decoder or found in slices of
+/// it.
 fn digest(file: &[u8]) -> ContentDigest {
     let [mut rows, mut slices] = [ContentHasher::new(), ContentHasher::new()];
     decode_slices([file], |item| rows.item(&item)).expect("a snapshot");
@@ -122,7 +123,11 @@ proptest! {
     }
 
     #[test]
-    fn of_validated_finds_all_items_without_counts(content in content(), counted in counted_header(), slice in 1..200_usize) {
+    fn of_validated_finds_all_items_without_counts(
+        content in content(),
+        counted in counted_header(),
+        slice in 1..200_usize
+    ) {
         let counted = Content { header: Header::Counted(counted), ..content };
         let (mut decoder, mut items) = (VersionedDecoder::of_validated(), Vec::new());
         for slice in without_counts(&counted).chunks(slice) {
@@ -160,7 +165,10 @@ proptest! {
             let rows = marks.iter().map(|mark| (mark.key(), mark.value().to_vec()));
             range(RangeHasher::of_marks(&[]), rows)
         });
-        prop_assert_eq!(ContentDigest::of_tables_and_marks(&tables, marks), digest(&content.bytes()));
+        prop_assert_eq!(
+            ContentDigest::of_tables_and_marks(&tables, marks),
+            digest(&content.bytes())
+        );
     }
 
     #[test]
@@ -173,7 +181,11 @@ proptest! {
     }
 
     #[test]
-    fn any_row_shows(content in content(), row in any::<prop::sample::Index>(), in_table in any::<prop::sample::Index>()) {
+    fn any_row_shows(
+        content in content(),
+        row in any::<prop::sample::Index>(),
+        in_table in any::<prop::sample::Index>()
+    ) {
         let table = Table::ALL[in_table.index(Table::ALL.len())];
         let mut other = content.clone();
         prop_assume!(!other.tables[table].is_empty());

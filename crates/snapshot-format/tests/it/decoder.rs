@@ -1,4 +1,5 @@
-//! How the decoder is driven: framing, events, status, ends, chunks, and claims it does not believe.
+//! How the decoder is driven: framing, events, status, ends, chunks, and claims it does not
+//! believe.
 
 use crate::common::{Owned, cause, decode, transcript, vectors};
 use snapshot_format::{
@@ -211,7 +212,8 @@ fn a_chunk_is_decoded_but_is_not_a_whole_snapshot() {
     assert_eq!(refused, Err(NotWhole { chunk }));
     assert_eq!(
         refused.unwrap_err().to_string(),
-        "this is chunk 1 of 3 (counting from 0), not a complete snapshot: the other chunks are needed too"
+        "this is chunk 1 of 3 (counting from 0), not a complete snapshot: the other chunks are \
+         needed too"
     );
     for name in ["sealed-typical", "counted-typical"] {
         let header = decode(&file(name)).unwrap().header;

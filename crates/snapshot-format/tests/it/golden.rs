@@ -168,7 +168,8 @@ fn key(byte: u8) -> ObjectId {
     ObjectId::new([byte; 32])
 }
 
-// SF-020, SF-040, SF-060: these bytes were written by hand, their checksum computed by another program.
+// SF-020, SF-040, SF-060: these bytes were written by hand, their checksum computed by another
+// program.
 #[test]
 fn the_encoder_writes_the_sealed_file_that_was_assembled_by_hand() {
     let content = Content {

@@ -38,7 +38,8 @@ fn typical() -> InvalidBlobs {
     InvalidBlobs::new(Epoch(25), vec![blob(1, 24), blob(2, 0), blob(3, 7)]).unwrap()
 }
 
-/// Any list of either version. An epoch of 0 leaves none in which a blob could have been found invalid.
+/// Any list of either version. An epoch of 0 leaves none in which a blob could have been found
+/// invalid.
 fn list() -> impl Strategy<Value = InvalidBlobs> {
     (1..=u32::MAX, any::<bool>()).prop_flat_map(|(epoch, is_complete)| {
         btree_map(bytes32(), (0..epoch, event_id()), 0..6).prop_map(move |blobs: BTreeMap<_, _>| {
@@ -266,6 +267,7 @@ fn a_digest_is_read_as_it_is_printed() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "`0123456789abcdef` is not a digest of invalid blobs: expected 64 hex digits; a file digest has 16"
+        "`0123456789abcdef` is not a digest of invalid blobs: expected 64 hex digits; a file \
+         digest has 16"
     );
 }

@@ -1,4 +1,5 @@
-//! Format version 2: the section with the marks, chunks with marks, and the entry points that only know version 1.
+//! Format version 2: the section with the marks, chunks with marks, and the entry points that only
+//! know version 1.
 //!
 //! The properties in `properties.rs` and `content.rs` hold for both versions.
 
@@ -148,7 +149,8 @@ fn counted_encoder_rejects_wrong_number_of_marks() {
     }
 }
 
-/// Splits a sealed snapshot of version 2 as [`ChunkPlan`] decides. The headers have no chunk positions yet.
+/// Splits a sealed snapshot of version 2 as [`ChunkPlan`] decides. The headers have no chunk
+/// positions yet.
 fn split(content: &Content, header: &SealedHeader, limit: u64) -> Vec<Content> {
     let mut plan = ChunkPlan::new_versioned(header, FormatVersion::V2, limit).unwrap();
     let empty = Content {
@@ -184,7 +186,8 @@ fn split(content: &Content, header: &SealedHeader, limit: u64) -> Vec<Content> {
     chunks
 }
 
-/// Encodes and decodes `chunks` as a set. Returns the joined header, and a hasher that has all items.
+/// Encodes and decodes `chunks` as a set. Returns the joined header, and a hasher that has all
+/// items.
 fn join(
     header: SealedHeader,
     chunks: &[Content],
@@ -287,9 +290,13 @@ proptest! {
     #[test]
     fn counted_later_equals_counted(content in content(), header in counted_header()) {
         let content = Content { header: Header::Counted(header), ..content };
-        let encoder = Encoder::counted_later_versioned(Vec::new(), &header, content.counts().version);
+        let encoder =
+            Encoder::counted_later_versioned(Vec::new(), &header, content.counts().version);
         let (later, ahead) = (content.write(encoder.unwrap()), content.encode());
-        prop_assert_eq!((later.sink, later.digest, later.size), (ahead.sink, ahead.digest, ahead.size));
+        prop_assert_eq!(
+            (later.sink, later.digest, later.size),
+            (ahead.sink, ahead.digest, ahead.size)
+        );
     }
 
     #[test]
@@ -299,7 +306,8 @@ proptest! {
         let (items, outcome) = transcript([file.as_slice()]);
         let expected = match items.split_first() {
             Some((Owned::Version(FormatVersion::V2), _)) => (&[][..], Err(UNKNOWN_VERSION)),
-            first => (first.map_or(&[][..], |(_, events)| events), outcome.map(|decoded| decoded.base)),
+            first =>
+                (first.map_or(&[][..], |(_, events)| events), outcome.map(|decoded| decoded.base)),
         };
         prop_assert_eq!((events.as_slice(), decoder.end()), expected);
     }

@@ -81,7 +81,8 @@ proptest! {
         prop_assert_eq!(Content::decode(&encoded.sink).unwrap(), content);
     }
 
-    // SF-070, the other way: of all byte strings, changed ones included, one is accepted for a content.
+    // SF-070, the other way: of all byte strings, changed ones included, one is accepted for a
+    // content.
     #[test]
     fn what_is_accepted_encodes_to_itself((file, _cuts) in sliced_file()) {
         if let Ok(content) = Content::decode(&file) {
@@ -134,12 +135,18 @@ proptest! {
 
     // SF-061
     #[test]
-    fn variant_indexes_are_known_unknown_or_damage(table in table(), index in vec(any::<u8>(), 1..7)) {
+    fn variant_indexes_are_known_unknown_or_damage(
+        table in table(),
+        index in vec(any::<u8>(), 1..7)
+    ) {
         let value = [index.as_slice(), &[0; 200]].concat();
         let read = validate(table, &value);
         match minimal_uleb128(&value) {
             Some(0) => prop_assert!(
-                !matches!(read, Err(ValueError::UnknownVariant { .. } | ValueError::InvalidVariantIndex)),
+                !matches!(
+                    read,
+                    Err(ValueError::UnknownVariant { .. } | ValueError::InvalidVariantIndex)
+                ),
                 "{:?}", read
             ),
             Some(got) => prop_assert_eq!(read, Err(ValueError::UnknownVariant { got })),

@@ -252,7 +252,8 @@ fn json_forms() {
         ),
         element_index: 77,
     };
-    // Written at once: a `serde_json::Value` sorts the fields, unless another package of the build asks it not to.
+    // Written at once: a `serde_json::Value` sorts the fields, unless another package of the build
+    // asks it not to.
     let forms = (
         Header::Sealed(header),
         Digest(0xab),

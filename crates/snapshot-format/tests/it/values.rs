@@ -1,4 +1,5 @@
-//! Values that are read in place: the numbers at their limits, and where errors say that something is wrong.
+//! Values that are read in place: the numbers at their limits, and where errors say that something
+//! is wrong.
 
 use snapshot_format::{Fields, StoragePoolInfo, ValueError};
 

@@ -16,18 +16,19 @@ use snapshot_format::Digest;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each message names its fields")]
 pub enum OpenWarning {
-    #[error("the database is in use{}: results may be inconsistent, so do not compare its digest", by(*pid))]
+    #[error("the database is in use{}: results may be inconsistent, so do not compare its \
+        digest", by(*pid))]
     Live { pid: Option<u32> },
     #[error("rows may be missing because the write-ahead log is corrupt: {cause}")]
     DamagedWal { cause: String },
     #[error(
-        "the last record of {log} is incomplete and is ignored, which is normal after a node was killed; if this is a \
-         copy, make sure that the original also has {bytes} bytes"
+        "the last record of {log} is incomplete and is ignored, which is normal after a node was \
+         killed; if this is a copy, make sure that the original also has {bytes} bytes"
     )]
     KilledWrite { log: PathBuf, bytes: u64 },
     #[error(
-        "rows may be missing if {manifest} was truncated: it does not list {}; a killed node also leaves such files, so \
-         compare the digest with another node's or use a checkpoint",
+        "rows may be missing if {manifest} was truncated: it does not list {}; a killed node also \
+         leaves such files, so compare the digest with another node's or use a checkpoint",
         listed(files)
     )]
     UnreferencedFiles {
@@ -35,8 +36,8 @@ pub enum OpenWarning {
         files: Vec<PathBuf>,
     },
     #[error(
-        "cannot check whether {manifest} was truncated: it has the unknown field {tag}, perhaps from a RocksDB newer \
-         than 8.10"
+        "cannot check whether {manifest} was truncated: it has the unknown field {tag}, perhaps \
+         from a RocksDB newer than 8.10"
     )]
     UncheckedManifest { manifest: PathBuf, tag: u32 },
 }
@@ -60,16 +61,20 @@ pub enum OpenError {
         found: Option<PathBuf>,
     },
     #[error(
-        "{path} is a RocksDB backup repository (meta, shared_checksum, private), not a database: restore a backup from \
-         it first, then specify the restored directory"
+        "{path} is a RocksDB backup repository (meta, shared_checksum, private), not a database: \
+         restore a backup from it first, then specify the restored directory"
     )]
     BackupRepository { path: PathBuf },
     #[error("{path} is in use{}: stop the node, or use a checkpoint", by(*pid))]
     InUse { path: PathBuf, pid: Option<u32> },
     /// An earlier version was interrupted when it replaced tables of the database.
     #[error(
-        "{path} is not complete: a restore that replaced its tables was interrupted{}; restore again to finish it",
-        digest.map_or_else(String::new, |digest| format!(" (file digest of the snapshot: {digest})"))
+        "{path} is not complete: a restore that replaced its tables was interrupted{}; restore \
+         again to finish it",
+        digest.map_or_else(
+            String::new,
+            |digest| format!(" (file digest of the snapshot: {digest})")
+        )
     )]
     Unfinished {
         path: PathBuf,
@@ -82,8 +87,8 @@ pub enum OpenError {
     #[error(transparent)]
     Log(#[from] WalError),
     #[error(
-        "{manifest} does not list {}: it was truncated, or is out of date; take another checkpoint, \
-         or copy the database again",
+        "{manifest} does not list {}: it was truncated, or is out of date; take another \
+         checkpoint, or copy the database again",
         listed(files)
     )]
     UnreferencedFiles {
@@ -91,7 +96,8 @@ pub enum OpenError {
         files: Vec<PathBuf>,
     },
     #[error(
-        "{path} has no column family {}: it is not a storage node's database, or the node is too old (it has: {})",
+        "{path} has no column family {}: it is not a storage node's database, or the node is too \
+         old (it has: {})",
         missing.join(", "),
         present.join(", ")
     )]
@@ -101,8 +107,9 @@ pub enum OpenError {
         present: Vec<String>,
     },
     #[error(
-        "{path} keeps its write-ahead logs in {wal_dir} (wal_dir in {options}), which is not supported: stop the node \
-         and copy both into one directory, without the OPTIONS files, or use a checkpoint"
+        "{path} keeps its write-ahead logs in {wal_dir} (wal_dir in {options}), which is not \
+         supported: stop the node and copy both into one directory, without the OPTIONS files, or \
+         use a checkpoint"
     )]
     LogsElsewhere {
         path: PathBuf,
@@ -110,8 +117,8 @@ pub enum OpenError {
         options: PathBuf,
     },
     #[error(
-        "{path} has files of {family} in another directory (number {path_id} of its db_paths or cf_paths): databases \
-         that span several directories are not supported"
+        "{path} has files of {family} in another directory (number {path_id} of its db_paths or \
+         cf_paths): databases that span several directories are not supported"
     )]
     OtherPath {
         path: PathBuf,
@@ -119,14 +126,17 @@ pub enum OpenError {
         path_id: u32,
     },
     #[error(
-        "{file} is missing{}, and it holds rows of {family}: take another checkpoint, or copy the database again with \
-         all its files",
-        fs::read_link(file).map_or_else(|_| String::new(), |to| format!(" (it is a symlink to {})", to.display()))
+        "{file} is missing{}, and it holds rows of {family}: take another checkpoint, or copy the \
+         database again with all its files",
+        fs::read_link(file).map_or_else(
+            |_| String::new(),
+            |to| format!(" (it is a symlink to {})", to.display())
+        )
     )]
     MissingFile { file: PathBuf, family: String },
     #[error(
-        "{file} has {got} bytes, but the manifest records {expected}: this file of {family} was truncated or replaced; \
-         take another checkpoint, or copy the database again"
+        "{file} has {got} bytes, but the manifest records {expected}: this file of {family} was \
+         truncated or replaced; take another checkpoint, or copy the database again"
     )]
     WrongSize {
         file: PathBuf,
@@ -135,8 +145,8 @@ pub enum OpenError {
         got: u64,
     },
     #[error(
-        "{file} has no valid SST footer: the end of this file of {family} was lost, for example in a power failure; take \
-         another checkpoint, or copy the database again"
+        "{file} has no valid SST footer: the end of this file of {family} was lost, for example in \
+         a power failure; take another checkpoint, or copy the database again"
     )]
     CutTable { file: PathBuf, family: String },
     #[error(
@@ -144,8 +154,8 @@ pub enum OpenError {
     )]
     NotUtf8 { path: PathBuf },
     #[error(
-        "{path} changed while it was being opened because a node started, so the data may be inconsistent; stop the \
-         node, or use a checkpoint"
+        "{path} changed while it was being opened because a node started, so the data may be \
+         inconsistent; stop the node, or use a checkpoint"
     )]
     Changed { path: PathBuf },
     #[error(
@@ -158,19 +168,19 @@ pub enum OpenError {
     #[error(transparent)]
     Limit(#[from] LimitError),
     #[error(
-        "too many open files for {path}: the limit is {limit}; raise it to at least {needed} (`ulimit -n {needed}`, or \
-         LimitNOFILE in a systemd unit)"
+        "too many open files for {path}: the limit is {limit}; raise it to at least {needed} \
+         (`ulimit -n {needed}`, or LimitNOFILE in a systemd unit)"
     )]
     TooManyFiles {
         path: PathBuf,
         limit: u64,
         needed: u64,
     },
-    /// The log is damaged at a place from where on other tables already hold rows. With `torn`, its last record is
-    /// incomplete and nothing else is wrong.
+    /// The log is damaged at a place from where on other tables already hold rows. With `torn`, its
+    /// last record is incomplete and nothing else is wrong.
     #[error(
-        "{path} cannot be recovered: its write-ahead log is corrupt, and tables hold rows from after the corruption; copy \
-         the database again with all its .log files, or use a checkpoint"
+        "{path} cannot be recovered: its write-ahead log is corrupt, and tables hold rows from \
+         after the corruption; copy the database again with all its .log files, or use a checkpoint"
     )]
     AheadOfLogs {
         path: PathBuf,
@@ -180,14 +190,14 @@ pub enum OpenError {
     #[error("cannot read {path}: {}", without_compression(method))]
     Compression { path: PathBuf, method: String },
     #[error(
-        "{path} was written by a newer RocksDB: its SST files have format {format}, which needs {}; rebuild this \
-         program with a newer `rocksdb` crate",
+        "{path} was written by a newer RocksDB: its SST files have format {format}, which needs \
+         {}; rebuild this program with a newer `rocksdb` crate",
         if *format == 7 { "RocksDB 10.4 or later" } else { "a later release" }
     )]
     NewerTables { path: PathBuf, format: u32 },
     #[error(
-        "cannot create temporary symlinks to the files of {path}, which are needed to open it without changing it; set \
-         TMPDIR to a writable directory"
+        "cannot create temporary symlinks to the files of {path}, which are needed to open it \
+         without changing it; set TMPDIR to a writable directory"
     )]
     Links { path: PathBuf, source: io::Error },
     #[error("RocksDB cannot open {path}")]
@@ -214,7 +224,8 @@ pub enum OptionsFileError {
 }
 
 impl OpenError {
-    /// Whether the files were read and are not those of a complete database. Any other error leaves that open.
+    /// Whether the files were read and are not those of a complete database. Any other error leaves
+    /// that open.
     #[must_use]
     pub fn is_verdict(&self) -> bool {
         match self {

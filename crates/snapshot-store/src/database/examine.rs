@@ -1,5 +1,5 @@
-//! Checks a database before RocksDB opens it. RocksDB would overlook these faults, or end the process. Nothing here
-//! writes.
+//! Checks a database before RocksDB opens it. RocksDB would overlook these faults, or end the
+//! process. Nothing here writes.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,8 +23,8 @@ const READING_WAL: Stage = Stage {
 /// How damage to the write-ahead logs is treated (`docs/tables.md`, "The WAL").
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum WalRecovery {
-    /// Any damage is an error. Only this mode guarantees that all rows are there. The last record of a killed node is
-    /// no damage: the node never acknowledged it, and drops it, too.
+    /// Any damage is an error. Only this mode guarantees that all rows are there. The last record
+    /// of a killed node is no damage: the node never acknowledged it, and drops it, too.
     #[default]
     Absolute,
     /// An incomplete last record of the last log is dropped. All other damage is an error.
@@ -33,8 +33,9 @@ pub enum WalRecovery {
     PointInTime,
 }
 
-/// The modes for logs that end in harmless bytes. Each accepts some logs that the other refuses: the first refuses
-/// checksums that do not match and zeroes behind an incomplete record, the second tables that have later rows.
+/// The modes for logs that end in harmless bytes. Each accepts some logs that the other refuses:
+/// the first refuses checksums that do not match and zeroes behind an incomplete record, the second
+/// tables that have later rows.
 const LENIENT: &[DBRecoveryMode] = &[
     DBRecoveryMode::TolerateCorruptedTailRecords,
     DBRecoveryMode::PointInTime,
@@ -119,8 +120,9 @@ pub(crate) struct Examined {
     pub(crate) extract: Option<Extract>,
 }
 
-/// Refuses a database whose newest `OPTIONS-*` file names another directory for the write-ahead logs. RocksDB would
-/// read the tables without these logs. A checkpoint has its own logs, whatever the node's options say.
+/// Refuses a database whose newest `OPTIONS-*` file names another directory for the write-ahead
+/// logs. RocksDB would read the tables without these logs. A checkpoint has its own logs, whatever
+/// the node's options say.
 pub(super) fn require_own_logs(path: &Path) -> Result<(), OpenError> {
     if rocksdb_logs::opened_for_writing(path).is_none() {
         return Ok(());
@@ -150,8 +152,8 @@ pub(super) fn require_own_logs(path: &Path) -> Result<(), OpenError> {
     }
 }
 
-/// The directory for logs in the section `[DBOptions]` of an options file. RocksDB 8.10 writes none if the logs are in
-/// the database's own directory.
+/// The directory for logs in the section `[DBOptions]` of an options file. RocksDB 8.10 writes none
+/// if the logs are in the database's own directory.
 fn wal_dir(text: &str) -> Option<PathBuf> {
     let lines = text.lines().map(str::trim);
     let section = lines.skip_while(|line| *line != "[DBOptions]").skip(1);
@@ -170,8 +172,8 @@ fn wal_dir(text: &str) -> Option<PathBuf> {
     (!dir.is_empty()).then(|| dir.into())
 }
 
-/// Refuses a database if a file of any column family is missing, has another length, or is in another directory.
-/// RocksDB checks only the column families that it opens.
+/// Refuses a database if a file of any column family is missing, has another length, or is in
+/// another directory. RocksDB checks only the column families that it opens.
 pub(crate) fn require_all_files(path: &Path) -> Result<(), OpenError> {
     let manifest = rocksdb_logs::read_manifest(path)?;
     let mut families = manifest.families.values();
@@ -213,7 +215,8 @@ pub(super) fn require_families(
     })
 }
 
-/// As [`require_all_files`], for a single column family. Returns the newest format of its table files.
+/// As [`require_all_files`], for a single column family. Returns the newest format of its table
+/// files.
 pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<u32, OpenError> {
     require_family_files_in(path, path, family)
 }
@@ -284,8 +287,8 @@ pub(super) fn verify_manifest(path: &Path, live: bool) -> Result<Option<OpenWarn
         return Ok(None);
     }
 
-    // A checkpoint has only files that it needs. In other databases, a process that was killed while it wrote table
-    // files leaves unknown ones, which RocksDB ignores.
+    // A checkpoint has only files that it needs. In other databases, a process that was killed
+    // while it wrote table files leaves unknown ones, which RocksDB ignores.
     if !live && rocksdb_logs::opened_for_writing(path).is_none() {
         return Err(OpenError::UnreferencedFiles { manifest, files });
     }
@@ -379,11 +382,12 @@ fn tolerate(
     Ok(damage)
 }
 
-/// The newest table format of RocksDB 8.10 (`kLatestFormatVersion`). This program's RocksDB, which may be newer, reads
-/// it.
+/// The newest table format of RocksDB 8.10 (`kLatestFormatVersion`). This program's RocksDB, which
+/// may be newer, reads it.
 const NEWEST_FORMAT: u32 = 6;
 
-/// The last bytes of each table file. The number of its format is in front of them (`Footer::EncodeTo`).
+/// The last bytes of each table file. The number of its format is in front of them
+/// (`Footer::EncodeTo`).
 const MAGIC: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
 
 /// Rejects the database in `path` if the linked RocksDB cannot read table files of `format`.
@@ -407,8 +411,8 @@ fn format_of(file: &Path, length: u64) -> io::Result<Option<u32>> {
     Ok((magic == MAGIC && (1..=PLAUSIBLE).contains(&format)).then_some(format))
 }
 
-/// Whether this program's RocksDB knows a format. It has no function for that, but refuses options with an unknown
-/// format (`BlockBasedTableFactory::ValidateOptions`).
+/// Whether this program's RocksDB knows a format. It has no function for that, but refuses options
+/// with an unknown format (`BlockBasedTableFactory::ValidateOptions`).
 fn is_known(format: u32) -> bool {
     let mut table = BlockBasedOptions::default();
     table.set_format_version(i32::try_from(format).unwrap_or(i32::MAX));

@@ -196,8 +196,9 @@ impl Opener<'_> {
     }
 }
 
-/// Refuses a database on which a node has started since `stamp` was taken. RocksDB now has all logs in memory and all
-/// tables open, so a node that starts later cannot change the rows that are read. It can only make reading fail.
+/// Refuses a database on which a node has started since `stamp` was taken. RocksDB now has all logs
+/// in memory and all tables open, so a node that starts later cannot change the rows that are read.
+/// It can only make reading fail.
 fn require_unchanged(
     path: &Path,
     stamp: &Stamp,
@@ -207,7 +208,8 @@ fn require_unchanged(
     if matches!(warnings.first(), Some(OpenWarning::Live { .. })) {
         return Ok(());
     }
-    // The files are compared before the lock is checked. In the other order, a node could start unseen in between.
+    // The files are compared before the lock is checked. In the other order, a node could start
+    // unseen in between.
     let is_unchanged = Stamp::take(path).is_ok_and(|now| now == *stamp);
     let pid = match lock::holder(path)? {
         LockState::Held { pid } => pid,
@@ -221,12 +223,13 @@ fn require_unchanged(
     Ok(())
 }
 
-/// The files that a node changes as soon as it opens its database: RocksDB begins a manifest and names it in `CURRENT`.
+/// The files that a node changes as soon as it opens its database: RocksDB begins a manifest and
+/// names it in `CURRENT`.
 #[derive(Debug, PartialEq, Eq)]
 struct Stamp {
     current: Vec<u8>,
-    /// The length of the manifest that `CURRENT` names, in bytes; 0 if it is missing, which is reported when it is
-    /// read.
+    /// The length of the manifest that `CURRENT` names, in bytes; 0 if it is missing, which is
+    /// reported when it is read.
     manifest: u64,
     /// The names and lengths of the write-ahead logs.
     logs: BTreeMap<OsString, u64>,

@@ -192,8 +192,8 @@ const fn may_be_recycled(verified: &Result<WalSummary, WalError>) -> bool {
     }
 }
 
-/// Calls `read` again if it fails while a node has the database in `path` open, because the node may have deleted a
-/// file that `read` needed.
+/// Calls `read` again if it fails while a node has the database in `path` open, because the node
+/// may have deleted a file that `read` needed.
 ///
 /// # Errors
 ///

@@ -1,11 +1,13 @@
-//! The items that are sorted by blob ID, and their bytes in a temporary file. The bytes begin with the blob ID.
+//! The items that are sorted by blob ID, and their bytes in a temporary file. The bytes begin with
+//! the blob ID.
 
 use std::io;
 
 use node_tables::{BlobObject, PermanentObject};
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
-/// The bytes of the shortest item, which is a known blob, and of the longest, which is a permanent object.
+/// The bytes of the shortest item, which is a known blob, and of the longest, which is a permanent
+/// object.
 pub(super) const SHORTEST: usize = 33;
 pub(super) const LONGEST: usize = 117;
 
@@ -22,7 +24,8 @@ const INVALID: u8 = CERTIFIED;
 /// A flag in the first byte: the node stores the metadata of the known blob.
 const STORED: u8 = 0x40;
 
-/// The length of an item by the byte after its blob ID. A table spares the processor a guess for each item.
+/// The length of an item by the byte after its blob ID. A table spares the processor a guess for
+/// each item.
 const LENGTHS: [u8; 256] = {
     let (mut lengths, mut byte) = ([0; 256], 0);
     while byte < lengths.len() {

@@ -1,8 +1,8 @@
 //! Merges sorted runs into the order of blob IDs.
 //!
-//! The number of runs grows with the rows, and the cost of an item hardly may. A heap of runs would turn to another run for each
-//! item, and wait for memory each time once there are hundreds. So the merge goes in rounds: it takes from each run all items up to
-//! a common blob ID, and sorts these.
+//! The number of runs grows with the rows, and the cost of an item hardly may. A heap of runs would
+//! turn to another run for each item, and wait for memory each time once there are hundreds. So the
+//! merge goes in rounds: it takes from each run all items up to a common blob ID, and sorts these.
 
 use std::fs::File;
 use std::ops::Range;
@@ -18,10 +18,12 @@ use super::sorted::{Checksum, Place, Run, Sorted, prefix, sort};
 const MIN_BUFFER: u64 = 4 << 10;
 const MAX_BUFFER: u64 = 256 << 10;
 
-/// The number of items that are copied before any is decoded, so that the processor waits for the memory of several at once.
+/// The number of items that are copied before any is decoded, so that the processor waits for the
+/// memory of several at once.
 const BATCH: usize = 64;
 
-/// Calls `on_item` with the items of one part of all runs, in order. After the last one, fails if the checksums differ.
+/// Calls `on_item` with the items of one part of all runs, in order. After the last one, fails if
+/// the checksums differ.
 ///
 /// The buffers of the runs take `budget` bytes, and the places of their items up to half as many.
 pub(super) fn merge<E>(
@@ -59,14 +61,16 @@ pub(super) fn merge<E>(
 /// The items that come next of all runs.
 struct Round<'a> {
     runs: Vec<RunReader<'a>>,
-    /// The buffers of all runs, and then room for the longest item, so that each item can be copied with that length.
+    /// The buffers of all runs, and then room for the longest item, so that each item can be copied
+    /// with that length.
     bytes: Vec<u8>,
     /// The items of this round, in order.
     places: Vec<Place>,
 }
 
 impl<'a> Round<'a> {
-    /// Divides `budget` among the runs by their bytes in `part`, so that all buffers reach about the same blob ID.
+    /// Divides `budget` among the runs by their bytes in `part`, so that all buffers reach about
+    /// the same blob ID.
     fn new(sorted: &'a Sorted, part: &Range<usize>, budget: usize) -> Self {
         let section = |run: &Run| run.starts[part.start]..run.starts[part.end];
         let total: u64 = sorted.runs.iter().map(|run| length(&section(run))).sum();
@@ -91,7 +95,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Moves on to the next round, and returns whether it has items. It has at least those in the buffer that ends first.
+    /// Moves on to the next round, and returns whether it has items. It has at least those in the
+    /// buffer that ends first.
     fn advance(&mut self) -> io::Result<bool> {
         for run in &mut self.runs {
             run.fill(&mut self.bytes)?;
@@ -138,7 +143,8 @@ impl RunReader<'_> {
         Some(Place::new(&blob_id, start..self.rest.start))
     }
 
-    /// Fills the buffer, if a quarter of it is free. Filling it in every round would move most of it for a few new items.
+    /// Fills the buffer, if a quarter of it is free. Filling it in every round would move most of
+    /// it for a few new items.
     fn fill(&mut self, bytes: &mut [u8]) -> io::Result<()> {
         let free = self.buffer.len() - self.rest.len();
         if self.unread.is_empty() || free < self.buffer.len() / 4 {

@@ -1,9 +1,10 @@
-//! Sorts blob objects, and what else is known of blobs, by blob ID in bounded memory, so that the objects of each blob
-//! can be counted. Nothing here touches a database.
+//! Sorts blob objects, and what else is known of blobs, by blob ID in bounded memory, so that the
+//! objects of each blob can be counted. Nothing here touches a database.
 //!
-//! A [`Sorter`] sorts items in memory and writes them as runs into a file without a name. [`groups`] merges the runs.
-//! Each run knows where the blob IDs of each first byte begin, so that threads can merge parts of the runs side by
-//! side. The parts are equally large, because blob IDs are hashes; only speed depends on that.
+//! A [`Sorter`] sorts items in memory and writes them as runs into a file without a name.
+//! [`groups`] merges the runs. Each run knows where the blob IDs of each first byte begin, so that
+//! threads can merge parts of the runs side by side. The parts are equally large, because blob IDs
+//! are hashes; only speed depends on that.
 
 mod item;
 mod merge;
@@ -107,8 +108,8 @@ impl<'a> Sorter<'a> {
     }
 }
 
-/// Merges one of the [`parts`](Sorted::parts) with `budget` bytes of memory. Calls `on_group` for each blob ID, in
-/// order, with the count of its objects and what else is known of the blob.
+/// Merges one of the [`parts`](Sorted::parts) with `budget` bytes of memory. Calls `on_group` for
+/// each blob ID, in order, with the count of its objects and what else is known of the blob.
 pub(crate) fn groups<E>(
     sorted: &Sorted,
     part: &Range<usize>,
@@ -227,7 +228,8 @@ mod tests {
             invalid: None,
             has_metadata: true,
         };
-        // Each run is several times as long as its buffer. The lowest and the highest blob ID alone fill many buffers.
+        // Each run is several times as long as its buffer. The lowest and the highest blob ID alone
+        // fill many buffers.
         let mut sorter = Sorter::new(dir.path(), 60_000);
         let mut expected = BTreeMap::<BlobId, (u64, bool)>::new();
         for number in 0..30_000 {

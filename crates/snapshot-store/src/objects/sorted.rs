@@ -1,4 +1,5 @@
-//! Sorted runs in temporary files: the order of their items, where their parts lie, and their checksums.
+//! Sorted runs in temporary files: the order of their items, where their parts lie, and their
+//! checksums.
 
 use std::fs::File;
 use std::ops::Range;
@@ -7,15 +8,15 @@ use std::sync::Arc;
 use snapshot_format::BlobId;
 use twox_hash::XxHash3_64;
 
-/// About how many objects one SST file of aggregate rows stands for. A row takes at most 158 bytes, so the file is
-/// smaller than a node's own files of 64 MiB.
+/// About how many objects one SST file of aggregate rows stands for. A row takes at most 158 bytes,
+/// so the file is smaller than a node's own files of 64 MiB.
 const OBJECTS_PER_FILE: u64 = 256 << 10;
 
 /// The number of values that a first byte can have.
 pub(super) const FIRST_BYTES: usize = 256;
 
-/// A checksum of any number of items, whatever their order. If it is the same for the items that were written and for
-/// those that were read, none was lost or changed.
+/// A checksum of any number of items, whatever their order. If it is the same for the items that
+/// were written and for those that were read, none was lost or changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Checksum {
     pub(crate) items: u64,
@@ -61,7 +62,8 @@ impl Default for Sorted {
 }
 
 impl Sorted {
-    /// Divides the blob IDs into parts, given by their first bytes. A thread makes an SST file of each part.
+    /// Divides the blob IDs into parts, given by their first bytes. A thread makes an SST file of
+    /// each part.
     pub(crate) fn parts(&self) -> Vec<Range<usize>> {
         divided(self.objects().div_ceil(OBJECTS_PER_FILE))
     }
@@ -87,7 +89,8 @@ pub(super) fn divided(wanted: u64) -> Vec<Range<usize>> {
     parts.collect()
 }
 
-/// The first eight bytes of a blob ID as a number. Blob IDs are hashes, so it nearly always decides their order.
+/// The first eight bytes of a blob ID as a number. Blob IDs are hashes, so it nearly always decides
+/// their order.
 pub(super) fn prefix(blob_id: &BlobId) -> u64 {
     let (words, _) = blob_id.as_bytes().as_chunks();
     u64::from_be_bytes(words[0])

@@ -1,6 +1,7 @@
 //! Rebuilds `aggregate_blob_info` from the objects of a snapshot, in bounded memory.
 //!
-//! [`objects`](crate::objects) groups the objects by blob ID. [`node_tables`] has the rules for the row of each group.
+//! [`objects`](crate::objects) groups the objects by blob ID. [`node_tables`] has the rules for the
+//! row of each group.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +20,8 @@ use snapshot_file::Progress;
 
 const FAMILY: &str = ColumnFamily::AggregateBlobInfo.name();
 
-/// The objects that a thread reports as progress at a time. Threads that reported each would wait for each other at the counter.
+/// The objects that a thread reports as progress at a time. Threads that reported each would wait
+/// for each other at the counter.
 const PROGRESS_STEP: u64 = 1 << 10;
 
 /// Numbers of the rebuilt `aggregate_blob_info`.
@@ -32,7 +34,8 @@ pub struct AggregateSummary {
     /// All objects that these rows count.
     pub objects: u64,
     /// Rows in which the event of `permanent_total` may differ from a node's that saw all events
-    /// ([`node_tables::Doubts::permanent_total_event`]). A node reads it only while nothing is certified.
+    /// ([`node_tables::Doubts::permanent_total_event`]). A node reads it only while nothing is
+    /// certified.
     pub permanent_total_event_in_doubt: u64,
     /// Rows in which the event of `permanent_certified` may differ
     /// ([`node_tables::Doubts::permanent_certified_event`]).
@@ -47,7 +50,8 @@ pub struct BlobCounts {
     pub certified: u64,
     /// Blobs known to be invalid, which are never fetched.
     pub invalid: u64,
-    /// Blobs without an object of which the replaced database may have data, so that the node deletes it.
+    /// Blobs without an object of which the replaced database may have data, so that the node
+    /// deletes it.
     pub without_objects: u64,
 }
 
@@ -70,7 +74,8 @@ pub(super) struct Rebuilt {
 }
 
 impl Rebuilt {
-    /// Writes the rows of all blobs in `sorted` as SST files into `dir`. `progress` advances in objects.
+    /// Writes the rows of all blobs in `sorted` as SST files into `dir`. `progress` advances in
+    /// objects.
     pub(super) fn make(
         sorted: &Sorted,
         dir: &SstDir<'_>,

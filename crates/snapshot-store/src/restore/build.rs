@@ -1,7 +1,8 @@
-//! Writes the tables of a snapshot as SST files while it verifies the snapshot, and then the tables that follow from
-//! them. The target is not changed.
+//! Writes the tables of a snapshot as SST files while it verifies the snapshot, and then the tables
+//! that follow from them. The target is not changed.
 //!
-//! One thread reads the snapshot and cuts it into parts. Others take the parts in order, and write each as a file.
+//! One thread reads the snapshot and cuts it into parts. Others take the parts in order, and write
+//! each as a file.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -26,8 +27,9 @@ use crate::database::OpenError;
 use crate::limits;
 use crate::objects::{Item, Known, SORT_BUDGET, Sorted, Sorter};
 
-/// Bytes of rows in a part. Each part becomes an SST file, which must be worth its sync: each sync waits for the file system's
-/// journal. Each thread has one in memory, and larger parts are no faster.
+/// Bytes of rows in a part. Each part becomes an SST file, which must be worth its sync: each sync
+/// waits for the file system's journal. Each thread has one in memory, and larger parts are no
+/// faster.
 const PART_BYTES: usize = 4 << 20;
 
 /// Additional capacity of a part, in bytes, for the row with which it reaches its size.
@@ -38,7 +40,8 @@ const PART_SLACK: usize = 4 << 10;
 pub(super) enum Scope {
     /// All tables that a node resumes from. They are read back before they are installed.
     AllTables,
-    /// Only the rows of the snapshot, to measure how long loading them takes. Nothing is sorted or read back.
+    /// Only the rows of the snapshot, to measure how long loading them takes. Nothing is sorted or
+    /// read back.
     SnapshotTablesOnly,
 }
 
@@ -59,9 +62,14 @@ impl<'a> Marks<'a> {
         }
     }
 
-    /// Whether a mark in the previous database stays. The list is the same on all nodes, so it takes precedence.
+    /// Whether a mark in the previous database stays. The list is the same on all nodes, so it
+    /// takes precedence.
     fn keeps_old(self, blob_id: &BlobId) -> bool {
-        matches!(self, Self::ListAndPrevious(listed) if listed.binary_search_by_key(blob_id, |it| it.blob_id).is_err())
+        matches!(
+            self,
+            Self::ListAndPrevious(listed)
+                if listed.binary_search_by_key(blob_id, |it| it.blob_id).is_err()
+        )
     }
 }
 
@@ -193,7 +201,8 @@ impl SstWorker<'_> {
         })
     }
 
-    /// Sorts a mark with the objects of its blob. If objects are not sorted, writes it as a row of its own.
+    /// Sorts a mark with the objects of its blob. If objects are not sorted, writes it as a row of
+    /// its own.
     fn write_mark(
         &self,
         key: &ObjectId,
@@ -300,8 +309,9 @@ impl Feed {
     }
 }
 
-/// Writes `aggregate_blob_info` and the state with which a node resumes into the directory `path`. The result has the
-/// files of all tables. Closes the previous database, which must not be open while it is changed.
+/// Writes `aggregate_blob_info` and the state with which a node resumes into the directory `path`.
+/// The result has the files of all tables. Closes the previous database, which must not be open
+/// while it is changed.
 pub(super) fn write_derived_tables(
     mut written: Written,
     marks: Marks<'_>,

@@ -15,31 +15,34 @@ use crate::node_state::{self, CURSOR_FAMILIES, NodeState};
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Condition {
-    /// All files that the manifest names are there, with the right lengths, and the logs are intact as far as the node
-    /// needs them. The node can start.
+    /// All files that the manifest names are there, with the right lengths, and the logs are intact
+    /// as far as the node needs them. The node can start.
     Whole {
         /// Which writes the node will drop from its logs, and which files it does not need.
         warnings: Vec<OpenWarning>,
     },
-    /// There is neither a database nor an interrupted restore. A node would create an empty database, so restore
-    /// first unless the node is to replay all events.
+    /// There is neither a database nor an interrupted restore. A node would create an empty
+    /// database, so restore first unless the node is to replay all events.
     Absent,
-    /// A restore is running. A node that starts now has no database, or one that is being replaced, so wait.
+    /// A restore is running. A node that starts now has no database, or one that is being replaced,
+    /// so wait.
     Restoring,
-    /// A restore was killed before the database was complete, or in earlier versions before it had its name. A node
-    /// would make an empty database, so restore again first.
+    /// A restore was killed before the database was complete, or in earlier versions before it had
+    /// its name. A node would make an empty database, so restore again first.
     Unnamed,
-    /// The node's own tool has not finished wiping the database. A node does not start until that tool has run again.
+    /// The node's own tool has not finished wiping the database. A node does not start until that
+    /// tool has run again.
     Wiping,
 }
 
-/// Tells in which condition the database in the directory `path` is, from its files alone: RocksDB does not open it,
-/// and nothing is written.
+/// Tells in which condition the database in the directory `path` is, from its files alone: RocksDB
+/// does not open it, and nothing is written.
 ///
 /// # Errors
 ///
-/// [`RestoreError::Open`] if files are missing or damaged, or another process has the database open;
-/// [`RestoreError::Refused`] if something else has the name of a database that was being replaced.
+/// [`RestoreError::Open`] if files are missing or damaged, or another process has the database
+/// open; [`RestoreError::Refused`] if something else has the name of a database that was being
+/// replaced.
 pub fn condition(path: &Path) -> Result<Condition, RestoreError> {
     Ok(Inspection::of(path, &Progress::new())?.condition)
 }

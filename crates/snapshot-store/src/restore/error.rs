@@ -47,12 +47,13 @@ pub enum RestoreError {
     #[error("the restored tables cannot be read back")]
     ReadBack(#[source] CreateError),
     #[error(
-        "the restored tables have digest {got}, but the snapshot has {expected}; the disk or memory may be faulty"
+        "the restored tables have digest {got}, but the snapshot has {expected}; the disk or \
+         memory may be faulty"
     )]
     InstalledDiffers { expected: Digest, got: Digest },
     #[error(
-        "the working copy {path} differs from the database in the column families {}; the database was not changed; this \
-         is a bug, please report it", families.join(", ")
+        "the working copy {path} differs from the database in the column families {}; the database \
+         was not changed; this is a bug, please report it", families.join(", ")
     )]
     Differs {
         path: PathBuf,
@@ -62,7 +63,8 @@ pub enum RestoreError {
     #[error("cannot exchange {path} for the finished database")]
     Exchange { path: PathBuf, source: io::Error },
     #[error(
-        "{path} has the restored tables, but they may be lost in a power failure: restore again to make them durable"
+        "{path} has the restored tables, but they may be lost in a power failure: restore again to \
+         make them durable"
     )]
     NotDurable { path: PathBuf, source: Box<Self> },
     #[error("{path} has the restored tables, but the restore could not clean up: run it again")]
@@ -99,7 +101,8 @@ impl RestoreError {
 #[expect(missing_docs, reason = "each message names its fields")]
 pub enum Finding {
     #[error(
-        "the snapshot's {what} is {got}, expected {expected}: get the expected snapshot, or check the expected value"
+        "the snapshot's {what} is {got}, expected {expected}: get the expected snapshot, or check \
+         the expected value"
     )]
     Unexpected {
         what: &'static str,
@@ -109,13 +112,13 @@ pub enum Finding {
     #[error(transparent)]
     Cursor(#[from] CursorError),
     #[error(
-        "the node would resume at event {next}, but the first available event is {first}: get the snapshot of a later \
-         epoch"
+        "the node would resume at event {next}, but the first available event is {first}: get the \
+         snapshot of a later epoch"
     )]
     EventsGone { first: u64, next: u64 },
     #[error(
-        "the list of invalid blobs is for epoch {list}, but the snapshot is for epoch {snapshot}: get the list for epoch \
-         {snapshot}"
+        "the list of invalid blobs is for epoch {list}, but the snapshot is for epoch {snapshot}: \
+         get the list for epoch {snapshot}"
     )]
     InvalidBlobsEpoch { list: Epoch, snapshot: Epoch },
     #[error("{path} {what}")]
@@ -123,22 +126,24 @@ pub enum Finding {
     #[error(transparent)]
     Database(Box<OpenError>),
     #[error(
-        "an interrupted restore moved the database from {path} to {old}, and {path} exists again: move {path} aside \
-         and restore again; if that fails too, rename {old} to {path}"
+        "an interrupted restore moved the database from {path} to {old}, and {path} exists again: \
+         move {path} aside and restore again; if that fails too, rename {old} to {path}"
     )]
     Displaced { path: PathBuf, old: PathBuf },
     #[error(
         "cannot hard-link the files of {path} to keep the previous database: {}",
         if source.kind() == io::ErrorKind::CrossesDevices {
-            "it is a subvolume, has a separate quota, or is on a lower overlayfs layer: copy the database to a plain \
-             directory first"
+            "it is a subvolume, has a separate quota, or is on a lower overlayfs layer: copy the \
+             database to a plain directory first"
         } else {
-            "run as root or as the files' owner, and clear any immutable or append-only attributes (`lsattr`) first"
+            "run as root or as the files' owner, and clear any immutable or append-only attributes \
+             (`lsattr`) first"
         }
     )]
     CannotLink { path: PathBuf, source: io::Error },
     #[error(
-        "column family {family} of {path} uses the custom comparator {comparator}, which only the node implements"
+        "column family {family} of {path} uses the custom comparator {comparator}, which only the \
+         node implements"
     )]
     Comparator {
         path: PathBuf,
@@ -169,26 +174,29 @@ macro_rules! obstacles {
 }
 
 obstacles! {
-    ReadOnce: "is a stream, but chunks are read twice to put them in order: save it to a file first",
+    ReadOnce: "is a stream, but chunks are read twice to put them in order: save it to a file \
+        first",
     Temporary: "is in the restore's temporary directory, which will be removed: move it elsewhere",
     NoParent: "is not a directory: create it first, or check the path",
     NoPermission: "is not writable by this user: the node's user must own it and run the restore",
     ReadOnly: "is on a file system that is mounted read-only",
     Dangling: "is a dangling symlink: mount the disk that it points to, or remove the link",
-    IsDatabase: "is a database, and another database cannot be created inside it: choose a path outside it",
+    IsDatabase: "is a database, and another database cannot be created inside it: choose a path \
+        outside it",
     Exists: "already holds a database: specify a directory without a database",
     NotUtf8: "is not UTF-8, which RocksDB requires: choose another path",
     NotADirectory: "is not a directory: specify a directory, or a path that does not exist",
     NotEmpty: "is not empty and holds no database: check the path, or use a new or empty directory",
-    NoCurrent: "belongs to a database whose CURRENT file is missing: move that database's files elsewhere, or specify \
-        another directory",
-    Interrupted: "contains the database that an interrupted restore was replacing: run the same command without a dry \
-        run to move it back",
+    NoCurrent: "belongs to a database whose CURRENT file is missing: move that database's files \
+        elsewhere, or specify another directory",
+    Interrupted: "contains the database that an interrupted restore was replacing: run the same \
+        command without a dry run to move it back",
     NothingToReplace: "holds no database, so there are no tables to replace: check the path",
-    AheadOfLog: "is corrupt, and other column families have flushed rows from after the corruption, so no node can open the \
-        database: copy it again with all its .log files, or restore to a new directory",
-    Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: clear the attribute \
-        (`chattr -i -a`)",
+    AheadOfLog: "is corrupt, and other column families have flushed rows from after the \
+        corruption, so no node can open the database: copy it again with all its .log files, or \
+        restore to a new directory",
+    Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: clear \
+        the attribute (`chattr -i -a`)",
     Kept: "already exists, so the previous database cannot be kept there: move it aside",
     Busy: "is locked by another restore that is still running: wait until it has finished",
     Started: "was opened by a node during the restore: stop the node, and restore again",
@@ -202,10 +210,12 @@ obstacles! {
     LongName: "is so long that names made of it are too long",
     #[deprecated = "never returned: nothing beside the database is in the way"]
     Occupied: "is in the way and was not made by a restore",
-    Wiping: "exists, so `db-tool wipe-node-state` or `restore-node-state` has not finished, and the node cannot start: \
-        finish that command first; running it after the restore would discard the restored tables",
-    Strata: "does not store its slivers in RocksDB (see its column family sliver_store_backend), so they would expire at \
-        the wrong time after its tables are replaced: restore to a new directory",
+    Wiping: "exists, so `db-tool wipe-node-state` or `restore-node-state` has not finished, and \
+        the node cannot start: finish that command first; running it after the restore would \
+        discard the restored tables",
+    Strata: "does not store its slivers in RocksDB (see its column family sliver_store_backend), \
+        so they would expire at the wrong time after its tables are replaced: restore to a new \
+        directory",
 }
 
 impl Obstacle {

@@ -1,7 +1,9 @@
-//! Installs finished SST files as the tables of a new database, or of one whose other column families stay.
+//! Installs finished SST files as the tables of a new database, or of one whose other column
+//! families stay.
 //!
-//! RocksDB takes over the files in a working copy of the database, which begins with the manifest alone. The files of
-//! the copy are then moved into the database's directory, and one rename of `CURRENT` switches to them (ADR 0008).
+//! RocksDB takes over the files in a working copy of the database, which begins with the manifest
+//! alone. The files of the copy are then moved into the database's directory, and one rename of
+//! `CURRENT` switches to them (ADR 0008).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -60,7 +62,8 @@ impl<'a> WorkingCopy<'a> {
         let after = rocksdb_logs::read_manifest(&copy).map_err(OpenError::from)?;
         if let Some(before) = &before {
             require_same_others(&copy, before, &after)?;
-            // RocksDB recovers a damaged log only if no table is newer than the damage, but the new tables are.
+            // RocksDB recovers a damaged log only if no table is newer than the damage, but the new
+            // tables are.
             if options.wal_recovery != WalRecovery::Absolute {
                 logs::cut(target, loss)?;
             }
@@ -102,9 +105,9 @@ impl<'a> WorkingCopy<'a> {
     }
 }
 
-/// Makes the working copy `copy` with the files that RocksDB needs to continue the manifest `before`. RocksDB numbers
-/// new files from the largest number that it sees, so an empty file makes it begin behind `first`. It removes that
-/// file.
+/// Makes the working copy `copy` with the files that RocksDB needs to continue the manifest
+/// `before`. RocksDB numbers new files from the largest number that it sees, so an empty file makes
+/// it begin behind `first`. It removes that file.
 fn copy_manifest(before: Option<&Manifest>, copy: &Path, first: u64) -> io::Result<()> {
     fs::create_dir(copy)?;
     File::create_new(copy.join(format!("{first:06}.sst")))?;
@@ -118,11 +121,13 @@ fn copy_manifest(before: Option<&Manifest>, copy: &Path, first: u64) -> io::Resu
     Ok(())
 }
 
-/// The names that the replaced column families have in the working copy until they are dropped, by ID.
+/// The names that the replaced column families have in the working copy until they are dropped, by
+/// ID.
 ///
-/// Each `drop_cf` and `create_cf` rewrites the options of all column families, which takes time quadratic in the number
-/// of shards. With the old names free, opening the copy creates all new column families at once. Overwriting a shard's
-/// status in place would be wrong: the node would replay an older status from its write-ahead log on top of it.
+/// Each `drop_cf` and `create_cf` rewrites the options of all column families, which takes time
+/// quadratic in the number of shards. With the old names free, opening the copy creates all new
+/// column families at once. Overwriting a shard's status in place would be wrong: the node would
+/// replay an older status from its write-ahead log on top of it.
 fn old_names(before: &Manifest) -> BTreeMap<u32, String> {
     let replaced = before
         .families
@@ -135,8 +140,8 @@ fn old_names(before: &Manifest) -> BTreeMap<u32, String> {
 
 /// Opens the working copy `copy` of the database in `target`, and replaces the tables by `files`.
 ///
-/// The copy must not be opened for writing again. RocksDB would then find the log of the first time and raise the log
-/// numbers of all column families, so that a node skipped its own logs.
+/// The copy must not be opened for writing again. RocksDB would then find the log of the first time
+/// and raise the log numbers of all column families, so that a node skipped its own logs.
 fn replace_families(
     target: &Path,
     before: Option<&Manifest>,
@@ -145,7 +150,8 @@ fn replace_families(
     restore: &RestoreOptions,
     progress: &Progress,
 ) -> Result<(), RestoreError> {
-    // The copy lacks the table files of the other column families, so RocksDB must not look for them.
+    // The copy lacks the table files of the other column families, so RocksDB must not look for
+    // them.
     let options_dir = copy.with_file_name("options");
     let options = fs::create_dir(&options_dir)
         .and_then(|()| options_with("skip_checking_sst_file_sizes_on_db_open=true", &options_dir));
@@ -167,7 +173,8 @@ fn replace_families(
     let shards = present.map(|(_, family)| family.name.as_str());
     let shards = shards.filter(|name| state::is_shard_status(name));
     let names: Vec<&str> = state::replaced().chain(shards).collect();
-    // These options only ingest files. A block cache would keep the first and the last block of each.
+    // These options only ingest files. A block cache would keep the first and the last block of
+    // each.
     let new = names
         .iter()
         .map(|name| ColumnFamilyDescriptor::new(*name, scan_options()));
@@ -193,7 +200,8 @@ fn replace_families(
 fn placeholder_options(family: &Family) -> Options {
     let mut options = Options::default();
     options.set_level_compaction_dynamic_level_bytes(false);
-    // This is RocksDB's own reverse order. Of any other comparator only the name is right, but no key is compared here.
+    // This is RocksDB's own reverse order. Of any other comparator only the name is right, but no
+    // key is compared here.
     if ![BYTEWISE, ""].contains(&&*family.comparator) {
         options.set_comparator(&*family.comparator, Box::new(|a, b| b.cmp(a)));
     }
@@ -203,7 +211,8 @@ fn placeholder_options(family: &Family) -> Options {
     options
 }
 
-/// Compares the manifests of the database and of its working copy. Only the replaced column families may differ.
+/// Compares the manifests of the database and of its working copy. Only the replaced column
+/// families may differ.
 fn require_same_others(
     copy: &Path,
     before: &Manifest,
@@ -228,7 +237,8 @@ fn require_same_others(
     Err(RestoreError::Differs { path, families })
 }
 
-/// Links the files of the default column family into the working copy, because RocksDB always opens that column family.
+/// Links the files of the default column family into the working copy, because RocksDB always opens
+/// that column family.
 fn link_default_family(target: &Path, copy: &Path, manifest: &Manifest) -> io::Result<()> {
     if let Some(family) = manifest.family("default") {
         let blobs = family
@@ -241,8 +251,8 @@ fn link_default_family(target: &Path, copy: &Path, manifest: &Manifest) -> io::R
     Ok(())
 }
 
-/// The names of the files that RocksDB made in the working copy: the new tables, the empty log whose number the
-/// manifest has, and last the manifest, which names the others.
+/// The names of the files that RocksDB made in the working copy: the new tables, the empty log
+/// whose number the manifest has, and last the manifest, which names the others.
 fn made_files(manifest: &Manifest) -> Vec<String> {
     let families = manifest.families.values();
     let replaced = families.filter(|family| state::is_replaced(&family.name));

@@ -1,12 +1,12 @@
-//! Finishes restores that released versions began and that were interrupted. Restores of this version leave nothing of
-//! the kind.
+//! Finishes restores that released versions began and that were interrupted. Restores of this
+//! version leave nothing of the kind.
 //!
-//! - The first version replaced tables in place. Until they were complete, the database had the file
-//!   [`UNFINISHED_FILE`] and the directory [`WORKING`].
-//! - Later versions changed a clone in a directory beside the database. The clone then took the place of the database
-//!   by one rename or by two; a run that was killed between two left the only database in that directory. The marker in
-//!   the directory is empty until the clone is complete. It then ends with a word that says whether the old database is
-//!   kept.
+//! - The first version replaced tables in place. Until they were complete, the database had the
+//!   file [`UNFINISHED_FILE`] and the directory [`WORKING`].
+//! - Later versions changed a clone in a directory beside the database. The clone then took the
+//!   place of the database by one rename or by two; a run that was killed between two left the only
+//!   database in that directory. The marker in the directory is empty until the clone is complete.
+//!   It then ends with a word that says whether the old database is kept.
 
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
@@ -19,11 +19,13 @@ use crate::database::UNFINISHED_FILE;
 use crate::files::{exists, if_exists};
 use snapshot_file::{filesystem, publish};
 
-/// The name of the working directory inside the database, and the end of the name of the one beside it.
+/// The name of the working directory inside the database, and the end of the name of the one beside
+/// it.
 const WORKING: &str = "restore.tmp";
 
-/// Removes the markers of a restore in place from the database in `target`, whose tables are complete now, and syncs the
-/// directory. The working directory was removed last, so it can be there without the other marker.
+/// Removes the markers of a restore in place from the database in `target`, whose tables are
+/// complete now, and syncs the directory. The working directory was removed last, so it can be
+/// there without the other marker.
 pub(super) fn remove_markers(target: &Path) -> Result<(), RestoreError> {
     let (file, dir) = (target.join(UNFINISHED_FILE), target.join(WORKING));
     if exists(&dir.join(UNFINISHED_FILE)).map_err(cannot("read", &dir))? {
@@ -103,7 +105,8 @@ fn manifest_number(dir: &Path) -> Option<u64> {
     Some(rocksdb_logs::read_manifest(dir).ok()?.number)
 }
 
-/// Finds a leftover that stands in the way of a restore: [`finish`] was not called, or cannot finish it.
+/// Finds a leftover that stands in the way of a restore: [`finish`] was not called, or cannot
+/// finish it.
 pub(super) fn obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
     let leftover = find_leftover(target, false).map_err(cannot("read", target))?;
     let path = target.to_path_buf();
@@ -114,20 +117,22 @@ pub(super) fn obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
     })
 }
 
-/// Whether a run was killed between two renames, so that `target` does not exist and its database has another name.
+/// Whether a run was killed between two renames, so that `target` does not exist and its database
+/// has another name.
 pub(super) fn is_unnamed(target: &Path) -> Result<bool, RestoreError> {
     Ok(matches!(obstacle(target)?, Some(Finding::Path { .. })))
 }
 
-/// Finishes what a killed run left beside `target`. An unknown database stays there. It is an error if the run still
-/// works.
+/// Finishes what a killed run left beside `target`. An unknown database stays there. It is an error
+/// if the run still works.
 pub(super) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> {
     let dir = working_dir(target);
     // NFS locks only files that are open for writing.
     let read = cannot("read", &dir);
     let marker = if_exists(File::options().write(true).open(dir.join(UNFINISHED_FILE)));
     let Some(marker) = marker.map_err(&read)? else {
-        // A run that was killed before it made the marker left an empty directory. Only such a one is removed here.
+        // A run that was killed before it made the marker left an empty directory. Only such a one
+        // is removed here.
         let _ = fs::remove_dir(&dir);
         return Ok(());
     };

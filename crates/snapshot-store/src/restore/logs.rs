@@ -1,7 +1,7 @@
 //! Cuts damaged write-ahead logs of a database whose tables are replaced.
 //!
-//! RocksDB recovers logs up to the damage only if no table is newer than that. The tables that a restore adds are
-//! newer, so the logs are cut at the damage first.
+//! RocksDB recovers logs up to the damage only if no table is newer than that. The tables that a
+//! restore adds are newer, so the logs are cut at the damage first.
 
 use std::fs::{self, File};
 use std::io;
@@ -28,8 +28,9 @@ pub(super) fn find_obstacle(dir: &Path, manifest: &Manifest, loss: &Loss) -> Opt
     Some(Obstacle::AheadOfLog.at(&dir.join(format!("{:06}.log", loss.log))))
 }
 
-/// Renames RocksDB's report `LOG`, as RocksDB does when a process opens the database. The report mentions logs that may
-/// be missing. Their loss is accepted now, and must not be reported again at each start of the node.
+/// Renames RocksDB's report `LOG`, as RocksDB does when a process opens the database. The report
+/// mentions logs that may be missing. Their loss is accepted now, and must not be reported again at
+/// each start of the node.
 fn retire_report(dir: &Path) -> io::Result<()> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let old = format!("LOG.old.{}", since.unwrap_or_default().as_micros());
@@ -60,7 +61,8 @@ pub(super) fn cut(dir: &Path, loss: Option<&Loss>) -> Result<(), RestoreError> {
         truncate_and_sync(&log, length).map_err(cannot("cut", &log))?;
     }
 
-    // The report shows that the node was killed. Without it, a run that begins again would refuse an incomplete record.
+    // The report shows that the node was killed. Without it, a run that begins again would refuse
+    // an incomplete record.
     retire_report(dir).map_err(cannot("rename LOG in", dir))
 }
 

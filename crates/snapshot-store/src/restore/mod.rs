@@ -1,17 +1,20 @@
-//! Restores the tables of a node from a snapshot, which is verified while it is read (`docs/recovery.md`).
+//! Restores the tables of a node from a snapshot, which is verified while it is read
+//! (`docs/recovery.md`).
 //!
-//! [`restore`] runs these stages, and this file has them in that order. A caller can also run them one by one. Each
-//! ends soon after its [`Progress`] is cancelled.
+//! [`restore`] runs these stages, and this file has them in that order. A caller can also run them
+//! one by one. Each ends soon after its [`Progress`] is cancelled.
 //!
 //! 1. [`recover`] finishes an interrupted restore.
-//! 2. [`Plan::new`] locks and examines the target. A caller that has no snapshot yet begins with a [`Destination`].
-//! 3. [`Plan::build`] writes the snapshot's tables while it verifies the snapshot. If the target already has these
-//!    tables, the remaining stages write none.
+//! 2. [`Plan::new`] locks and examines the target. A caller that has no snapshot yet begins with a
+//!    [`Destination`].
+//! 3. [`Plan::build`] writes the snapshot's tables while it verifies the snapshot. If the target
+//!    already has these tables, the remaining stages write none.
 //! 4. [`Tables::build_aggregate`] writes the derived tables.
-//! 5. [`Built::install`] reads the tables back and switches the database to them. Only this stage changes the target.
+//! 5. [`Built::install`] reads the tables back and switches the database to them. Only this stage
+//!    changes the target.
 //!
-//! A node that links this crate calls [`condition`] before it opens its database, and passes the options of column
-//! families with a custom comparator as [`RestoreOptions::other_families`].
+//! A node that links this crate calls [`condition`] before it opens its database, and passes the
+//! options of column families with a custom comparator as [`RestoreOptions::other_families`].
 
 mod aggregate;
 mod build;
@@ -70,7 +73,8 @@ use crate::Database;
 use crate::check::{CheckOptions, CheckReport, Violation, check_versioned};
 use crate::database::REPLAYING_WAL;
 
-/// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all chunks of one snapshot.
+/// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all
+/// chunks of one snapshot.
 ///
 /// A directory that does not exist, or is empty, becomes a new database. With
 /// [`RestoreOptions::replace_tables`] the blob info tables of the database there are replaced; the
@@ -80,9 +84,9 @@ use crate::database::REPLAYING_WAL;
 ///
 /// # Errors
 ///
-/// If the snapshot is damaged or not the expected one, if there is an obstacle, or if something cannot be written. The
-/// database is then as it was, except after [`RestoreError::NotDurable`]. A second call finishes a restore that was
-/// interrupted.
+/// If the snapshot is damaged or not the expected one, if there is an obstacle, or if something
+/// cannot be written. The database is then as it was, except after [`RestoreError::NotDurable`]. A
+/// second call finishes a restore that was interrupted.
 pub fn restore(
     files: &[PathBuf],
     target: &Path,
@@ -98,9 +102,10 @@ pub fn restore(
         .install(progress)
 }
 
-/// Finishes what a killed run left at `target`. A database that lost its name gets it back, and the old database is
-/// kept if that run or `options` ask for it. A caller of the single stages calls this first. It does nothing if it
-/// would remove one of `files`, or while a node has the database open.
+/// Finishes what a killed run left at `target`. A database that lost its name gets it back, and the
+/// old database is kept if that run or `options` ask for it. A caller of the single stages calls
+/// this first. It does nothing if it would remove one of `files`, or while a node has the database
+/// open.
 ///
 /// # Errors
 ///
@@ -177,7 +182,8 @@ impl Destination {
         preflight.require_clear()
     }
 
-    /// Examines the header of `source`. `chain_epoch` is the network's current epoch, for the [`RestoreRecord`].
+    /// Examines the header of `source`. `chain_epoch` is the network's current epoch, for the
+    /// [`RestoreRecord`].
     #[must_use]
     pub fn plan(self, source: Source, chain_epoch: Option<Epoch>) -> Plan {
         let mut run = Run {
@@ -234,7 +240,8 @@ impl Plan {
         Ok(Destination::examine(target, options)?.plan(source, None))
     }
 
-    /// The marks of invalid blobs that the target keeps if the snapshot has version 1. This may scan `aggregate_blob_info`.
+    /// The marks of invalid blobs that the target keeps if the snapshot has version 1. This may
+    /// scan `aggregate_blob_info`.
     #[must_use]
     pub fn kept_marks(&self) -> KeptMarks {
         let previous = self.run.target.previous.as_ref();
@@ -251,9 +258,10 @@ impl Plan {
         previous.map(Previous::marks).unwrap_or_default()
     }
 
-    /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps requesting the slivers
-    /// of invalid blobs, and may not become active as long as such blobs exist. Without a
-    /// [complete](InvalidBlobs::is_complete) list, its version 2 snapshots will differ from other nodes' snapshots.
+    /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps
+    /// requesting the slivers of invalid blobs, and may not become active as long as such blobs
+    /// exist. Without a [complete](InvalidBlobs::is_complete) list, its version 2 snapshots will
+    /// differ from other nodes' snapshots.
     ///
     /// A snapshot of version 2 has all marks itself, so the list is ignored.
     #[must_use]
@@ -290,8 +298,8 @@ impl Plan {
         self.run.preflight.require_clear()
     }
 
-    /// Reads and verifies the snapshot, and writes nothing. This shows what a restore would do. `progress` advances in
-    /// bytes of the snapshot's files.
+    /// Reads and verifies the snapshot, and writes nothing. This shows what a restore would do.
+    /// `progress` advances in bytes of the snapshot's files.
     ///
     /// # Errors
     ///
@@ -315,13 +323,13 @@ impl Plan {
         run.decide(snapshot, counts, progress)
     }
 
-    /// Reads and verifies the snapshot, and meanwhile builds its three tables as SST files beside the target, and sorts
-    /// the objects. `progress` advances in bytes of the snapshot's files.
+    /// Reads and verifies the snapshot, and meanwhile builds its three tables as SST files beside
+    /// the target, and sorts the objects. `progress` advances in bytes of the snapshot's files.
     ///
     /// # Errors
     ///
-    /// [`RestoreError::Refused`] if there is an obstacle, or another error if the snapshot cannot be read or is
-    /// damaged, or something cannot be written. The target is not changed.
+    /// [`RestoreError::Refused`] if there is an obstacle, or another error if the snapshot cannot
+    /// be read or is damaged, or something cannot be written. The target is not changed.
     pub fn build(self, progress: &Progress) -> Result<Tables, RestoreError> {
         self.build_scope(Scope::AllTables, progress)
     }
@@ -329,7 +337,8 @@ impl Plan {
     fn build_scope(mut self, scope: Scope, progress: &Progress) -> Result<Tables, RestoreError> {
         self.require_clear()?;
         if !self.run.preflight.work_findings.is_empty() {
-            // No table can be written, which is an error unless the target has these tables already.
+            // No table can be written, which is an error unless the target has these tables
+            // already.
             let mut verified = self.verify(progress)?;
             verified.require_clear()?;
             return Ok(Tables {
@@ -484,7 +493,8 @@ impl Verified {
         })
     }
 
-    /// The report of a restore that did `action`. `has_owner` says whether all files could be given their owner.
+    /// The report of a restore that did `action`. `has_owner` says whether all files could be given
+    /// their owner.
     fn report_of(&self, action: Action, has_owner: bool) -> RestoreReport {
         let preflight = &self.run.preflight;
         let counts = &self.counts;
@@ -551,7 +561,8 @@ impl<T> Work<T> {
     }
 }
 
-/// A verified snapshot whose three tables are SST files, and whose objects are sorted. Dropping this removes the files.
+/// A verified snapshot whose three tables are SST files, and whose objects are sorted. Dropping
+/// this removes the files.
 #[derive(Debug)]
 pub struct Tables {
     verified: Verified,
@@ -571,8 +582,8 @@ impl Tables {
         self.verified.report()
     }
 
-    /// Rebuilds `aggregate_blob_info` from the sorted objects, and writes the state with which a node resumes.
-    /// `progress` advances in objects.
+    /// Rebuilds `aggregate_blob_info` from the sorted objects, and writes the state with which a
+    /// node resumes. `progress` advances in objects.
     ///
     /// # Errors
     ///
@@ -619,15 +630,16 @@ impl Built {
     ///
     /// # Errors
     ///
-    /// If something cannot be written, or the installed tables are not those of the snapshot. A new database then does
-    /// not appear, and an existing one is as it was. After [`RestoreError::NotDurable`] and
-    /// [`RestoreError::Unfinished`] the tables are there.
+    /// If something cannot be written, or the installed tables are not those of the snapshot. A new
+    /// database then does not appear, and an existing one is as it was. After
+    /// [`RestoreError::NotDurable`] and [`RestoreError::Unfinished`] the tables are there.
     pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
         self.install_if(progress, |_, _| Ok(true))
     }
 
-    /// As [`Self::install`], but first checks the tables as [`check_versioned`] does for the snapshot's epoch, at a
-    /// fraction of the cost. If there are violations, they are passed to `on_violation`, and nothing is installed.
+    /// As [`Self::install`], but first checks the tables as [`check_versioned`] does for the
+    /// snapshot's epoch, at a fraction of the cost. If there are violations, they are passed to
+    /// `on_violation`, and nothing is installed.
     ///
     /// # Errors
     ///
@@ -670,8 +682,8 @@ impl Built {
         Ok((report, checked))
     }
 
-    /// Reads the new tables back, and installs them if `approve` returns `true`. `approve` gets the open working copy,
-    /// unless the target already has these tables.
+    /// Reads the new tables back, and installs them if `approve` returns `true`. `approve` gets the
+    /// open working copy, unless the target already has these tables.
     fn install_if(
         self,
         progress: &Progress,

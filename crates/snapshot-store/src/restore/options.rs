@@ -20,8 +20,8 @@ pub struct RestoreOptions {
     pub expect_digest: Option<Digest>,
     /// The expected epoch.
     pub expect_epoch: Option<Epoch>,
-    /// Whether the target is the database of a stopped node, whose blob info tables are replaced. Its other column
-    /// families stay as they are.
+    /// Whether the target is the database of a stopped node, whose blob info tables are replaced.
+    /// Its other column families stay as they are.
     pub replace_tables: bool,
     /// Whether to keep the old database as `<name>.old`.
     pub keep_old: bool,
@@ -31,7 +31,8 @@ pub struct RestoreOptions {
     pub other_families: OtherFamilies,
     /// The event cursor, for a snapshot that has none.
     pub cursor: ToldCursor,
-    /// Whether to replace tables even if the event cursor is unknown, so that the node cannot resume from them.
+    /// Whether to replace tables even if the event cursor is unknown, so that the node cannot
+    /// resume from them.
     pub without_cursor: bool,
     /// The index of the first event that the node can still get.
     pub first_available_event: Option<u64>,
@@ -43,7 +44,8 @@ pub struct RestoreOptions {
 pub const MAX_THREADS: usize = 4;
 
 impl RestoreOptions {
-    /// There is one more thread than processors, because a thread that finishes a file waits for the disk.
+    /// There is one more thread than processors, because a thread that finishes a file waits for
+    /// the disk.
     pub(super) fn threads(&self) -> usize {
         let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let default = (processors + 1).min(MAX_THREADS);
@@ -51,15 +53,16 @@ impl RestoreOptions {
     }
 }
 
-/// The node's own RocksDB options for column families that a restore leaves alone. Only a column family with a
-/// comparator of the node's own needs them.
+/// The node's own RocksDB options for column families that a restore leaves alone. Only a column
+/// family with a comparator of the node's own needs them.
 #[derive(Clone, Default)]
 pub struct OtherFamilies(Option<Arc<OptionsOf>>);
 
 type OptionsOf = dyn Fn(&str) -> Option<Options> + Send + Sync;
 
 impl OtherFamilies {
-    /// `of` returns the options of the column family with a name, or `None` if default options will do.
+    /// `of` returns the options of the column family with a name, or `None` if default options will
+    /// do.
     pub fn new(of: impl Fn(&str) -> Option<Options> + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(of)))
     }
@@ -94,8 +97,8 @@ pub enum CursorError {
     #[error("the snapshot has no event index: give the index of the next event as well")]
     NoIndex,
     #[error(
-        "the snapshot has no event cursor: replacing the tables would delete the node's cursor, and the node could not \
-         resume"
+        "the snapshot has no event cursor: replacing the tables would delete the node's cursor, \
+         and the node could not resume"
     )]
     Unknown,
     #[error("the snapshot has no event ID: give the event's transaction digest and number as well")]
@@ -103,8 +106,8 @@ pub enum CursorError {
 }
 
 impl ToldCursor {
-    /// The position at which a node resumes after a snapshot with this header: the event that began the epoch, which
-    /// the node replays. `None` if it is unknown.
+    /// The position at which a node resumes after a snapshot with this header: the event that began
+    /// the epoch, which the node replays. `None` if it is unknown.
     pub(super) fn resume(&self, header: &Header) -> Result<Option<StoredEventCursor>, CursorError> {
         let own = header.event_cursor();
         // In a snapshot, index 0 without an event means that the cursor is unknown.

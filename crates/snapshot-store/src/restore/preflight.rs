@@ -1,5 +1,5 @@
-//! The plan of a restore, and its obstacles. The checks of the snapshot and the estimate of disk space are here;
-//! the checks of the database are in `target`.
+//! The plan of a restore, and its obstacles. The checks of the snapshot and the estimate of disk
+//! space are here; the checks of the database are in `target`.
 
 use std::mem;
 use std::path::{Path, PathBuf};
@@ -36,7 +36,8 @@ pub struct Preflight {
     pub warnings: Vec<RestoreWarning>,
     /// The position at which a node resumes.
     pub(super) resume: Option<StoredEventCursor>,
-    /// Obstacles that do not matter if the database has these tables already. That is known once the snapshot was read.
+    /// Obstacles that do not matter if the database has these tables already. That is known once
+    /// the snapshot was read.
     pub(super) work_findings: Vec<Finding>,
 }
 
@@ -132,7 +133,8 @@ impl Preflight {
             .extend(too_little_space(&self.target, self.needed));
     }
 
-    /// Checks the free space again if `actual` bytes of rows are restored, and only `estimated` bytes were known before.
+    /// Checks the free space again if `actual` bytes of rows are restored, and only `estimated`
+    /// bytes were known before.
     pub(super) fn check_size(&mut self, estimated: u64, actual: u64) {
         let more = needed_space(actual).saturating_sub(needed_space(estimated));
         if more > 0 {
@@ -141,7 +143,8 @@ impl Preflight {
         }
     }
 
-    /// Finds the obstacles that do not matter if the target already has the tables of this snapshot of `length` bytes.
+    /// Finds the obstacles that do not matter if the target already has the tables of this snapshot
+    /// of `length` bytes.
     pub(super) fn check_work(&mut self, options: &RestoreOptions, length: u64) {
         if self.action == Action::Replace
             && options.replace_tables
@@ -151,21 +154,23 @@ impl Preflight {
         {
             self.work_findings.push(CursorError::Unknown.into());
         }
-        // The largest file holds the sorted objects. For a small snapshot, it is one of the database's own.
+        // The largest file holds the sorted objects. For a small snapshot, it is one of the
+        // database's own.
         let largest = sorted(length).saturating_add(1 << 20);
         let limited = limits::require_for_writing(largest).map_err(OpenError::from);
         self.work_findings.extend(limited.err().map(Finding::from));
     }
 }
 
-/// The obstacle if fewer than `needed` bytes are free. There is none if the file system does not report its free space.
+/// The obstacle if fewer than `needed` bytes are free. There is none if the file system does not
+/// report its free space.
 pub(super) fn too_little_space(target: &Path, needed: u64) -> Option<Finding> {
     let error = space::require(target, needed).err()?;
     matches!(error, SpaceError::TooLittle { .. }).then_some(Finding::Space(error))
 }
 
-/// An upper estimate of the number of objects in a snapshot of `length` bytes: all have the shortest row, of about 110
-/// bytes.
+/// An upper estimate of the number of objects in a snapshot of `length` bytes: all have the
+/// shortest row, of about 110 bytes.
 const fn objects(length: u64) -> u64 {
     length / 110
 }
@@ -175,16 +180,18 @@ const fn sorted(length: u64) -> u64 {
     objects(length).saturating_mul(125)
 }
 
-/// An upper estimate of the disk space in bytes that the restore of a snapshot of `length` bytes needs: for the tables
-/// as SST files, which are hardly larger than the snapshot, for the sorted objects, and for the tables that follow from
-/// them. A mark of 80 bytes needs less than its share: 77 bytes when it is sorted, and a row of about 100 bytes.
+/// An upper estimate of the disk space in bytes that the restore of a snapshot of `length` bytes
+/// needs: for the tables as SST files, which are hardly larger than the snapshot, for the sorted
+/// objects, and for the tables that follow from them. A mark of 80 bytes needs less than its share:
+/// 77 bytes when it is sorted, and a row of about 100 bytes.
 #[must_use]
 pub fn needed_space(length: u64) -> u64 {
     let tables = length.saturating_add(sorted(length));
     tables.saturating_add(yet_needed(length))
 }
 
-/// The part of that space for what is written after the snapshot's own rows, with 16 MiB for the database's own files.
+/// The part of that space for what is written after the snapshot's own rows, with 16 MiB for the
+/// database's own files.
 pub(super) fn yet_needed(length: u64) -> u64 {
     // 170 bytes are a row of `aggregate_blob_info` with its key, and its share of index and filter.
     let aggregate = objects(length).saturating_mul(170);

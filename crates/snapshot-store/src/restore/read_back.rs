@@ -17,8 +17,9 @@ use crate::marks::Marks;
 use crate::objects::Checksum;
 use crate::writer::{CreateOptions, create_versioned, digest_like};
 
-/// Fails unless `database` yields a snapshot with the digest of `snapshot`, which in version 2 covers the marks, and the
-/// rows of `aggregate_blob_info` have the checksum `aggregate`. Each row is read once.
+/// Fails unless `database` yields a snapshot with the digest of `snapshot`, which in version 2
+/// covers the marks, and the rows of `aggregate_blob_info` have the checksum `aggregate`. Each row
+/// is read once.
 pub(super) fn require_written(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
@@ -69,11 +70,13 @@ pub(super) fn require_written(
     Ok(())
 }
 
-/// The result of a full check of `database`, which has passed [`require_written`], without sorting its objects again.
+/// The result of a full check of `database`, which has passed [`require_written`], without sorting
+/// its objects again.
 ///
-/// The rows of `per_object_blob_info` were checked while they were written, and the digest shows that the table has
-/// exactly these rows. The rows of `aggregate_blob_info` were derived from the objects, so their checksum shows that they
-/// agree with them. The full check runs only to list violations.
+/// The rows of `per_object_blob_info` were checked while they were written, and the digest shows
+/// that the table has exactly these rows. The rows of `aggregate_blob_info` were derived from the
+/// objects, so their checksum shows that they agree with them. The full check runs only to list
+/// violations.
 pub(super) fn check(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,

@@ -49,17 +49,18 @@ pub struct RestoreReport {
     pub families: Vec<FamilySummary>,
     /// What was rebuilt of `aggregate_blob_info`.
     pub aggregate: AggregateSummary,
-    /// The index of the event that began the epoch, with which a node resumes. `None` if it is unknown: no node can
-    /// resume from these tables.
+    /// The index of the event that began the epoch, with which a node resumes. `None` if it is
+    /// unknown: no node can resume from these tables.
     pub next_event_index: Option<u64>,
     /// The event that began the epoch, if known.
     pub event_id: Option<EventId>,
-    /// Objects that had ended when the snapshot's epoch began. Directly after garbage collection there are none, so the
-    /// snapshot was made at another time, or its epoch is wrong.
+    /// Objects that had ended when the snapshot's epoch began. Directly after garbage collection
+    /// there are none, so the snapshot was made at another time, or its epoch is wrong.
     pub ended_objects: u64,
     /// Objects marked as deleted, which count in no row of `aggregate_blob_info`.
     pub deleted_objects: u64,
-    /// Objects certified before they were registered. That is impossible, so the snapshot is corrupt.
+    /// Objects certified before they were registered. That is impossible, so the snapshot is
+    /// corrupt.
     pub contradictory_objects: u64,
     /// What the user should know.
     pub warnings: Vec<RestoreWarning>,
@@ -72,28 +73,28 @@ pub struct RestoreReport {
 pub enum RestoreWarning {
     /// This user may not give all files the owner and group that they should have.
     Owner { path: PathBuf },
-    /// The snapshot has objects from events after the one with which the node resumes. The node processes these events
-    /// again, and may stop at them.
+    /// The snapshot has objects from events after the one with which the node resumes. The node
+    /// processes these events again, and may stop at them.
     TakenLate { objects: u64 },
     /// A warning about the database that was replaced.
     Database(OpenWarning),
-    /// A column family of the replaced database cannot be read to its end, so that less is known of its blobs. If it is
-    /// `aggregate_blob_info`, `metadata` is read in its place.
+    /// A column family of the replaced database cannot be read to its end, so that less is known of
+    /// its blobs. If it is `aggregate_blob_info`, `metadata` is read in its place.
     Unread { family: &'static str, cause: String },
     /// The replaced database was in a later epoch than the snapshot, so the node goes back.
     GoesBack { database: Epoch, snapshot: Epoch },
-    /// Of `known` sampled blobs of the replaced database that should still exist in the snapshot's epoch, fewer than 5% were
-    /// `found` in the snapshot, which is probably from another network. [`Tables::report`](super::Tables::report) has this
-    /// warning before anything is installed.
+    /// Of `known` sampled blobs of the replaced database that should still exist in the snapshot's
+    /// epoch, fewer than 5% were `found` in the snapshot, which is probably from another network.
+    /// [`Tables::report`](super::Tables::report) has this warning before anything is installed.
     OtherBlobs { known: u64, found: u64 },
-    /// The snapshot has none of the sampled blobs of the replaced database, but nearly all of them expire before its epoch.
-    /// So they do not show whether it is from the same network.
+    /// The snapshot has none of the sampled blobs of the replaced database, but nearly all of them
+    /// expire before its epoch. So they do not show whether it is from the same network.
     ExpiredBlobs,
     /// The snapshot is of version 1, and no list of invalid blobs was given
     /// ([`Plan::with_invalid_blobs`](super::Plan::with_invalid_blobs)).
     NoInvalidBlobs,
-    /// The node created `path` from its previous tables, for an epoch boundary that it will replay. The restore renames
-    /// it to `renamed`, so that the node does not vote for it.
+    /// The node created `path` from its previous tables, for an epoch boundary that it will replay.
+    /// The restore renames it to `renamed`, so that the node does not vote for it.
     StaleArtifact { path: PathBuf, renamed: PathBuf },
 }
 

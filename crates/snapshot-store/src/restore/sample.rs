@@ -11,7 +11,8 @@ use snapshot_format::{
 use super::previous::Previous;
 use super::report::RestoreWarning;
 
-/// The number of rows that are read from each table. Keys are hashes, so the first rows are as good as any.
+/// The number of rows that are read from each table. Keys are hashes, so the first rows are as good
+/// as any.
 const ROWS: usize = 4000;
 
 /// The least number of blobs that allows a conclusion.

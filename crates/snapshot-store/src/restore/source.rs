@@ -28,7 +28,8 @@ pub struct Source {
 }
 
 impl Source {
-    /// Opens the snapshot in `files`: one file, pipe or the like, or all chunks of one snapshot in any order.
+    /// Opens the snapshot in `files`: one file, pipe or the like, or all chunks of one snapshot in
+    /// any order.
     ///
     /// # Errors
     ///
@@ -66,7 +67,8 @@ impl Source {
         Self::whole(SnapshotReader::stdin()?, Path::new("standard input"), &[])
     }
 
-    /// A snapshot that has yet to arrive. Its restore can be planned and checked, but it cannot be read.
+    /// A snapshot that has yet to arrive. Its restore can be planned and checked, but it cannot be
+    /// read.
     #[must_use]
     pub const fn announced(header: Header, length: u64) -> Self {
         Self {
@@ -78,7 +80,8 @@ impl Source {
         }
     }
 
-    /// Takes the snapshot that comes out of `pipe`, and is `length` bytes long if that is known. Errors call it `name`.
+    /// Takes the snapshot that comes out of `pipe`, and is `length` bytes long if that is known.
+    /// Errors call it `name`.
     ///
     /// # Errors
     ///
@@ -114,7 +117,8 @@ impl Source {
         &self.header
     }
 
-    /// The format version, which is not verified yet. It is 1 for an [announced](Self::announced) snapshot.
+    /// The format version, which is not verified yet. It is 1 for an [announced](Self::announced)
+    /// snapshot.
     #[must_use]
     pub const fn version(&self) -> FormatVersion {
         self.version
@@ -163,7 +167,8 @@ pub(super) enum Row<'a> {
 pub(super) struct Counts {
     /// Objects whose end epoch was over when the epoch began.
     pub(super) ended: u64,
-    /// Objects that were registered or certified after the epoch began; none if the epoch is 0, which means unknown.
+    /// Objects that were registered or certified after the epoch began; none if the epoch is 0,
+    /// which means unknown.
     pub(super) later: u64,
     pub(super) deleted: u64,
     /// Objects that were certified before they were registered, which is impossible.
@@ -173,8 +178,8 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// Counts a row of a snapshot of `epoch`, which a decoder accepted. Returns the object that it adds to
-    /// `aggregate_blob_info`, with its blob ID.
+    /// Counts a row of a snapshot of `epoch`, which a decoder accepted. Returns the object that it
+    /// adds to `aggregate_blob_info`, with its blob ID.
     pub(super) fn row(&mut self, epoch: Epoch, entry: &Entry<'_>) -> Option<(BlobId, BlobObject)> {
         let (registered, certified, object) = match entry.table {
             Table::PerObjectBlobInfo => {

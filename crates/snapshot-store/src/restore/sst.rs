@@ -1,7 +1,7 @@
 //! Writes sorted rows as SST files, which a database then takes over.
 //!
-//! An empty table has no file: RocksDB refuses to write one without a row. RocksDB syncs a finished file,
-//! and drops it from the page cache.
+//! An empty table has no file: RocksDB refuses to write one without a row. RocksDB syncs a finished
+//! file, and drops it from the page cache.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +26,8 @@ pub(super) struct SstDir<'a> {
 impl<'a> SstDir<'a> {
     pub(super) fn new(path: &'a Path) -> Self {
         let mut options = options::table_options();
-        // Compressing is a third of the work of a restore, and the node compresses what it compacts.
+        // Compressing is a third of the work of a restore, and the node compresses what it
+        // compacts.
         options.set_compression_type(DBCompressionType::None);
         Self { path, options }
     }

@@ -1,9 +1,10 @@
-//! The working directory of a restore. It is inside the database's own directory, which may be a mount point. It holds
-//! everything that the restore makes until the database switches to that, and the old database if it is to be kept.
+//! The working directory of a restore. It is inside the database's own directory, which may be a
+//! mount point. It holds everything that the restore makes until the database switches to that, and
+//! the old database if it is to be kept.
 //!
-//! RocksDB finds the files of a database through `CURRENT` alone, and ignores this directory. The files that a restore
-//! moves into the database have higher numbers than all others there, so the next run recognises and removes those of a
-//! killed one.
+//! RocksDB finds the files of a database through `CURRENT` alone, and ignores this directory. The
+//! files that a restore moves into the database have higher numbers than all others there, so the
+//! next run recognises and removes those of a killed one.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -25,16 +26,17 @@ use snapshot_file::filesystem::{Owner, is_immutable};
 use snapshot_file::lock::HeldLock;
 use snapshot_file::{Progress, RestoreRecord, filesystem, lock, publish};
 
-/// The file in the working directory that a run keeps locked. Its first line is the smallest number of a file that the
-/// run adds to the database. If tables are replaced, the second line has the ID and name of one of the old column
-/// families. RocksDB never uses the ID again, so the next run can tell whether the database had switched when this one
-/// was killed.
+/// The file in the working directory that a run keeps locked. Its first line is the smallest number
+/// of a file that the run adds to the database. If tables are replaced, the second line has the ID
+/// and name of one of the old column families. RocksDB never uses the ID again, so the next run can
+/// tell whether the database had switched when this one was killed.
 const MARKER: &str = "restore";
 
 /// The name of the old database in the working directory, if it is to be kept.
 pub(super) const OLD: &str = "old";
 
-/// The working directory of a restore. Dropping this removes all that the run made, unless the database has switched.
+/// The working directory of a restore. Dropping this removes all that the run made, unless the
+/// database has switched.
 #[derive(Debug)]
 pub(super) struct Staging {
     pub(super) path: PathBuf,
@@ -44,8 +46,8 @@ pub(super) struct Staging {
     marker: Option<File>,
     /// The owner, group and mode that new files get.
     pub(super) owner: Owner,
-    /// Keeps a node from starting. A database that was never opened for writing has no lock file, and no such
-    /// protection.
+    /// Keeps a node from starting. A database that was never opened for writing has no lock file,
+    /// and no such protection.
     lock: HeldLock,
     /// Whether this run made the directory of the database.
     made_target: bool,
@@ -54,13 +56,15 @@ pub(super) struct Staging {
     obsolete: Vec<PathBuf>,
 }
 
-/// The owner of new files in `target`: that of the database there, or of the directory in which a new one appears.
+/// The owner of new files in `target`: that of the database there, or of the directory in which a
+/// new one appears.
 fn owner(target: &Path) -> io::Result<Owner> {
     let current = fs::metadata(target.join("CURRENT")).map(|it| Owner::of(&it));
     current.or_else(|_| Ok(Owner::of_parent(&fs::metadata(first_dir(target))?, false)))
 }
 
-/// The directory in which a restore makes its first file or directory: `target` if that exists, otherwise its parent.
+/// The directory in which a restore makes its first file or directory: `target` if that exists,
+/// otherwise its parent.
 fn first_dir(target: &Path) -> &Path {
     match target.is_dir() {
         true => target,
@@ -68,7 +72,8 @@ fn first_dir(target: &Path) -> &Path {
     }
 }
 
-/// Whether this user may give new files the owner that they should have. A file without a name is made to find out.
+/// Whether this user may give new files the owner that they should have. A file without a name is
+/// made to find out.
 pub(super) fn may_give_owner(target: &Path) -> bool {
     let given = || owner(target)?.give_if_permitted(&publish::unnamed_file(first_dir(target))?);
     // A file that cannot be made is reported by the preflight.
@@ -81,8 +86,8 @@ pub(super) fn contains(target: &Path, file: &Path) -> bool {
         .is_ok_and(|file| file.starts_with(target.join(NAME)))
 }
 
-/// Where [`RestoreOptions::keep_old`](super::RestoreOptions::keep_old) puts the old database of `target`: beside
-/// `target`, or inside it if nothing can be renamed out of `target`.
+/// Where [`RestoreOptions::keep_old`](super::RestoreOptions::keep_old) puts the old database of
+/// `target`: beside `target`, or inside it if nothing can be renamed out of `target`.
 #[must_use]
 pub fn kept(target: &Path) -> PathBuf {
     let mut name = OsString::from(target.file_name().unwrap_or_default());
@@ -120,7 +125,8 @@ pub(super) fn is_left(target: &Path) -> io::Result<bool> {
     exists(&target.join(NAME))
 }
 
-/// The obstacle if this user may not remove the working directory that another user's killed restore left in `target`.
+/// The obstacle if this user may not remove the working directory that another user's killed
+/// restore left in `target`.
 pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
     let path = target.join(NAME);
     let error = filesystem::require_writable_dir(&path).err()?;
@@ -129,9 +135,9 @@ pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
         .then(|| Obstacle::NoPermission.at(&path))
 }
 
-/// Finds an obstacle to a new database in `target`, which has no `CURRENT`. That is a file of another database, unless
-/// a killed restore left it, or any other file: the directory is then used for something else. Hidden files do not
-/// count, nor do other files in the root of a file system.
+/// Finds an obstacle to a new database in `target`, which has no `CURRENT`. That is a file of
+/// another database, unless a killed restore left it, or any other file: the directory is then used
+/// for something else. Hidden files do not count, nor do other files in the root of a file system.
 pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
     let marker = fs::read_to_string(target.join(NAME).join(MARKER)).unwrap_or_default();
     let first = first_number(&marker).unwrap_or(u64::MAX);
@@ -153,8 +159,8 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
 }
 
 impl Staging {
-    /// Removes what a killed run left in `target`, and makes the working directory. `lock` is the lock of the database
-    /// there; `None` begins a new database.
+    /// Removes what a killed run left in `target`, and makes the working directory. `lock` is the
+    /// lock of the database there; `None` begins a new database.
     pub(super) fn make(target: &Path, lock: Option<HeldLock>) -> Result<Self, RestoreError> {
         let path = target.join(NAME);
         let made_target = !exists(target).map_err(cannot("read", target))?;
@@ -209,8 +215,9 @@ impl Staging {
         Ok(marker)
     }
 
-    /// Switches the database to `manifest`, which is durable in its directory together with all files that it names. The
-    /// same rename makes `record` valid. The stale files in `warnings` are renamed first.
+    /// Switches the database to `manifest`, which is durable in its directory together with all
+    /// files that it names. The same rename makes `record` valid. The stale files in `warnings` are
+    /// renamed first.
     pub(super) fn switch(
         &mut self,
         manifest: &str,
@@ -254,10 +261,12 @@ impl Staging {
         })
     }
 
-    /// Called after the switch. Renames the old database if it is kept, and removes the working directory.
+    /// Called after the switch. Renames the old database if it is kept, and removes the working
+    /// directory.
     pub(super) fn finish(self) -> Result<(), RestoreError> {
         for file in &self.obsolete {
-            // A file that cannot be removed leads to a warning when the database is read, but to no wrong row.
+            // A file that cannot be removed leads to a warning when the database is read, but to no
+            // wrong row.
             let _ = fs::remove_file(file);
         }
         clear(&self.target).map_err(|source| RestoreError::Unfinished {
@@ -283,8 +292,8 @@ impl Drop for Staging {
     }
 }
 
-/// Makes a lock file in `target`, and that directory if it is missing. A node that starts before the new database is
-/// complete would otherwise make an empty one.
+/// Makes a lock file in `target`, and that directory if it is missing. A node that starts before
+/// the new database is complete would otherwise make an empty one.
 fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
     let parent = filesystem::parent(target);
     match fs::create_dir(target) {
@@ -303,8 +312,9 @@ fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
     }
 }
 
-/// Removes what a killed or failed run made in `target`. If that run had switched the database and was to keep the old
-/// one, the old one is renamed first, as is the record of the restore. The caller holds the lock of the database.
+/// Removes what a killed or failed run made in `target`. If that run had switched the database and
+/// was to keep the old one, the old one is renamed first, as is the record of the restore. The
+/// caller holds the lock of the database.
 pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
     let path = target.join(NAME);
     let read = cannot("read", target);
@@ -334,7 +344,8 @@ pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
     {
         name_old(&old, target)?;
     }
-    // A manifest with a higher number is the new one of that run, or of a node that has removed all other files.
+    // A manifest with a higher number is the new one of that run, or of a node that has removed all
+    // other files.
     let manifest = manifest.unwrap_or_default();
     if let Some(first) = first_number(&marker).filter(|first| manifest.number < *first) {
         let live = live_tables(&manifest);
@@ -356,9 +367,9 @@ pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
     filesystem::sync_dir(target).map_err(cannot("sync", target))
 }
 
-/// The table files in `target` that its manifest knows as deleted, or as those of a dropped column family. RocksDB
-/// removes such files when it opens the database for writing. The manifest after the switch does not mention them, and
-/// a reader would conclude that it was cut.
+/// The table files in `target` that its manifest knows as deleted, or as those of a dropped column
+/// family. RocksDB removes such files when it opens the database for writing. The manifest after
+/// the switch does not mention them, and a reader would conclude that it was cut.
 fn obsolete_tables(target: &Path) -> Option<Vec<PathBuf>> {
     let live = live_tables(&rocksdb_logs::read_manifest(target).ok()?);
     let compared = rocksdb_logs::compare_table_files(target).ok()?;
@@ -438,14 +449,15 @@ pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(),
     synced.map_err(cannot("sync", old))
 }
 
-/// Whether a kept database can share the file by a hard link, because the file never changes. Logs do change: RocksDB
-/// truncates the last one when it opens them.
+/// Whether a kept database can share the file by a hard link, because the file never changes. Logs
+/// do change: RocksDB truncates the last one when it opens them.
 fn is_shared(file: &Path) -> bool {
     let extension = file.extension();
     extension.is_some_and(|it| it == "sst" || it == "blob")
 }
 
-/// The files of a database except its lock and temporary files. Directories in it do not belong to the database.
+/// The files of a database except its lock and temporary files. Directories in it do not belong to
+/// the database.
 fn files_to_keep(target: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(target)? {

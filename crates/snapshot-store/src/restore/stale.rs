@@ -1,7 +1,9 @@
-//! The node's own snapshots that a restore makes stale (`docs/recovery.md`, "The node's own snapshots").
+//! The node's own snapshots that a restore makes stale (`docs/recovery.md`, "The node's own
+//! snapshots").
 //!
-//! A restored node replays every boundary from the snapshot's epoch on. If it finds a file for such a boundary, it votes
-//! for that file without checking it. So these files are renamed, and the node creates them again.
+//! A restored node replays every boundary from the snapshot's epoch on. If it finds a file for such
+//! a boundary, it votes for that file without checking it. So these files are renamed, and the node
+//! creates them again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +24,8 @@ use crate::files::{exists, if_exists};
 /// The directory in which a node keeps its snapshots, below its database.
 pub(super) const DIRECTORY: &str = "blob_info_snapshots";
 
-/// Adds a [`RestoreWarning::StaleArtifact`] to `preflight` for each file that a restore of `snapshot` renames.
+/// Adds a [`RestoreWarning::StaleArtifact`] to `preflight` for each file that a restore of
+/// `snapshot` renames.
 pub(super) fn find(
     target: &Target,
     snapshot: &Versioned<SnapshotSummary>,
@@ -34,7 +37,8 @@ pub(super) fn find(
     let unreadable = cannot("read", &dir);
     let epoch = snapshot.header.epoch();
     let own = dir.join(ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string());
-    // The restored file may be this one, or have its rows in the other framing. The size differs if it is compressed.
+    // The restored file may be this one, or have its rows in the other framing. The size differs if
+    // it is compressed.
     let is_correct = fs::metadata(&own).is_ok_and(|file| {
         progress.enter(COMPARING_FILE, file.len());
         file.is_file()
@@ -60,7 +64,8 @@ pub(super) fn find(
         let path = entry.map_err(&unreadable)?.path();
         if let Some((kind, boundary)) = artifact(&path)
             && boundary >= epoch
-            // Nothing shows which tables a checkpoint has. The small files belong to their snapshot.
+            // Nothing shows which tables a checkpoint has. The small files belong to their
+            // snapshot.
             && !(boundary == epoch && is_correct && kind != ArtifactKind::Checkpoint)
             && !is_given_list(&path)
         {
@@ -139,8 +144,8 @@ pub(super) fn keeps_snapshot(target: &Path, epoch: Epoch, warnings: &[RestoreWar
     own.exists() && renames(warnings).all(|(path, _)| path != own)
 }
 
-/// Writes the `record` of a restore that finds its tables in place, if the node has stale files, no record, or a record of
-/// missing marks. Results that were derived from those files are void.
+/// Writes the `record` of a restore that finds its tables in place, if the node has stale files, no
+/// record, or a record of missing marks. Results that were derived from those files are void.
 pub(super) fn record(
     target: &Path,
     warnings: &[RestoreWarning],

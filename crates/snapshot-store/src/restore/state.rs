@@ -39,8 +39,8 @@ pub(super) fn is_replaced(family: &str) -> bool {
 
 /// Whether the column family is `shard-N/status`, which says how far a shard is filled.
 ///
-/// If a shard was complete when the node left the committee, a node that rejoins takes it for complete again, and never
-/// fetches what it has missed. Without that status it checks each sliver.
+/// If a shard was complete when the node left the committee, a node that rejoins takes it for
+/// complete again, and never fetches what it has missed. Without that status it checks each sliver.
 pub(super) fn is_shard_status(family: &str) -> bool {
     let Some(rest) = family.strip_prefix("shard-") else {
         return false;
@@ -51,8 +51,9 @@ pub(super) fn is_shard_status(family: &str) -> bool {
 
 /// The rows for a node that resumes at `resume`, ordered by column family and key.
 ///
-/// The node replays the event that began the epoch. It thereby takes part in the epoch change, which creates storage
-/// for its shards. Until it has caught up, it does not claim to have their data.
+/// The node replays the event that began the epoch. It thereby takes part in the epoch change,
+/// which creates storage for its shards. Until it has caught up, it does not claim to have their
+/// data.
 pub(super) fn rows(resume: Option<StoredEventCursor>) -> Vec<StateRow> {
     let status = NodeStatus::RecoveryCatchUp.encode();
     let mut rows = vec![StateRow::new(NODE_STATUS_FAMILY, NODE_STATUS_KEY, status)];

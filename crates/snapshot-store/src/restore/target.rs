@@ -1,4 +1,5 @@
-//! The directory to which a snapshot is restored: its lock, and the database that is in it. Nothing here writes.
+//! The directory to which a snapshot is restored: its lock, and the database that is in it. Nothing
+//! here writes.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -62,7 +63,8 @@ impl Target {
             extract: None,
         };
         target.check_directory(preflight, progress)?;
-        // Each thread has a file of sorted objects and an SST file open, and each new column family has its directory open.
+        // Each thread has a file of sorted objects and an SST file open, and each new column family
+        // has its directory open.
         let files = 2 * options.threads().max(MAX_THREADS) + target.shards;
         preflight.note(database::require_open_files(
             &target.path,
@@ -101,7 +103,8 @@ impl Target {
         self.previous.as_ref().filter(|it| it.has_state(resume))
     }
 
-    /// Whether the database is already what a restore of `snapshot` with the `listed` invalid blobs would build.
+    /// Whether the database is already what a restore of `snapshot` with the `listed` invalid blobs
+    /// would build.
     pub(super) fn holds(
         &self,
         snapshot: &Versioned<SnapshotSummary>,
@@ -226,7 +229,8 @@ impl Target {
             .any(|warning| matches!(warning, OpenWarning::DamagedWal { .. }));
 
         if examined.damage.is_torn_tail && self.options.wal_recovery == WalRecovery::Absolute {
-            // The node was killed in the midst of a write. The restore cuts the incomplete record off, which the node drops.
+            // The node was killed in the midst of a write. The restore cuts the incomplete record
+            // off, which the node drops.
             self.options.wal_recovery = WalRecovery::TolerateTornTail;
         }
         let warnings = warnings.into_iter().map(RestoreWarning::Database);
@@ -302,7 +306,8 @@ fn holds_tables(
     !has_wrong_aggregate && checked.is_ok_and(|checked| checked.content == summary.content)
 }
 
-/// The obstacle if the node's own tool is wiping the database in `path`, or was interrupted while it did.
+/// The obstacle if the node's own tool is wiping the database in `path`, or was interrupted while
+/// it did.
 #[must_use]
 pub fn unfinished_wipe(path: &Path) -> Option<Finding> {
     let marker = path.join("wipe-in-progress");
@@ -312,7 +317,8 @@ pub fn unfinished_wipe(path: &Path) -> Option<Finding> {
         .then(|| Obstacle::Wiping.at(&marker))
 }
 
-/// Resolves the links in the path of the target, so that files made beside the target are on its file system.
+/// Resolves the links in the path of the target, so that files made beside the target are on its
+/// file system.
 pub(super) fn resolve(target: &Path) -> Result<PathBuf, RestoreError> {
     match target.canonicalize() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

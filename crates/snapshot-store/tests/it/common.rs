@@ -64,7 +64,8 @@ impl Fixture {
         self.dir.path().join("db_boundary_unflushed")
     }
 
-    /// As [`Self::unflushed`], with a manifest that keeps track of the log, and with a file that the node deletes slowly.
+    /// As [`Self::unflushed`], with a manifest that keeps track of the log, and with a file that
+    /// the node deletes slowly.
     pub(crate) fn tracked(&self) -> PathBuf {
         let database = self.unflushed();
         // A record with its checksum: the log 22 was begun (`kWalAddition2`).

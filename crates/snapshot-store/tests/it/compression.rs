@@ -46,8 +46,8 @@ fn database(path: &Path) -> PathBuf {
     table.expect("a table file")
 }
 
-/// Has the block that begins at `start` claim to be compressed with Xpress. A block is followed by its compression and a
-/// checksum of both, by which its end is found.
+/// Has the block that begins at `start` claim to be compressed with Xpress. A block is followed by
+/// its compression and a checksum of both, by which its end is found.
 fn claim_xpress(file: &Path, start: usize) {
     let mut bytes = fs::read(file).expect("a file");
     let checksum = |data: &[u8]| {

@@ -71,7 +71,8 @@ fn fixtures_give_the_bytes_a_node_wrote() {
     }
 }
 
-// The counts of the counted framing are filled in afterwards where that can be done, and stand first where not.
+// The counts of the counted framing are filled in afterwards where that can be done, and stand
+// first where not.
 #[test]
 fn a_file_has_the_bytes_of_a_stream() {
     let fixture = Fixture::node_b();
@@ -214,7 +215,8 @@ fn create_v2_stops_scanning_marks_when_the_output_fails() {
     use snapshot_format::{FormatVersion, PerTable};
     use snapshot_store::{Extent, KeyRange, Row, RowCursor, TableView, create_versioned};
 
-    /// A database whose `aggregate_blob_info` never ends, so that this test ends only if the scan is stopped.
+    /// A database whose `aggregate_blob_info` never ends, so that this test ends only if the scan
+    /// is stopped.
     struct Endless(Database);
     struct Repeat(Vec<u8>);
 
@@ -320,13 +322,17 @@ fn a_table_that_was_not_opened_is_an_error() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
-    /// Keys spread evenly, crowded or all alike but for the end: any number of threads gives the same
-    /// bytes, those of one encoder that takes row by row.
+    /// Keys spread evenly, crowded or all alike but for the end: any number of threads gives the
+    /// same bytes, those of one encoder that takes row by row.
     #[test]
     fn bytes_do_not_depend_on_threads(
         rows in 0_u32..40_000,
         pools in 0_u32..2_000,
-        spread in prop_oneof![Just(1_u64), Just(0x0000_0001_0000_0001), Just(0x9e37_79b9_7f4a_7c15)],
+        spread in prop_oneof![
+            Just(1_u64),
+            Just(0x0000_0001_0000_0001),
+            Just(0x9e37_79b9_7f4a_7c15)
+        ],
         n in 1_usize..9,
     ) {
         let dir = tempfile::tempdir().expect("a directory");

@@ -84,7 +84,8 @@ fn listed(byte: u8, epoch: u32) -> InvalidBlob {
     }
 }
 
-/// A database as it is when the epoch begins: invalid are 1 to 6, and all but 3, 4 and 5 have a certified object.
+/// A database as it is when the epoch begins: invalid are 1 to 6, and all but 3, 4 and 5 have a
+/// certified object.
 fn at_boundary(path: &Path) -> Db {
     let db = create_database(path);
     object(&db, 10, 1, Some(3), false);

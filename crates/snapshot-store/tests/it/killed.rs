@@ -1,7 +1,8 @@
-//! Databases of nodes that were killed at any moment: what is read of them is what RocksDB recovers, and what it would
-//! lose is refused.
+//! Databases of nodes that were killed at any moment: what is read of them is what RocksDB
+//! recovers, and what it would lose is refused.
 //!
-//! `KILLED_SEEDS=1000` tries that many seeds instead of a few, and `KILLED_FIRST=77` begins with that one.
+//! `KILLED_SEEDS=1000` tries that many seeds instead of a few, and `KILLED_FIRST=77` begins with
+//! that one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::process::ExitStatusExt as _;
@@ -103,7 +104,8 @@ fn open(path: &Path, seed: u64, writes: bool) -> Result<Db, rocksdb::Error> {
     Db::open_cf_descriptors(&database, path, families.into_iter().chain([slivers]))
 }
 
-/// The process that is killed, by itself: after some writes, and while other threads flush and compact.
+/// The process that is killed, by itself: after some writes, and while other threads flush and
+/// compact.
 #[test]
 fn a_node_writes_until_it_is_killed() {
     let Ok(job) = env::var(JOB) else {
@@ -296,11 +298,13 @@ fn has_record(log: &Path) -> bool {
 
 /// Whether nothing in the database tells of what was lost: the last writes, whole records of them.
 ///
-/// A log without its last records, or without any, is a sound log of an earlier moment. A later record would show a gap, or
-/// in a compressed log, of which sequence numbers are not read, nothing. A missing log must have been named by nobody: a
-/// column family needs the log that was begun when it was last flushed, and RocksDB reports that before the flush, though
-/// not at once. A log that was emptied must not have had a successor when a column family was flushed, or it is the first
-/// one and older than the manifest: a process that was killed before its first write leaves the same.
+/// A log without its last records, or without any, is a sound log of an earlier moment. A later
+/// record would show a gap, or in a compressed log, of which sequence numbers are not read,
+/// nothing. A missing log must have been named by nobody: a column family needs the log that was
+/// begun when it was last flushed, and RocksDB reports that before the flush, though not at once. A
+/// log that was emptied must not have had a successor when a column family was flushed, or it is
+/// the first one and older than the manifest: a process that was killed before its first write
+/// leaves the same.
 fn is_untraceable(path: &Path, damage: &Damage, is_compressed: bool) -> bool {
     let Some(number) = damage.file.strip_suffix(".log") else {
         return false;
@@ -341,8 +345,8 @@ fn is_untraceable(path: &Path, damage: &Damage, is_compressed: bool) -> bool {
     }
 }
 
-/// Whether a log was removed or emptied that a column family needs: only the log could tell that all its rows are in tables,
-/// too.
+/// Whether a log was removed or emptied that a column family needs: only the log could tell that
+/// all its rows are in tables, too.
 fn is_needed_log(path: &Path, damage: &Damage) -> bool {
     let number = damage.file.strip_suffix(".log");
     let number = number.and_then(|digits| digits.parse().ok());
@@ -377,7 +381,8 @@ fn what_is_read_of_a_killed_node_is_what_rocksdb_recovers() {
                 .env(JOB, format!("{job} {}", path.display()))
                 .output()
                 .expect("started");
-            // Where it recycles logs, RocksDB 8.10 is faster: it crashes in its first flush (`DBImpl::MarkLogsSynced`).
+            // Where it recycles logs, RocksDB 8.10 is faster: it crashes in its first flush
+            // (`DBImpl::MarkLogsSynced`).
             let is_killed = output.status.signal().is_some();
             assert!(is_killed, "seed {seed}: {output:?}");
             let whole = recovered(&path, seed).expect("RocksDB recovers it");
@@ -417,11 +422,13 @@ fn what_is_read_of_a_killed_node_is_what_rocksdb_recovers() {
             let is_untraceable =
                 lost && read.is_ok() && is_untraceable(&copy, &damage, seed % 11 == 10);
             match read {
-                // Nothing but the warning tells of ingested files that a cut manifest does not know.
+                // Nothing but the warning tells of ingested files that a cut manifest does not
+                // know.
                 _ if is_cut && is_warned(&copy) => {}
                 Ok(rows) => assert!(is_untraceable || differing(rows).is_none(), "{what}"),
-                // Such a manifest needs logs that RocksDB has removed since. A copy of a running node that begins with the
-                // manifest has the same files, and lacks the rows of those logs.
+                // Such a manifest needs logs that RocksDB has removed since. A copy of a running
+                // node that begins with the manifest has the same files, and lacks the rows of
+                // those logs.
                 Err(OpenError::Log(WalError::MissingLog { .. })) if is_cut => {}
                 Err(error) => assert!(lost || is_needed_log(&copy, &damage), "{what}: {error:?}"),
             }
@@ -431,8 +438,8 @@ fn what_is_read_of_a_killed_node_is_what_rocksdb_recovers() {
                 Ok(Condition::Whole { warnings }) => !warnings.iter().any(is_damaged),
                 _ => false,
             };
-            // Nothing tells of a column family that a cut manifest does not know, and nothing but reading it whether a
-            // blob file has other than old values.
+            // Nothing tells of a column family that a cut manifest does not know, and nothing but
+            // reading it whether a blob file has other than old values.
             let may_be_whole = damage.file.ends_with(".blob") || is_needed_log(&copy, &damage);
             let is_right =
                 is_whole != lost || is_cut || is_untraceable || !is_whole && may_be_whole;

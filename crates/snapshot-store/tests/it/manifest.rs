@@ -52,7 +52,8 @@ fn outcome(path: &Path, fixture: &Fixture) -> Outcome {
     }
 }
 
-/// What comes of the lengths that the manifest can be cut to: some in each record, and all in the last ones.
+/// What comes of the lengths that the manifest can be cut to: some in each record, and all in the
+/// last ones.
 fn cut_everywhere(path: &Path, fixture: &Fixture) -> BTreeSet<Outcome> {
     let manifest = path.join("MANIFEST-000005");
     let whole = fs::read(&manifest).expect("a manifest");
@@ -119,7 +120,8 @@ fn whole_databases_pass_without_a_warning() {
 fn a_cut_checkpoint_never_gives_another_snapshot() {
     let fixture = Fixture::node_b();
     let outcomes = cut_everywhere(&fixture.checkpoint(), &fixture);
-    // Without its last record, which adds no file, the manifest needs a log that the checkpoint does not have.
+    // Without its last record, which adds no file, the manifest needs a log that the checkpoint
+    // does not have.
     let expected = [Outcome::Refused, Outcome::RefusedFiles];
     assert_eq!(outcomes, expected.into());
 }
@@ -170,15 +172,16 @@ fn files_a_killed_node_left_are_a_warning_where_there_is_a_log() {
     assert_eq!(
         database.warnings().first().map(ToString::to_string),
         Some(format!(
-            "rows may be missing if {}/MANIFEST-000005 was truncated: it does not list 000099.sst; a \
-             killed node also leaves such files, so compare the digest with another node's \
-             or use a checkpoint",
+            "rows may be missing if {}/MANIFEST-000005 was truncated: it does not list 000099.sst; \
+             a killed node also leaves such files, so compare the digest with another node's or \
+             use a checkpoint",
             fixture.unflushed().display()
         ))
     );
-    assert!(
-        matches!(database.warnings(), [OpenWarning::UnreferencedFiles { files: found, .. }] if *found == files)
-    );
+    assert!(matches!(
+        database.warnings(),
+        [OpenWarning::UnreferencedFiles { files: found, .. }] if *found == files
+    ));
 }
 
 #[test]

@@ -91,8 +91,8 @@ fn restore_leaves_its_tables_out_of_the_page_cache() {
 
 /// The fraction of a file that is in the page cache.
 ///
-/// `fincore` uses `mincore`, which has no side effect. A read with `RWF_NOWAIT` cannot tell: it starts readahead, and
-/// succeeds if the disk answers quickly.
+/// `fincore` uses `mincore`, which has no side effect. A read with `RWF_NOWAIT` cannot tell: it
+/// starts readahead, and succeeds if the disk answers quickly.
 fn cached_fraction(path: &Path) -> f64 {
     let mut command = Command::new("fincore");
     command.args(["--bytes", "--noheadings", "--output", "RES,SIZE"]);

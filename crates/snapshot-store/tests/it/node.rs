@@ -179,7 +179,8 @@ fn a_checkpoint_may_have_merges_in_its_log() {
     let path = dir.path().join("checkpoint");
     let db = create_database(&path);
     let family = |family: ColumnFamily| db.cf_handle(family.name()).expect("created");
-    // A node merges while a checkpoint is made, which then has the merge in its log and later rows in its tables.
+    // A node merges while a checkpoint is made, which then has the merge in its log and later rows
+    // in its tables.
     let aggregate = family(ColumnFamily::AggregateBlobInfo);
     db.merge_cf(aggregate, [1; 32], b"operand").expect("merged");
     let pooled = family(ColumnFamily::PerObjectPooledBlobInfo);
@@ -192,7 +193,8 @@ fn a_checkpoint_may_have_merges_in_its_log() {
 #[test]
 fn a_log_that_other_threads_wrote_to_may_be_cut_off() {
     let (_dir, path) = checkpoint();
-    // What RocksDB has copied of a record that was being written: a header, and half of what it announces.
+    // What RocksDB has copied of a record that was being written: a header, and half of what it
+    // announces.
     let log = files(&path, "log");
     let log = log
         .first()

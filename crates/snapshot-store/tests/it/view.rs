@@ -139,7 +139,8 @@ on!(
     OptimisticTransactionDB<MultiThreaded>
 );
 
-/// A node whose operator of `per_object_blob_info` skips every operand, as a node skips those that it cannot read.
+/// A node whose operator of `per_object_blob_info` skips every operand, as a node skips those that
+/// it cannot read.
 fn open_lenient(path: &Path, note: Option<fn(&[u8])>) -> DBWithThreadMode<MultiThreaded> {
     let skip = move |key: &[u8], existing: Option<&[u8]>, _: &MergeOperands| {
         if let Some(note) = note {

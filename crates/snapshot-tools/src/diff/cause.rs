@@ -1,5 +1,5 @@
-//! Names the likely causes of the differences between two snapshots, and describes them in sentences for operators
-//! (`docs/fingerprint.md`, "What a difference means").
+//! Names the likely causes of the differences between two snapshots, and describes them in
+//! sentences for operators (`docs/fingerprint.md`, "What a difference means").
 //!
 //! Each cause explains some of the differing rows, and no row is explained twice.
 
@@ -18,8 +18,8 @@ use crate::side::{Side, Sides};
 use crate::statistics::EpochRange;
 use crate::text::Count;
 
-/// The minimum number of rows from which a conclusion is drawn. Fewer rows may follow each other, or have no
-/// counterpart, by chance.
+/// The minimum number of rows from which a conclusion is drawn. Fewer rows may follow each other,
+/// or have no counterpart, by chance.
 const FEW_ROWS: u64 = 4;
 
 /// The fix for a node with wrong marks. A version 1 snapshot would leave the old marks in place.
@@ -35,8 +35,9 @@ pub struct Reading {
     pub unexplained: u64,
 }
 
-/// A likely cause of differences. `rows` counts the differing rows that it explains, and `table` and `key` identify the
-/// first of them. `side` is the affected snapshot, and `epoch` is the snapshot's epoch unless documented otherwise.
+/// A likely cause of differences. `rows` counts the differing rows that it explains, and `table`
+/// and `key` identify the first of them. `side` is the affected snapshot, and `epoch` is the
+/// snapshot's epoch unless documented otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "cause", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -88,8 +89,10 @@ pub enum Cause {
         epoch: Option<Epoch>,
         rows: u64,
     },
-    /// A side has rows that garbage collection at earlier boundaries should have deleted, so its node does not collect.
-    // Released JSON has one name for both kinds of garbage. The field `ended_earlier` distinguishes them.
+    /// A side has rows that garbage collection at earlier boundaries should have deleted, so its
+    /// node does not collect.
+    // Released JSON has one name for both kinds of garbage. The field `ended_earlier` distinguishes
+    // them.
     #[serde(rename = "garbage_not_collected")]
     CollectionDisabled {
         side: Side,
@@ -183,7 +186,8 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Decides which side has the wrong marks, given that most nodes agree with the side `majority`.
+    /// Decides which side has the wrong marks, given that most nodes agree with the side
+    /// `majority`.
     #[must_use]
     pub fn with_majority(self, majority: Side) -> Self {
         let side = majority.other();
@@ -262,7 +266,8 @@ impl Cause {
 }
 
 impl DiffSummary {
-    /// Names the likely causes of the differences. [`VersionedSummary::reading`] has more evidence, and knows more causes.
+    /// Names the likely causes of the differences. [`VersionedSummary::reading`] has more evidence,
+    /// and knows more causes.
     #[must_use]
     pub fn reading(&self) -> Reading {
         let base = self.clone();
@@ -324,8 +329,8 @@ impl VersionedSummary {
         if let rows @ 1.. = self.base.patterns.event_only {
             causes.push(Cause::OtherEventOrder { rows });
         }
-        // The number of rows that each side lacks for no known reason. Each cause from here on subtracts those that it
-        // explains.
+        // The number of rows that each side lacks for no known reason. Each cause from here on
+        // subtracts those that it explains.
         let mut missing = Sides::default();
         for side in Side::ALL {
             causes.extend(self.lost(side, &mut missing[side]));
@@ -431,7 +436,8 @@ impl VersionedSummary {
     fn uncollected_garbage(&self, side: Side) -> Option<Cause> {
         let (rows, epoch) = (self.base.patterns.ended[side], self.base.epoch);
         let ended_earlier = self.base.patterns.ended_earlier[side];
-        // Only garbage collection deletes pools. So a node that has deleted the pool of a row does collect.
+        // Only garbage collection deletes pools. So a node that has deleted the pool of a row does
+        // collect.
         let collects = ended_earlier == 0 || self.base.patterns.without_pool[side] > 0;
         (rows > 0).then_some(if collects {
             Cause::GarbageNotCollected { side, epoch, rows }
@@ -445,15 +451,16 @@ impl VersionedSummary {
         })
     }
 
-    /// Finds tables, ranges and pools that `side` has lost. Adds the number of its other missing rows to
-    /// `unexplained`.
+    /// Finds tables, ranges and pools that `side` has lost. Adds the number of its other missing
+    /// rows to `unexplained`.
     fn lost(&self, side: Side, unexplained: &mut u64) -> Vec<Cause> {
         let mut missing = PerTable::from_fn(|table| self.base.patterns.missing[table][side]);
         let mut in_pools = self.base.patterns.rows_of_missing_pools[side];
         let mut causes = Vec::from_iter(self.incomplete_history(side, &mut missing, &mut in_pools));
         for (table, summary) in self.base.tables.iter() {
             let mut missing = missing[table];
-            // The objects in a lost pool are explained by its loss, so they count in the table of pools.
+            // The objects in a lost pool are explained by its loss, so they count in the table of
+            // pools.
             let rows = match table {
                 Table::StoragePoolInfo => missing + in_pools,
                 Table::PerObjectBlobInfo | Table::PerObjectPooledBlobInfo => missing,
@@ -485,8 +492,9 @@ impl VersionedSummary {
         causes
     }
 
-    /// Checks whether the pools or pooled objects that are missing on `side` are older than all that it has, and takes
-    /// them from the counts if so. `in_pools` counts the objects in missing pools.
+    /// Checks whether the pools or pooled objects that are missing on `side` are older than all
+    /// that it has, and takes them from the counts if so. `in_pools` counts the objects in missing
+    /// pools.
     fn incomplete_history(
         &self,
         side: Side,
@@ -514,8 +522,8 @@ impl VersionedSummary {
         })
     }
 
-    /// Finds out whether `side` has processed events of the epoch that begins at the boundary. These may also have
-    /// deleted the rows that the side lacks, and changed others.
+    /// Finds out whether `side` has processed events of the epoch that begins at the boundary.
+    /// These may also have deleted the rows that the side lacks, and changed others.
     fn after_boundary(&self, side: Side, missing: &mut Sides<u64>) -> Option<Cause> {
         let patterns = &self.base.patterns;
         let evidence = patterns.later[side] + patterns.further_later[side];
@@ -531,7 +539,8 @@ impl VersionedSummary {
     fn behind(&self, side: Side, missing: &mut Sides<u64>) -> Option<Cause> {
         let evidence = self.base.patterns.further[side.other()];
         (evidence > 0).then(|| {
-            // If each side lacks events of the other one, it is not known whose events explain the missing rows.
+            // If each side lacks events of the other one, it is not known whose events explain the
+            // missing rows.
             let only_this_side = self.base.patterns.further[side] == 0;
             let explained = only_this_side.then(|| mem::take(missing).total());
             Cause::EventsMissing {
@@ -589,20 +598,20 @@ impl fmt::Display for Named<'_> {
             Cause::Unrelated {
                 irregular, kept, ..
             } => format!(
-                "{a} and {b} are unrelated: they share {}, and no event explains {}; they are from different networks, \
-                 or one has the wrong epoch",
+                "{a} and {b} are unrelated: they share {}, and no event explains {}; they are from \
+                 different networks, or one has the wrong epoch",
                 Count(*kept, "row"),
                 Count(*irregular, "difference")
             ),
             Cause::LostRows { table, key, .. } => format!(
-                "{this} is missing {rows} that had not expired and cannot be deleted (first: {key} in {table}); compare \
-                 it with another node's snapshot"
+                "{this} is missing {rows} that had not expired and cannot be deleted (first: {key} \
+                 in {table}); compare it with another node's snapshot"
             ),
             Cause::UnknownBefore {
                 epoch, table, key, ..
             } => format!(
-                "{this} is missing {rows} from before epoch {epoch} that {other} has (first: {key} in {table}); compare \
-                 {this} with another node's snapshot"
+                "{this} is missing {rows} from before epoch {epoch} that {other} has (first: {key} \
+                 in {table}); compare {this} with another node's snapshot"
             ),
             Cause::ImmutableChanged {
                 by_field,
@@ -610,8 +619,8 @@ impl fmt::Display for Named<'_> {
                 key,
                 ..
             } => format!(
-                "impossible changes between {a} and {b} in {rows} ({}; first: {key} in {table}): one snapshot is \
-                 probably corrupt or from another network",
+                "impossible changes between {a} and {b} in {rows} ({}; first: {key} in {table}): \
+                 one snapshot is probably corrupt or from another network",
                 Vec::from_iter(
                     by_field
                         .iter()
@@ -620,11 +629,12 @@ impl fmt::Display for Named<'_> {
                 .join(", ")
             ),
             Cause::NothingInCommon { .. } => format!(
-                "{a} and {b} have no key in common: they are from different networks, or one is the wrong file"
+                "{a} and {b} have no key in common: they are from different networks, or one is \
+                 the wrong file"
             ),
             Cause::HeaderOnly { fields } => format!(
-                "all rows agree, but the headers differ ({}): the snapshots were created with different cursors or \
-                 options",
+                "all rows agree, but the headers differ ({}): the snapshots were created with \
+                 different cursors or options",
                 Vec::from_iter(fields.iter().map(|field| field.as_str())).join(", ")
             ),
             Cause::DifferentCursors => {
@@ -633,8 +643,8 @@ impl fmt::Display for Named<'_> {
                     .to_owned()
             }
             Cause::GarbageNotCollected { epoch, .. } => format!(
-                "only {this} has {rows} that expired at the boundary{}: garbage collection had not finished when {this} \
-                 was taken",
+                "only {this} has {rows} that expired at the boundary{}: garbage collection had not \
+                 finished when {this} was taken",
                 of_epoch(*epoch)
             ),
             Cause::CollectionDisabled {
@@ -642,48 +652,55 @@ impl fmt::Display for Named<'_> {
                 ended_earlier,
                 ..
             } => format!(
-                "only {this} has {rows} that expired by the boundary{} ({ended_earlier} in earlier epochs): its node does \
-                 not remove expired rows; set `garbage_collection.enable_blob_info_cleanup` to true and restart the node, \
-                 which then removes them at the next boundary",
+                "only {this} has {rows} that expired by the boundary{} ({ended_earlier} in earlier \
+                 epochs): its node does not remove expired rows; set \
+                 `garbage_collection.enable_blob_info_cleanup` to true and restart the node, which \
+                 then removes them at the next boundary",
                 of_epoch(*epoch)
             ),
             Cause::RegistrationsMissing { .. } => format!(
-                "{this} has a later `registered_epoch` in {rows} of extended blobs: its node started with an empty \
-                 database after their registration events had expired; this is harmless, and lasts until the blobs expire \
-                 or you replace its tables with a snapshot of {other}"
+                "{this} has a later `registered_epoch` in {rows} of extended blobs: its node \
+                 started with an empty database after their registration events had expired; this \
+                 is harmless, and lasts until the blobs expire or you replace its tables with a \
+                 snapshot of {other}"
             ),
             Cause::TakenAfterBoundary {
                 epoch, evidence, ..
             } => format!(
-                "{this} has {} from events after the boundary{}: it was taken too late, and may also be missing rows \
-                 that those events deleted",
+                "{this} has {} from events after the boundary{}: it was taken too late, and may \
+                 also be missing rows that those events deleted",
                 Count(*evidence, "row"),
                 of_epoch(*epoch)
             ),
             Cause::OtherEventOrder { .. } => format!(
-                "only the last `event` differs in {rows}: the nodes applied the events in a different order"
+                "only the last `event` differs in {rows}: the nodes applied the events in a \
+                 different order"
             ),
             Cause::TableEmpty { table, .. } => format!(
-                "{table} is empty in {this}: the table was lost or never filled, or this is the wrong database"
+                "{table} is empty in {this}: the table was lost or never filled, or this is the \
+                 wrong database"
             ),
             Cause::RangeMissing { table, run, .. } => format!(
-                "{this} is missing a range of {rows} in {table}, from {} to {}: its database probably lost an SST file",
+                "{this} is missing a range of {rows} in {table}, from {} to {}: its database \
+                 probably lost an SST file",
                 run.first, run.last
             ),
             Cause::PoolsMissing { pools, rows, .. } => format!(
-                "{this} is missing {} that had not expired, and {}: its node missed the events that created \
-                 them, or deleted them too early",
+                "{this} is missing {} that had not expired, and {}: its node missed the events \
+                 that created them, or deleted them too early",
                 Count(*pools, "storage pool"),
                 Count(rows.saturating_sub(*pools), "pooled blob")
             ),
             Cause::EventsMissing { evidence, .. } => format!(
-                "{this} is missing events that certified, extended or deleted {} in {other}: its node lost the end of \
-                 its write-ahead log, or the snapshot was taken before all events were applied",
+                "{this} is missing events that certified, extended or deleted {} in {other}: its \
+                 node lost the end of its write-ahead log, or the snapshot was taken before all \
+                 events were applied",
                 Count(*evidence, "row")
             ),
             Cause::RowsMissing { .. } => format!(
-                "{this} is missing {rows} that {other} has: either its node missed a registration event or lost data in a \
-                 crash or on a faulty disk, or the node of {other} missed a deletion event"
+                "{this} is missing {rows} that {other} has: either its node missed a registration \
+                 event or lost data in a crash or on a faulty disk, or the node of {other} missed \
+                 a deletion event"
             ),
             Cause::Damaged {
                 one_bit,
@@ -699,44 +716,47 @@ impl fmt::Display for Named<'_> {
                 }
             ),
             Cause::DifferentVersions { .. } => format!(
-                "the format versions differ (version 1: {this}; version 2: {other}), so only the three tables are \
-                 compared: a node runs an old binary or has a different activation epoch; check its release and \
+                "the format versions differ (version 1: {this}; version 2: {other}), so only the \
+                 three tables are compared: a node runs an old binary or has a different \
+                 activation epoch; check its release and \
                  `blob_info_snapshot.include_invalid_blobs_from_epoch`"
             ),
             Cause::TableEndsEarly { table, run, .. } => format!(
-                "{table} ends early in {this}, without the last {rows}: before v1.55, a node silently ended its scan at \
-                 a row that it could not decode, probably {}; run `check` on its database, and replace its tables if \
-                 that row is corrupt or missing",
+                "{table} ends early in {this}, without the last {rows}: before v1.55, a node \
+                 silently ended its scan at a row that it could not decode, probably {}; run \
+                 `check` on its database, and replace its tables if that row is corrupt or missing",
                 run.first
             ),
             Cause::IncompleteHistory {
                 pools, rows, epoch, ..
             } => format!(
-                "{this} is missing {} and {}, and has none from before epoch {epoch}: its node started after the network's \
-                 first events had expired; replace its tables with a snapshot of a node that has all events",
+                "{this} is missing {} and {}, and has none from before epoch {epoch}: its node \
+                 started after the network's first events had expired; replace its tables with a \
+                 snapshot of a node that has all events",
                 Count(*pools, "storage pool"),
                 Count(rows.saturating_sub(*pools), "pooled blob")
             ),
             Cause::MarksMissing { epoch, .. } => format!(
-                "{this} is missing {marks}{}: its node started after the network's first events had expired, or was \
-                 restored without all marks; {REPLACE}",
+                "{this} is missing {marks}{}: its node started after the network's first events \
+                 had expired, or was restored without all marks; {REPLACE}",
                 epoch.map_or_else(String::new, |epoch| format!(" of epoch {epoch} or earlier"))
             ),
             Cause::MarksOnOneSide { epoch, .. } => format!(
-                "only {this} has {marks} of epoch {epoch} or earlier: either {this} was restored with a wrong list of \
-                 invalid blobs, or {other} never saw those events or was restored without all marks"
+                "only {this} has {marks} of epoch {epoch} or earlier: either {this} was restored \
+                 with a wrong list of invalid blobs, or {other} never saw those events or was \
+                 restored without all marks"
             ),
             Cause::WrongMarks { .. } => format!(
-                "{this} has {marks} that the majority does not have: its node was restored with a wrong list of invalid \
-                 blobs; {REPLACE}"
+                "{this} has {marks} that the majority does not have: its node was restored with a \
+                 wrong list of invalid blobs; {REPLACE}"
             ),
             Cause::FirstMarkMissed { side: Some(_), .. } => format!(
-                "{this} has {marks} from a later event than {other}: its node missed the first event that declared the \
-                 blob invalid; {REPLACE}"
+                "{this} has {marks} from a later event than {other}: its node missed the first \
+                 event that declared the blob invalid; {REPLACE}"
             ),
             Cause::FirstMarkMissed { side: None, .. } => format!(
-                "{a} and {b} differ in {marks}, and the order of the events is unknown: one node missed the first event \
-                 that declared the blob invalid, or its data is corrupt"
+                "{a} and {b} differ in {marks}, and the order of the events is unknown: one node \
+                 missed the first event that declared the blob invalid, or its data is corrupt"
             ),
         };
         f.write_str(&text)

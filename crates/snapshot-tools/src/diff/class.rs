@@ -1,8 +1,9 @@
-//! Finds out what a single row that differs says about the two snapshots. `collector` counts the results.
+//! Finds out what a single row that differs says about the two snapshots. `collector` counts the
+//! results.
 //!
-//! [`why_one_sided`] and [`change`] are for snapshots of the same epoch. For different epochs, [`Succession`]
-//! separates changes by events and garbage collection from impossible ones (`docs/tables.md`, "Merge operands" and
-//! "Garbage collection").
+//! [`why_one_sided`] and [`change`] are for snapshots of the same epoch. For different epochs,
+//! [`Succession`] separates changes by events and garbage collection from impossible ones
+//! (`docs/tables.md`, "Merge operands" and "Garbage collection").
 
 use serde::Serialize;
 use snapshot_format::{Epoch, EventId, InvalidBlob, ObjectId, Record, Table};
@@ -68,7 +69,8 @@ impl Difference {
     }
 }
 
-/// A row of the three tables that differs. `a` and `b` are the row on each side; `None` if the side lacks it.
+/// A row of the three tables that differs. `a` and `b` are the row on each side; `None` if the side
+/// lacks it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct RowDifference {
@@ -129,8 +131,9 @@ pub(super) enum Change {
         /// Whether the event was in the epoch that begins at the boundary.
         later: bool,
     },
-    /// Only the epoch of registration differs. On this side it is that of the certification, because its node started
-    /// without the event that registered the blob, which was extended later.
+    /// Only the epoch of registration differs. On this side it is that of the certification,
+    /// because its node started without the event that registered the blob, which was extended
+    /// later.
     Unregistered(Side),
     /// No event turns one row into the other.
     Impossible,
@@ -151,7 +154,8 @@ pub(super) fn why_one_sided(record: &Record, epoch: Option<Epoch>) -> OneSided {
     }
 }
 
-/// Finds out how a row became different, at the boundary of `epoch`. `changes` are the fields that differ.
+/// Finds out how a row became different, at the boundary of `epoch`. `changes` are the fields that
+/// differ.
 pub(super) fn change(
     a: &Record,
     b: &Record,
@@ -186,8 +190,8 @@ pub(super) fn change(
     Change::Further { side, later }
 }
 
-/// The side on which an event certified, extended or deleted the object, according to a field that differs. `None` if
-/// no event changes the field so.
+/// The side on which an event certified, extended or deleted the object, according to a field that
+/// differs. `None` if no event changes the field so.
 fn further(change: &FieldChange) -> Option<Side> {
     let is_a = match (change.field, change.values.a, change.values.b) {
         (FieldName::CertifiedEpoch, FieldValue::Epoch(a), FieldValue::Epoch(b))
@@ -223,8 +227,9 @@ pub(super) fn differ_in_one_bit(a: &Record, b: &Record) -> bool {
     a.len() == b.len() && differing_bits(&a, &b) == 1
 }
 
-/// Whether two event IDs differ because one is damaged, and not because they name different events. The digests of
-/// different transactions differ in about 128 of 256 bits, and practically never in fewer than 64.
+/// Whether two event IDs differ because one is damaged, and not because they name different events.
+/// The digests of different transactions differ in about 128 of 256 bits, and practically never in
+/// fewer than 64.
 fn is_damaged_event(change: &FieldChange) -> bool {
     let (FieldValue::Event(a), FieldValue::Event(b)) = (change.values.a, change.values.b) else {
         return false;
@@ -237,8 +242,8 @@ fn are_nearly_equal(a: &EventId, b: &EventId) -> bool {
     (1..64).contains(&bits)
 }
 
-/// The side that marked a blob by the later event; `None` if one mark is corrupt, or if the order is unknown, as it is for
-/// two transactions of one epoch.
+/// The side that marked a blob by the later event; `None` if one mark is corrupt, or if the order
+/// is unknown, as it is for two transactions of one epoch.
 pub(super) fn marked_later(a: &InvalidBlob, b: &InvalidBlob) -> Option<Side> {
     let (one, other) = (a.event_id, b.event_id);
     let is_ordered = if one.tx_digest == other.tx_digest {
@@ -254,7 +259,8 @@ fn differing_bits(a: &[u8], b: &[u8]) -> u32 {
     a.iter().zip(b).map(|(a, b)| (a ^ b).count_ones()).sum()
 }
 
-/// The order of two snapshots of different epochs: the earlier one is of the epoch `from`, the other of `to`.
+/// The order of two snapshots of different epochs: the earlier one is of the epoch `from`, the
+/// other of `to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Succession {
@@ -279,7 +285,8 @@ pub enum Step {
 impl Succession {
     /// Finds out how a row changed.
     ///
-    /// The owner may delete a deletable or pooled blob, which leaves no trace. So [`Step::Lost`] is never about these.
+    /// The owner may delete a deletable or pooled blob, which leaves no trace. So [`Step::Lost`] is
+    /// never about these.
     #[must_use]
     pub fn step(&self, row: &RowDifference) -> Step {
         match (row.row(self.earlier), row.row(self.earlier.other())) {
@@ -290,7 +297,8 @@ impl Succession {
         }
     }
 
-    /// Whether events and garbage collection explain a difference in any table. Marks are only ever added.
+    /// Whether events and garbage collection explain a difference in any table. Marks are only ever
+    /// added.
     #[must_use]
     pub fn explains(&self, difference: &Difference) -> bool {
         match difference.only() {
@@ -305,7 +313,8 @@ impl Succession {
     fn may_end(&self, record: &Record) -> bool {
         let row = RowFields::new(record);
         let may_be_deleted = row.deletable == Some(true) || row.deleted == Some(true);
-        // The owner may delete a pooled object, too. It has no end epoch, and `None` is lower than any.
+        // The owner may delete a pooled object, too. It has no end epoch, and `None` is lower than
+        // any.
         may_be_deleted || row.end_epoch <= Some(self.to)
     }
 

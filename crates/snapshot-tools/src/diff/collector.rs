@@ -1,5 +1,5 @@
-//! Counts the differences between two snapshots, in bounded memory. `class` says of what kind each is, and `cause`
-//! draws conclusions from the counts.
+//! Counts the differences between two snapshots, in bounded memory. `class` says of what kind each
+//! is, and `cause` draws conclusions from the counts.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use crate::side::{Side, Sides};
 use crate::statistics::widen;
 use crate::table::{AnyTable, Tables};
 
-/// The maximum number of pools in memory, about 100 bytes each. Rows in further pools count as missing without a
-/// reason.
+/// The maximum number of pools in memory, about 100 bytes each. Rows in further pools count as
+/// missing without a reason.
 const MOST_POOLS: usize = 4096;
 
 /// The counts of a comparison of two snapshots of any version.
@@ -37,7 +37,8 @@ pub struct VersionedSummary {
 /// The counts of a comparison of the headers and the three tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DiffSummary {
-    /// The epoch of both snapshots, which decides whether rows have ended; `None` if it is unknown or not the same.
+    /// The epoch of both snapshots, which decides whether rows have ended; `None` if it is unknown
+    /// or not the same.
     pub epoch: Option<Epoch>,
     /// The fields in which the headers contradict each other.
     pub header: Vec<HeaderDifference>,
@@ -63,8 +64,8 @@ pub struct TableSummary {
     pub differ: u64,
     /// The number of these rows for each field that differs.
     pub fields: BTreeMap<FieldName, u64>,
-    /// The longest run of rows that only one side has, without a row of both sides in between. Rows that have ended or
-    /// came later do not count.
+    /// The longest run of rows that only one side has, without a row of both sides in between. Rows
+    /// that have ended or came later do not count.
     pub longest_run: Sides<Option<KeyRun>>,
 }
 
@@ -77,7 +78,8 @@ pub struct KeyRun {
     pub last: ObjectId,
 }
 
-/// The number of differing rows by kind. Each row counts in one field, and again in those for "rows of" that field.
+/// The number of differing rows by kind. Each row counts in one field, and again in those for "rows
+/// of" that field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Patterns {
     /// Only this side has the row, and garbage collection at the boundary deletes it.
@@ -176,7 +178,8 @@ impl DiffSummary {
         tables.map(|(_, table)| table.differences()).sum()
     }
 
-    /// The number of rows that both sides have, without those that changed as no event changes them.
+    /// The number of rows that both sides have, without those that changed as no event changes
+    /// them.
     #[must_use]
     pub fn kept(&self) -> u64 {
         let both = |(_, table): (_, &TableSummary)| table.rows.a - table.only.a;
@@ -224,7 +227,8 @@ pub struct Collector {
     runs: PerTable<Sides<Option<KeyRun>>>,
     /// The pools that differ, and those of objects that only one side has.
     pools: BTreeMap<ObjectId, Pool>,
-    /// Whether the table of pools comes after that of pooled objects. A pool that is not found then does not exist.
+    /// Whether the table of pools comes after that of pooled objects. A pool that is not found then
+    /// does not exist.
     pools_come_last: bool,
     /// A row that seems to lack its registration, but differs in a single bit.
     flipped: Option<(Table, ObjectId)>,
@@ -310,7 +314,8 @@ impl Collector {
         self.finish_versioned().base
     }
 
-    /// Returns the counts, including the marks. Call this after [`diff_versioned`](super::diff_versioned).
+    /// Returns the counts, including the marks. Call this after
+    /// [`diff_versioned`](super::diff_versioned).
     #[must_use]
     pub fn finish_versioned(mut self) -> VersionedSummary {
         self.count_rows_of_pools();
@@ -331,8 +336,8 @@ impl Collector {
         self.summary.base.succession
     }
 
-    /// Counts a row that both sides have, and calls `decode` if its age matters. If it differs, [`Self::differs`] must
-    /// follow.
+    /// Counts a row that both sides have, and calls `decode` if its age matters. If it differs,
+    /// [`Self::differs`] must follow.
     pub(super) fn in_both(
         &mut self,
         table: AnyTable,
@@ -489,13 +494,15 @@ impl Collector {
         has_room.then(|| self.pools.entry(pool).or_default())
     }
 
-    /// Adds the objects that only one side has to the patterns, by what was found out about their pools.
+    /// Adds the objects that only one side has to the patterns, by what was found out about their
+    /// pools.
     fn count_rows_of_pools(&mut self) {
         let patterns = &mut self.summary.base.patterns;
         for pool in self.pools.values() {
             for (side, rows) in pool.rows.iter() {
                 let counter = match pool.found {
-                    // The other side has deleted the pool with its objects. This side has deleted only the pool.
+                    // The other side has deleted the pool with its objects. This side has deleted
+                    // only the pool.
                     None if self.pools_come_last => {
                         patterns.without_pool[side] += rows;
                         &mut patterns.ended[side]

@@ -1,5 +1,5 @@
-//! Collects the signs that a node missed the start of the network's history or the end of a table, and counts the marks
-//! that differ, in constant memory. `cause` draws the conclusions.
+//! Collects the signs that a node missed the start of the network's history or the end of a table,
+//! and counts the marks that differ, in constant memory. `cause` draws the conclusions.
 
 use snapshot_format::{Epoch, Table};
 
@@ -30,7 +30,8 @@ pub(super) struct Ages {
 }
 
 impl History {
-    /// The ages of a table. Blob objects with their own storage have none: a node learns of them by later events too.
+    /// The ages of a table. Blob objects with their own storage have none: a node learns of them by
+    /// later events too.
     pub(super) const fn ages(&mut self, table: AnyTable) -> Option<&mut Ages> {
         match table {
             AnyTable::Objects(Table::PerObjectBlobInfo) => None,

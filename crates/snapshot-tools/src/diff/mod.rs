@@ -1,8 +1,8 @@
 //! Compares two snapshots row by row, and names the likely causes of the differences.
 //!
-//! [`diff_versioned`] pairs the rows of both snapshots. `collector` counts the differences, in bounded memory, and asks `class`
-//! for the kind of each; `history` keeps the ages of rows. `cause` draws conclusions from the counts, and
-//! puts them into sentences.
+//! [`diff_versioned`] pairs the rows of both snapshots. `collector` counts the differences, in
+//! bounded memory, and asks `class` for the kind of each; `history` keeps the ages of rows. `cause`
+//! draws conclusions from the counts, and puts them into sentences.
 
 mod cause;
 mod class;
@@ -67,16 +67,16 @@ pub fn diff<E, F>(
     })
 }
 
-/// Compares two snapshots, whose tables must both be in the order of the framing `order`. Counts all rows in
-/// `collector`, and calls `on_difference` for each row that differs. Marks are compared if both sides have a version
-/// with marks ([`Collector::set_versions`]).
+/// Compares two snapshots, whose tables must both be in the order of the framing `order`. Counts
+/// all rows in `collector`, and calls `on_difference` for each row that differs. Marks are compared
+/// if both sides have a version with marks ([`Collector::set_versions`]).
 ///
 /// The time is linear in the number of rows; memory grows neither with rows nor with differences.
 ///
 /// # Errors
 ///
-/// If a side cannot be read to its end, a value is not canonical, or `on_difference` fails. The differences until then
-/// may be those of a damaged snapshot.
+/// If a side cannot be read to its end, a value is not canonical, or `on_difference` fails. The
+/// differences until then may be those of a damaged snapshot.
 pub fn diff_versioned<E, F>(
     a: &mut impl Rows<Error = E>,
     b: &mut impl Rows<Error = E>,

@@ -1,7 +1,7 @@
 //! A fingerprint and its JSON document (`docs/fingerprint.md`, "The document").
 //!
-//! Reading a document checks that its parts do not contradict each other. This does not prove that it is true: nothing
-//! in it is signed.
+//! Reading a document checks that its parts do not contradict each other. This does not prove that
+//! it is true: nothing in it is signed.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -15,7 +15,8 @@ use crate::table::{AnyTable, Tables};
 /// The version of a [`Fingerprint`]'s document. A document has the same version as its snapshot.
 pub const VERSION: u32 = 1;
 
-/// The maximum size of a document, in bytes. The fingerprint of tables with a billion rows has about 20 KiB.
+/// The maximum size of a document, in bytes. The fingerprint of tables with a billion rows has
+/// about 20 KiB.
 pub const MAX_DOCUMENT: usize = 64 * 1024;
 
 /// The fingerprint of a snapshot of any version. The fields mean the same as in [`Fingerprint`].
@@ -146,7 +147,8 @@ impl From<Fingerprint> for VersionedFingerprint {
 }
 
 impl VersionedFingerprint {
-    /// Creates a fingerprint, without file digests, from the result of a [`super::VersionedFingerprinter`].
+    /// Creates a fingerprint, without file digests, from the result of a
+    /// [`super::VersionedFingerprinter`].
     #[must_use]
     pub fn new(input: String, kind: InputKind, header: Header, tables: Tables<TablePrint>) -> Self {
         Self {
@@ -193,7 +195,8 @@ impl VersionedFingerprint {
         ranges.next().filter(|_| ranges.next().is_none())
     }
 
-    /// Checks that the parts of a document do not contradict each other. `rows` is the sum that it states.
+    /// Checks that the parts of a document do not contradict each other. `rows` is the sum that it
+    /// states.
     fn check(&self, rows: u64) -> Result<(), String> {
         for (table, print) in self.tables.iter() {
             if let Some(range) = &print.range {

@@ -1,7 +1,8 @@
-//! Fingerprints: small documents by which operators find the rows that differ between their snapshots, without
-//! exchanging the snapshots (`docs/fingerprint.md`).
+//! Fingerprints: small documents by which operators find the rows that differ between their
+//! snapshots, without exchanging the snapshots (`docs/fingerprint.md`).
 //!
-//! [`VersionedFingerprinter`] takes the fingerprint of a snapshot, and `document` writes and reads it as JSON.
+//! [`VersionedFingerprinter`] takes the fingerprint of a snapshot, and `document` writes and reads
+//! it as JSON.
 
 mod document;
 mod parts;

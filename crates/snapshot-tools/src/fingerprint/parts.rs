@@ -1,5 +1,6 @@
-//! What a fingerprint consists of: prefixes that name ranges of keys, and the digests of tables, ranges and rows, with
-//! their JSON form (`docs/fingerprint.md`, "The document"). `tree` computes the digests.
+//! What a fingerprint consists of: prefixes that name ranges of keys, and the digests of tables,
+//! ranges and rows, with their JSON form (`docs/fingerprint.md`, "The document"). `tree` computes
+//! the digests.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -13,7 +14,8 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use snapshot_format::{BlobId, ObjectId};
 
-/// The first bytes of a key. A prefix names the range of all keys that begin with it. It is printed in hex.
+/// The first bytes of a key. A prefix names the range of all keys that begin with it. It is printed
+/// in hex.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Prefix {
     /// Bytes from `len` on are 0, so that equal prefixes have equal fields.
@@ -51,7 +53,8 @@ impl Prefix {
         self.bytes.get(..usize::from(self.len)).unwrap_or_default()
     }
 
-    /// The length in bytes, which is the level of the range in the tree of ranges: 0 for all keys, 32 for a single one.
+    /// The length in bytes, which is the level of the range in the tree of ranges: 0 for all keys,
+    /// 32 for a single one.
     #[must_use]
     pub const fn level(&self) -> u8 {
         self.len
@@ -132,18 +135,18 @@ impl<'de> Deserialize<'de> for Prefix {
     }
 }
 
-/// The digest of the rows in a range of keys, printed as 64 hex digits. Ranges agree if and only if these digests are
-/// equal.
+/// The digest of the rows in a range of keys, printed as 64 hex digits. Ranges agree if and only if
+/// these digests are equal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RangeDigest(pub [u8; 32]);
 
-/// The first bytes of a digest. They serve to find a difference that is known to exist, not to decide whether there is
-/// one.
+/// The first bytes of a digest. They serve to find a difference that is known to exist, not to
+/// decide whether there is one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShortDigest<const LEN: usize>(pub [u8; LEN]);
 
-/// The shortened digest of a part of a range. A range has up to 256 parts, so 4 bytes each keep the document small;
-/// they miss one difference in 2^32.
+/// The shortened digest of a part of a range. A range has up to 256 parts, so 4 bytes each keep the
+/// document small; they miss one difference in 2^32.
 pub type PartDigest = ShortDigest<4>;
 
 /// The shortened digest of a row.
@@ -258,7 +261,8 @@ impl MarksMembers {
     }
 }
 
-/// The JSON members of a [`RangePrint`]. Its parts are `counts` and `digests`, or `keys`, or `value`.
+/// The JSON members of a [`RangePrint`]. Its parts are `counts` and `digests`, or `keys`, or
+/// `value`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RangeMembers {

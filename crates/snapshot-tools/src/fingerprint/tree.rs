@@ -1,7 +1,8 @@
-//! Takes the fingerprint of a snapshot from the events of its decoder (`docs/fingerprint.md`, "The digests").
+//! Takes the fingerprint of a snapshot from the events of its decoder (`docs/fingerprint.md`, "The
+//! digests").
 //!
-//! The digest of a range depends on its rows, the table and the prefix alone, and not on other rows, framing or header.
-//! So equal ranges have equal digests in any two snapshots.
+//! The digest of a range depends on its rows, the table and the prefix alone, and not on other
+//! rows, framing or header. So equal ranges have equal digests in any two snapshots.
 
 use std::mem;
 
@@ -18,11 +19,13 @@ use crate::table::{AnyTable, Tables};
 /// The context string from which BLAKE3 derives the key for digests of single rows.
 const ROW: &str = "blob-snapshot fingerprint v1: row";
 
-/// The maximum number of rows that a fingerprint lists one by one; a range with more is divided into parts. In a table
-/// of 2,000,000 rows, about 30 keys share their first two bytes. 48 keys with digests take 4 KiB.
+/// The maximum number of rows that a fingerprint lists one by one; a range with more is divided
+/// into parts. In a table of 2,000,000 rows, about 30 keys share their first two bytes. 48 keys
+/// with digests take 4 KiB.
 pub const MOST_KEYS: usize = 48;
 
-/// The keys that a fingerprint examines closely: it has a digest for each part of their range, or for each row.
+/// The keys that a fingerprint examines closely: it has a digest for each part of their range, or
+/// for each row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Focus {
     /// All keys of all tables.
@@ -43,7 +46,8 @@ impl Focus {
     }
 }
 
-/// As [`Focus`], for any table: the keys of one table that begin with a prefix, or `None` for all keys of all tables.
+/// As [`Focus`], for any table: the keys of one table that begin with a prefix, or `None` for all
+/// keys of all tables.
 pub type AnyFocus = Option<(AnyTable, Prefix)>;
 
 /// The prefix of the keys of `table` that are examined; `None` if none are.
@@ -53,7 +57,8 @@ pub(super) fn examined(focus: AnyFocus, table: AnyTable) -> Option<Prefix> {
     })
 }
 
-/// Takes the fingerprint of a snapshot of any size and version, in either framing, in bounded memory.
+/// Takes the fingerprint of a snapshot of any size and version, in either framing, in bounded
+/// memory.
 #[derive(Clone, Debug)]
 pub struct VersionedFingerprinter {
     tables: PerTable<TableTree>,
@@ -68,7 +73,8 @@ pub struct Fingerprinter {
     rows: VersionedFingerprinter,
 }
 
-/// The digests of a snapshot's rows. [`Fingerprint::new`](super::Fingerprint::new) adds the other fields of a document.
+/// The digests of a snapshot's rows. [`Fingerprint::new`](super::Fingerprint::new) adds the other
+/// fields of a document.
 #[derive(Clone, Debug)]
 pub struct RowPrints {
     /// The header of the snapshot; `None` if the decoder reported none.
@@ -146,7 +152,8 @@ impl Fingerprinter {
     }
 }
 
-/// Computes the content digest from the digests of the three tables and, in version 2, of the marks.
+/// Computes the content digest from the digests of the three tables and, in version 2, of the
+/// marks.
 pub(crate) fn content_of(
     tables: &PerTable<TablePrint>,
     marks: Option<&TablePrint>,
@@ -163,7 +170,8 @@ pub(super) fn range_hasher(table: AnyTable, prefix: &[u8]) -> RangeHasher {
     }
 }
 
-/// Computes the digest of a range: of all `rows` of `table` whose keys begin with `prefix`, in key order.
+/// Computes the digest of a range: of all `rows` of `table` whose keys begin with `prefix`, in key
+/// order.
 #[must_use]
 pub fn range<'a>(
     table: Table,
@@ -310,8 +318,8 @@ pub struct KeyRange {
     pub digest: Option<RangeDigest>,
 }
 
-/// The parts of a range by the byte of their keys after its prefix. Reports draw a map of differences from those of
-/// whole tables.
+/// The parts of a range by the byte of their keys after its prefix. Reports draw a map of
+/// differences from those of whole tables.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct KeyRanges(Vec<KeyRange>);
 

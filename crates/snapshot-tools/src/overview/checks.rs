@@ -92,10 +92,14 @@ pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
     all.extend(overview.marks.as_ref().map(|marks| {
         match marks.start_epoch.zip(overview.base.epoch()) {
             Some((epochs, epoch)) if epochs.max >= epoch => bad(format_args!(
-                "a blob was marked invalid in epoch {}, after the epoch boundary: the snapshot was taken too late",
+                "a blob was marked invalid in epoch {}, after the epoch boundary: the snapshot was \
+                 taken too late",
                 epochs.max
             )),
-            _ => good(format_args!("{} of invalid blobs", Count(marks.rows, "mark"))),
+            _ => good(format_args!(
+                "{} of invalid blobs",
+                Count(marks.rows, "mark")
+            )),
         }
     }));
     all
@@ -105,7 +109,8 @@ fn whole(overview: &Overview) -> Check {
     let chunk = overview.header.chunk();
     if !chunk.is_whole() {
         return bad(format_args!(
-            "chunk {chunk} (counting from 0) of a split snapshot: join all chunks and run this again"
+            "chunk {chunk} (counting from 0) of a split snapshot: join all chunks and run this \
+             again"
         ));
     }
     match (overview.origin, overview.header.framing()) {
@@ -143,8 +148,8 @@ fn expired_or_deleted(overview: &Overview) -> Check {
         (_, 0) if overview.epoch().is_none() => good("no deleted rows"),
         (0, 0) => good("no expired and no deleted rows"),
         _ => bad(format_args!(
-            "{expired} expired and {deleted} deleted rows: garbage collection had not run, so the snapshot was not taken at the \
-             epoch boundary"
+            "{expired} expired and {deleted} deleted rows: garbage collection had not run, so the \
+             snapshot was not taken at the epoch boundary"
         )),
     }
 }
@@ -169,7 +174,8 @@ fn pools(pools: &Pools) -> Check {
         (Some(blobs), pool) => {
             let pool = pool.map_or_else(String::new, |pool| format!(" (first: {pool})"));
             bad(format_args!(
-                "{} in pools that do not exist{pool}: rows are missing, or garbage collection did not finish",
+                "{} in pools that do not exist{pool}: rows are missing, or garbage collection did \
+                 not finish",
                 Count(blobs, "pooled blob")
             ))
         }
@@ -199,8 +205,8 @@ fn impossible(suspects: &Suspects) -> Check {
             first(no_event)
         )),
         (rows, _) => bad(format_args!(
-            "{} in an impossible state, such as certified before it was registered{}: likely corruption; compare with \
-             other nodes",
+            "{} in an impossible state, such as certified before it was registered{}: likely \
+             corruption; compare with other nodes",
             Count(rows, "row"),
             first(contradictory)
         )),

@@ -1,4 +1,5 @@
-//! Compares several snapshots of one epoch, by 256 ranges of keys in each table. `diff` compares them row by row.
+//! Compares several snapshots of one epoch, by 256 ranges of keys in each table. `diff` compares
+//! them row by row.
 
 use std::collections::BTreeSet;
 
@@ -55,8 +56,8 @@ impl Divergence {
                 good(format_args!("{all} have the same rows"))
             }
             ([] | [_], fields) => doubt(format_args!(
-                "the rows are the same, but the headers differ in {}: find out which header is correct before you \
-                 restore a node",
+                "the rows are the same, but the headers differ in {}: find out which header is \
+                 correct before you restore a node",
                 fields.join(", ")
             )),
             ([most, others @ ..], _) if self.has_majority() => {
@@ -71,7 +72,8 @@ impl Divergence {
             (groups, _) => {
                 let groups: Vec<String> = groups.iter().map(|group| listed(&of(group))).collect();
                 bad(format_args!(
-                    "the rows differ, with no majority: {}; compare with another node to find out which is correct",
+                    "the rows differ, with no majority: {}; compare with another node to find out \
+                     which is correct",
                     groups.join(" versus ")
                 ))
             }
@@ -99,8 +101,8 @@ pub fn divergence(overviews: &[&Overview]) -> Divergence {
     divergence_with(overviews, &[])
 }
 
-/// Compares snapshots of one epoch and of any version. The marks count only if all snapshots have them; the second result
-/// is then the first bytes of the blob IDs whose marks differ.
+/// Compares snapshots of one epoch and of any version. The marks count only if all snapshots have
+/// them; the second result is then the first bytes of the blob IDs whose marks differ.
 #[must_use]
 pub fn divergence_versioned(overviews: &[&VersionedOverview]) -> (Divergence, Option<Vec<u8>>) {
     let bases: Vec<&Overview> = overviews.iter().map(|it| &it.base).collect();

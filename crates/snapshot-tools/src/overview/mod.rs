@@ -1,9 +1,10 @@
-//! The content of a report about snapshots: counts, end epochs, the largest pools, suspicious rows, and differences
-//! between snapshots. The command line draws it.
+//! The content of a report about snapshots: counts, end epochs, the largest pools, suspicious rows,
+//! and differences between snapshots. The command line draws it.
 //!
-//! [`Collector`] makes an [`Overview`] of one snapshot, in memory that grows neither with its rows nor with its pools.
-//! [`checks`](checks::checks_versioned) judges one overview, [`divergence`](compare::divergence_versioned) compares several of one epoch,
-//! and [`growth`](series::growth) those of different epochs.
+//! [`Collector`] makes an [`Overview`] of one snapshot, in memory that grows neither with its rows
+//! nor with its pools. [`checks`](checks::checks_versioned) judges one overview,
+//! [`divergence`](compare::divergence_versioned) compares several of one epoch, and
+//! [`growth`](series::growth) those of different epochs.
 
 pub mod checks;
 pub mod compare;
@@ -26,8 +27,8 @@ use crate::statistics::{Statistics, TableStatistics};
 use crate::table::{AnyTable, Tables};
 use pools::PoolTally;
 
-/// Number of epochs after that of the snapshot for which [`Ends`] counts rows one by one. Storage can be bought for
-/// about a year, which is fewer epochs.
+/// Number of epochs after that of the snapshot for which [`Ends`] counts rows one by one. Storage
+/// can be bought for about a year, which is fewer epochs.
 pub const EPOCHS_AHEAD: usize = 64;
 
 /// A summary of one snapshot of any version.
@@ -123,8 +124,8 @@ pub struct Suspect {
 /// Suspicious rows by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Suspects {
-    /// Rows from after the epoch boundary: objects registered or certified, and pools that start, in the snapshot's
-    /// epoch or later.
+    /// Rows from after the epoch boundary: objects registered or certified, and pools that start,
+    /// in the snapshot's epoch or later.
     pub later: Suspect,
     /// Rows with impossible epochs: certified before the registration, or ended before the start.
     pub contradictory: Suspect,
@@ -140,8 +141,8 @@ impl Suspect {
 }
 
 impl Suspects {
-    /// Checks the next row of the snapshot of `epoch`. Epoch 0 stands for an unknown one, and no row counts as later
-    /// then.
+    /// Checks the next row of the snapshot of `epoch`. Epoch 0 stands for an unknown one, and no
+    /// row counts as later then.
     fn row(&mut self, table: Table, key: &ObjectId, row: &RowFields, epoch: Epoch) {
         if epoch != Epoch(0) && row.is_after_boundary_of(epoch) {
             self.later.count(table, key);
@@ -231,7 +232,8 @@ impl Collector {
         overview.marks.is_none().then_some(overview.base)
     }
 
-    /// Returns the overview, including the marks; `None` if there was no header. Call this after the last item.
+    /// Returns the overview, including the marks; `None` if there was no header. Call this after
+    /// the last item.
     #[must_use]
     pub fn finish_versioned(mut self) -> Option<VersionedOverview> {
         let header = self.statistics.header?;

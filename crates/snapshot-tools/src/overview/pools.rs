@@ -1,5 +1,5 @@
-//! Counts the objects in each storage pool, in bounded memory. The counts are exact up to [`MOST_POOLS`] pools; with
-//! more pools, the possible error is known.
+//! Counts the objects in each storage pool, in bounded memory. The counts are exact up to
+//! [`MOST_POOLS`] pools; with more pools, the possible error is known.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ pub struct Pools {
     pub pools: u64,
     /// The pools with the most objects, the largest first.
     pub largest: Vec<PoolUse>,
-    /// The number of objects in pools that `storage_pool_info` lacks; `None` if there were too many pools to find out.
+    /// The number of objects in pools that `storage_pool_info` lacks; `None` if there were too many
+    /// pools to find out.
     pub blobs_without_pool: Option<u64>,
     /// The first of these missing pools.
     pub first_missing: Option<ObjectId>,
@@ -46,7 +47,8 @@ pub(super) struct PoolTally {
     pools: u64,
     /// The end epoch is `None` until the pool itself is counted.
     by_pool: BTreeMap<ObjectId, PoolUse>,
-    /// The maximum number of objects missing from a count, because its pool was dropped from memory for a time.
+    /// The maximum number of objects missing from a count, because its pool was dropped from memory
+    /// for a time.
     error: u64,
     /// Whether any pool was dropped from memory.
     is_incomplete: bool,
@@ -103,8 +105,8 @@ impl PoolTally {
         })
     }
 
-    /// Drops the smaller half of the pools from memory. A dropped pool that comes again has lost at most the median
-    /// count.
+    /// Drops the smaller half of the pools from memory. A dropped pool that comes again has lost at
+    /// most the median count.
     fn drop_the_smaller_half(&mut self) {
         let mut counts: Vec<u64> = self.by_pool.values().map(|pool| pool.blobs).collect();
         let middle = counts.len() / 2;

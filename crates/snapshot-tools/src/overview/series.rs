@@ -27,15 +27,16 @@ pub fn growth(series: &[&Overview]) -> Vec<Check> {
             )),
             None => doubt(format_args!("there is no snapshot of epoch {first}")),
         }));
-        // If epochs are missing in between, the factor applies once for each of them too, but at most 16 times.
+        // If epochs are missing in between, the factor applies once for each of them too, but at
+        // most 16 times.
         let factor = FACTOR.pow((to.0 - from.0).min(16));
         for table in Table::ALL {
             let (was, is) = (before.tables[table].rows, after.tables[table].rows);
             let (least, most) = (was.min(is), was.max(is));
             if most >= FEW_ROWS && most > least.saturating_mul(factor) {
                 checks.push(doubt(format_args!(
-                    "unexpected size change: {table} has {was} rows in epoch {from} and {is} in epoch {to}; compare \
-                     with other nodes"
+                    "unexpected size change: {table} has {was} rows in epoch {from} and {is} in \
+                     epoch {to}; compare with other nodes"
                 )));
             }
         }

@@ -1,4 +1,5 @@
-//! Plants each cause that `diff` knows in realistic tables. `diff` must name this cause and no other.
+//! Plants each cause that `diff` knows in realistic tables. `diff` must name this cause and no
+//! other.
 
 use snapshot_format::{
     Epoch, EventCursor, EventId, Header, ObjectId, SealedHeader, Table, TransactionDigest,
@@ -25,7 +26,8 @@ pub(crate) fn reading(a: &Tables, b: &Tables) -> Reading {
     reading
 }
 
-/// Expects a single cause for all differences: that of `expected` for the side of `b`. The order must not matter.
+/// Expects a single cause for all differences: that of `expected` for the side of `b`. The order
+/// must not matter.
 pub(crate) fn assert_cause(a: &Tables, b: &Tables, expected: impl Fn(Side) -> Cause) {
     assert_eq!(the_cause(a, b), expected(Side::B));
     assert_eq!(the_cause(b, a), expected(Side::A));
@@ -116,7 +118,8 @@ fn registrations_were_never_seen() {
         side,
         rows: 15,
     });
-    // A registration that is later than the certification, or of a blob that is not certified, is damage.
+    // A registration that is later than the certification, or of a blob that is not certified, is
+    // damage.
     for certified in [None, Some(Epoch(EPOCH.0 - 3))] {
         let (mut a, mut b) = (a.clone(), a.clone());
         let key = a.keys()[5];
@@ -134,7 +137,8 @@ fn taken_after_the_boundary() {
     let a = Tables::at_boundary(42, 2000);
     let mut b = a.clone();
     let keys = a.keys();
-    // Register and certify objects in the new epoch. Also extend and delete some, which leaves no epoch in the rows.
+    // Register and certify objects in the new epoch. Also extend and delete some, which leaves no
+    // epoch in the rows.
     for _ in 0..10 {
         b.add_object(&mut numbers, |row| {
             (row.registered_epoch, row.certified_epoch) = (EPOCH, None);
@@ -196,8 +200,8 @@ fn a_range_of_rows_is_lost() {
             (lost.first(), lost.last())
         );
     }
-    // The lost range may also be at the end of a table, where no row follows it. The version 1 interface has no
-    // separate cause for that.
+    // The lost range may also be at the end of a table, where no row follows it. The version 1
+    // interface has no separate cause for that.
     let mut b = a.clone();
     let lost = b
         .pooled
@@ -272,7 +276,11 @@ fn a_side_lacks_events() {
     }
     let cause = the_cause(&a, &b);
     assert!(
-        matches!(cause, Cause::EventsMissing { side: Side::B, evidence, rows } if evidence > 10 && rows > evidence + 10),
+        matches!(
+            cause,
+            Cause::EventsMissing { side: Side::B, evidence, rows } if evidence > 10
+                && rows > evidence + 10
+        ),
         "{cause:?}"
     );
     let mirrored = the_cause(&b, &a);
@@ -302,8 +310,8 @@ fn one_bit_is_flipped() {
     assert_eq!(damage(&|b| b.object(&key).deletable ^= true), one_bit);
     // This is no extension, which would have changed the event.
     assert_eq!(damage(&|b| b.object(&key).end_epoch.0 ^= 1 << 20), one_bit);
-    // The digest of another transaction would differ in many bits. Another `event_seq` names another event of the same
-    // transaction, which is no damage.
+    // The digest of another transaction would differ in many bits. Another `event_seq` names
+    // another event of the same transaction, which is no damage.
     let event = |b: &mut Tables, change: &dyn Fn(&mut EventId)| change(&mut b.object(&key).event);
     let digest = |event: &mut EventId| {
         let mut bytes = *event.tx_digest.as_bytes();

@@ -29,7 +29,8 @@ fn the_difference(prints: &[Fingerprint]) -> TableDifference {
     table.clone()
 }
 
-/// Takes closer and closer fingerprints until the difference is known completely. Returns it with the number of rounds.
+/// Takes closer and closer fingerprints until the difference is known completely. Returns it with
+/// the number of rounds.
 pub(crate) fn exchange(one: &[u8], other: &[u8]) -> (TableDifference, usize) {
     let mut focus = Focus::All;
     for round in 1.. {

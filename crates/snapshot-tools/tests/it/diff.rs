@@ -1,4 +1,5 @@
-//! `diff` finds each difference once, in order, in both framings, and reports snapshots that cannot be read.
+//! `diff` finds each difference once, in order, in both framings, and reports snapshots that cannot
+//! be read.
 
 use std::convert::Infallible;
 
@@ -177,7 +178,8 @@ fn a_side_that_breaks_off_is_no_side_that_ends() {
     assert_eq!(broken.header(), Err(Interrupted));
 }
 
-/// A cursor over one row whose value is not canonical. The field says whether the cursor has passed it.
+/// A cursor over one row whose value is not canonical. The field says whether the cursor has passed
+/// it.
 struct Damaged(bool);
 
 impl Rows for Damaged {

@@ -46,7 +46,8 @@ fn documents_are_small_and_read_back() {
     }
 }
 
-/// The two candidates for the largest document: every table has 100 million rows, or as many as are listed by key.
+/// The two candidates for the largest document: every table has 100 million rows, or as many as are
+/// listed by key.
 #[test]
 fn document_size_is_bounded_in_the_worst_case() {
     let range = |byte| SubRange {

@@ -1,4 +1,5 @@
-//! `diff` of snapshots of successive epochs: which changes a normal epoch explains, and which it does not.
+//! `diff` of snapshots of successive epochs: which changes a normal epoch explains, and which it
+//! does not.
 
 use snapshot_format::{BlobId, Epoch, Header, ObjectId, SealedHeader, Table};
 use snapshot_tools::diff::{Cause, DiffSummary};
@@ -44,7 +45,8 @@ fn later(tables: &Tables) -> Tables {
     next
 }
 
-/// The causes that `diff` names for `tables` and, one epoch later, `next`. The order of the two must not matter.
+/// The causes that `diff` names for `tables` and, one epoch later, `next`. The order of the two
+/// must not matter.
 fn causes(tables: &Tables, next: &Tables) -> Vec<Cause> {
     let header = Header::Sealed(SealedHeader::offline(NEXT));
     let (before, after) = (tables.snapshot(&sealed_header()), next.snapshot(&header));
@@ -108,9 +110,10 @@ fn a_row_that_cannot_have_ended_is_missed() {
     let pool = next.pools.keys().copied().find(|key| alive(&key));
     let pool = pool.expect("a pool");
     next.pools.remove(&pool);
-    assert!(
-        matches!(irregular(&tables, &next)[..], [Cause::LostRows { rows: 1, key, .. }] if key == pool)
-    );
+    assert!(matches!(
+        irregular(&tables, &next)[..],
+        [Cause::LostRows { rows: 1, key, .. }] if key == pool
+    ));
 }
 
 #[test]
@@ -121,7 +124,10 @@ fn a_row_from_before_the_earlier_snapshot_is_not_new() {
     let key = next.add_object(&mut numbers, |_| {});
     let causes = irregular(&tables, &next);
     assert!(
-        matches!(causes[..], [Cause::UnknownBefore { rows: 1, epoch: EPOCH, key: first, .. }] if first == key),
+        matches!(
+            causes[..],
+            [Cause::UnknownBefore { rows: 1, epoch: EPOCH, key: first, .. }] if first == key
+        ),
         "{causes:?}"
     );
 }

@@ -67,7 +67,8 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// Makes random tables as a node has them directly after garbage collection at the start of [`EPOCH`].
+    /// Makes random tables as a node has them directly after garbage collection at the start of
+    /// [`EPOCH`].
     pub(crate) fn at_boundary(seed: u64, objects: u64) -> Self {
         let mut numbers = Numbers(seed);
         let mut tables = Self::default();

@@ -1,4 +1,5 @@
-//! The test vectors of `docs/fingerprint.md`. They were computed by other software, written from the text of that page.
+//! The test vectors of `docs/fingerprint.md`. They were computed by other software, written from
+//! the text of that page.
 
 use snapshot_format::{Epoch, Header, ObjectId, SealedHeader, StoragePoolInfoV1, Table};
 use snapshot_tools::fingerprint::{Fingerprint, Focus, Part};

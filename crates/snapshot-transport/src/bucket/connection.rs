@@ -1,4 +1,5 @@
-//! The HTTP connections of `object_store`. Its own would follow redirects with the session token, and retry in vain.
+//! The HTTP connections of `object_store`. Its own would follow redirects with the session token,
+//! and retry in vain.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -50,7 +51,8 @@ impl HttpConnector for Connector {
         if self.is_anonymous {
             client = client.redirect(Policy::default());
         }
-        // The library has this timeout for metadata services only. A proxy must not see their credentials.
+        // The library has this timeout for metadata services only. A proxy must not see their
+        // credentials.
         let is_metadata = option(Key::ConnectTimeout).is_some_and(|it| it == "1s");
         if is_metadata {
             client = client.connect_timeout(Duration::from_secs(1)).no_proxy();
@@ -115,7 +117,8 @@ impl Connection {
             (501, _) => return Err(HttpError::new(HttpErrorKind::Unknown, NotImplemented)),
             (301 | 307 | 400, Some(region)) => _ = observed.region.set(region.to_owned()),
             (429 | 500.., _) => _ = observed.delay.set(format!("{host} answers {status}")),
-            // Some servers, such as rclone, answer with a part of a file and the status of a whole one.
+            // Some servers, such as rclone, answer with a part of a file and the status of a whole
+            // one.
             (200, _) if headers.contains_key(CONTENT_RANGE) => {
                 *response.status_mut() = StatusCode::PARTIAL_CONTENT;
             }

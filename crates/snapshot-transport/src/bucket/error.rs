@@ -52,7 +52,8 @@ pub(crate) fn is_full(error: &Error) -> bool {
     answer.starts_with("507") || answer.contains("quota") || answer.contains("cap exceeded")
 }
 
-/// The provider's own words if it answered, else the last cause. The library's other messages repeat each other.
+/// The provider's own words if it answered, else the last cause. The library's other messages
+/// repeat each other.
 pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
     if is_own(error) {
         return secrets.hide(&last_cause(error).to_string());
@@ -87,7 +88,8 @@ fn is_own(error: &Error) -> bool {
     last_cause(error).is::<Obstacle>() || last_cause(error).is::<NotImplemented>()
 }
 
-/// The HTTP status and the body of the answer, which the library has only in its message; else its last cause.
+/// The HTTP status and the body of the answer, which the library has only in its message; else its
+/// last cause.
 fn answer(error: &Error) -> String {
     if is_own(error) {
         return String::new();

@@ -38,7 +38,8 @@ pub(crate) struct Bucket {
     access: String,
 }
 
-/// Builds the client of one provider: the builders of all have these methods, and no trait in common.
+/// Builds the client of one provider: the builders of all have these methods, and no trait in
+/// common.
 macro_rules! build {
     ($provider:ident, $settings:expr, $retries:expr, $observed:expr) => {{
         let mut retry = RetryConfig::default();
@@ -62,7 +63,8 @@ macro_rules! build {
 }
 
 impl Bucket {
-    /// Opens the bucket of `url`. A failed request is retried up to `retries` times. The error is a message.
+    /// Opens the bucket of `url`. A failed request is retried up to `retries` times. The error is a
+    /// message.
     pub(crate) fn open(url: &Url, retries: usize) -> Result<Self, String> {
         net::provide_cryptography();
         let invalid = |_| format!("expected {}://BUCKET/PREFIX", url.scheme());
@@ -144,7 +146,8 @@ fn build(settings: &Settings, observed: Arc<Observed>) -> Result<Box<dyn ObjectS
     })
 }
 
-/// Whether a metadata service provides credentials. Many cloud machines have the service, but no role.
+/// Whether a metadata service provides credentials. Many cloud machines have the service, but no
+/// role.
 fn has_machine_role(settings: &Settings) -> bool {
     let ask = async {
         let store = build!(AmazonS3Builder, settings, 0, Arc::default()).ok()?;

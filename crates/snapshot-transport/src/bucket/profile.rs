@@ -1,4 +1,5 @@
-//! Credentials and settings of S3 as Amazon's own tools keep them: `~/.aws/credentials` and `~/.aws/config`.
+//! Credentials and settings of S3 as Amazon's own tools keep them: `~/.aws/credentials` and
+//! `~/.aws/config`.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -37,8 +38,8 @@ const EXTERNAL_CREDENTIALS: [&str; 5] = [
 ];
 
 impl Profile {
-    /// Reads the profile that the environment names, or the default one. A missing file counts as empty. The credentials
-    /// file takes precedence over the config file.
+    /// Reads the profile that the environment names, or the default one. A missing file counts as
+    /// empty. The credentials file takes precedence over the config file.
     pub(super) fn read() -> Self {
         let text = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         let name = text("AWS_PROFILE").or_else(|| text("AWS_DEFAULT_PROFILE"));
@@ -81,7 +82,8 @@ impl Profile {
         self.settings.get(name).map(String::as_str)
     }
 
-    /// The profile's own access key or web identity, under the names of the environment variables for them.
+    /// The profile's own access key or web identity, under the names of the environment variables
+    /// for them.
     pub(super) fn credentials(&self) -> Option<Vec<(String, String)>> {
         // With a role, the profile's own key is only the means to assume that role.
         let has_role = self.get("role_arn").is_some();
@@ -103,7 +105,8 @@ impl Profile {
     }
 }
 
-/// The settings below `[name]`. An indented setting below one without a value is named like `s3.endpoint_url`.
+/// The settings below `[name]`. An indented setting below one without a value is named like
+/// `s3.endpoint_url`.
 fn section(file: &[u8], name: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     let (mut is_inside, mut parent) = (false, String::new());
@@ -139,7 +142,8 @@ mod tests {
 
     #[test]
     fn profile_sections_are_parsed_as_the_aws_cli_writes_them() {
-        let file = b"[default]\r\nkey = A#1\r\n#token = old\r\ns3 =\r\n  endpoint_url = x\r\nsecret=s/e=c+r\r\n\r\n\
+        let file = b"[default]\r\nkey = A#1\r\n#token = old\r\ns3 =\r\n  endpoint_url = x\r\n\
+            secret=s/e=c+r\r\n\r\n\
             [profile  backup]\n  region=us-west-2 # Oregon\n[backup]\nregion = none\n";
         let text = |name| format!("{:?}", section(file, name));
         assert_eq!(

@@ -1,4 +1,5 @@
-//! The credentials, region and endpoint of a bucket, from where the provider's own tools take them (`docs/publishing.md`).
+//! The credentials, region and endpoint of a bucket, from where the provider's own tools take them
+//! (`docs/publishing.md`).
 
 use std::collections::BTreeMap;
 use std::env;
@@ -13,7 +14,8 @@ use super::profile::Profile;
 use crate::location::Location;
 use crate::secrets::Secrets;
 
-/// Settings of Amazon's tools that have no effect here, by their names in a profile, and what to use instead.
+/// Settings of Amazon's tools that have no effect here, by their names in a profile, and what to
+/// use instead.
 const IGNORED: [(&str, &str); 5] = [
     ("ca_bundle", "set SSL_CERT_FILE"),
     ("proxy_ca_certificate", "set SSL_CERT_FILE"),
@@ -22,7 +24,8 @@ const IGNORED: [(&str, &str); 5] = [
     ("ignore_configured_endpoint_urls", "unset the endpoint URLs"),
 ];
 
-/// Settings of the library, each with a variable or a setting of the profile that stands in for it. The first one found counts.
+/// Settings of the library, each with a variable or a setting of the profile that stands in for it.
+/// The first one found counts.
 const FALLBACKS: [(&str, &str); 9] = [
     ("aws_region", "aws_default_region"),
     ("aws_region", "region"),
@@ -44,7 +47,8 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Also returns whose credentials are used, or `None` if only an AWS role of the machine is left.
+    /// Also returns whose credentials are used, or `None` if only an AWS role of the machine is
+    /// left.
     pub(super) fn read(url: &Url, retries: usize) -> Result<(Self, Option<String>), String> {
         let prefix = match url.scheme() {
             "s3" => "AWS_",
@@ -81,7 +85,8 @@ impl Settings {
             if is_read && !is_usable(&name, &value) {
                 let name = name.to_ascii_uppercase();
                 return Err(format!(
-                    "{name} has an invalid value: URLs start with http:// or https://, and keys are one line of ASCII"
+                    "{name} has an invalid value: URLs start with http:// or https://, and keys \
+                     are one line of ASCII"
                 ));
             } else if is_read && name.contains("endpoint") && value.starts_with("http://") {
                 settings.set("allow_http", "true");
@@ -128,8 +133,9 @@ impl Settings {
         secrets
     }
 
-    /// Makes sure that requests to a custom endpoint name the bucket. For virtual-hosted requests, Amazon's tools add it to
-    /// the host, but the library expects it in the endpoint, and would use the prefix as the bucket.
+    /// Makes sure that requests to a custom endpoint name the bucket. For virtual-hosted requests,
+    /// Amazon's tools add it to the host, but the library expects it in the endpoint, and would use
+    /// the prefix as the bucket.
     fn choose_addressing(&mut self, profile: &Profile) {
         const VIRTUAL: &str = "aws_virtual_hosted_style_request";
         let is_virtual = match self.get(VIRTUAL) {

@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use reqwest::StatusCode;
 
-/// How far the latest checkpoint of a full node may be from the local clock. Sui makes several checkpoints per second.
+/// How far the latest checkpoint of a full node may be from the local clock. Sui makes several
+/// checkpoints per second.
 const MAX_LAG: Duration = Duration::from_secs(10 * 60);
 
 /// The kind of a full node's failure, by which a caller can choose its advice.
@@ -13,7 +14,8 @@ const MAX_LAG: Duration = Duration::from_secs(10 * 60);
 pub enum ChainFault {
     /// The provider requires an API key, or rejects the given one.
     Denied,
-    /// The endpoint does not serve the ledger service. Some providers answer like this without an API key.
+    /// The endpoint does not serve the ledger service. Some providers answer like this without an
+    /// API key.
     NoService,
     /// The full node is overloaded or lags, or the provider limits the rate. The call was retried.
     Unavailable,
@@ -25,7 +27,8 @@ pub enum ChainFault {
 
 pub(super) struct Failure {
     pub(super) fault: ChainFault,
-    /// Has no path, password or header of the endpoint, and no text from the server, which may repeat a token.
+    /// Has no path, password or header of the endpoint, and no text from the server, which may
+    /// repeat a token.
     pub(super) message: String,
     /// The pause that the server asks for.
     pub(super) retry_after: Option<Duration>,
@@ -83,8 +86,9 @@ impl Failure {
     }
 }
 
-/// Rejects an answer from a node that lags, which returns old state without an error. `checkpoint` is the time of its
-/// latest checkpoint since 1970, and `date` is the server's clock, which shows whether the local clock is wrong.
+/// Rejects an answer from a node that lags, which returns old state without an error. `checkpoint`
+/// is the time of its latest checkpoint since 1970, and `date` is the server's clock, which shows
+/// whether the local clock is wrong.
 pub(super) fn check_age(checkpoint: Duration, date: Option<SystemTime>) -> Result<(), Failure> {
     let since_1970 = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).ok();
     let now = since_1970(SystemTime::now()).unwrap_or_default();

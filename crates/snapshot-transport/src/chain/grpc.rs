@@ -1,4 +1,5 @@
-//! Unary gRPC calls to the ledger service of a Sui full node (`docs/adr/0009-grpc-over-reqwest.md`).
+//! Unary gRPC calls to the ledger service of a Sui full node
+//! (`docs/adr/0009-grpc-over-reqwest.md`).
 
 use std::cell::Cell;
 use std::time::{Duration, SystemTime};
@@ -65,7 +66,8 @@ impl<'a> FullNode<'a> {
         })
     }
 
-    /// Calls `method`, and passes the answer to `read`. Both are repeated while the node is unavailable.
+    /// Calls `method`, and passes the answer to `read`. Both are repeated while the node is
+    /// unavailable.
     pub(super) async fn call<T>(
         &self,
         method: &str,
@@ -191,8 +193,8 @@ pub(super) fn object_request(id: &str, paths: &[&str]) -> Vec<u8> {
     request
 }
 
-/// The encoded values of the field `number` in a Protocol Buffers message. Strings, bytes and messages come without their
-/// length.
+/// The encoded values of the field `number` in a Protocol Buffers message. Strings, bytes and
+/// messages come without their length.
 pub(super) fn fields(mut message: &[u8], number: u32) -> Result<Vec<&[u8]>, String> {
     let invalid = |error| format!("the answer is invalid: {error}");
     let mut values = Vec::new();

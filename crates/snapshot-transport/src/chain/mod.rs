@@ -67,7 +67,8 @@ pub struct ChainState {
     pub snapshots: Option<SnapshotState>,
 }
 
-/// Why the chain could not be read. No message has a path, password or header of an endpoint, which may be a token.
+/// Why the chain could not be read. No message has a path, password or header of an endpoint, which
+/// may be a token.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the variants are")]
@@ -79,7 +80,8 @@ pub enum ChainError {
     #[error("the network {0} has no default full node: specify one")]
     NoEndpoint(Network),
     #[error(
-        "a header does not have the form `NAME: VALUE`, or its name has a quote or another special character"
+        "a header does not have the form `NAME: VALUE`, or its name has a quote or another special \
+         character"
     )]
     Header,
     #[error("no Sui full node reported the state of {network}:{causes}")]
@@ -89,7 +91,8 @@ pub enum ChainError {
 }
 
 impl Chain {
-    /// The chain of `network`, read from `endpoints` in this order, or else from the network's public full node.
+    /// The chain of `network`, read from `endpoints` in this order, or else from the network's
+    /// public full node.
     ///
     /// # Errors
     ///
@@ -128,8 +131,9 @@ impl Chain {
         Self { deadline, ..self }
     }
 
-    /// Adds a header, written as `NAME: VALUE`. Only the first endpoint gets it, because a token belongs to one provider, and
-    /// a network's public full node never does. Quotes around the line or the value are removed: some tools pass them on.
+    /// Adds a header, written as `NAME: VALUE`. Only the first endpoint gets it, because a token
+    /// belongs to one provider, and a network's public full node never does. Quotes around the line
+    /// or the value are removed: some tools pass them on.
     ///
     /// # Errors
     ///
@@ -172,7 +176,8 @@ impl Chain {
             .map(Location::Walrus)
     }
 
-    /// Asks the endpoints in order, and returns the first complete answer. `progress` can cancel this.
+    /// Asks the endpoints in order, and returns the first complete answer. `progress` can cancel
+    /// this.
     ///
     /// # Errors
     ///
@@ -212,7 +217,8 @@ impl Chain {
         })
     }
 
-    /// Reads with the path of `url`, which may be a provider's token, and then without it, as a storage node does.
+    /// Reads with the path of `url`, which may be a provider's token, and then without it, as a
+    /// storage node does.
     async fn read_endpoint(&self, url: &Url, headers: &HeaderMap) -> Result<ChainState, Failure> {
         let mut root = url.clone();
         root.set_path("/");
@@ -231,7 +237,8 @@ impl Chain {
         let node = &FullNode::new(url, headers, self.timeout, self.deadline.map(Into::into))?;
         node.call("GetServiceInfo", &[], |it| self.check_service(it))
             .await?;
-        // A migration of the contract moves the inner state, so the system object is read once more.
+        // A migration of the contract moves the inner state, so the system object is read once
+        // more.
         for _ in 0..2 {
             let system = read_system(node, *self.network.system_object()).await?;
             let snapshots = read_snapshots(node, &system).await?;

@@ -21,8 +21,8 @@ pub struct FetchOptions {
     pub sources: Vec<Location>,
     /// What shows that a snapshot is the right one.
     pub proof: Proof,
-    /// The blob IDs that the chain has certified, each with its epoch, oldest first. If there are any, they replace the
-    /// blob ID of [`Proof::BlobId`], and are tried newest first.
+    /// The blob IDs that the chain has certified, each with its epoch, oldest first. If there are
+    /// any, they replace the blob ID of [`Proof::BlobId`], and are tried newest first.
     pub certified: Vec<(Epoch, BlobId)>,
     /// The only epoch that is accepted.
     pub epoch: Option<Epoch>,
@@ -38,15 +38,16 @@ pub struct FetchOptions {
     pub parallel: NonZeroUsize,
     /// Bytes per second: a source below that loses what it is sending to one that is faster.
     pub min_speed: u64,
-    /// How often a source that fails is tried again without a byte in between, after longer and longer pauses.
+    /// How often a source that fails is tried again without a byte in between, after longer and
+    /// longer pauses.
     pub retries: u32,
     /// How long all of it may take.
     pub timeout: Option<Duration>,
-    /// The disk space in bytes that the caller needs besides the download, for a snapshot of a given size. It is checked
-    /// before the download.
+    /// The disk space in bytes that the caller needs besides the download, for a snapshot of a
+    /// given size. It is checked before the download.
     pub extra_space: fn(u64) -> u64,
-    /// Whether the complete download keeps the name `<path>.part`, for a caller that reads it through [`Event::Found`] and
-    /// then removes it. No file at `path` is created or replaced.
+    /// Whether the complete download keeps the name `<path>.part`, for a caller that reads it
+    /// through [`Event::Found`] and then removes it. No file at `path` is created or replaced.
     pub keep_partial: bool,
     /// What the sources are asked for.
     pub(super) role: Role,
@@ -111,11 +112,13 @@ pub enum Event<'a> {
     Refused { epoch: Epoch, reason: &'a Refusal },
     /// A source does not answer, and is asked again.
     Delayed(&'a SourceFailure),
-    /// An aggregator has not started its answer for some seconds. Behind a cold cache, it can take minutes.
+    /// An aggregator has not started its answer for some seconds. Behind a cold cache, it can take
+    /// minutes.
     Waiting { source_name: &'a str },
     /// A source is not asked any more for this snapshot.
     Lost(&'a SourceFailure),
-    /// This snapshot is the right one. It is fetched now, or already there if all of it had to be for that.
+    /// This snapshot is the right one. It is fetched now, or already there if all of it had to be
+    /// for that.
     Found {
         found: &'a Found,
         /// How it can be read while it arrives.
@@ -132,8 +135,8 @@ pub struct Found {
     pub size: u64,
     pub header: Header,
     pub version: FormatVersion,
-    /// Whether rows can be verified one by one. If no source has the metadata for that, all of it is proven at the end:
-    /// what [`find`](crate::find) returns then is not.
+    /// Whether rows can be verified one by one. If no source has the metadata for that, all of it
+    /// is proven at the end: what [`find`](crate::find) returns then is not.
     pub rows: bool,
     /// The weight of those who signed the certificate, if one is the proof.
     pub signed: Option<u16>,
@@ -149,7 +152,8 @@ pub struct Fetched {
     pub summary: SnapshotSummary,
     /// The number of marks of invalid blobs in the snapshot.
     pub marks: u64,
-    /// Bytes that were not fetched again, as the file itself or an earlier run's unfinished file had them.
+    /// Bytes that were not fetched again, as the file itself or an earlier run's unfinished file
+    /// had them.
     pub resumed: u64,
     /// The sources, and how many bytes each sent that proved right.
     pub sources: Vec<(String, u64)>,
@@ -163,8 +167,9 @@ pub struct Fetched {
 pub struct FetchedInvalidBlobs {
     /// The list.
     pub list: InvalidBlobs,
-    /// The weight of those who signed its certificate, if that is proven by a committee of the options. Without it,
-    /// nothing shows that the list is right but the digest that the caller expected.
+    /// The weight of those who signed its certificate, if that is proven by a committee of the
+    /// options. Without it, nothing shows that the list is right but the digest that the caller
+    /// expected.
     pub signed: Option<u16>,
 }
 
@@ -178,8 +183,8 @@ pub enum FetchError {
     #[error("no mirror has a matching snapshot{}", listed(.sources))]
     Nothing { sources: Vec<SourceFailure> },
     #[error(
-        "the chain has no unexpired certified snapshot for the requested epochs, or no mirror delivered it; an \
-         aggregator's URL starts with walrus+"
+        "the chain has no unexpired certified snapshot for the requested epochs, or no mirror \
+         delivered it; an aggregator's URL starts with walrus+"
     )]
     NotCertified,
     /// No committee is of an epoch that would do.
@@ -204,7 +209,8 @@ pub enum FetchError {
         blob_id: BlobId,
         source: Box<ReadError>,
     },
-    #[error("timed out after {} s with {verified} of {size} bytes downloaded: run the command again to resume", .after.as_secs())]
+    #[error("timed out after {} s with {verified} of {size} bytes downloaded: run the command \
+        again to resume", .after.as_secs())]
     Timeout {
         after: Duration,
         /// Bytes that arrived and are right.
@@ -214,7 +220,8 @@ pub enum FetchError {
     },
     /// Sources have different lists of invalid blobs, of which at most one is right.
     #[error(
-        "the mirrors have different lists of invalid blobs for epoch {epoch}: get the correct digest from operators you trust"
+        "the mirrors have different lists of invalid blobs for epoch {epoch}: get the correct \
+         digest from operators you trust"
     )]
     InvalidBlobs { epoch: Epoch },
     #[error(transparent)]
@@ -235,10 +242,12 @@ pub enum Refusal {
     Certificate(Vec<SourceFailure>),
     /// The events between the snapshot and those that the node can get are gone.
     #[error(
-        "it is too old: a node would resume at event {next}, but the first event that is still available is {first}"
+        "it is too old: a node would resume at event {next}, but the first event that is still \
+         available is {first}"
     )]
     EventsGone { first: u64, next: u64 },
-    /// Sources have contradicting certificates that hold, or its header is not as its certificate says. The message says how.
+    /// Sources have contradicting certificates that hold, or its header is not as its certificate
+    /// says. The message says how.
     #[error("{0}")]
     Contradiction(String),
     #[error("it could not be fetched{}", listed(.0))]
@@ -318,7 +327,8 @@ fn listed(sources: &[SourceFailure]) -> String {
     }))
 }
 
-/// Lists why epochs were refused. A reason that several share is shown once, with `N` for their epoch.
+/// Lists why epochs were refused. A reason that several share is shown once, with `N` for their
+/// epoch.
 fn refusals(refusals: &[(Epoch, Refusal)]) -> String {
     let mut reasons: Vec<(String, Vec<&(Epoch, Refusal)>)> = Vec::new();
     for refused in refusals {

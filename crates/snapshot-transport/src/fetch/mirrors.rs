@@ -1,4 +1,5 @@
-//! The sources of a fetch: asks them all at the same time, tries again after failures, and gives up those that keep failing.
+//! The sources of a fetch: asks them all at the same time, tries again after failures, and gives up
+//! those that keep failing.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,7 +27,8 @@ const ABSENT_RETRIES: u32 = 2;
 /// How often an unreachable or silent source is asked again: its server may be starting.
 const UNREACHABLE_RETRIES: u32 = 1;
 
-/// How long a working source takes at most to start an answer, unless it is an aggregator that rebuilds a blob.
+/// How long a working source takes at most to start an answer, unless it is an aggregator that
+/// rebuilds a blob.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// How long others may take once one source has answered.
@@ -48,7 +50,8 @@ pub(super) struct Mirror {
     is_lost: Cell<bool>,
     /// Whether it has said that it has no catalog.
     pub(super) lacks_catalog: Cell<bool>,
-    /// Whether it is an aggregator that took longer than [`PATIENCE`], so that its cache may still be filling.
+    /// Whether it is an aggregator that took longer than [`PATIENCE`], so that its cache may still
+    /// be filling.
     pub(super) is_cold: Cell<bool>,
     /// Whether it sent another file than expected, which may be a cache's old copy.
     is_suspected_stale: Cell<bool>,
@@ -150,8 +153,8 @@ impl<'a> Mirrors<'a> {
         Some(result)
     }
 
-    /// Lets all sources be asked for another snapshot. One whose file of this snapshot is damaged may have others that are
-    /// whole, and nothing that it sends is believed without proof.
+    /// Lets all sources be asked for another snapshot. One whose file of this snapshot is damaged
+    /// may have others that are whole, and nothing that it sends is believed without proof.
     pub(super) fn readmit_all(&self) {
         for mirror in &self.mirrors {
             mirror.is_lost.set(false);
@@ -199,8 +202,8 @@ impl<'a> Mirrors<'a> {
         }
     }
 
-    /// Waits until a source may be asked again after `reason`, and reports that if the failure may pass. Fails if the source is
-    /// not to be asked again.
+    /// Waits until a source may be asked again after `reason`, and reports that if the failure may
+    /// pass. Fails if the source is not to be asked again.
     pub(super) async fn pause(
         &self,
         index: usize,
@@ -217,8 +220,8 @@ impl<'a> Mirrors<'a> {
         Ok(())
     }
 
-    /// Asks all sources at the same time. After the first answer that is `enough`, the others have [`GRACE`] left. Returns
-    /// the answers by the number of their source.
+    /// Asks all sources at the same time. After the first answer that is `enough`, the others have
+    /// [`GRACE`] left. Returns the answers by the number of their source.
     pub(super) async fn ask<T>(
         &self,
         ask: impl AsyncFn(usize, &Remote) -> Result<T, SourceError>,
@@ -324,7 +327,8 @@ impl Backoff {
     /// The pause after `error`, or none if the source is to be given up.
     fn next(&mut self, error: &SourceError) -> Option<Duration> {
         let retries = match error {
-            // An aggregator can answer 404 for some seconds after a blob was certified. Byte 0 alone is the probe for an aggregator.
+            // An aggregator can answer 404 for some seconds after a blob was certified. Byte 0
+            // alone is the probe for an aggregator.
             SourceError::Absent(asked) if is_blob(&asked.name) && asked.bytes != Some(0..1) => {
                 self.retries
             }

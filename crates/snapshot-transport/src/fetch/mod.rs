@@ -1,7 +1,8 @@
-//! Getting a snapshot and its list of invalid blobs from mirrors that nobody has to trust (`docs/publishing.md`, "How a snapshot is fetched").
+//! Getting a snapshot and its list of invalid blobs from mirrors that nobody has to trust
+//! (`docs/publishing.md`, "How a snapshot is fetched").
 //!
-//! The proof comes first (`select`), then the first row, and only then everything else: by `rows` where a source has the
-//! metadata for that and serves ranges, as a `whole` otherwise.
+//! The proof comes first (`select`), then the first row, and only then everything else: by `rows`
+//! where a source has the metadata for that and serves ranges, as a `whole` otherwise.
 
 mod interface;
 mod mirrors;
@@ -36,15 +37,18 @@ use crate::catalog::{Catalog, Files, MAX_CERTIFICATE, MAX_LIST};
 use crate::location::Location;
 use crate::remote::{Remote, Role, SourceError};
 
-/// Fetches the snapshot that `options` ask for to the file at `path`, and returns when it is there, whole and durable.
+/// Fetches the snapshot that `options` ask for to the file at `path`, and returns when it is there,
+/// whole and durable.
 ///
-/// Until then it is `<path>.part`, which stays if this fails or is killed: the same call verifies the rows in it again and
-/// continues. If `path` already is that snapshot, nothing is fetched. No other run can write to the same path meanwhile.
+/// Until then it is `<path>.part`, which stays if this fails or is killed: the same call verifies
+/// the rows in it again and continues. If `path` already is that snapshot, nothing is fetched. No
+/// other run can write to the same path meanwhile.
 ///
-/// `progress` advances in bytes that are verified, and can cancel the fetch. `on_event` is called from the calling thread.
-/// [`Event::Found`] comes before the bulk is fetched, with a [`Prefix`] by which the snapshot can be read while it arrives.
-/// It comes again if that snapshot is damaged at every source, and an older one is taken, or if the fetch is repeated
-/// to bypass a cache. Memory always stays below 64 MiB.
+/// `progress` advances in bytes that are verified, and can cancel the fetch. `on_event` is called
+/// from the calling thread. [`Event::Found`] comes before the bulk is fetched, with a [`Prefix`] by
+/// which the snapshot can be read while it arrives. It comes again if that snapshot is damaged at
+/// every source, and an older one is taken, or if the fetch is repeated to bypass a cache. Memory
+/// always stays below 64 MiB.
 ///
 /// # Errors
 ///
@@ -65,8 +69,8 @@ pub fn fetch(
     })
 }
 
-/// As [`fetch`], for a caller that decodes the snapshot itself. Every byte is verified against the blob ID, but only the
-/// header is decoded, so the blob may not be a valid snapshot.
+/// As [`fetch`], for a caller that decodes the snapshot itself. Every byte is verified against the
+/// blob ID, but only the header is decoded, so the blob may not be a valid snapshot.
 ///
 /// # Errors
 ///
@@ -84,7 +88,8 @@ pub fn fetch_undecoded(
     Ok(found)
 }
 
-/// Does what [`fetch`] does before the bulk, without writing: finds a proven snapshot, and verifies its first row.
+/// Does what [`fetch`] does before the bulk, without writing: finds a proven snapshot, and verifies
+/// its first row.
 ///
 /// # Errors
 ///
@@ -103,7 +108,8 @@ pub fn find(
     })
 }
 
-/// Reads the catalog of a store. Nothing verifies its entries, so a redirect from HTTPS to remote HTTP is not followed.
+/// Reads the catalog of a store. Nothing verifies its entries, so a redirect from HTTPS to remote
+/// HTTP is not followed.
 ///
 /// # Errors
 ///
@@ -149,8 +155,9 @@ pub fn read_catalog_and_location(
     Err(FetchError::Nothing { sources })
 }
 
-/// Fetches the list of invalid blobs of an epoch, none if no source has it. If a digest is `expected`, only the list with
-/// that digest will do. Otherwise a list that a committee of `options` has signed comes first.
+/// Fetches the list of invalid blobs of an epoch, none if no source has it. If a digest is
+/// `expected`, only the list with that digest will do. Otherwise a list that a committee of
+/// `options` has signed comes first.
 ///
 /// # Errors
 ///
@@ -248,8 +255,8 @@ impl Session<'_> {
         }
     }
 
-    /// Fetches a blob to the file at `path`, unless it is there already. Calls `finish` before the file is renamed into
-    /// place.
+    /// Fetches a blob to the file at `path`, unless it is there already. Calls `finish` before the
+    /// file is renamed into place.
     fn deliver<T>(
         &self,
         candidate: &Candidate,
@@ -288,7 +295,8 @@ impl Session<'_> {
         }
     }
 
-    /// Looks whether the file at `path` is the blob already: an earlier run may have been killed after it had named the file.
+    /// Looks whether the file at `path` is the blob already: an earlier run may have been killed
+    /// after it had named the file.
     fn find_existing(
         &self,
         candidate: &Candidate,
@@ -346,7 +354,8 @@ impl Session<'_> {
 /// Reads a file, if the source has it.
 async fn read(remote: &Remote, name: &str, limit: usize) -> Result<Option<Vec<u8>>, SourceError> {
     match remote.read(name, limit).await {
-        // Some sites have a page in place of each file that is missing, and a bucket whose files cannot be listed answers 403.
+        // Some sites have a page in place of each file that is missing, and a bucket whose files
+        // cannot be listed answers 403.
         Err(
             SourceError::Absent(_)
             | SourceError::WebPage { .. }

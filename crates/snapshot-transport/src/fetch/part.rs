@@ -1,4 +1,5 @@
-//! The file that a snapshot is fetched into: `<name>.part`, or one in memory for the beginning alone.
+//! The file that a snapshot is fetched into: `<name>.part`, or one in memory for the beginning
+//! alone.
 
 use std::fs::File;
 use std::io;
@@ -55,8 +56,8 @@ impl Part {
         self.unfinished.is_none()
     }
 
-    /// Prepares the file for a snapshot of `size` bytes. Fails if the file system has no room for what is missing, and
-    /// for `extra` bytes.
+    /// Prepares the file for a snapshot of `size` bytes. Fails if the file system has no room for
+    /// what is missing, and for `extra` bytes.
     pub(super) fn prepare(&self, size: u64, extra: u64) -> Result<(), PublishError> {
         if self.is_for_beginning() {
             return Ok(());
@@ -93,7 +94,8 @@ impl Part {
         let Some(mut file) = self.unfinished else {
             return Ok(Vec::new());
         };
-        // If another file has taken the name meanwhile, this one stays, and need not be fetched again.
+        // If another file has taken the name meanwhile, this one stays, and need not be fetched
+        // again.
         file.leave_unfinished();
         file.commit()
     }

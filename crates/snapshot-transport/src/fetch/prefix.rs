@@ -1,7 +1,7 @@
 //! Reads the verified bytes of a snapshot while the rest is downloaded.
 //!
-//! The file can change on disk after it was verified. So each block has a checksum from the time of its verification, and
-//! a reader compares the block with it.
+//! The file can change on disk after it was verified. So each block has a checksum from the time of
+//! its verification, and a reader compares the block with it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,10 +14,11 @@ use twox_hash::XxHash3_64;
 /// The largest number of bytes that one checksum covers.
 const BLOCK: usize = 256 << 10;
 
-/// The beginning of a snapshot that is being fetched: all verified bytes up to the first gap. Rows are fetched in order.
+/// The beginning of a snapshot that is being fetched: all verified bytes up to the first gap. Rows
+/// are fetched in order.
 ///
-/// Each [`reader`](Self::reader) begins at the first byte, and waits for bytes that are still missing. It can be used in
-/// another thread, and outlive the fetch.
+/// Each [`reader`](Self::reader) begins at the first byte, and waits for bytes that are still
+/// missing. It can be used in another thread, and outlive the fetch.
 #[derive(Debug)]
 pub struct Prefix(Arc<Shared>);
 
@@ -36,7 +37,8 @@ struct State {
     ended: bool,
 }
 
-/// Reads a snapshot while it arrives. It fails rather than return a byte that differs from the verified one.
+/// Reads a snapshot while it arrives. It fails rather than return a byte that differs from the
+/// verified one.
 #[derive(Debug)]
 pub struct PrefixReader {
     shared: Arc<Shared>,
@@ -69,7 +71,8 @@ impl Prefix {
         }))
     }
 
-    /// The whole `file` as it is now. The caller verifies the file afterwards, and drops the result if that fails.
+    /// The whole `file` as it is now. The caller verifies the file afterwards, and drops the result
+    /// if that fails.
     pub(super) fn of_whole(file: &File) -> io::Result<Self> {
         let size = file.metadata()?.len();
         let prefix = Self::new(file.try_clone()?, size);
@@ -137,8 +140,8 @@ impl BufRead for PrefixReader {
             self.consumed = length;
             shared.file.read_exact_at(&mut self.block, self.position)?;
             if XxHash3_64::oneshot(&self.block) != checksum {
-                let cause = "the download changed on disk after it was verified: check this machine's disk and memory, \
-                             and run the command again";
+                let cause = "the download changed on disk after it was verified: check this \
+                    machine's disk and memory, and run the command again";
                 return Err(io::Error::other(cause));
             }
             self.position += length as u64;

@@ -1,4 +1,5 @@
-//! Fetches a blob by its rows, from all mirrors at once. Only pieces whose rows were verified count as arrived.
+//! Fetches a blob by its rows, from all mirrors at once. Only pieces whose rows were verified count
+//! as arrived.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +25,8 @@ use super::select::Candidate;
 use super::session::{Arrived, HEADER_LENGTH, Place, Session, TransferError, refuse_if_damaged};
 use crate::remote::SourceError;
 
-/// Bytes that a request asks for at least. With a request for each row, connections would mostly wait.
+/// Bytes that a request asks for at least. With a request for each row, connections would mostly
+/// wait.
 const PIECE: u64 = 1 << 20;
 
 /// Over how long the speed of a source is measured.
@@ -57,7 +59,8 @@ enum Attempt {
 struct Piece {
     rows: Range<usize>,
     bytes: Range<u64>,
-    /// The source that has sent its beginning. Others start anew, so that wrong bytes can be traced to one source.
+    /// The source that has sent its beginning. Others start anew, so that wrong bytes can be traced
+    /// to one source.
     sender: Option<usize>,
     /// The first byte that `sender` has not sent.
     position: Cell<u64>,
@@ -139,7 +142,8 @@ impl Session<'_> {
                 resumed: Cell::new(0),
             };
 
-            // As long as the first piece is missing, a certified snapshot can still give way to an older one.
+            // As long as the first piece is missing, a certified snapshot can still give way to an
+            // older one.
             let arrived = self.wait(download.run(first))?;
             arrived.map_err(|error| match error {
                 FetchError::Sources { sources, .. } if candidate.is_certified() => {
@@ -190,7 +194,8 @@ fn pieces(rows: &RowVerifier) -> Vec<Piece> {
     pieces
 }
 
-/// How many threads may verify rows at a time: as many as there are processors, or as memory allows.
+/// How many threads may verify rows at a time: as many as there are processors, or as memory
+/// allows.
 fn threads(rows: &RowVerifier) -> usize {
     let row = rows.range(0).unwrap_or_default();
     let most = MEMORY / (row.end + BESIDE_ROW);
@@ -237,8 +242,8 @@ impl Download<'_, '_> {
         missing.unwrap_or_else(|| self.metadata.length())
     }
 
-    /// Verifies a piece in the unfinished file, which its sender sent or an earlier run left. A wrong piece is fetched again,
-    /// and no more from that sender.
+    /// Verifies a piece in the unfinished file, which its sender sent or an earlier run left. A
+    /// wrong piece is fetched again, and no more from that sender.
     async fn verify(&self, piece: Piece) -> Result<(), FetchError> {
         let start = piece.bytes.start;
         let sender = piece.sender;
@@ -299,7 +304,8 @@ impl Download<'_, '_> {
         sent.map(|(index, bytes)| (self.session.mirrors.name(index).to_owned(), bytes))
     }
 
-    /// One of several connections to a source: fetches one piece after another, until the source is given up.
+    /// One of several connections to a source: fetches one piece after another, until the source is
+    /// given up.
     async fn connection(&self, index: usize, source: &Source) -> Result<(), FetchError> {
         let mirrors = &self.session.mirrors;
         let Ok(place) = self.session.place(self.candidate, index) else {
@@ -410,7 +416,8 @@ impl Download<'_, '_> {
     }
 }
 
-/// The verifiers of a blob's rows. Each is used again, because making its memory takes half as long as verifying a piece.
+/// The verifiers of a blob's rows. Each is used again, because making its memory takes half as long
+/// as verifying a piece.
 struct Verifiers<'a> {
     metadata: &'a BlobMetadata,
     /// The verifiers that no thread uses, each with its memory for a row.
@@ -436,8 +443,8 @@ impl Verifiers<'_> {
                 return Ok(Verdict::Wrong(error));
             }
             if end <= part.leftover {
-                // A disk error may have kept the earlier run's bytes from the disk, although they can be read from memory. Bytes
-                // that are written again are synced with the file.
+                // A disk error may have kept the earlier run's bytes from the disk, although they
+                // can be read from memory. Bytes that are written again are synced with the file.
                 part.write(&buffer, start)?;
             }
             checksums.add(start, &buffer);

@@ -44,7 +44,8 @@ struct Signed {
 type Choice<'a> = (Epoch, Option<&'a Committee>);
 
 impl Mirrors<'_> {
-    /// The catalogs of all sources that answer before `stop` ends. After one that is `enough`, the others have little left.
+    /// The catalogs of all sources that answer before `stop` ends. After one that is `enough`, the
+    /// others have little left.
     pub(super) async fn catalogs(
         &self,
         enough: impl Fn(&Catalog) -> bool,
@@ -118,7 +119,8 @@ impl Mirrors<'_> {
 
     /// The names of a blob's files at each source, from the blob's entry in each catalog.
     fn places_by_catalogs(&self, entries: &[Option<&CatalogEntry>]) -> Vec<Option<Files>> {
-        // A source whose catalog lacks the blob may still have it under the name that it has elsewhere.
+        // A source whose catalog lacks the blob may still have it under the name that it has
+        // elsewhere.
         let newest = entries.iter().flatten().map(|entry| entry.epoch).max();
         let likely_epoch = self.options.epoch.or(newest);
 
@@ -152,7 +154,8 @@ impl Mirrors<'_> {
         }
     }
 
-    /// Asks the sources that `is_asked` selects for a blob as if they were aggregators: an address need not show that.
+    /// Asks the sources that `is_asked` selects for a blob as if they were aggregators: an address
+    /// need not show that.
     async fn aggregators(
         &self,
         blob_id: BlobId,
@@ -187,7 +190,8 @@ impl Mirrors<'_> {
             epochs.entry(committee.epoch()).or_insert(Some(committee));
         }
 
-        // Newer epochs without a committee are included, to be refused with a message to the operator.
+        // Newer epochs without a committee are included, to be refused with a message to the
+        // operator.
         let oldest = epochs.keys().next().copied();
         let catalogs = self.catalogs(|_| true, pending()).await;
         for catalog in catalogs.into_values().flatten() {
@@ -214,7 +218,8 @@ impl Mirrors<'_> {
         choices
     }
 
-    /// Finds a valid certificate of an epoch's snapshot. Valid certificates that contradict each other are refused.
+    /// Finds a valid certificate of an epoch's snapshot. Valid certificates that contradict each
+    /// other are refused.
     pub(super) async fn prove(
         &self,
         epoch: Epoch,
@@ -227,7 +232,8 @@ impl Mirrors<'_> {
             read_certificate(remote, &files.certificate, committee, threshold).await
         };
 
-        // Sources that were given up are not asked again, so their failures are listed with the new ones.
+        // Sources that were given up are not asked again, so their failures are listed with the new
+        // ones.
         let mut failures = self.failures();
         let mut valid = Vec::new();
         for (index, answer) in self.ask(ask, |_| true).await {

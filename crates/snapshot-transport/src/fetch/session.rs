@@ -1,5 +1,5 @@
-//! What fetching by rows and fetching as a whole share: waiting with a time limit, asking sources for a blob, and reading
-//! what arrived.
+//! What fetching by rows and fetching as a whole share: waiting with a time limit, asking sources
+//! for a blob, and reading what arrived.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -35,7 +35,8 @@ pub(super) const HEADER_LENGTH: u64 = 4096;
 /// The number of certified snapshots that are tried. The chain keeps a year of them.
 const MAX_CERTIFIED: usize = 10;
 
-/// The state that all steps of a fetch share. They wait through it, and so can be cancelled and have a time limit.
+/// The state that all steps of a fetch share. They wait through it, and so can be cancelled and
+/// have a time limit.
 pub(super) struct Session<'a> {
     pub(super) options: &'a FetchOptions,
     pub(super) progress: &'a Progress,
@@ -110,8 +111,8 @@ impl Place<'_> {
             .await
     }
 
-    /// Fetches the bytes from `position` to `end` of a blob of `size` bytes into the unfinished file. `position` moves on as
-    /// they arrive, and `count` is told how many.
+    /// Fetches the bytes from `position` to `end` of a blob of `size` bytes into the unfinished
+    /// file. `position` moves on as they arrive, and `count` is told how many.
     pub(super) async fn receive(
         &self,
         part: &Part,
@@ -120,7 +121,8 @@ impl Place<'_> {
         size: u64,
         count: impl Fn(u64),
     ) -> Result<(), TransferError> {
-        // A cache may end its answer before `end`, where its own block ends. The loop then asks for the rest.
+        // A cache may end its answer before `end`, where its own block ends. The loop then asks for
+        // the rest.
         while position.get() < end {
             let mut body = self.get(Some(position.get()..end)).await?;
             let is_other = body.part.length.is_some_and(|length| length != size);
@@ -185,8 +187,8 @@ impl<'a> Session<'a> {
         net::enter(self.progress, name, total);
     }
 
-    /// Calls `deliver` with one snapshot after another, the newest first, until one is delivered. [`FetchError::Unfit`] says
-    /// that this snapshot will not do, but another one may.
+    /// Calls `deliver` with one snapshot after another, the newest first, until one is delivered.
+    /// [`FetchError::Unfit`] says that this snapshot will not do, but another one may.
     pub(super) fn with_best<T>(
         &self,
         deliver: impl Fn(&Candidate) -> Result<T, FetchError>,
@@ -275,7 +277,8 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Says why there is no snapshot to choose: no committee is of the wanted epoch, or no source has a wanted one.
+    /// Says why there is no snapshot to choose: no committee is of the wanted epoch, or no source
+    /// has a wanted one.
     fn nothing_to_choose(&self, committees: &[Committee]) -> FetchError {
         let options = self.options;
         let wanted = options.epoch.or(options.min_epoch).or(options.max_epoch);
@@ -358,7 +361,8 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Describes a snapshot of `size` bytes by the verified header in `prefix`. Fails if the snapshot is unusable.
+    /// Describes a snapshot of `size` bytes by the verified header in `prefix`. Fails if the
+    /// snapshot is unusable.
     pub(super) fn describe(
         &self,
         candidate: &Candidate,
@@ -408,8 +412,9 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Decides what follows when no source delivered a snapshot. A certified one that is damaged at every source is refused, so
-/// that an older one is tried. If a source was only out of reach, the fetch fails, and can be continued later.
+/// Decides what follows when no source delivered a snapshot. A certified one that is damaged at
+/// every source is refused, so that an older one is tried. If a source was only out of reach, the
+/// fetch fails, and can be continued later.
 pub(super) fn refuse_if_damaged(candidate: &Candidate, error: FetchError) -> FetchError {
     match error {
         FetchError::Sources { sources, .. }

@@ -1,5 +1,5 @@
-//! Fetches a blob from one source at a time if its rows cannot be verified individually. The blob ID is verified at the
-//! end.
+//! Fetches a blob from one source at a time if its rows cannot be verified individually. The blob
+//! ID is verified at the end.
 //!
 //! `offer` asks a source for the blob's length and header, `transfer` receives its bytes, and
 //! `resume` finds what an earlier attempt has left.
@@ -72,7 +72,8 @@ impl Session<'_> {
                 }
             }
 
-            // The blob ID takes half the size for scratch files, and unverified bytes must never fill the disk.
+            // The blob ID takes half the size for scratch files, and unverified bytes must never
+            // fill the disk.
             let extra_space = offer.size.max((self.options.extra_space)(offer.size));
             if let Err(error) = part.prepare(offer.size, extra_space) {
                 space_error = Some(error.into());

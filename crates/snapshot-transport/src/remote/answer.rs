@@ -1,5 +1,5 @@
-//! The bytes of an answer: decompressed if the server compressed them, cut to the range that was asked for, and refused if
-//! they are a web page in place of a file.
+//! The bytes of an answer: decompressed if the server compressed them, cut to the range that was
+//! asked for, and refused if they are a web page in place of a file.
 
 use std::error::Error;
 use std::io::Write;
@@ -16,7 +16,8 @@ use snapshot_trust::plain_text;
 
 use super::error::{Asked, SourceError};
 
-/// Compressed bytes that are decoded at once. They can grow a thousandfold, and all of that is in memory.
+/// Compressed bytes that are decoded at once. They can grow a thousandfold, and all of that is in
+/// memory.
 const PIECE: usize = 4 << 10;
 
 /// Characters of a page that are quoted.
@@ -27,7 +28,8 @@ pub(crate) type Stream = BoxStream<'static, Result<Bytes, Box<dyn Error + Send +
 
 /// Which bytes of a file an answer has.
 pub(crate) struct Part {
-    /// The bytes that were asked for and are still to come. The end is `u64::MAX` if the source does not say it.
+    /// The bytes that were asked for and are still to come. The end is `u64::MAX` if the source
+    /// does not say it.
     pub(crate) range: Range<u64>,
     /// Bytes to skip: they come before the range, and were not asked for.
     pub(super) before: u64,
@@ -55,7 +57,8 @@ pub(crate) struct Body {
 }
 
 impl Body {
-    /// Fails if the answer is a web page, such as the login page of a network. `hide` removes secrets from its text.
+    /// Fails if the answer is a web page, such as the login page of a network. `hide` removes
+    /// secrets from its text.
     pub(super) async fn refuse_page(
         mut self,
         hide: impl Fn(String) -> String,
@@ -127,7 +130,8 @@ pub(super) enum Encoding {
 }
 
 impl Encoding {
-    /// The encoding of an answer, if it has one. An unknown one is an error, unless the answer itself is one.
+    /// The encoding of an answer, if it has one. An unknown one is an error, unless the answer
+    /// itself is one.
     pub(super) fn of(asked: &Asked, answer: &Response) -> Result<Option<Self>, SourceError> {
         let name = answer.headers().get(CONTENT_ENCODING);
         let name = name.map(HeaderValue::as_bytes).unwrap_or_default();
@@ -144,8 +148,8 @@ impl Encoding {
     /// Decompresses `encoded`.
     pub(super) async fn decode(self, mut encoded: Stream) -> Stream {
         let first = encoded.next().await;
-        // Deflated data begins with a zlib header in HTTP, but some servers leave it out. The low half of its first byte is
-        // 8, as in no data without the header.
+        // Deflated data begins with a zlib header in HTTP, but some servers leave it out. The low
+        // half of its first byte is 8, as in no data without the header.
         let number = first.as_ref().and_then(|it| it.as_ref().ok()?.first());
         let has_header = number.is_some_and(|it| it % 16 == 8);
         let (encoded, out) = (stream::iter(first).chain(encoded).boxed(), Vec::new());
@@ -159,7 +163,8 @@ impl Encoding {
     }
 }
 
-/// Passes `encoded` through `decoder`, and returns what that writes to its `buffer`, in pieces that are not empty.
+/// Passes `encoded` through `decoder`, and returns what that writes to its `buffer`, in pieces that
+/// are not empty.
 fn decoded<D: Write + Send + 'static>(
     encoded: Stream,
     decoder: D,
@@ -188,7 +193,8 @@ fn decoded<D: Write + Send + 'static>(
     pieces.boxed()
 }
 
-/// The text of a web page that begins with `beginning`. None for other data: no file of a store begins like a page.
+/// The text of a web page that begins with `beginning`. None for other data: no file of a store
+/// begins like a page.
 pub(crate) fn words(beginning: &[u8]) -> Option<String> {
     let text = plain_text(beginning);
     let text = String::from_utf8_lossy(&text);
@@ -214,8 +220,8 @@ pub(crate) fn words(beginning: &[u8]) -> Option<String> {
     Some(quoted(&words))
 }
 
-/// Fails if what came as the file `name` is text, such as the message of a filter. The files of a store are binary, or JSON
-/// with one of the fields below.
+/// Fails if what came as the file `name` is text, such as the message of a filter. The files of a
+/// store are binary, or JSON with one of the fields below.
 pub(crate) fn refuse_text(name: &str, file: &[u8]) -> Result<(), SourceError> {
     let text = plain_text(file);
     let text = String::from_utf8_lossy(&text);

@@ -40,7 +40,8 @@ impl fmt::Display for Asked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
         match &self.bytes {
-            // Counted as in the header `Range`, to match the logs of a server: the last byte is included.
+            // Counted as in the header `Range`, to match the logs of a server: the last byte is
+            // included.
             Some(bytes) => write!(f, ", bytes {}-{}", bytes.start, bytes.end.saturating_sub(1)),
             None => Ok(()),
         }
@@ -54,10 +55,12 @@ impl fmt::Display for Asked {
 pub enum SourceError {
     #[error("cannot open it")]
     Open(#[source] Box<dyn Error + Send + Sync>),
-    /// The source refuses to send a file, perhaps because that file is missing. The message is the source's own.
+    /// The source refuses to send a file, perhaps because that file is missing. The message is the
+    /// source's own.
     #[error("access denied: {0}")]
     Denied(String),
-    /// There is no connection to it, or its provider refuses, and trying again soon would not help. The message says what to do.
+    /// There is no connection to it, or its provider refuses, and trying again soon would not help.
+    /// The message says what to do.
     #[error("{0}")]
     Unreachable(String),
     #[error("it does not have {0}")]

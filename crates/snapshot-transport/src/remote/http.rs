@@ -1,4 +1,5 @@
-//! Reads from a web server or an aggregator of Walrus, and copes with what proxies and caches do to answers.
+//! Reads from a web server or an aggregator of Walrus, and copes with what proxies and caches do to
+//! answers.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -21,14 +22,15 @@ use crate::location::{Location, is_authenticated};
 use crate::net::{self, Obstacle};
 use crate::secrets::Secrets;
 
-/// How long an aggregator may take to start its answer. Behind a cold cache, it first rebuilds the whole blob: about 30
-/// seconds for 130 MB.
+/// How long an aggregator may take to start its answer. Behind a cold cache, it first rebuilds the
+/// whole blob: about 30 seconds for 130 MB.
 const AGGREGATOR_START: Duration = Duration::from_secs(300);
 
 /// How long an aggregator may pause within an answer. A cache may be fetching its next slice.
 const AGGREGATOR_SILENCE: Duration = Duration::from_secs(90);
 
-/// No shorter range is requested after `BLOB_TOO_LARGE`. The limit counts whole slivers, and none is this short.
+/// No shorter range is requested after `BLOB_TOO_LARGE`. The limit counts whole slivers, and none
+/// is this short.
 const MIN_RANGE: u64 = 1 << 10;
 
 const MAX_REDIRECTS: usize = 10;
@@ -49,9 +51,11 @@ pub(crate) struct Http {
     is_believed: bool,
     /// The URL that last sent the catalog, if a redirect led there.
     redirected_catalog: RefCell<Option<Url>>,
-    /// The longest range that is requested, in bytes. It shrinks to fit an aggregator's `--max-blob-size`.
+    /// The longest range that is requested, in bytes. It shrinks to fit an aggregator's
+    /// `--max-blob-size`.
     max_range: Cell<u64>,
-    /// The blob that an aggregator last sent. Requests for another blob take turns, because each would fill a cold cache.
+    /// The blob that an aggregator last sent. Requests for another blob take turns, because each
+    /// would fill a cold cache.
     warm: Mutex<String>,
 }
 
@@ -113,7 +117,8 @@ impl Http {
         } else {
             self.send(asked, wanted).await?
         };
-        // Some servers refuse a range that ends behind the end of the file. Such a file is short, so all of it is asked for.
+        // Some servers refuse a range that ends behind the end of the file. Such a file is short,
+        // so all of it is asked for.
         if is_beginning && response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
             response = self.send(asked, None).await?;
         }
@@ -181,7 +186,8 @@ impl Http {
         Ok(response)
     }
 
-    /// Asks for a blob, and for ever shorter ranges while the aggregator answers that they are too large.
+    /// Asks for a blob, and for ever shorter ranges while the aggregator answers that they are too
+    /// large.
     async fn send_to_aggregator(&self, asked: &Asked) -> Result<Response, SourceError> {
         // The lock is held only while the blob is not yet in the aggregator's cache.
         let warm = self.warm.lock().await;
@@ -304,7 +310,8 @@ impl Http {
         is_upgrade || url.origin() == base.origin()
     }
 
-    /// Whether the path of `url` would give another host a value of the mirror's query, as the URL of a login page can.
+    /// Whether the path of `url` would give another host a value of the mirror's query, as the URL
+    /// of a login page can.
     fn reveals_secret(&self, url: &Url) -> bool {
         let mut tokens = Secrets::default();
         tokens.add(&format!("?{}", self.base.query().unwrap_or_default()));
@@ -315,7 +322,8 @@ impl Http {
         !self.is_own(url) && tokens.are_in(url.path())
     }
 
-    /// The target of a redirect. Only the mirror's own server gets the password and the query of the mirror's URL.
+    /// The target of a redirect. Only the mirror's own server gets the password and the query of
+    /// the mirror's URL.
     fn redirect(&self, from: &Url, response: &Response) -> Option<Url> {
         if !response.status().is_redirection() {
             return None;
@@ -328,7 +336,8 @@ impl Http {
             next.set_username(base.username()).ok()?;
             next.set_password(base.password()).ok()?;
         } else if let Some((ours, query)) = base.query().zip(next.query()) {
-            // Servers often append the query of the request to the new location, or embed the request's URL in a parameter.
+            // Servers often append the query of the request to the new location, or embed the
+            // request's URL in a parameter.
             let secrets = Secrets::of(base);
             let mut pairs: Vec<&str> = query.split('&').collect();
             pairs.retain(|pair| !ours.split('&').any(|it| it == *pair) && !secrets.are_in(pair));

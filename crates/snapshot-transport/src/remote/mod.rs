@@ -1,4 +1,5 @@
-//! Reads a file or a range of it from any kind of [`Location`], as a stream. Retries and proofs are the caller's part.
+//! Reads a file or a range of it from any kind of [`Location`], as a stream. Retries and proofs are
+//! the caller's part.
 
 mod answer;
 mod cache;
@@ -27,7 +28,8 @@ use crate::net;
 /// Bytes of a local file that are read at once.
 const PIECE: usize = 256 << 10;
 
-/// How long a source may take for a small file or a header. A silent connection fails earlier, and is tried again.
+/// How long a source may take for a small file or a header. A silent connection fails earlier, and
+/// is tried again.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The path of an aggregator's blobs.
@@ -130,7 +132,8 @@ impl Remote {
         (timeout(ANSWER_TIMEOUT, read).await).unwrap_or(Err(SourceError::Slow))
     }
 
-    /// Reads a file, or `range` of it. The answer ends where the file does, even if the range is longer.
+    /// Reads a file, or `range` of it. The answer ends where the file does, even if the range is
+    /// longer.
     pub(crate) async fn get(
         &self,
         name: &str,

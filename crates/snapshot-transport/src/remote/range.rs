@@ -37,13 +37,15 @@ pub(super) fn part_in(
     let header = header.and_then(|value| value.to_str().ok()).unwrap_or("");
     let other_range = || asked.answered(format!("the range {header:?}"));
     match content_range(header) {
-        // Some servers send a part of a file with the status of a whole one: the length tells which it is.
+        // Some servers send a part of a file with the status of a whole one: the length tells which
+        // it is.
         Some((got, length)) if is_partial || sent.is_none() || sent != length => {
             let lengths_agree = sent.is_none_or(|sent| sent == got.end - got.start);
             if !lengths_agree || !got.contains(&wanted.start) {
                 return Err(other_range());
             }
-            // A cache may send the whole block that contains the range, or end where that block does.
+            // A cache may send the whole block that contains the range, or end where that block
+            // does.
             Ok(Part {
                 before: wanted.start - got.start,
                 range: wanted.start..wanted.end.min(got.end),
@@ -104,7 +106,8 @@ mod tests {
             last in offset(),
             length in offset(),
         ) {
-            let expected = (first <= last && last < length).then(|| (first..last + 1, Some(length)));
+            let expected =
+                (first <= last && last < length).then(|| (first..last + 1, Some(length)));
             prop_assert_eq!(content_range(&format!("bytes {first}-{last}/{length}")), expected);
         }
 

@@ -24,7 +24,8 @@ use crate::location::without_secrets;
 use crate::net::{self, runtime};
 use crate::remote::words;
 
-/// Bytes that one request sends. S3 demands 5 MiB or more, and permits 10,000 parts, which hold any blob.
+/// Bytes that one request sends. S3 demands 5 MiB or more, and permits 10,000 parts, which hold any
+/// blob.
 const PART_SIZE: usize = 8 << 20;
 
 /// Parts that are sent at the same time, each in memory.
@@ -59,9 +60,9 @@ pub struct BucketStore<'a> {
 }
 
 impl<'a> BucketStore<'a> {
-    /// The store at an address that begins with `s3://`, `gs://` or `az://`. Credentials and settings come from the
-    /// environment, under the names that each provider's own tools use. `on_delay` is told why a request is tried again, when
-    /// that happens for the first time.
+    /// The store at an address that begins with `s3://`, `gs://` or `az://`. Credentials and
+    /// settings come from the environment, under the names that each provider's own tools use.
+    /// `on_delay` is told why a request is tried again, when that happens for the first time.
     ///
     /// # Errors
     ///
@@ -139,7 +140,8 @@ impl<'a> BucketStore<'a> {
         })
     }
 
-    /// As [`Store::read`], with the file's version, by which a later write notices that others replaced it.
+    /// As [`Store::read`], with the file's version, by which a later write notices that others
+    /// replaced it.
     fn fetch(
         &self,
         name: &str,
@@ -168,8 +170,8 @@ impl<'a> BucketStore<'a> {
         })
     }
 
-    /// Replaces the catalog, unless others replaced version `before` of it: then returns false. A store without conditional
-    /// writes replaces it in any case.
+    /// Replaces the catalog, unless others replaced version `before` of it: then returns false. A
+    /// store without conditional writes replaces it in any case.
     fn replace_catalog(
         &self,
         catalog: &Catalog,
@@ -187,13 +189,22 @@ impl<'a> BucketStore<'a> {
             ..plain.clone()
         };
         self.run("write", CATALOG, async |store| {
-            match store.put_opts(&path, json.clone().into(), conditional.clone()).await {
+            match store
+                .put_opts(&path, json.clone().into(), conditional.clone())
+                .await
+            {
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
                 Err(error) if is_unsupported(&error) => {
                     if !matches!(error, Error::NotImplemented { .. }) {
-                        self.note("the store does not support conditional writes, so publish from one machine at a time");
+                        self.note(
+                            "the store does not support conditional writes, so publish from one \
+                             machine at a time",
+                        );
                     }
-                    store.put_opts(&path, json.clone().into(), plain.clone()).await.map(|_| true)
+                    store
+                        .put_opts(&path, json.clone().into(), plain.clone())
+                        .await
+                        .map(|_| true)
                 }
                 written => written.map(|_| true),
             }
@@ -307,8 +318,8 @@ impl Store for BucketStore<'_> {
             let before = parse_catalog(self, document)?;
             let mut catalog = before.clone();
             change(&mut catalog)?;
-            // The change is in the catalog: a previous attempt wrote it. Reading it back notices if a store without
-            // conditional writes lost it.
+            // The change is in the catalog: a previous attempt wrote it. Reading it back notices if
+            // a store without conditional writes lost it.
             if catalog == before {
                 return Ok(());
             }
@@ -324,7 +335,8 @@ impl Store for BucketStore<'_> {
             }
             last_version.clone_from(&version);
 
-            // Some stores, such as those on Ceph, send an ETag with quotes and match it only without them, or the reverse.
+            // Some stores, such as those on Ceph, send an ETag with quotes and match it only
+            // without them, or the reverse.
             if rejections % 2 == 1
                 && let Some(version) = &mut version
             {
@@ -358,7 +370,8 @@ fn uncached() -> Attributes {
     Attributes::from_iter([(Attribute::CacheControl, "no-cache")])
 }
 
-/// Sends a snapshot, several parts at once. The file appears in the store when the upload is completed.
+/// Sends a snapshot, several parts at once. The file appears in the store when the upload is
+/// completed.
 async fn send_parts(
     upload: &mut dyn MultipartUpload,
     snapshot: &Snapshot<'_>,

@@ -24,13 +24,15 @@ use crate::net;
 /// Bytes that are read and written at once.
 const PIECE: usize = 1 << 20;
 
-/// The catalog while it is being written. A process holds a lock on this file as long as it changes the catalog.
+/// The catalog while it is being written. A process holds a lock on this file as long as it changes
+/// the catalog.
 const UNFINISHED_CATALOG: &str = ".catalog.json.tmp";
 
 /// Time between two attempts to lock the catalog.
 const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Attempts to lock the catalog, for ten minutes: the run that holds the lock may be comparing a large snapshot.
+/// Attempts to lock the catalog, for ten minutes: the run that holds the lock may be comparing a
+/// large snapshot.
 const LOCK_ATTEMPTS: u32 = 60_000;
 
 /// A directory that holds snapshots, for a web server or other machines to read.
@@ -41,8 +43,8 @@ pub struct DirectoryStore<'a> {
 }
 
 impl<'a> DirectoryStore<'a> {
-    /// Opens the store in the directory `root`, which has to exist: a store on a disk that is not mounted must not be made
-    /// anew below the mount point.
+    /// Opens the store in the directory `root`, which has to exist: a store on a disk that is not
+    /// mounted must not be made anew below the mount point.
     ///
     /// # Errors
     ///
@@ -131,9 +133,9 @@ impl<'a> DirectoryStore<'a> {
         Ok(AtomicFile::create(&path, Replace::Allow)?)
     }
 
-    /// Lets others read a new file or directory as they may read the store's: a web server runs as another user, and a strict
-    /// umask would lock it out. A group that may change the store may change a new directory too.
-    /// Where modes cannot be changed, the mount decides who may read.
+    /// Lets others read a new file or directory as they may read the store's: a web server runs as
+    /// another user, and a strict umask would lock it out. A group that may change the store may
+    /// change a new directory too. Where modes cannot be changed, the mount decides who may read.
     fn share(&self, path: &Path) {
         let _ = fs::metadata(&self.root).and_then(|root| {
             let made = fs::metadata(path)?;
@@ -301,7 +303,8 @@ fn names(directory: &Path) -> io::Result<Vec<String>> {
     Ok(names.into_iter().flatten().collect())
 }
 
-/// Turns the error of a missing file into `None`. Where the directory of an epoch should be, there can be a file.
+/// Turns the error of a missing file into `None`. Where the directory of an epoch should be, there
+/// can be a file.
 fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     use io::ErrorKind::{NotADirectory, NotFound};
     match result {

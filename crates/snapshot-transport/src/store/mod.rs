@@ -1,5 +1,5 @@
-//! The `Store` trait, its bucket and directory implementations, and `Listing`, which rebuilds a lost or corrupt catalog from
-//! the files in a store.
+//! The `Store` trait, its bucket and directory implementations, and `Listing`, which rebuilds a
+//! lost or corrupt catalog from the files in a store.
 
 mod bucket;
 mod directory;
@@ -32,8 +32,8 @@ pub struct Snapshot<'a> {
     pub blob_id: BlobId,
 }
 
-/// A place for files. Their names are relative to it, with `/` between directories. A file appears whole or not at all.
-/// `Display` shows the place as an operator names it. Its
+/// A place for files. Their names are relative to it, with `/` between directories. A file appears
+/// whole or not at all. `Display` shows the place as an operator names it. Its
 /// [`Progress`](snapshot_file::Progress) can cancel each method.
 #[expect(
     clippy::missing_errors_doc,
@@ -82,8 +82,8 @@ pub trait Store: Display {
         Ok(())
     }
 
-    /// The names of all files in directories whose name is a number, and their lengths in bytes. A directory that this user
-    /// may not read is listed as `<epoch>/`.
+    /// The names of all files in directories whose name is a number, and their lengths in bytes. A
+    /// directory that this user may not read is listed as `<epoch>/`.
     fn list(&self) -> Result<Vec<(String, u64)>, StoreError>;
 
     /// Reads the catalog. A store that has none is empty.
@@ -91,8 +91,8 @@ pub trait Store: Display {
         parse_catalog(self, self.read(CATALOG, MAX_CATALOG + 1)?)
     }
 
-    /// Changes the catalog and loses no change that others make at the same time: `change` may be called again with a newer
-    /// catalog. If it fails, the catalog stays as it is.
+    /// Changes the catalog and loses no change that others make at the same time: `change` may be
+    /// called again with a newer catalog. If it fails, the catalog stays as it is.
     fn update(
         &self,
         change: &mut dyn FnMut(&mut Catalog) -> Result<(), StoreError>,
@@ -124,8 +124,8 @@ pub enum StoreError {
         what: String,
     },
     #[error(
-        "the store already has a different snapshot of epoch {epoch} (blob ID {there}, this one is {ours}): compare the two \
-         files, which may differ only in their framing"
+        "the store already has a different snapshot of epoch {epoch} (blob ID {there}, this one is \
+         {ours}): compare the two files, which may differ only in their framing"
     )]
     Other {
         epoch: Epoch,
@@ -133,11 +133,13 @@ pub enum StoreError {
         ours: BlobId,
     },
     #[error(
-        "the store already has a different list of invalid blobs for epoch {epoch}: compare the two lists"
+        "the store already has a different list of invalid blobs for epoch {epoch}: compare the \
+         two lists"
     )]
     OtherInvalidBlobs { epoch: Epoch },
     #[error(
-        "{name} in the store is a valid certificate of a different statement: check the network in both certificates"
+        "{name} in the store is a valid certificate of a different statement: check the network in \
+         both certificates"
     )]
     OtherCertificate { name: String },
 }
@@ -180,11 +182,12 @@ fn parse_catalog(
     Catalog::from_json(&document).map_err(|error| StoreError::Unusable {
         name: format!("{store}/{CATALOG}"),
         what: match words(&document) {
-            Some(words) => format!(
-                "is a web page ({words:?}): check the URL of the store and of its endpoint"
-            ),
+            Some(words) => {
+                format!("is a web page ({words:?}): check the URL of the store and of its endpoint")
+            }
             None => format!(
-                "is {}; if it is a corrupt catalog, move it aside and run the command again to rebuild it",
+                "is {}; if it is a corrupt catalog, move it aside and run the command again to \
+                 rebuild it",
                 with_causes(&error)
             ),
         },
@@ -231,8 +234,8 @@ impl<'a> Listing<'a> {
         self.lengths.get(&Files::of(entry.epoch).snapshot) == Some(&entry.size)
     }
 
-    /// Finds the complete snapshots and lists of invalid blobs that `catalog` lacks, by reading their metadata. Also returns
-    /// the epochs that cannot be read, which must not hide the others.
+    /// Finds the complete snapshots and lists of invalid blobs that `catalog` lacks, by reading
+    /// their metadata. Also returns the epochs that cannot be read, which must not hide the others.
     pub(crate) fn unlisted(&self, catalog: &Catalog) -> (Catalog, BTreeMap<Epoch, StoreError>) {
         let (mut unlisted, mut unreadable) = (Catalog::default(), BTreeMap::new());
         for epoch in self.epochs() {
@@ -281,8 +284,8 @@ impl<'a> Listing<'a> {
     }
 }
 
-/// The certificate of an epoch's snapshot in a store, with its valid signatures only. `None` if it is missing, corrupt or an
-/// attestation.
+/// The certificate of an epoch's snapshot in a store, with its valid signatures only. `None` if it
+/// is missing, corrupt or an attestation.
 pub(crate) fn certificate(
     store: &dyn Store,
     epoch: Epoch,
@@ -296,7 +299,8 @@ pub(crate) fn certificate(
     }))
 }
 
-/// The `signatures` that match `statement` and their own key, sorted, one per key. Only a committee gives them a weight.
+/// The `signatures` that match `statement` and their own key, sorted, one per key. Only a committee
+/// gives them a weight.
 pub(crate) fn valid_signatures<'a>(
     statement: &[u8],
     signatures: impl IntoIterator<Item = &'a KeyedSignature>,
@@ -308,7 +312,8 @@ pub(crate) fn valid_signatures<'a>(
     signatures.into_iter().collect()
 }
 
-/// The catalog's entry of a snapshot with this metadata and, if the store has one, this certificate.
+/// The catalog's entry of a snapshot with this metadata and, if the store has one, this
+/// certificate.
 pub(crate) fn entry(
     epoch: Epoch,
     metadata: &BlobMetadata,

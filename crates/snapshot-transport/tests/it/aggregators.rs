@@ -1,4 +1,5 @@
-//! Aggregators as they really answer: slowly behind a cold cache, with a size limit, or with far too many bytes.
+//! Aggregators as they really answer: slowly behind a cold cache, with a size limit, or with far
+//! too many bytes.
 
 use std::cell::{Cell, RefCell};
 use std::fs;

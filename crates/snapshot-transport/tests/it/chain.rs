@@ -1,4 +1,5 @@
-//! The gRPC client against servers that misbehave. The tests of the command line cover complete answers.
+//! The gRPC client against servers that misbehave. The tests of the command line cover complete
+//! answers.
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -12,7 +13,8 @@ use snapshot_transport::{Chain, ChainFault};
 use snapshot_trust::Network;
 use test_support::scripted::listen;
 
-/// Starts an HTTP/2 server that answers each call with `status`, `headers` and `length` bytes, and passes on the requests.
+/// Starts an HTTP/2 server that answers each call with `status`, `headers` and `length` bytes, and
+/// passes on the requests.
 fn server(
     status: u16,
     headers: &[(&str, &str)],

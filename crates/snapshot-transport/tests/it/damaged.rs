@@ -1,4 +1,5 @@
-//! Tests that an older snapshot is taken if the only mirror has a damaged or incomplete copy of the newest.
+//! Tests that an older snapshot is taken if the only mirror has a damaged or incomplete copy of the
+//! newest.
 
 use std::fs;
 

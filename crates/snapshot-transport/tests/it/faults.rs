@@ -54,7 +54,8 @@ fn alone(phase: Phase, fault: Fault) -> Alone {
     use Alone::{Arrives, DoesNotArrive, IsWrong};
     let of_blob = matches!(phase, Phase::Beginning | Phase::Rows);
     match (phase, fault) {
-        // The fetch works without a catalog, as the certificate can be asked for directly, and without metadata.
+        // The fetch works without a catalog, as the certificate can be asked for directly, and
+        // without metadata.
         (Phase::Catalog | Phase::Metadata, Fault::EndlessHeaders | Fault::EndlessBody) => Arrives,
         (Phase::Catalog, _) => Arrives,
         (_, Fault::Nothing | Fault::Drip(_) | Fault::Redirect) => Arrives,
@@ -204,7 +205,8 @@ fn a_slow_mirror_loses_its_share_to_a_faster_one() {
     assert!(of_good.is_some_and(|(_, bytes)| *bytes > made.bytes.len() as u64 / 2));
 }
 
-/// Serves no metadata, so that nothing is proven before all bytes have arrived, and has `fault` in the snapshot.
+/// Serves no metadata, so that nothing is proven before all bytes have arrived, and has `fault` in
+/// the snapshot.
 fn without_metadata(fault: Fault) -> Server {
     let mut files = made().files.clone();
     files.retain(|name, _| !name.ends_with(".meta"));

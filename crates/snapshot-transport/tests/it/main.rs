@@ -1,5 +1,5 @@
-//! Tests fetching from real servers on loopback, which fail and lie in every way: the file with the final name must be the
-//! right one, or not exist.
+//! Tests fetching from real servers on loopback, which fail and lie in every way: the file with the
+//! final name must be the right one, or not exist.
 
 #![allow(deprecated, reason = "tests may call the adapters")]
 

@@ -1,4 +1,5 @@
-//! Tests answers that proxies, caches and login pages have changed. A browser copes with most of these.
+//! Tests answers that proxies, caches and login pages have changed. A browser copes with most of
+//! these.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,4 +1,5 @@
-//! Downloads from an aggregator, which has no metadata: several ranges at a time, and resuming after holes.
+//! Downloads from an aggregator, which has no metadata: several ranges at a time, and resuming
+//! after holes.
 
 use std::fs;
 use std::sync::{Arc, Condvar, Mutex};
@@ -49,7 +50,8 @@ fn fetch_requests_ranges_concurrently() {
 #[test]
 fn fetch_resumes_only_incomplete_ranges() {
     let (made, dir) = (large(), tempfile::tempdir().unwrap());
-    // A killed run has written half of the first piece, the second piece, and 100 bytes of the third.
+    // A killed run has written half of the first piece, the second piece, and 100 bytes of the
+    // third.
     let mut left = made.bytes[..2 * PIECE + 100].to_vec();
     left[PIECE / 2..PIECE].fill(0);
     fs::write(dir.path().join("s.bin.part"), left).unwrap();
@@ -115,8 +117,8 @@ fn fetch_finishes_on_one_connection_after_late_rejections() {
         Arc::new(Progress::new()),
     );
     let watched = Arc::clone(&progress);
-    // The first piece is sent once the other two are requested, and they are rejected once it has been received. Its
-    // connection has found no further work by then.
+    // The first piece is sent once the other two are requested, and they are rejected once it has
+    // been received. Its connection has found no further work by then.
     let server = aggregator(&made, move |request| {
         let Some((start, _)) = piece(request) else {
             return request.range.map_or(TOO_LARGE, |_| Fault::Nothing);

@@ -1,4 +1,5 @@
-//! Tests fetching with an unfinished file of an earlier run, of this snapshot or another one, and two runs at once.
+//! Tests fetching with an unfinished file of an earlier run, of this snapshot or another one, and
+//! two runs at once.
 
 use std::cell::{Cell, RefCell};
 use std::fs::{self, File};
@@ -17,7 +18,8 @@ use crate::server::{Fault, Request, Server};
 use crate::snapshots::{made, make};
 use crate::{fetch_to, options};
 
-/// Bytes of the snapshot that were asked for, without the one byte that shows whether a server supports ranges.
+/// Bytes of the snapshot that were asked for, without the one byte that shows whether a server
+/// supports ranges.
 fn sent(server: &Server) -> usize {
     let requests = server.requests();
     let ranges = requests.iter().filter_map(|request| request.range);

@@ -1,8 +1,9 @@
 //! Computes the metadata of a blob in two passes, in memory that does not grow with the blob.
 //!
-//! The first pass encodes the rows of the message matrix, and writes the recovery symbols to temporary space. The
-//! second pass encodes the columns, a stripe of them at a time, and hashes every symbol of the expanded matrix. The
-//! columns of a stripe form a subtree of each row's hash tree, so only the root of that subtree is kept for each row.
+//! The first pass encodes the rows of the message matrix, and writes the recovery symbols to
+//! temporary space. The second pass encodes the columns, a stripe of them at a time, and hashes
+//! every symbol of the expanded matrix. The columns of a stripe form a subtree of each row's hash
+//! tree, so only the root of that subtree is kept for each row.
 
 use std::io;
 use std::ops::Range;
@@ -16,14 +17,14 @@ use super::metadata::{BlobMetadata, PairHashes};
 /// The size of a tile, the part of a stripe that a thread reads into memory at once, in bytes.
 const TILE: usize = 2 << 20;
 
-/// A function of the caller that calls a closure on any number of threads, and returns when all these calls have
-/// returned.
+/// A function of the caller that calls a closure on any number of threads, and returns when all
+/// these calls have returned.
 type Threads<'a> = &'a dyn Fn(&(dyn Fn() + Sync));
 
 /// Computes the metadata of blobs, and so their IDs.
 ///
-/// Memory does not grow with the blob: it takes less than 30 MiB with two threads, and a [`Spill`] of half the blob's
-/// length.
+/// Memory does not grow with the blob: it takes less than 30 MiB with two threads, and a [`Spill`]
+/// of half the blob's length.
 ///
 /// ```
 /// use std::sync::Mutex;
@@ -53,8 +54,8 @@ impl<'a> BlobEncoder<'a> {
         }
     }
 
-    /// Encodes on several threads. `threads` calls its argument on each of them, and returns when all these calls have
-    /// returned.
+    /// Encodes on several threads. `threads` calls its argument on each of them, and returns when
+    /// all these calls have returned.
     ///
     /// ```
     /// # use snapshot_trust::{BlobEncoder, ShardCount};
@@ -71,8 +72,8 @@ impl<'a> BlobEncoder<'a> {
         Self { threads, ..self }
     }
 
-    /// Calls `progress` now and then with the number of bytes processed since the last call. These numbers add up to
-    /// the length of the blob. An error from `progress` ends the encoding.
+    /// Calls `progress` now and then with the number of bytes processed since the last call. These
+    /// numbers add up to the length of the blob. An error from `progress` ends the encoding.
     #[must_use]
     pub fn with_progress(self, progress: &'a (dyn Fn(u64) -> io::Result<()> + Sync)) -> Self {
         Self { progress, ..self }
@@ -82,7 +83,8 @@ impl<'a> BlobEncoder<'a> {
     ///
     /// # Errors
     ///
-    /// If the blob is too large, cannot be read or changes meanwhile, or if `spill` or the progress callback fails.
+    /// If the blob is too large, cannot be read or changes meanwhile, or if `spill` or the progress
+    /// callback fails.
     pub fn encode(
         &self,
         blob: &dyn ReadAt,
@@ -127,8 +129,8 @@ impl<'a> BlobEncoder<'a> {
         )?;
 
         let checksum = matrix.checksum.swap(0, Ordering::Relaxed);
-        // A stripe has a power of two columns, so that it is a subtree, and at most the square root of the number of shards,
-        // so that threads share the stripes and few hashes are kept.
+        // A stripe has a power of two columns, so that it is a subtree, and at most the square root
+        // of the number of shards, so that threads share the stripes and few hashes are kept.
         let width = 1 << shards.count().isqrt().ilog2();
         let stripes = run_jobs(
             self.threads,
@@ -152,8 +154,8 @@ impl<'a> BlobEncoder<'a> {
     }
 }
 
-/// Runs jobs `0..count`, and returns their results in order, or the error of the first job that failed. `state` makes a
-/// state for each thread, which its jobs share.
+/// Runs jobs `0..count`, and returns their results in order, or the error of the first job that
+/// failed. `state` makes a state for each thread, which its jobs share.
 fn run_jobs<S, T: Send + Sync>(
     threads: Threads<'_>,
     count: usize,
@@ -186,8 +188,8 @@ fn run_jobs<S, T: Send + Sync>(
     results.collect()
 }
 
-/// Joins the hashes of all stripes to those of whole rows and columns. Pair i has row i, and the i-th column from the
-/// right.
+/// Joins the hashes of all stripes to those of whole rows and columns. Pair i has row i, and the
+/// i-th column from the right.
 fn pairs(shards: ShardCount, stripes: &[Stripe]) -> Vec<PairHashes> {
     let mut subtrees = Vec::with_capacity(shards.count() * stripes.len());
     for row in 0..shards.count() {
@@ -286,8 +288,8 @@ impl ColumnPass<'_> {
         }
     }
 
-    /// Reads `piece` of the symbols that `columns` have in the rows of the message matrix, row by row. The encoder adds
-    /// the symbols of the other rows.
+    /// Reads `piece` of the symbols that `columns` have in the rows of the message matrix, row by
+    /// row. The encoder adds the symbols of the other rows.
     fn read(&mut self, columns: &Range<usize>, piece: &Range<usize>) -> Result<(), EncodeError> {
         let row_length = columns.len() * piece.len();
         let rows = self.matrix.shape.shards.rows();

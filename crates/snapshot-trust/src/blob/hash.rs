@@ -1,5 +1,5 @@
-//! Encodes codewords, which are the rows and columns of the matrix, and hashes their symbols to trees with BLAKE2b. Nodes are
-//! hashed in batches, which is faster than one by one.
+//! Encodes codewords, which are the rows and columns of the matrix, and hashes their symbols to
+//! trees with BLAKE2b. Nodes are hashed in batches, which is faster than one by one.
 
 use std::ops::Range;
 
@@ -57,8 +57,9 @@ impl SymbolEncoder {
         }
     }
 
-    /// Returns the recovery symbols for `originals`. Symbols can be encoded in pieces of `length` bytes: the first
-    /// pieces of all originals give the first pieces of the recovery symbols, and so on.
+    /// Returns the recovery symbols for `originals`. Symbols can be encoded in pieces of `length`
+    /// bytes: the first pieces of all originals give the first pieces of the recovery symbols, and
+    /// so on.
     pub(super) fn encode<'a>(
         &mut self,
         length: usize,
@@ -90,7 +91,8 @@ impl SymbolHasher {
         }
     }
 
-    /// Takes the next `piece` of each of the `originals`. After the last piece, returns the leaf hashes of all symbols.
+    /// Takes the next `piece` of each of the `originals`. After the last piece, returns the leaf
+    /// hashes of all symbols.
     pub(super) fn push<'a>(
         &mut self,
         piece: &Range<usize>,
@@ -114,7 +116,8 @@ impl SymbolHasher {
             self.partial.resize(count, state);
         }
         let mut states = self.partial.iter_mut();
-        // `zip` asks `originals` before `states`, so that it takes no state for which there is no piece.
+        // `zip` asks `originals` before `states`, so that it takes no state for which there is no
+        // piece.
         let originals = originals.zip(&mut states);
         update_many(originals.map(|(piece, state)| (state, piece)));
         update_many(states.zip(encoded.recovery_iter()));
@@ -189,7 +192,8 @@ impl Nodes {
     }
 }
 
-/// Computes the next level of several trees at once. `level` has `width` nodes of each tree, the next one half as many.
+/// Computes the next level of several trees at once. `level` has `width` nodes of each tree, the
+/// next one half as many.
 pub(super) fn parents(level: &[Hash], width: usize) -> Vec<Hash> {
     let mut nodes = Nodes::new(2 * ABSENT.len(), level.len().div_ceil(2));
     for pair in level.chunks(width).flat_map(|tree| tree.chunks(2)) {

@@ -1,6 +1,6 @@
-//! The matrix that a blob is encoded in: its dimensions, which follow from the length of the blob and the number of shards,
-//! and its symbols. Those of the message matrix are the blob itself; those of the recovery columns to its right are in
-//! temporary space. The caller supplies both.
+//! The matrix that a blob is encoded in: its dimensions, which follow from the length of the blob
+//! and the number of shards, and its symbols. Those of the message matrix are the blob itself;
+//! those of the recovery columns to its right are in temporary space. The caller supplies both.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,11 +12,13 @@ use twox_hash::XxHash64;
 /// The length of the largest symbol, in bytes: even, and below 2^16.
 const MAX_SYMBOL: u64 = 65_534;
 
-/// The length of a piece in bytes. Longer symbols are processed piece by piece, so that memory does not grow with the
-/// blob. A multiple of 64 bytes, the block of the Reed-Solomon code: pieces are then encoded like the whole symbol.
+/// The length of a piece in bytes. Longer symbols are processed piece by piece, so that memory does
+/// not grow with the blob. A multiple of 64 bytes, the block of the Reed-Solomon code: pieces are
+/// then encoded like the whole symbol.
 const PIECE: usize = 4096;
 
-/// The number of shards that Walrus encodes a blob for. The blob ID depends on it, but does not show it.
+/// The number of shards that Walrus encodes a blob for. The blob ID depends on it, but does not
+/// show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardCount(u16);
 
@@ -160,8 +162,8 @@ pub trait ReadAt: Sync {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
 }
 
-/// Temporary space for encoding a blob, half as large as the blob, such as an unnamed file. Each byte is written once
-/// and then read several times.
+/// Temporary space for encoding a blob, half as large as the blob, such as an unnamed file. Each
+/// byte is written once and then read several times.
 pub trait Spill: ReadAt {
     /// Writes all `bytes` at `offset`, which may be after the end.
     ///
@@ -238,9 +240,10 @@ pub(super) struct Matrix<'a> {
     pub(super) shape: Shape,
     pub(super) blob: &'a dyn ReadAt,
     pub(super) spill: &'a dyn Spill,
-    /// The sum of the checksums of all bytes that [`Self::read`] has read from the blob. It is the same in both passes,
-    /// although they read the blob in different orders, and so detects a blob that changes by accident. It need not resist
-    /// an attack: the hash tree covers the bytes that the second pass reads.
+    /// The sum of the checksums of all bytes that [`Self::read`] has read from the blob. It is the
+    /// same in both passes, although they read the blob in different orders, and so detects a blob
+    /// that changes by accident. It need not resist an attack: the hash tree covers the bytes that
+    /// the second pass reads.
     pub(super) checksum: &'a AtomicU64,
 }
 
@@ -294,8 +297,8 @@ impl Matrix<'_> {
         Ok(())
     }
 
-    /// Number of contiguous bytes to read or write at once: all if the symbols are whole, since they follow each other
-    /// in a row, and otherwise one piece.
+    /// Number of contiguous bytes to read or write at once: all if the symbols are whole, since
+    /// they follow each other in a row, and otherwise one piece.
     fn contiguous(&self, piece: &Range<usize>) -> usize {
         if self.shape.is_whole(piece) {
             usize::MAX

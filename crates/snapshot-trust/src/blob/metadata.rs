@@ -1,4 +1,5 @@
-//! The metadata of a blob, from which its ID is derived, and its encoding as storage nodes serve it.
+//! The metadata of a blob, from which its ID is derived, and its encoding as storage nodes serve
+//! it.
 
 use snapshot_format::BlobId;
 
@@ -25,8 +26,8 @@ pub struct PairHashes {
     pub secondary: [u8; 32],
 }
 
-/// The metadata of a blob: its length, and the hashes of all rows and columns that it is encoded to. The blob ID is a
-/// hash of the metadata.
+/// The metadata of a blob: its length, and the hashes of all rows and columns that it is encoded
+/// to. The blob ID is a hash of the metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlobMetadata {
     blob_id: BlobId,
@@ -124,8 +125,8 @@ impl BlobMetadata {
         Ok(metadata)
     }
 
-    /// Encodes the metadata in BCS, as storage nodes serve it: 66,044 bytes for 1000 shards (`docs/trust.md`,
-    /// "Metadata").
+    /// Encodes the metadata in BCS, as storage nodes serve it: 66,044 bytes for 1000 shards
+    /// (`docs/trust.md`, "Metadata").
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();

@@ -9,8 +9,8 @@ use super::hash::{self, Hash, SymbolEncoder, SymbolHasher};
 use super::matrix::Shape;
 use super::metadata::BlobMetadata;
 
-/// Verifies a blob row by row, in any order. A row holds the bytes in one row of the message matrix: 669,668 bytes of a
-/// blob of 213 MiB for 1000 shards.
+/// Verifies a blob row by row, in any order. A row holds the bytes in one row of the message
+/// matrix: 669,668 bytes of a blob of 213 MiB for 1000 shards.
 ///
 /// A verifier needs up to 5 MiB of memory beside the row. Each thread needs its own.
 pub struct RowVerifier {
@@ -68,7 +68,8 @@ impl RowVerifier {
         self.hashes.len()
     }
 
-    /// The place of `row` in the blob; `None` if there is no such row. All rows but the last have the same length.
+    /// The place of `row` in the blob; `None` if there is no such row. All rows but the last have
+    /// the same length.
     #[must_use]
     pub fn range(&self, row: usize) -> Option<Range<u64>> {
         (row < self.rows()).then(|| {
@@ -110,7 +111,8 @@ impl RowVerifier {
         Ok(())
     }
 
-    /// Hashes a row. The last one may have fewer bytes than the others, and is filled up with zeros.
+    /// Hashes a row. The last one may have fewer bytes than the others, and is filled up with
+    /// zeros.
     fn hash(&mut self, bytes: &[u8]) -> Hash {
         let whole = bytes.chunks_exact(self.shape.symbol);
         let zeros = vec![0; self.shape.symbol];

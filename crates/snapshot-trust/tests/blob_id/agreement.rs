@@ -5,8 +5,8 @@ use snapshot_trust::{RowError, RowVerifier};
 
 use crate::{metadata, pattern};
 
-/// Encodes a blob of `length` bytes in both ways and verifies each row. Then flips a bit of each row, chosen by
-/// `flipped`, which must be detected.
+/// Encodes a blob of `length` bytes in both ways and verifies each row. Then flips a bit of each
+/// row, chosen by `flipped`, which must be detected.
 fn check(count: u16, length: usize, flipped: usize) {
     let blob = pattern(length);
     let metadata = metadata(&blob, count);

@@ -48,7 +48,10 @@ fn every_change_is_found() {
     }
     for length in 0..bytes.len() {
         assert!(
-            matches!(read(&bytes[..length]), Err(MetadataError::Length { got, .. }) if got == length),
+            matches!(
+                read(&bytes[..length]),
+                Err(MetadataError::Length { got, .. }) if got == length
+            ),
             "{length}"
         );
     }

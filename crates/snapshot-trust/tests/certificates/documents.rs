@@ -152,9 +152,10 @@ fn a_key_signs_once() {
     forged.signature = signature(statement(10), 0).signature;
     let signatures = vec![forged, signature(statement(1000), 0)];
     let error = Certificate::new(statement(1000), signatures).unwrap_err();
-    assert!(
-        matches!(error, CertificateError::KeyTwice { public_key } if public_key == forged.public_key)
-    );
+    assert!(matches!(
+        error,
+        CertificateError::KeyTwice { public_key } if public_key == forged.public_key
+    ));
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Statements and certificates about lists of invalid blobs. They cannot be mistaken for those about snapshots.
+//! Statements and certificates about lists of invalid blobs. They cannot be mistaken for those
+//! about snapshots.
 
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_trust::{
@@ -93,7 +94,8 @@ fn a_signature_of_one_kind_is_wrong_for_the_other() {
     let error = judge_invalid_blobs(&committee, Threshold::Quorum, &[forged]).unwrap_err();
     assert_eq!(error.to_string(), "invalid signature from node 0 (4)");
 
-    // The signed bytes of the two kinds differ from the start, and the documents of one kind are refused as the other.
+    // The signed bytes of the two kinds differ from the start, and the documents of one kind are
+    // refused as the other.
     let bytes = about(1).to_bytes();
     let mut long = [0; Statement::LEN];
     long[..bytes.len()].copy_from_slice(&bytes);

@@ -148,8 +148,8 @@ fn strangers_count_nothing_and_are_reported() {
     assert_eq!(tally.support.unknown, strangers);
 }
 
-/// A certificate with many foreign keys must not be slow to judge. These keys are not even valid points. If their
-/// signatures were checked, they would be reported as wrong.
+/// A certificate with many foreign keys must not be slow to judge. These keys are not even valid
+/// points. If their signatures were checked, they would be reported as wrong.
 #[test]
 fn signatures_of_ten_thousand_strangers_are_not_checked() {
     let ours = signature(statement(1000), 0);
@@ -273,8 +273,8 @@ fn two_statements_about_one_snapshot_raise_the_alarm() {
     assert_eq!(names(alarm.signed_several()), "1");
 }
 
-/// Statements about the sealed and the counted file do not contradict each other. If both files have contradictory
-/// statements, the alarm is about the sealed one.
+/// Statements about the sealed and the counted file do not contradict each other. If both files
+/// have contradictory statements, the alarm is about the sealed one.
 #[test]
 fn an_alarm_is_about_one_file() {
     let says = |framing, statement| certificate(with(statement, |it| it.framing = framing), &[0]);
@@ -295,8 +295,9 @@ fn messages_name_members_and_their_shards() {
     let error = judge(&committee, QUORUM, std::slice::from_ref(&nobody)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "no quorum: 0 of 78 shards signed, 53 required; missing signatures: node 0 (12), node 1 (11), node 2 (10), node 3 (9), \
-         node 4 (8), node 5 (7), node 6 (6), node 7 (5), node 8 (4), node 9 (3) and 2 more"
+        "no quorum: 0 of 78 shards signed, 53 required; missing signatures: node 0 (12), node 1 \
+         (11), node 2 (10), node 3 (9), node 4 (8), node 5 (7), node 6 (6), node 7 (5), node 8 \
+         (4), node 9 (3) and 2 more"
     );
     let error = judge(&committee, QUORUM, &[nobody, certificate(ours, &[0])]).unwrap_err();
     assert_eq!(

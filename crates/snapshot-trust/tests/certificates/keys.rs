@@ -8,16 +8,17 @@ use snapshot_trust::{
 
 use crate::support::{key, key_file, statement};
 
-/// A key file, its number, its public key, a message of the storage protocol, and the signature that a node made.
+/// A key file, its number, its public key, a message of the storage protocol, and the signature
+/// that a node made.
 const FILE: &str = "BBlm7tRefoPuaKoVoxVtnUBBDCfy+BGPREM8B6oSkOEj";
 const NUMBER: &str = "1966eed45e7e83ee68aa15a3156d9d40410c27f2f8118f44433c07aa1290e123";
 const PUBLIC_KEY: &str = "83a41461c98585175b529d42015b3e21778f41d46d16db2a774a5b057376ea9b\
     5096b91572072148c459cfdd45961fe7";
-const MESSAGE: &str = "010003150000000707070707070707070707070707070707070707070707070707070707070707\
-    00";
+const MESSAGE: &str = "0100031500000007070707070707070707070707070707070707070707070707\
+    0707070707070700";
 const SIGNATURE: &str = "ac5a6843997f27e3474b3f4fa832ca65deba84645dfe7bd37c66b72edd116bfc\
-    863a1df4f6211275c407a4454caec5aa10c1c08a2cd6e9ea0e27d6d21d1731004d356e035d3ba6e43143b8f98e0634d1\
-    412e787a85b919c2efa9f972f71083cd";
+    863a1df4f6211275c407a4454caec5aa10c1c08a2cd6e9ea0e27d6d21d173100\
+    4d356e035d3ba6e43143b8f98e0634d1412e787a85b919c2efa9f972f71083cd";
 
 /// The points at infinity: flags for "compressed" and "infinity", and zeros.
 fn infinity<const N: usize>() -> [u8; N] {
@@ -68,7 +69,8 @@ fn points_at_infinity_prove_nothing() {
     assert_eq!(attestation.verify(), Err(SignatureError::PublicKey));
 }
 
-/// Of the points of the curve, one in 2^125 is of the group. That of the others is not seen by decompressing them.
+/// Of the points of the curve, one in 2^125 is of the group. That of the others is not seen by
+/// decompressing them.
 #[test]
 fn points_outside_the_group_are_no_keys() {
     let points = (1..=20).map(|x| {
@@ -88,8 +90,8 @@ fn points_outside_the_group_are_no_keys() {
     assert!(on_curve > 0 && elsewhere > 0, "{on_curve} {elsewhere}");
 }
 
-/// About half of these are points of the curve, and would be a mismatch if the group were not checked. A signature plus
-/// a point of small order would match.
+/// About half of these are points of the curve, and would be a mismatch if the group were not
+/// checked. A signature plus a point of small order would match.
 #[test]
 fn points_outside_the_group_are_no_signatures() {
     for x in 1..=20 {

@@ -1,5 +1,5 @@
-//! Applies every small change to the golden vectors. Each result is refused, or is another statement or document, which
-//! proves nothing.
+//! Applies every small change to the golden vectors. Each result is refused, or is another
+//! statement or document, which proves nothing.
 
 use std::fmt::Debug;
 
@@ -29,8 +29,8 @@ fn changed_metadata_is_refused() {
     }
 }
 
-/// A change in the network, epoch, version, digest or number of shards gives another valid statement, which nobody
-/// signed.
+/// A change in the network, epoch, version, digest or number of shards gives another valid
+/// statement, which nobody signed.
 #[test]
 fn a_changed_statement_is_refused_or_another() {
     for framing in FRAMINGS {
@@ -117,7 +117,8 @@ fn a_changed_committee_has_the_same_weights() {
         (committee.n_shards(), weights)
     };
     let outcomes = try_changes(&document, &[], |change| {
-        // Names, network and epoch may change: names prove nothing, and no statement fits another network or epoch.
+        // Names, network and epoch may change: names prove nothing, and no statement fits another
+        // network or epoch.
         let Ok(changed) = Committee::from_json(&change.apply(&document)) else {
             return true;
         };

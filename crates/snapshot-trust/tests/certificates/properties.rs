@@ -51,9 +51,11 @@ proptest! {
     #[test]
     fn weights_are_counted_as_by_hand(weights in weights(), inputs in inputs()) {
         let committee = committee(&weights);
-        let certificates: Vec<Certificate> = inputs.iter().map(|signers| certificate(signers)).collect();
+        let certificates: Vec<Certificate> =
+            inputs.iter().map(|signers| certificate(signers)).collect();
         let signers: BTreeSet<usize> = inputs.into_iter().flatten().collect();
-        let members: Vec<usize> = signers.iter().copied().filter(|signer| *signer < MEMBERS).collect();
+        let members: Vec<usize> =
+            signers.iter().copied().filter(|signer| *signer < MEMBERS).collect();
         let weight: u16 = members.iter().map(|member| weights[*member]).sum();
         match judge(&committee, Threshold::Quorum, &certificates) {
             Ok(tally) => {
@@ -61,7 +63,8 @@ proptest! {
                 let merged = tally.certificate().unwrap();
                 prop_assert_eq!(&merged, &certificate(&members));
                 // Judging the merged certificate together with the inputs changes nothing.
-                let reversed: Vec<Certificate> = certificates.into_iter().rev().chain([merged.clone()]).collect();
+                let reversed: Vec<Certificate> =
+                    certificates.into_iter().rev().chain([merged.clone()]).collect();
                 let again = judge(&committee, Threshold::Quorum, &reversed).unwrap();
                 prop_assert_eq!(again.certificate(), Some(merged));
             }

@@ -29,7 +29,8 @@ fn the_signed_bytes_are_those_of_the_document() {
     assert_eq!(sealed.to_bytes()[39], 0);
 }
 
-/// The root hash and blob ID come from Walrus: for the text `walrus blob id v1 regression test` and 10 shards.
+/// The root hash and blob ID come from Walrus: for the text `walrus blob id v1 regression test` and
+/// 10 shards.
 #[test]
 fn the_blob_id_follows_from_type_size_and_root() {
     let root = "dc3457c94140737f55ccfba619f79c96928f3845da745142c7c8e23396eedf88";

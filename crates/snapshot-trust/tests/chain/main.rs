@@ -34,7 +34,8 @@ fn chain_rejects_another_object_and_wrong_weights() {
     assert!(System::decode(*Network::MAINNET.system_object(), SYSTEM).is_err());
     assert!(System::decode(system().id, &[SYSTEM, &[0]].concat()).is_err());
     let mut inner = INNER.to_vec();
-    // The weight of the first member follows the ID, the key, the length of the vector and the public key.
+    // The weight of the first member follows the ID, the key, the length of the vector and the
+    // public key.
     inner[32 + 8 + 1 + 97] ^= 1;
     let error = InnerState::decode(&system(), &inner).expect_err("wrong weights");
     assert!(error.to_string().contains("do not add up"), "{error}");

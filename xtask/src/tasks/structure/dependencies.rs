@@ -1,4 +1,5 @@
-//! Checks that crates depend on each other as ARCHITECTURE.md permits, and that costly dependencies stay in few crates.
+//! Checks that crates depend on each other as ARCHITECTURE.md permits, and that costly dependencies
+//! stay in few crates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +10,9 @@ use crate::cargo::{self, Package};
 
 const DOCUMENT: &str = "ARCHITECTURE.md";
 
-/// Packages from outside the workspace that only some crates may use, tests aside. Crates without RocksDB build in a
-/// minute, crates without tokio leave it to their caller where they block, and only one crate opens sockets.
+/// Packages from outside the workspace that only some crates may use, tests aside. Crates without
+/// RocksDB build in a minute, crates without tokio leave it to their caller where they block, and
+/// only one crate opens sockets.
 const RESTRICTED: [(&str, &[&str]); 4] = [
     ("rocksdb", &["lab", "snapshot-store"]),
     ("tokio", &["lab", "node-hook", "snapshot-transport"]),
@@ -18,8 +20,8 @@ const RESTRICTED: [(&str, &[&str]); 4] = [
     ("reqwest", &["snapshot-transport"]),
 ];
 
-/// The dependencies of snapshot-format, all of them pure computation. `no_std` keeps files, clocks and threads out of the
-/// crate itself, and this list keeps them out of its dependencies.
+/// The dependencies of snapshot-format, all of them pure computation. `no_std` keeps files, clocks
+/// and threads out of the crate itself, and this list keeps them out of its dependencies.
 const PURE: [&str; 8] = [
     "base64",
     "bcs",
@@ -43,8 +45,8 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
     Ok(mistakes.collect())
 }
 
-/// Reads which crates each crate may use, from lines such as `the node    node-hook ..... > snapshot-store, snapshot-format`
-/// in the first code block.
+/// Reads which crates each crate may use, from lines such as
+/// `the node    node-hook ..... > snapshot-store, snapshot-format` in the first code block.
 fn map(document: &str) -> BTreeMap<&str, Vec<&str>> {
     let block = document.split("```").nth(1).unwrap_or_default();
     let arrows = block.lines().skip(1).filter_map(|line| {
@@ -57,7 +59,8 @@ fn map(document: &str) -> BTreeMap<&str, Vec<&str>> {
     arrows.collect()
 }
 
-/// Whether arrows lead from one crate to another. A crate may use itself: tests do so to turn features on.
+/// Whether arrows lead from one crate to another. A crate may use itself: tests do so to turn
+/// features on.
 fn reaches(map: &BTreeMap<&str, Vec<&str>>, from: &str, to: &str) -> bool {
     let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
     while let Some(name) = next.pop() {

@@ -1,7 +1,8 @@
-//! Checks the repository for boundaries that ARCHITECTURE.md draws and that no compiler or lint knows.
+//! Checks the repository for boundaries that ARCHITECTURE.md draws and that no compiler or lint
+//! knows.
 //!
-//! Each check gets a shell at the root of a git repository, so that its tests can run it in a repository with mistakes.
-//! [`FORBIDDEN`] lists what is found by a search.
+//! Each check gets a shell at the root of a git repository, so that its tests can run it in a
+//! repository with mistakes. [`FORBIDDEN`] lists what is found by a search.
 
 mod cycles;
 mod dependencies;
@@ -14,7 +15,8 @@ use xshell::Shell;
 
 use crate::repo::search;
 
-/// What no line may hold: a regular expression of Perl, the files that it is about, and what to write instead.
+/// What no line may hold: a regular expression of Perl, the files that it is about, and what to
+/// write instead.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
     (
         r"[^\x00-\x7F]",
@@ -54,7 +56,8 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     Ok(())
 }
 
-/// Finds the lines that match a pattern of [`FORBIDDEN`], and files that do not begin by saying what they are for.
+/// Finds the lines that match a pattern of [`FORBIDDEN`], and files that do not begin by saying
+/// what they are for.
 fn forbidden(sh: &Shell) -> Result<Vec<String>> {
     let undocumented = search(sh, &["-L", "^//!"], &["*.rs"])?;
     let mut mistakes: Vec<String> = undocumented
@@ -91,9 +94,11 @@ mod tests {
 
     #[test]
     fn each_forbidden_line_is_found_with_its_place() {
-        let wrong = "//! a \u{2013} b\n#[ignore]\n    #[should_panic(expected = \"x\")]\n matches!(x, Some(_));\n\
+        let wrong = "//! a \u{2013} b\n#[ignore]\n    #[should_panic(expected = \"x\")]\n \
+            matches!(x, Some(_));\n\
             let a = \"use --force\";\n --db is\n";
-        let right = "// #[ignore]\nlet a = \"#[should_panic]\";\nmatches!(x, Some(_))\nassert!(matches!(x, _));\n\
+        let right = "// #[ignore]\nlet a = \"#[should_panic]\";\nmatches!(x, Some(_))\n\
+            assert!(matches!(x, _));\n\
             // use --force\n\"a--b\" - -c -- \n";
         let files = [
             ("crates/node-hook/src/a.rs", wrong),

@@ -1,4 +1,5 @@
-//! Checks that a test names each requirement in `docs/format.md`, and that each ID which is named is defined there.
+//! Checks that a test names each requirement in `docs/format.md`, and that each ID which is named
+//! is defined there.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ const ID: &str = r"(?<![A-Za-z0-9])(SF-|sf_)\d{3}(?!\d)";
 
 const DOCUMENT: &str = "docs/format.md";
 
-/// The files in which naming a requirement counts as testing it. Manifests list those that each vector shows.
+/// The files in which naming a requirement counts as testing it. Manifests list those that each
+/// vector shows.
 const TESTS: [&str; 3] = [
     "crates/*/tests/*.rs",
     "fuzz/*.rs",

@@ -51,7 +51,8 @@ fn the_file_of_a_checkpoint_is_the_node_s_own() {
     assert_eq!(made, own);
     assert!(printed.contains("/BOUNDARY\n"), "{printed}");
 
-    // The epoch is also found under another name, which does not contain it, and in the other framing.
+    // The epoch is also found under another name, which does not contain it, and in the other
+    // framing.
     let renamed = checkpoint.with_file_name("kept");
     fs::rename(&checkpoint, &renamed).expect("renamed");
     assert_eq!(create(&renamed, &[]).0, own);

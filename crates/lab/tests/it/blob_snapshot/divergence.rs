@@ -1,5 +1,5 @@
-//! Tests that `diff` names the mistake of a node that went wrong, on databases which real merge operands and garbage
-//! collection made.
+//! Tests that `diff` names the mistake of a node that went wrong, on databases which real merge
+//! operands and garbage collection made.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -141,9 +141,10 @@ fn a_node_that_began_without_the_first_events_is_told() {
     assert!(cause["rows"].as_u64() > Some(4), "{cause}");
 }
 
-/// Handles `events` like a node that catches up after the events of the first two epochs have expired. Such a node learns of
-/// a blob of these epochs when the blob is extended. It then registers and certifies the blob with the epoch in the event,
-/// which is that of the first certification. In a real network, blobs of these epochs that were never extended have ended by
+/// Handles `events` like a node that catches up after the events of the first two epochs have
+/// expired. Such a node learns of a blob of these epochs when the blob is extended. It then
+/// registers and certifies the blob with the epoch in the event, which is that of the first
+/// certification. In a real network, blobs of these epochs that were never extended have ended by
 /// then. Here they are kept.
 fn follow_without_first_events(tables: &mut Tables, events: &[Event]) {
     let (first, later) = events.split_at(2 * (EVENTS + 1));

@@ -6,7 +6,8 @@ mod divergence;
 use std::path::Path;
 use std::process::Command;
 
-/// The program `blob-snapshot`, which a build of the workspace puts beside the programs of this crate.
+/// The program `blob-snapshot`, which a build of the workspace puts beside the programs of this
+/// crate.
 fn blob_snapshot() -> Command {
     Command::new(Path::new(env!("CARGO_BIN_EXE_reference-node")).with_file_name("blob-snapshot"))
 }

@@ -1,4 +1,5 @@
-//! Probes: one that remembers, fails or dies, and one that stops at a step until it is told to go on.
+//! Probes: one that remembers, fails or dies, and one that stops at a step until it is told to go
+//! on.
 
 use std::io;
 use std::path::{Path, PathBuf};

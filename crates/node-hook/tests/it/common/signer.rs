@@ -26,8 +26,8 @@ pub(crate) fn with_blob_ids(mode: Mode) -> BlobInfoSnapshotConfig {
     }
 }
 
-/// The same without the content digest, which is derived first: a probe that fails or stops whatever comes
-/// next would meet its steps, too.
+/// The same without the content digest, which is derived first: a probe that fails or stops
+/// whatever comes next would meet its steps, too.
 pub(crate) fn only_blob_ids(mode: Mode) -> BlobInfoSnapshotConfig {
     BlobInfoSnapshotConfig {
         content_digest: false,

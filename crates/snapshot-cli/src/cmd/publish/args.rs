@@ -20,11 +20,15 @@ use crate::input::{
 use crate::output::{Output, require_outside};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and list of invalid blobs, and ",
-    "the store's catalog.json is updated. Files that the store already has are skipped, so an interrupted command can be run again.\n",
+    "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and \
+     list of invalid blobs, and ",
+    "the store's catalog.json is updated. Files that the store already has are skipped, so an \
+     interrupted command can be run again.\n",
     "\n",
-    "With --config, the node's newest snapshot and its list are published while the node runs. If the store is up to date, ",
-    "the node's snapshot is not read, and the store's copy is verified once a day. After a repair, the restored ",
+    "With --config, the node's newest snapshot and its list are published while the node runs. If \
+     the store is up to date, ",
+    "the node's snapshot is not read, and the store's copy is verified once a day. After a repair, \
+     the restored ",
     "snapshot replaces the snapshots of the old tables.\n",
     "\n",
     "LOCATION is one of:\n",
@@ -56,15 +60,18 @@ pub(crate) struct PublishArgs {
         conflicts_with_all = ["file", "invalid_blobs", "epochs", "CertificateArgs"]
     )]
     pub(super) config: Option<PathBuf>,
-    /// List of invalid blobs to publish with a version 1 snapshot [default: the list next to the snapshot, if any]
+    /// List of invalid blobs to publish with a version 1 snapshot [default: the list next to the
+    /// snapshot, if any]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     invalid_blobs: Option<PathBuf>,
     /// Where to publish; repeat for more locations
     #[arg(long, value_name = "LOCATION", required = true, value_parser = location())]
     pub(super) to: Vec<Location>,
-    /// Number of shards of the Walrus network, on which blob IDs depend; --config reads it from the chain
+    /// Number of shards of the Walrus network, on which blob IDs depend; --config reads it from the
+    /// chain
     #[arg(
-        long, value_name = "N", default_value = "1000", value_parser = shards(), conflicts_with = "certificate",
+        long, value_name = "N", default_value = "1000", value_parser = shards(),
+        conflicts_with = "certificate",
         default_value_if("config", ArgPredicate::IsPresent, None)
     )]
     pub(super) n_shards: Option<ShardCount>,
@@ -126,8 +133,8 @@ impl PublishArgs {
             if needs_list {
                 let (command, option) = self.list_command(epoch);
                 out.note(format_args!(
-                    "there is no list of invalid blobs next to the snapshot, and a restore needs one: create it with `{command}`, then \
-                     publish again{option}"
+                    "there is no list of invalid blobs next to the snapshot, and a restore needs \
+                     one: create it with `{command}`, then publish again{option}"
                 ));
             }
             // A certificate without a list is an error.

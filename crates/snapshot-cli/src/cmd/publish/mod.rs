@@ -49,7 +49,10 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
         out.require_expected(claim.differences(&file.name(), &summary, &publication.metadata))?;
     }
     if summary.header.event_cursor().event_id.is_none() {
-        out.warn("no node can resume from this snapshot, as it has no event cursor: publish the file that your node wrote");
+        out.warn(
+            "no node can resume from this snapshot, as it has no event cursor: publish the file \
+             that your node wrote",
+        );
     }
 
     publication.certificate = certificate;

@@ -116,8 +116,8 @@ impl Holdings {
             .collect()
     }
 
-    /// Whether the list of `epoch` in `catalog` may come from this node's former tables, and from no
-    /// other node. Such a list has stayed with a certified snapshot.
+    /// Whether the list of `epoch` in `catalog` may come from this node's former tables, and from
+    /// no other node. Such a list has stayed with a certified snapshot.
     pub(super) fn has_former_list(&self, catalog: &Catalog, epoch: Epoch) -> bool {
         self.restored.is_some() && !self.is_vouched_for(catalog, epoch)
     }

@@ -70,8 +70,9 @@ impl<'a> Publication<'a> {
         if let Some(first) = foreign.first() {
             let (command, option) = self.args.list_command(self.epoch());
             out.warn(format_args!(
-                "the list of invalid blobs belongs to another network or snapshot: this snapshot has no certified object for {} of \
-                 its {} blobs (first: {first}); run `{command} --force`, then publish again{option}",
+                "the list of invalid blobs belongs to another network or snapshot: this snapshot \
+                 has no certified object for {} of its {} blobs (first: {first}); run \
+                 `{command} --force`, then publish again{option}",
                 foreign.len(),
                 list.blobs().len()
             ));
@@ -91,11 +92,13 @@ impl<'a> Publication<'a> {
         };
         if let Some(higher) = higher {
             out.warn(format_args!(
-                "{} already has the higher epoch {higher}: if the network was reset, publish to a new, empty store",
+                "{} already has the higher epoch {higher}: if the network was reset, publish to a \
+                 new, empty store",
                 Escaped(location)
             ));
         }
-        // The snapshot was verified before it was sent: a change in between would have gone out unverified.
+        // The snapshot was verified before it was sent: a change in between would have gone out
+        // unverified.
         self.blob.require_unchanged()?;
         let lacks_list = self.list.is_none() && !self.summary.version.has_marks();
         if let Some(replaced) = published.replaced
@@ -103,8 +106,8 @@ impl<'a> Publication<'a> {
             && self.args.config.is_none()
         {
             out.warn(format_args!(
-                "any certificate and list of invalid blobs of the replaced snapshot {replaced} are removed too: publish new \
-                 ones with --certificate and --invalid-blobs"
+                "any certificate and list of invalid blobs of the replaced snapshot {replaced} are \
+                 removed too: publish new ones with --certificate and --invalid-blobs"
             ));
         }
         Ok(published)

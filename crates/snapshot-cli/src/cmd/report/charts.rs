@@ -37,7 +37,8 @@ pub(super) fn shown(count: u64, unit: Unit) -> String {
     }
 }
 
-/// A round distance between about four grid lines up to `most`: 1, 2 or 5 and zeros, of the largest unit that fits.
+/// A round distance between about four grid lines up to `most`: 1, 2 or 5 and zeros, of the largest
+/// unit that fits.
 fn grid_step(most: u64, unit: Unit) -> u64 {
     let mut largest = 1;
     while unit == Unit::Bytes && most / largest >= 1024 {
@@ -70,7 +71,8 @@ pub(super) fn column_chart(what: &str, columns: &[Column], unit: Unit) -> Markup
                     g {
                         title { (column.title) }
                         @for (class, y, tall) in stack(column, height) {
-                            rect class=(class) x=(px(middle - width / 2.0)) y=(px(y)) width=(px(width))
+                            rect class=(class) x=(px(middle - width / 2.0)) y=(px(y))
+                                width=(px(width))
                                 height=(px(tall)) {}
                         }
                         @if index.is_multiple_of(every) {
@@ -122,14 +124,17 @@ pub(super) fn key_map(what: &str, rows: u64, cells: &[Cell]) -> Markup {
     let side = MAP_COLUMNS * CELL;
     html! {
         figure.map {
-            svg viewBox=(format_args!("-18 -16 {} {}", side + 20, side + 18)) role="img" aria-label=(what) {
+            svg viewBox=(format_args!("-18 -16 {} {}", side + 20, side + 18))
+                role="img" aria-label=(what) {
                 @for index in 0..MAP_COLUMNS {
                     text.x x=(index * CELL + CELL / 2) y="-5" { (format_args!("{index:x}")) }
                     text.y x="-5" y=(index * CELL + CELL - 4) { (format_args!("{index:x}0")) }
                 }
                 @for (index, cell) in cells.iter().enumerate() {
-                    rect class=(cell.class) x=(index % MAP_COLUMNS * CELL) y=(index / MAP_COLUMNS * CELL)
-                        width=(CELL - 1) height=(CELL - 1) fill-opacity=(format_args!("{:.2}", cell.strength)) {
+                    rect class=(cell.class) x=(index % MAP_COLUMNS * CELL)
+                        y=(index / MAP_COLUMNS * CELL)
+                        width=(CELL - 1) height=(CELL - 1)
+                            fill-opacity=(format_args!("{:.2}", cell.strength)) {
                         title { (cell.title) }
                     }
                 }

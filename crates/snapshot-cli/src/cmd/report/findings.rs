@@ -1,5 +1,5 @@
-//! The findings of `report`: an overview of each input, comparisons within an epoch, changes between epochs, and the
-//! verdict. They are its JSON result; `page` renders them as HTML.
+//! The findings of `report`: an overview of each input, comparisons within an epoch, changes
+//! between epochs, and the verdict. They are its JSON result; `page` renders them as HTML.
 
 use serde::{Serialize, Serializer};
 use snapshot_format::{BlobId, Epoch};
@@ -51,7 +51,8 @@ pub(super) struct EpochComparison {
     /// As `divergence.differing`, for the marks; `None` unless all members have marks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) differing_marks: Option<Vec<u8>>,
-    /// The warning if the members have different format versions. Only the three tables are compared then.
+    /// The warning if the members have different format versions. Only the three tables are
+    /// compared then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) versions: Option<Check>,
     /// Whether more than half of the inputs are in the first group.
@@ -111,7 +112,8 @@ impl SuspiciousRows {
 }
 
 impl Findings {
-    /// Compares related inputs, and determines the verdict. `compare` compares two inputs row by row.
+    /// Compares related inputs, and determines the verdict. `compare` compares two inputs row by
+    /// row.
     pub(super) fn new(
         inputs: Vec<InputFindings>,
         unusable: Vec<UnreadableInput>,

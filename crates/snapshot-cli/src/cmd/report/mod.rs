@@ -1,4 +1,5 @@
-//! `report`: writes an HTML health report of snapshots. `findings` has what it says, and `page` how it looks.
+//! `report`: writes an HTML health report of snapshots. `findings` has what it says, and `page` how
+//! it looks.
 
 mod charts;
 mod findings;
@@ -31,13 +32,17 @@ use crate::output::{
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch are compared: ",
-    "the page shows which nodes and rows differ, and the likely cause. Inputs of different epochs are checked for ",
+    "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch are \
+     compared: ",
+    "the page shows which nodes and rows differ, and the likely cause. Inputs of different epochs \
+     are checked for ",
     "impossible changes. The exit code is 1 if a problem is found. Inputs that cannot be read ",
-    "are listed on the page, and the others are compared. If the format versions differ, the page has a warning, and ",
+    "are listed on the page, and the others are compared. If the format versions differ, the page \
+     has a warning, and ",
     "the marks of invalid blobs are not compared.\n",
     "\n",
-    "The page has the Walrus blob ID of each file. Computing it needs temporary space in TMPDIR or /tmp: ",
+    "The page has the Walrus blob ID of each file. Computing it needs temporary space in TMPDIR or \
+     /tmp: ",
     "50% of the snapshot's size, or 150% if the input is compressed or a stream. ",
     "Without that space the ID is missing from the page, and the exit code is 3.\n",
     "\n",
@@ -106,7 +111,8 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
     read.check(sources, out)?;
     args.output.prepare(Content::Page, sources, out)?;
     if args.output.kind == Some(Kind::File) && args.force.replace == Replace::Refuse {
-        // Checked before reading the inputs, which may take long, and again when the page is written.
+        // Checked before reading the inputs, which may take long, and again when the page is
+        // written.
         let path = args.output.path.clone();
         return Err(PublishError::Exists { path }.into());
     }
@@ -148,7 +154,8 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
     })
 }
 
-/// The time that the page says it was created: that of `SOURCE_DATE_EPOCH` if set, for reproducible output.
+/// The time that the page says it was created: that of `SOURCE_DATE_EPOCH` if set, for reproducible
+/// output.
 fn now() -> DateTime<Utc> {
     let seconds = env::var("SOURCE_DATE_EPOCH").ok();
     let given = seconds.and_then(|seconds| DateTime::from_timestamp(seconds.parse().ok()?, 0));

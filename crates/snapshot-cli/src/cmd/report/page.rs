@@ -1,7 +1,7 @@
 //! Renders the findings of `report` as one HTML document, without scripts or external resources.
 //!
-//! `charts` draws charts, `sections` renders snapshots and comparisons. Untrusted text is wrapped in
-//! `Plain`.
+//! `charts` draws charts, `sections` renders snapshots and comparisons. Untrusted text is wrapped
+//! in `Plain`.
 
 use chrono::{DateTime, Utc};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -52,7 +52,8 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
                 h1 { (title) }
                 p.quiet {
                     "Created " (made.format("%Y-%m-%d %H:%M UTC").to_string())
-                    @if let ([input], false) = (findings.inputs.as_slice(), has_several) { " from " (Plain(&input.path)) }
+                    @if let ([input], false) =
+                        (findings.inputs.as_slice(), has_several) { " from " (Plain(&input.path)) }
                 }
                 (summary(findings))
                 @for unusable in &findings.unusable {
@@ -65,7 +66,9 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
                 @if has_several {
                     @for input in &findings.inputs { (problems(input)) }
                 }
-                @for compared in &findings.comparisons { (sections::comparison(compared, findings)) }
+                @for compared in &findings.comparisons {
+                    (sections::comparison(compared, findings))
+                }
                 @if let Some(series) = series { (sections::series(series, findings)) }
                 @if has_several { h2 { "Each snapshot" } }
                 @for (index, input) in findings.inputs.iter().enumerate() {
@@ -104,7 +107,8 @@ fn title(findings: &Findings) -> String {
     }
 }
 
-/// The verdict and the checks behind it. Problems of a single snapshot among several are in [`problems`].
+/// The verdict and the checks behind it. Problems of a single snapshot among several are in
+/// [`problems`].
 fn summary(findings: &Findings) -> Markup {
     let inputs = findings.inputs.as_slice();
     let levels = inputs.iter().map(|input| worst(&input.checks));
@@ -124,7 +128,9 @@ fn summary(findings: &Findings) -> Markup {
                 @for check in findings.checks_of_several() { (item(check)) }
                 @match (inputs, findings.unusable.as_slice()) {
                     ([input], []) => { @for check in &input.checks { (item(check)) } }
-                    ([input], _) => li class=(class_of_all) { (Plain(&input.path)) ": " (word(worst(&input.checks))) },
+                    ([input], _) => li class=(class_of_all) {
+                        (Plain(&input.path)) ": " (word(worst(&input.checks)))
+                    },
                     _ => li class=(class_of_all) {
                         (valid) " of " (inputs.len()) " snapshots are valid on their own"
                     },

@@ -1,4 +1,5 @@
-//! Renders a single snapshot, and comparisons: which snapshots agree, which rows differ, and what changed between epochs.
+//! Renders a single snapshot, and comparisons: which snapshots agree, which rows differ, and what
+//! changed between epochs.
 
 use std::iter;
 
@@ -86,7 +87,8 @@ fn tables(input: &InputFindings) -> Markup {
                 }
             }
             tr.sum {
-                td { "whole file" } td.n { (grouped(rows)) } td {} td.n { (grouped(size)) } td.quiet { (bytes(size)) }
+                td { "whole file" } td.n { (grouped(rows)) } td {} td.n { (grouped(size)) }
+                td.quiet { (bytes(size)) }
             }
         } }
     }
@@ -98,7 +100,8 @@ fn certified(overview: &Overview) -> Markup {
         h3 { "Certified blobs" }
         div.scroll { table {
             tr {
-                th { "table" } th.n { "certified" } th.n { "not yet" } th.wide {} th.n { "permanent" }
+                th { "table" } th.n { "certified" } th.n { "not yet" } th.wide {}
+                th.n { "permanent" }
                 th.n { "deletable" }
             }
             @for ((table, of), color) in overview.tables.iter().zip(COLORS) {
@@ -156,14 +159,24 @@ fn pools(overview: &Overview) -> Markup {
         h3 { "Largest pools" }
         @if most > 0 {
             div.scroll { table {
-                tr { th { "pool" } th.n { "blobs" } th.bar {} th.n { "certified" } th.n { "ends in epoch" } }
+                tr {
+                    th { "pool" } th.n { "blobs" } th.bar {} th.n { "certified" }
+                    th.n { "ends in epoch" }
+                }
                 @for pool in &pools.largest {
                     tr {
                         td.key { (pool.pool.to_string()) }
                         td.n { (grouped(pool.blobs)) }
                         td { (bar("c1", pool.blobs, most)) }
                         td.n { (grouped(pool.certified)) }
-                        td.n { (pool.end_epoch.map_or_else(|| "missing".to_owned(), |end| end.to_string())) }
+                        td.n {
+                            (
+                                pool.end_epoch.map_or_else(
+                                    || "missing".to_owned(),
+                                    |end| end.to_string()
+                                )
+                            )
+                        }
                     }
                 }
             } }
@@ -180,8 +193,8 @@ fn key_distribution(overview: &VersionedOverview) -> Markup {
     html! {
         h3 { "Key distribution" }
         p.quiet {
-            "By the first byte of the key. Object IDs are spread evenly, so a gap or cluster in a large table is \
-             suspicious."
+            "By the first byte of the key. Object IDs are spread evenly, so a gap or cluster in a \
+             large table is suspicious."
         }
         div.maps {
             @for ((table, of), color) in overview.tables().iter().zip(COLORS) {
@@ -236,7 +249,8 @@ pub(super) fn comparison(compared: &EpochComparison, findings: &Findings) -> Mar
     html! {
         h2 {
             "Comparison of "
-            @if let Some(epoch) = compared.epoch { "epoch " (epoch.to_string()) } @else { "an unknown epoch" }
+            @if let Some(epoch) =
+                compared.epoch { "epoch " (epoch.to_string()) } @else { "an unknown epoch" }
             @if compared.versions.is_some() { ", without the marks" }
         }
         (groups(compared, &inputs))
@@ -278,7 +292,8 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
     html! {
         div.scroll { table {
             tr {
-                th { "snapshot" } th.n { "rows" } th.n { "objects" } th.n { "pooled" } th.n { "pools" }
+                th { "snapshot" } th.n { "rows" } th.n { "objects" } th.n { "pooled" }
+                th.n { "pools" }
                 @if has_marks { th.n { "marks" } } th { "file digest" }
             }
             @for (group, members) in compared.divergence.groups.iter().enumerate() {
@@ -293,7 +308,8 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
                     tr {
                         td { (Plain(&input.path)) }
                         td.n { (grouped(input.snapshot.rows)) }
-                        @for (_, table) in input.overview.tables().iter() { td.n { (grouped(table.rows)) } }
+                        @for (_, table)
+                        in input.overview.tables().iter() { td.n { (grouped(table.rows)) } }
                         @if has_marks && input.overview.marks.is_none() { td.n { "version 1" } }
                         td.key { (input.snapshot.digest.to_string()) }
                     }
@@ -329,7 +345,9 @@ fn rows(pair: &PairComparison, names: Sides<&str>) -> Markup {
                     tr {
                         td.key { (table.id(row.key).to_string()) }
                         @match row.only() {
-                            Some((side, _)) => td colspan="2" { "only in " b { (Plain(names[side])) } ": " (cell(row, side)) },
+                            Some((side, _)) => td colspan="2" {
+                                "only in " b { (Plain(names[side])) } ": " (cell(row, side))
+                            },
                             None => {
                                 @for (side, name) in names.iter() {
                                     td data-of=(Plain(name)) { (cell(row, side)) }
@@ -342,7 +360,8 @@ fn rows(pair: &PairComparison, names: Sides<&str>) -> Markup {
             @if more > 0 {
                 p { "and " (grouped(more)) " more:" }
                 pre {
-                    "blob-snapshot diff " (quoted(names.a)) " " (quoted(names.b)) " --table " (table.name())
+                    "blob-snapshot diff " (quoted(names.a)) " " (quoted(names.b))
+                        " --table " (table.name())
                     " --limit all"
                 }
             }
@@ -441,7 +460,8 @@ fn growth(inputs: &[&InputFindings]) -> Markup {
     html! {
         div.scroll { table {
             tr {
-                th { "epoch" } th.n { "rows" } th.n { "change" } th.n { "size" } th.n { "certified" }
+                th { "epoch" } th.n { "rows" } th.n { "change" } th.n { "size" }
+                th.n { "certified" }
                 th.n { "pools" } th { "snapshot" }
             }
             @for (input, before) in inputs.iter().zip(before) {
@@ -449,7 +469,14 @@ fn growth(inputs: &[&InputFindings]) -> Markup {
                 tr {
                     td { (input.overview.base.header.epoch().to_string()) }
                     td.n { (grouped(input.snapshot.rows)) }
-                    td.n { (before.map_or_else(String::new, |before| change(before, input.snapshot.rows))) }
+                    td.n {
+                        (
+                            before.map_or_else(
+                                String::new,
+                                |before| change(before, input.snapshot.rows)
+                            )
+                        )
+                    }
                     td.n { (bytes(input.snapshot.size)) }
                     td.n { ((certified * 100).checked_div(blobs).unwrap_or(0)) "%" }
                     td.n { (grouped(input.overview.base.pools.pools)) }

@@ -12,10 +12,12 @@ use crate::command_line::{self, DATABASE_FLAGS};
 use crate::input::{CursorArgs, Signers};
 use crate::recovery::{LIST_OPTIONS, ListRequest, Origin, Request};
 
-/// Options that are flattened after these need a heading of their own, or clap puts them under the last one here.
+/// Options that are flattened after these need a heading of their own, or clap puts them under the
+/// last one here.
 #[derive(Debug, Args)]
 pub(crate) struct RecoveryArgs {
-    /// Replace the blob info tables of a stopped node, and its recovery state; slivers and metadata stay
+    /// Replace the blob info tables of a stopped node, and its recovery state; slivers and metadata
+    /// stay
     #[arg(long)]
     pub(crate) replace_tables: bool,
     /// Keep the previous database as <DIR>.old
@@ -24,7 +26,8 @@ pub(crate) struct RecoveryArgs {
     /// Run the preflight checks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Replace the tables even if the snapshot has almost none of the node's blobs; the node then deletes their slivers
+    /// Replace the tables even if the snapshot has almost none of the node's blobs; the node then
+    /// deletes their slivers
     #[arg(long)]
     allow_other_blobs: bool,
     /// How to handle a write-ahead log of the database that is incomplete or corrupt
@@ -56,11 +59,17 @@ struct ResumeArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Invalid blobs (ignored for format version 2)")]
 struct ListArgs {
-    /// List of the blobs that were found invalid before the snapshot, as `invalid-blobs --all` writes it
+    /// List of the blobs that were found invalid before the snapshot, as `invalid-blobs --all`
+    /// writes it
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     invalid_blobs: Option<PathBuf>,
     /// Certificate of the list, created by `certify` and signed by the committee
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires_all = ["invalid_blobs", "committee"])]
+    #[arg(
+        long,
+        value_name = "FILE",
+        value_hint = ValueHint::FilePath,
+        requires_all = ["invalid_blobs", "committee"]
+    )]
     invalid_blobs_certificate: Option<PathBuf>,
     /// Accept an unverified list of invalid blobs, even though the snapshot is verified
     #[arg(long)]
@@ -72,7 +81,8 @@ impl RecoveryArgs {
         self.list.invalid_blobs_certificate.as_deref()
     }
 
-    /// The request to restore `db`. The list of invalid blobs is verified by its `expected` digest or by `signers`.
+    /// The request to restore `db`. The list of invalid blobs is verified by its `expected` digest
+    /// or by `signers`.
     pub(crate) fn request<'a>(
         &'a self,
         db: &'a Path,

@@ -1,4 +1,5 @@
-//! `restore`: makes a node's tables from a snapshot, and installs nothing before all of it is verified.
+//! `restore`: makes a node's tables from a snapshot, and installs nothing before all of it is
+//! verified.
 
 mod args;
 mod report;
@@ -15,20 +16,28 @@ use crate::output::Output;
 use crate::recovery::{self, Origin};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "The snapshot is read once and completely verified before anything is installed, so it can come from a pipe. The ",
-    "database directory may be a mount point and may contain other directories. The new tables are installed atomically; ",
+    "The snapshot is read once and completely verified before anything is installed, so it can \
+     come from a pipe. The ",
+    "database directory may be a mount point and may contain other directories. The new tables are \
+     installed atomically; ",
     "--keep-old keeps the previous database. If the command is interrupted, run it again.\n",
     "\n",
-    "The node trusts every row. Verify a snapshot from another operator with --certified (which asks the chain), a blob ID ",
-    "or a certificate (docs/certificates.md), or at least with a content digest from operators you trust. The first three ",
+    "The node trusts every row. Verify a snapshot from another operator with --certified (which \
+     asks the chain), a blob ID ",
+    "or a certificate (docs/certificates.md), or at least with a content digest from operators you \
+     trust. The first three ",
     "read the snapshot more than once.\n",
     "\n",
-    "A snapshot of format version 2 has the marks of all invalid blobs, and the database gets exactly these. Version 1 also ",
-    "needs the list of invalid blobs, which `invalid-blobs --all` reads from any healthy, running node. With any of the ",
+    "A snapshot of format version 2 has the marks of all invalid blobs, and the database gets \
+     exactly these. Version 1 also ",
+    "needs the list of invalid blobs, which `invalid-blobs --all` reads from any healthy, running \
+     node. With any of the ",
     "first three proofs, the list must be verified too.\n",
     "\n",
-    "A node resumes from the event cursor. If neither the snapshot nor the options provide it, a new ",
-    "database is created without one, with a warning; the tables of an existing database are replaced only ",
+    "A node resumes from the event cursor. If neither the snapshot nor the options provide it, a \
+     new ",
+    "database is created without one, with a warning; the tables of an existing database are \
+     replaced only ",
     "with --without-cursor.\n",
     "\n",
     "Examples:\n",
@@ -51,8 +60,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// Snapshot file, `-` for standard input, or all chunks of one snapshot (expected digests then apply to the
-    /// complete snapshot)
+    /// Snapshot file, `-` for standard input, or all chunks of one snapshot (expected digests then
+    /// apply to the complete snapshot)
     #[arg(required = true, value_name = "SNAPSHOT")]
     snapshot: Vec<PathBuf>,
     /// Database to create, or with --replace-tables the database of a stopped node
@@ -96,10 +105,12 @@ fn warn_of_origin(args: &RestoreArgs, out: &mut Output) {
         return;
     }
     out.warn(if args.expect.expect_digest.is_some() {
-        "a file digest shows that the copy is complete, but does not protect against forgery: unless you trust the \
-         file's source, pass --certified, --expect-blob-id, or --certificate with --committee"
+        "a file digest shows that the copy is complete, but does not protect against forgery: \
+         unless you trust the file's source, pass --certified, --expect-blob-id, or --certificate \
+         with --committee"
     } else {
-        "the snapshot's origin is unknown, and the node trusts every row: pass --certified, --expect-blob-id, \
-         --certificate with --committee, or --expect-content with a digest from operators you trust"
+        "the snapshot's origin is unknown, and the node trusts every row: pass --certified, \
+         --expect-blob-id, --certificate with --committee, or --expect-content with a digest from \
+         operators you trust"
     });
 }

@@ -110,16 +110,18 @@ const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str
         (Some(_), Framing::Sealed) => ("content", "the snapshot has the expected content digest"),
         (Some(_), Framing::Counted) => (
             "content",
-            "the snapshot has the expected content digest, which covers its rows, but not its epoch and event cursor",
+            "the snapshot has the expected content digest, which covers its rows, but not its \
+             epoch and event cursor",
         ),
         (None, Framing::Sealed) => (
             "checksum",
-            "the snapshot's checksum is valid, but no expected digest was given, so its origin is unknown",
+            "the snapshot's checksum is valid, but no expected digest was given, so its origin is \
+             unknown",
         ),
         (None, Framing::Counted) => (
             "nothing",
-            "the snapshot has no checksum and no expected digest was given, so corrupt values cannot be detected; compare \
-             its content digest with other nodes",
+            "the snapshot has no checksum and no expected digest was given, so corrupt values \
+             cannot be detected; compare its content digest with other nodes",
         ),
     }
 }
@@ -157,7 +159,8 @@ impl RestoreResult {
             out.completed("the tables are in the database; only the summary could not be printed");
         }
         let kept = restore::kept(&report.target);
-        // After an interrupted run replaced the tables, this one only finds the database that was kept.
+        // After an interrupted run replaced the tables, this one only finds the database that was
+        // kept.
         let is_kept = options.keep_old && (outcome.action == Action::Replace || kept.exists());
         let is_restored = !request.dry_run && outcome.action != Action::Nothing;
         Some(Self {
@@ -217,7 +220,8 @@ impl RestoreResult {
         } else if self.action == "replace" {
             writeln!(
                 f,
-                "its previous tables would be removed when the node starts; --keep-old keeps the previous database"
+                "its previous tables would be removed when the node starts; --keep-old keeps the \
+                 previous database"
             )?;
         }
         let passed = preflight_passed(self.warnings);
@@ -258,7 +262,8 @@ impl RestoreResult {
         if let Some(kept) = &self.previous_db {
             writeln!(
                 f,
-                "the previous database is kept as {}; delete it when the node is Active, because it uses more disk space every day",
+                "the previous database is kept as {}; delete it when the node is Active, because \
+                 it uses more disk space every day",
                 Escaped(kept)
             )?;
         }
@@ -271,10 +276,12 @@ impl RestoreResult {
             write!(f, "{action}; then ")?;
         }
         f.write_str(if self.has_cursor {
-            "start the node, wait until its status is Active (`nodeStatus` in https://<NODE>:9185/v1/health), and run \
-             `blob-snapshot status` after the next epoch boundary"
+            "start the node, wait until its status is Active (`nodeStatus` in \
+             https://<NODE>:9185/v1/health), and run `blob-snapshot status` after the next epoch \
+             boundary"
         } else {
-            "restore again with --replace-tables and the event cursor, to make a node resume from these tables"
+            "restore again with --replace-tables and the event cursor, to make a node resume from \
+             these tables"
         })
     }
 }
@@ -286,8 +293,8 @@ impl Display for RestoreResult {
             (Some(restored), _) => self.write_restored(restored, f),
             (None, Some(failure)) => write!(
                 f,
-                "{failure}\nnext: choose another snapshot with --epoch or another blob ID, or install this one anyway with \
-                 `fetch` and `restore`"
+                "{failure}\nnext: choose another snapshot with --epoch or another blob ID, or \
+                 install this one anyway with `fetch` and `restore`"
             ),
             (None, None) => {
                 self.write_snapshot(f)?;
@@ -295,7 +302,8 @@ impl Display for RestoreResult {
                     let kept = Escaped(kept);
                     writeln!(
                         f,
-                        "{kept} existed before this run: check what it contains before you go back to it"
+                        "{kept} existed before this run: check what it contains before you go back \
+                         to it"
                     )?;
                 }
                 writeln!(

@@ -33,7 +33,8 @@ Exit codes:
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// Directory of the node's snapshots or checkpoints [default: blob_info_snapshots in the storage path]
+    /// Directory of the node's snapshots or checkpoints [default: blob_info_snapshots in the
+    /// storage path]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(super) snapshot_dir: Option<PathBuf>,
     /// Store that another operator publishes to; can be repeated
@@ -42,13 +43,15 @@ pub(crate) struct StatusArgs {
     /// File with an epoch and other nodes' digests or blob IDs on each line, at most 16 MiB
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(super) reference: Option<PathBuf>,
-    /// Mirror to download the other snapshot from, in addition to the peers; can be repeated [default: the network's public aggregator]
+    /// Mirror to download the other snapshot from, in addition to the peers; can be repeated
+    /// [default: the network's public aggregator]
     #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url)]
     pub(super) from: Vec<Location>,
     /// Do not download the other snapshot
     #[arg(long)]
     pub(super) no_diff: bool,
-    /// Directory for cached results and the downloaded snapshot [default: $STATE_DIRECTORY, ~/.local/state/blob-snapshot, or /var/tmp/blob-snapshot-<UID>]
+    /// Directory for cached results and the downloaded snapshot [default: $STATE_DIRECTORY,
+    /// ~/.local/state/blob-snapshot, or /var/tmp/blob-snapshot-<UID>]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(super) state: Option<PathBuf>,
     /// Write metrics to this file, for node_exporter's textfile collector

@@ -34,7 +34,8 @@ pub(super) struct KeptMarks {
     pub(super) votes: Vec<Vote<InvalidBlobsDigest>>,
 }
 
-/// The `earlier` marks if they are from the present tables of `db`, and otherwise the marks of `db`.
+/// The `earlier` marks if they are from the present tables of `db`, and otherwise the marks of
+/// `db`.
 pub(super) fn own_marks(
     earlier: Option<KeptMarks>,
     db: &Path,

@@ -85,7 +85,8 @@ impl Other {
     /// Downloads the snapshot and compares the rows, once. The next run resumes after `timeout`. A
     /// failure is only a warning.
     pub(super) fn diff(&self, node: &mut Node, timeout: Duration, out: &mut Output) {
-        // The node may have deleted its snapshot. An unusable state directory is reported elsewhere.
+        // The node may have deleted its snapshot. An unusable state directory is reported
+        // elsewhere.
         let (Some(own), Some(kept), Ok(download)) = (
             node.present.get(&self.epoch),
             node.kept.get_mut(&self.epoch),

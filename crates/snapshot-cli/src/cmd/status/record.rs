@@ -1,4 +1,5 @@
-//! The digests and blob IDs of one of the node's snapshots, and how other snapshots compare with it.
+//! The digests and blob IDs of one of the node's snapshots, and how other snapshots compare with
+//! it.
 
 use std::collections::BTreeMap;
 

@@ -112,7 +112,8 @@ fn homeless_state_dir() -> Result<PathBuf> {
     // Any user can create a file with this name.
     match dir.symlink_metadata() {
         Ok(found) if !found.is_dir() || found.uid() != user => Err(CliError::usage(format!(
-            "this user has no writable home directory, and {} is not a directory that this user owns: pass --state DIR",
+            "this user has no writable home directory, and {} is not a directory that this user \
+             owns: pass --state DIR",
             dir.display()
         ))),
         _ => Ok(dir),

@@ -116,7 +116,8 @@ pub(super) fn no_winner(facts: &Facts, epoch: Epoch) -> String {
 
     format!(
         "no snapshot has more than half of the nodes, counting this one, so either side may be \
-         wrong: {}, or compare fingerprints with them (docs/divergence.md, \"Find the wrong node\")",
+         wrong: {}, or compare fingerprints with them (docs/divergence.md, \"Find the wrong \
+         node\")",
         steps.join(", ")
     )
 }

@@ -1,4 +1,5 @@
-//! Reads values from a YAML document. An alias refers to the node of its anchor, so memory is proportional to the text.
+//! Reads values from a YAML document. An alias refers to the node of its anchor, so memory is
+//! proportional to the text.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,8 @@ type Result<T> = std::result::Result<T, YamlError>;
 impl Document {
     /// Parses a file with at most one document. Tags are ignored.
     pub(super) fn parse(mut text: String) -> Result<Self> {
-        // Unlike the standard, the node's parser accepts a comment directly after a quote or bracket.
+        // Unlike the standard, the node's parser accepts a comment directly after a quote or
+        // bracket.
         for _ in 0..MAX_REPAIRS {
             let error = Parser::new_from_str(&text).find_map(std::result::Result::err);
             let error = error.filter(|it| *it.kind() == ErrorKind::CommentNotSeparated);

@@ -16,8 +16,8 @@ fn options(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Runs each command on `args` in `dir`, lets it fail, and compares what it says with its help. Returns
-/// how many named an option.
+/// Runs each command on `args` in `dir`, lets it fail, and compares what it says with its help.
+/// Returns how many named an option.
 fn check(dir: &Path, commands: &[&[&str]]) -> usize {
     let mut named = 0;
     for args in commands {

@@ -6,8 +6,8 @@ use std::path::Path;
 use crate::common::{Numbers, blob_snapshot, checkpoint, fixture_bytes, names, run, temp_dir};
 use crate::complete::support::database_with_wal;
 
-/// Damages `name` in the database `db` with `damage`, and says whether that was refused. What is not
-/// refused must be the right snapshot.
+/// Damages `name` in the database `db` with `damage`, and says whether that was refused. What is
+/// not refused must be the right snapshot.
 fn refuses(db: &Path, name: &str, damage: impl FnOnce(&mut Vec<u8>) -> String) -> bool {
     let path = db.join(name);
     let whole = fs::read(&path).expect("read");
@@ -48,8 +48,8 @@ fn cut(length: usize) -> impl FnOnce(&mut Vec<u8>) -> String {
     }
 }
 
-/// A length of less than `bytes` that is not between two records. A log that ends between two records
-/// is what the log was at an earlier time: nothing in it tells that there was more.
+/// A length of less than `bytes` that is not between two records. A log that ends between two
+/// records is what the log was at an earlier time: nothing in it tells that there was more.
 fn torn_length(numbers: &mut Numbers, name: &str, bytes: &[u8]) -> usize {
     let is_log = name.ends_with(".log") || name.starts_with("MANIFEST");
     let ends = if is_log {
@@ -65,15 +65,15 @@ fn torn_length(numbers: &mut Numbers, name: &str, bytes: &[u8]) -> usize {
     }
 }
 
-/// Whether a log that is cut to `length` shows it. One that ends behind a record, or with zeroes behind one, does not: so
-/// does a log whose space was preallocated.
+/// Whether a log that is cut to `length` shows it. One that ends behind a record, or with zeroes
+/// behind one, does not: so does a log whose space was preallocated.
 fn is_torn(bytes: &[u8], ends: &[usize], length: usize) -> bool {
     let whole = ends.iter().rfind(|end| **end <= length).unwrap_or(&0);
     bytes[*whole..length].iter().any(|byte| *byte != 0)
 }
 
-/// The lengths at which a log of RocksDB ends between two records: it is made of blocks of 32 KiB, and
-/// a record has a checksum, a length of 2 bytes, and a type, which tells whether it goes on.
+/// The lengths at which a log of RocksDB ends between two records: it is made of blocks of 32 KiB,
+/// and a record has a checksum, a length of 2 bytes, and a type, which tells whether it goes on.
 fn record_ends(bytes: &[u8]) -> Vec<usize> {
     const BLOCK: usize = 32 * 1024;
     const HEADER: usize = 7;

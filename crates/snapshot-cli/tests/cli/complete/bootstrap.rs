@@ -156,7 +156,8 @@ fn an_empty_directory_can_be_the_current_one() {
 fn the_advice_about_an_unproven_list_can_be_followed() {
     let dir = temp_dir();
     let blob = InvalidBlob {
-        // That of an object in the snapshot: other blobs are not in the list of a restored database.
+        // That of an object in the snapshot: other blobs are not in the list of a restored
+        // database.
         blob_id: "_amPUsN0l8rrUmabgSvTdThKVtqhIeBtQmmRscLOkuI"
             .parse()
             .expect("a blob ID"),

@@ -41,7 +41,8 @@ fn a_node_s_database_is_in_order_and_stays_as_it_is() {
     let outcome = check(&db, &["--epoch", "11"]).exits(0);
     let expected = format!(
         "content digest {} (318 rows)\n\
-         {}: ok, 300 objects, 18 storage pools, 284 aggregate rows (6 invalid, 30 pending garbage collection)\n",
+         {}: ok, 300 objects, 18 storage pools, 284 aggregate rows (6 invalid, 30 pending garbage \
+         collection)\n",
         content_digest(),
         db.display()
     );

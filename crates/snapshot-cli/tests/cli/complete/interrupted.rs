@@ -1,5 +1,5 @@
-//! A command that is killed leaves no file that looks finished, and the next one is not disturbed. One that is
-//! interrupted removes what it began.
+//! A command that is killed leaves no file that looks finished, and the next one is not disturbed.
+//! One that is interrupted removes what it began.
 
 use std::fs;
 use std::io::Write as _;
@@ -77,7 +77,8 @@ fn kill(child: &Child, signal: &str) {
     run(kill.arg(signal).arg(child.id().to_string())).exits(0);
 }
 
-/// Starts `command`, and stops it once it has begun to make something, which is when it catches signals.
+/// Starts `command`, and stops it once it has begun to make something, which is when it catches
+/// signals.
 fn stopped_at_work(command: &mut Command) -> Child {
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
@@ -267,7 +268,8 @@ fn has_written(pid: u32, dir: &Path) -> bool {
     })
 }
 
-/// Sends each signal to a command that is blocked on the named pipe `pipe`, which delivers the start of a snapshot.
+/// Sends each signal to a command that is blocked on the named pipe `pipe`, which delivers the
+/// start of a snapshot.
 fn assert_signals_end_blocked_command(wrapper: &[&str], lines: &[&str]) {
     let dir = temp_dir();
     let pipe = dir.path().join("pipe");

@@ -1,5 +1,6 @@
-//! `docs/json.md` names every member that commands print with `--json`, with its type, and no other: what commands
-//! really print is compared with its tables. What was released of it stays, as do the exit codes of these commands.
+//! `docs/json.md` names every member that commands print with `--json`, with its type, and no
+//! other: what commands really print is compared with its tables. What was released of it stays, as
+//! do the exit codes of these commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -25,7 +26,8 @@ type Printed = (BTreeMap<String, Members>, Vec<(&'static str, i32)>);
 
 static PRINTED: LazyLock<Printed> = LazyLock::new(run_all);
 
-/// Commands that show each member at least once; `ROWS`, `CHUNKS` and so on are put in by `run_all`.
+/// Commands that show each member at least once; `ROWS`, `CHUNKS` and so on are put in by
+/// `run_all`.
 const RUNS: &[&str] = &[
     "create --db checkpoint_epoch_11 --output new.bin",
     "create --db checkpoint_epoch_11 --output unverified.bin --no-verify",
@@ -47,10 +49,14 @@ const RUNS: &[&str] = &[
     "certify l0.json l1.json --committee committee.json --output list.json",
     "publish c.bin --to . --to missing",
     "fetch --from . -o fetched.bin --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
-    "fetch --from . -o none.bin --dry-run --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
-    "bootstrap --from . --db made --first-available-event 1 --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w --dry-run",
-    "bootstrap --from . --db made --first-available-event 1 --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
-    "bootstrap --from . --db made --if-absent --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
+    "fetch --from . -o none.bin --dry-run --expect-blob-id \
+     CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
+    "bootstrap --from . --db made --first-available-event 1 --expect-blob-id \
+     CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w --dry-run",
+    "bootstrap --from . --db made --first-available-event 1 --expect-blob-id \
+     CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
+    "bootstrap --from . --db made --if-absent --expect-blob-id \
+     CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
     "publish s.bin --to . --force",
     "publish epoch-12.bin --to .",
     "publish --config publisher.yaml --to . --dry-run",

@@ -54,7 +54,8 @@ fn files_that_may_not_be_long_are_found_before_or_when_they_are_written() {
 #[test]
 fn an_output_that_cannot_be_written_is_named_once() {
     let (dir, elsewhere) = (temp_dir(), temp_dir());
-    // Of which no blob ID is computed, in a temporary file that would be too long before the page is.
+    // Of which no blob ID is computed, in a temporary file that would be too long before the page
+    // is.
     let db = checkpoint(elsewhere.path()).display().to_string();
     for (command, output) in [("report", "page.html"), ("dump", "rows.jsonl")] {
         let args = [command, &db, "-o", output];
@@ -70,8 +71,8 @@ fn an_output_that_cannot_be_written_is_named_once() {
     assert!(names(dir.path()).is_empty());
 }
 
-/// Limits on the number of processes hold for other users than root only, whom a test cannot become.
-/// A stack that no address space has room for is the same to whoever begins a thread.
+/// Limits on the number of processes hold for other users than root only, whom a test cannot
+/// become. A stack that no address space has room for is the same to whoever begins a thread.
 #[test]
 fn without_threads_a_command_does_it_alone_or_says_why_not() {
     let dir = temp_dir();

@@ -46,8 +46,8 @@ fn a_held_database_is_refused_with_its_holder() {
     assert!(!outcome.stderr.contains("warning"), "{}", outcome.stderr);
 }
 
-/// A process that was killed has its locks until the kernel has torn it down, which takes as long as its
-/// memory is large.
+/// A process that was killed has its locks until the kernel has torn it down, which takes as long
+/// as its memory is large.
 #[test]
 fn a_holder_that_was_killed_is_waited_for() {
     let dir = temp_dir();

@@ -1,4 +1,5 @@
-//! The marks of format version 2 as the table `invalid_blobs` of the commands that show and compare rows.
+//! The marks of format version 2 as the table `invalid_blobs` of the commands that show and compare
+//! rows.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +17,8 @@ const DB: &str = "checkpoint_epoch_11";
 /// This ID begins with a hyphen.
 const EXTRA: BlobId = BlobId::new([0xf8; 32]);
 
-/// A checkpoint, its snapshots `v1.bin` and `v2.bin`, `extra.bin` with one more mark, and the marks of `v2.bin`.
+/// A checkpoint, its snapshots `v1.bin` and `v2.bin`, `extra.bin` with one more mark, and the marks
+/// of `v2.bin`.
 fn prepared() -> (TempDir, Vec<InvalidBlob>) {
     let dir = temp_dir();
     checkpoint(dir.path());
@@ -161,8 +163,10 @@ fn dump_writes_marks_in_every_format() {
         .find(|line| line.contains(&id))
         .expect("the mark");
     let expected = json!({
-        "table": "invalid_blobs", "key": id, "blob_id": id, "registered_epoch": null, "certified_epoch": null,
-        "start_epoch": 10, "end_epoch": null, "deletable": null, "deleted": null, "storage_pool_id": null,
+        "table": "invalid_blobs", "key": id, "blob_id": id, "registered_epoch": null,
+        "certified_epoch": null,
+        "start_epoch": 10, "end_epoch": null, "deletable": null, "deleted": null,
+        "storage_pool_id": null,
         "event_tx_digest": event.tx_digest, "event_seq": event.event_seq,
     });
     assert_eq!(serde_json::from_str::<Value>(line).expect("JSON"), expected);

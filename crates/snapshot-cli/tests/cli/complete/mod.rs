@@ -1,4 +1,5 @@
-//! What only the complete build can do: commands on databases, Parquet, and the help of all commands.
+//! What only the complete build can do: commands on databases, Parquet, and the help of all
+//! commands.
 
 mod advice;
 mod bench;

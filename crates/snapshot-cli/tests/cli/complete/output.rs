@@ -87,8 +87,8 @@ fn a_full_device_or_a_limit_is_refused_and_nothing_is_left() {
 fn a_full_disk_is_refused_and_nothing_is_left() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
-    // A file system of 16 KiB that only this process and its children see. Without the right to mount
-    // one, the device and the limit above have to do.
+    // A file system of 16 KiB that only this process and its children see. Without the right to
+    // mount one, the device and the limit above have to do.
     let script = "mount -t tmpfs -o size=16k tmpfs \"$1\" 2>/dev/null || exit 77; \
                   \"$0\" create --db \"$2\" --output \"$1/o.bin\"; code=$?; \
                   ls -A \"$1\"; exit $code";

@@ -12,8 +12,9 @@ use crate::stand_in::StandIn;
 
 const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
 
-/// The stores `b` and `c` have the real node's snapshot of epoch 6 with its list. `liar` and `liar-2` have another snapshot
-/// with that list, `ahead` also has epoch 7, and `unlisted` has no list.
+/// The stores `b` and `c` have the real node's snapshot of epoch 6 with its list. `liar` and
+/// `liar-2` have another snapshot with that list, `ahead` also has epoch 7, and `unlisted` has no
+/// list.
 fn stores() -> TempDir {
     let dir = temp_dir();
     let path = dir.path();
@@ -46,7 +47,8 @@ fn stores() -> TempDir {
     dir
 }
 
-/// Bootstraps a new database `db` from `peers`, which are separated by spaces and may be followed by options.
+/// Bootstraps a new database `db` from `peers`, which are separated by spaces and may be followed
+/// by options.
 fn bootstrap(dir: &Path, peers: &str, options: &str) -> Outcome {
     let _ = fs::remove_dir_all(dir.join("db"));
     let peers = peers.replace(' ', " --peer ");

@@ -1,5 +1,5 @@
-//! `restore` with a blob ID or a certificate: the right bytes are restored from any source, and nothing is touched for
-//! others.
+//! `restore` with a blob ID or a certificate: the right bytes are restored from any source, and
+//! nothing is touched for others.
 
 use std::fs;
 use std::path::Path;
@@ -53,13 +53,11 @@ fn the_disk_of_the_output_is_taken_if_no_temporary_directory_can_be_written() {
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
     // Nobody can create a file in /proc.
     // RocksDB would delete the file `000001.sst.trash`, so that the database is read through links.
-    let script = "set -e; for dir in /var/tmp /dev/shm; do mount -t tmpfs -o ro none $dir || exit 77; done; \
-                  cd /proc; export TMPDIR=/proc; \
-                  \"$0\" restore \"$1/s.bin\" --db \"$1/db\" --expect-blob-id \"$2\"; \
-                  touch \"$1/db/000001.sst.trash\"; mkdir \"$1/out\"; \
-                  \"$0\" create \"$1/db\" --epoch 11 -o \"$1/out/new.bin\"; \
-                  ls \"$1/db/000001.sst.trash\"; \
-                  \"$0\" restore \"$1/s.bin\" --db \"$1/db\" --replace-tables";
+    let script = "set -e; for dir in /var/tmp /dev/shm; do mount -t tmpfs -o ro none $dir || exit \
+        77; done; cd /proc; export TMPDIR=/proc; \"$0\" restore \"$1/s.bin\" --db \"$1/db\" \
+        --expect-blob-id \"$2\"; touch \"$1/db/000001.sst.trash\"; mkdir \"$1/out\"; \"$0\" create \
+        \"$1/db\" --epoch 11 -o \"$1/out/new.bin\"; ls \"$1/db/000001.sst.trash\"; \"$0\" restore \
+        \"$1/s.bin\" --db \"$1/db\" --replace-tables";
     let mut command = cleaned(Command::new("unshare"));
     let binary = env!("CARGO_BIN_EXE_blob-snapshot");
     command.args(["--mount", "--map-root-user", "sh", "-c", script, binary]);

@@ -252,7 +252,8 @@ fn publish_config_says_what_to_do_about_a_missing_store() {
 fn publish_config_follows_a_boundary_during_the_run() {
     let node = Node::new();
     node.writes(&right(11));
-    // The command has chosen its snapshot when it opens the catalog, and waits there until this pipe is closed.
+    // The command has chosen its snapshot when it opens the catalog, and waits there until this
+    // pipe is closed.
     let catalog = node.path("store/catalog.json");
     run(Command::new("mkfifo").arg(&catalog)).exits(0);
     let outcome = thread::scope(|scope| {

@@ -75,24 +75,58 @@ const ADD_LIST: &str = "next: add the list of invalid blobs";
 #[rustfmt::skip]
 const SITUATIONS: [Situation; 19] = [
     Situation { absent: &["warning"], ..REPAIR },
-    Situation { database: "other", exits: [3, 3], stderr: &["another network", "--allow-other-blobs"], shows_in_header: false, ..REPAIR },
-    Situation { database: "other", options: " --replace-tables --allow-other-blobs", stderr: &["another network"], next: "next: confirm that", shows_in_header: false, ..REPAIR },
-    Situation { options: " --replace-tables --network mainnet", exits: [2, 2], stderr: &["node.yaml"], ..REPAIR },
-    Situation { epochs: [6, 8, 8], exits: [0, 3], next: "next: restore a current snapshot", ..REPAIR },
-    Situation { epochs: [6, 100, 59], exits: [0, 1], stderr: &["epoch 6", "epoch 59", "no longer stored"], next: "next: restore a current snapshot", ..REPAIR },
-    Situation { epochs: [6, 100, 58], stderr: &["from epoch 6, but the chain is in epoch 58"], ..REPAIR },
-    Situation { database: "unfinished", stderr: &["from epoch 6, but the node was in epoch 7"], ..REPAIR },
+    Situation {
+        database: "other", exits: [3, 3], stderr: &["another network", "--allow-other-blobs"],
+        shows_in_header: false, ..REPAIR
+    },
+    Situation {
+        database: "other", options: " --replace-tables --allow-other-blobs",
+        stderr: &["another network"], next: "next: confirm that", shows_in_header: false, ..REPAIR
+    },
+    Situation {
+        options: " --replace-tables --network mainnet", exits: [2, 2], stderr: &["node.yaml"],
+        ..REPAIR
+    },
+    Situation {
+        epochs: [6, 8, 8], exits: [0, 3], next: "next: restore a current snapshot", ..REPAIR
+    },
+    Situation {
+        epochs: [6, 100, 59], exits: [0, 1], stderr: &["epoch 6", "epoch 59", "no longer stored"],
+        next: "next: restore a current snapshot", ..REPAIR
+    },
+    Situation {
+        epochs: [6, 100, 58],
+        stderr: &["from epoch 6, but the chain is in epoch 58"],
+        ..REPAIR
+    },
+    Situation {
+        database: "unfinished",
+        stderr: &["from epoch 6, but the node was in epoch 7"],
+        ..REPAIR
+    },
     Situation { prepare: CORRUPT_LOG, exits: [3, 3], stderr: &["--wal-recovery"], ..REPAIR },
-    Situation { prepare: CORRUPT_LOG, options: " --replace-tables --wal-recovery point-in-time", stderr: &[".log"], ..REPAIR },
+    Situation {
+        prepare: CORRUPT_LOG, options: " --replace-tables --wal-recovery point-in-time",
+        stderr: &[".log"], ..REPAIR
+    },
     Situation { database: "behind", absent: &["warning"], ..REPAIR },
     Situation { snapshot: V1, stderr: &["may never become active"], next: ADD_LIST, ..NEW },
     Situation { snapshot: V1, absent: &["warning"], ..REPAIR },
-    Situation { snapshot: V1, database: "behind", stderr: &["invalid blobs"], next: ADD_LIST, ..REPAIR },
-    Situation { snapshot: V1, prepare: "printf X | dd of=db/000109.sst bs=1 conv=notrunc seek=$(($(wc -c < db/000109.sst) - 400))", stderr: &["node_status of the previous"], absent: &["aggregate_blob_info", "invalid"], ..REPAIR },
-    Situation { snapshot: V1, prepare: "rm $(grep -l aggregate_blob_info db/*.sst)", stderr: &["aggregate_blob_info of the previous", "marks are lost"], next: ADD_LIST, ..REPAIR },
-    Situation { prepare: "mkdir db; echo \"/dev/sdz $PWD/db/ ext4 nofail 0 2\" > t; mount --bind t /etc/fstab", exits: [3, 3], stderr: &["is not mounted"], absent: &["chown"], ..NEW },
-    Situation { prepare: "mkdir 'a b'; ln -s 'a b' db; printf '/dev/sdz %s/a\\\\040b xfs\\n' $PWD > t; mount --bind t /etc/fstab", exits: [3, 3], stderr: &["is not mounted"], ..NEW },
-    Situation { prepare: "mkdir db; echo \"# /dev/sdz $PWD/db ext4\" > t; mount --bind t /etc/fstab", ..NEW },
+    Situation {
+        snapshot: V1, database: "behind", stderr: &["invalid blobs"], next: ADD_LIST, ..REPAIR
+    },
+    Situation { snapshot: V1, prepare: "printf X | dd of=db/000109.sst bs=1 conv=notrunc \
+        seek=$(($(wc -c < db/000109.sst) - 400))", stderr: &["node_status of the previous"], absent: &["aggregate_blob_info", "invalid"], ..REPAIR },
+    Situation {
+        snapshot: V1, prepare: "rm $(grep -l aggregate_blob_info db/*.sst)",
+        stderr: &["aggregate_blob_info of the previous", "marks are lost"], next: ADD_LIST, ..REPAIR
+    },
+    Situation { prepare: "mkdir db; echo \"/dev/sdz $PWD/db/ ext4 nofail 0 2\" > t; mount --bind t \
+        /etc/fstab", exits: [3, 3], stderr: &["is not mounted"], absent: &["chown"], ..NEW },
+    Situation { prepare: "mkdir 'a b'; ln -s 'a b' db; printf '/dev/sdz %s/a\\\\040b xfs\\n' $PWD \
+        > t; mount --bind t /etc/fstab", exits: [3, 3], stderr: &["is not mounted"], ..NEW },
+    Situation { prepare: "mkdir db; echo \"# /dev/sdz $PWD/db ext4\" > t; mount --bind t \
+        /etc/fstab", ..NEW },
 ];
 
 impl Site {
@@ -236,7 +270,8 @@ fn recovery_accepts_a_node_whose_blobs_have_all_expired() {
 
     // Without the chain, this cannot be told from a network with higher epochs.
     let site = Site::new(&situation);
-    let line = "bootstrap --db db --replace-tables --peer mirror --sui-rpc http://127.0.0.1:9 --timeout 15";
+    let line = "bootstrap --db db --replace-tables --peer mirror --sui-rpc http://127.0.0.1:9 \
+        --timeout 15";
     site.run("", line)
         .refused(3, &["confirm its epoch", "--allow-other-blobs"]);
 }

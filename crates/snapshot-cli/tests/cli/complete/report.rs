@@ -1,5 +1,5 @@
-//! `report`: the page itself, what it loads (nothing), what it says of sound and of broken inputs, and that a
-//! browser shows it.
+//! `report`: the page itself, what it loads (nothing), what it says of sound and of broken inputs,
+//! and that a browser shows it.
 
 use std::fs;
 

@@ -552,8 +552,8 @@ fn tables_of_a_stopped_node_are_replaced() {
     check(&db).exits(0);
 }
 
-/// Killed at moments that only the machine knows: the database is the old one or the new one, and the same
-/// command ends with the same database.
+/// Killed at moments that only the machine knows: the database is the old one or the new one, and
+/// the same command ends with the same database.
 #[test]
 fn killed_minus_nine_and_run_again_it_ends_the_same() {
     let dir = temp_dir();
@@ -617,7 +617,8 @@ fn killed_minus_nine_and_run_again_it_ends_the_same() {
 fn a_row_that_no_event_leads_to_is_refused_unless_its_digest_is_expected() {
     let dir = temp_dir();
     let mut bytes = fixture_bytes("counted.bin");
-    // Magic, version and framing, header, tag and count of the first table, and the key of its first row.
+    // Magic, version and framing, header, tag and count of the first table, and the key of its
+    // first row.
     let value = 4 + 4 + 1 + 54 + 1 + 8 + 1 + 32;
     // Behind the length, the variant and the blob ID: the epoch of the registration, little-endian.
     bytes[value + 1 + 1 + 32] = 255;

@@ -1,4 +1,5 @@
-//! `restore` and `bootstrap` as a service or a playbook runs them: summaries, owners, limits and leftovers.
+//! `restore` and `bootstrap` as a service or a playbook runs them: summaries, owners, limits and
+//! leftovers.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
@@ -130,7 +131,8 @@ fn bootstrap_if_absent_removes_leftover_download_and_rejects_unfinished_wipe() {
     command(dir.path(), &bootstrap).refused(3, &["wipe-in-progress"]);
 }
 
-/// Only root can give a directory to another user. For other users, the command must not give the advice.
+/// Only root can give a directory to another user. For other users, the command must not give the
+/// advice.
 #[test]
 fn restore_onto_root_owned_disk_prints_chown_command() {
     let dir = with_snapshot();
@@ -174,8 +176,9 @@ fn restore_keeps_no_sst_files_open_and_rejects_low_limit_early() {
         shell.args(["-c", &line]).arg(blob_snapshot().get_program());
         run(shell.current_dir(dir.path()))
     };
-    // The status of each shard becomes an SST file, as each 4 MiB of a snapshot do. These files must not stay
-    // open: the limit allows only for the directory that RocksDB opens for each new column family.
+    // The status of each shard becomes an SST file, as each 4 MiB of a snapshot do. These files
+    // must not stay open: the limit allows only for the directory that RocksDB opens for each new
+    // column family.
     let mut db = make_database(&dir.path().join("db"), &[]);
     for shard in 0..60 {
         let options = snapshot_store::rocksdb::Options::default();
@@ -198,7 +201,8 @@ fn bootstrap_dry_run_warns_of_snapshots_that_root_owns() {
     let bootstrap = publish(dir.path(), "s.bin");
     let script = format!(
         "cp \"$0\" tool; ./tool {bootstrap}; chown -R 4321:4321 .; chown 0:0 db/blob_info_snapshots
-         setpriv --reuid=4321 --regid=4321 --clear-groups ./tool {bootstrap} --replace-tables --dry-run"
+         setpriv --reuid=4321 --regid=4321 --clear-groups ./tool {bootstrap} --replace-tables \
+         --dry-run"
     );
     let mut shell = cleaned(Command::new("sh"));
     shell

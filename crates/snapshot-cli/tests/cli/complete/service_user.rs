@@ -12,7 +12,8 @@ use crate::complete::output::as_nobody;
 
 const NOBODY: u32 = 65534;
 
-/// A directory of the service user with the snapshot `s.bin`; `None` unless the test runs as root and may mount.
+/// A directory of the service user with the snapshot `s.bin`; `None` unless the test runs as root
+/// and may mount.
 fn home() -> Option<TempDir> {
     let dir = temp_dir();
     let probe = Command::new("unshare").args(["--mount", "true"]).output();
@@ -173,9 +174,11 @@ fn status_state_of_root_does_not_block_service_user() {
 fn status_keeps_state_for_user_without_home() {
     let Some(dir) = home() else { return };
     let script = format!(
-        "mkdir node tmp; chmod 1777 tmp; cp s.bin node/snapshot_epoch_11.bin; cp $0 bin; echo 11 {} > ids
+        "mkdir node tmp; chmod 1777 tmp; cp s.bin node/snapshot_epoch_11.bin; cp $0 bin; echo 11 \
+        {} > ids
         mount --bind tmp /var/tmp; unset XDG_STATE_HOME STATE_DIRECTORY
-        HOME=/nonexistent setpriv --reuid {NOBODY} ./bin status --snapshot-dir node --reference ids",
+        HOME=/nonexistent setpriv --reuid {NOBODY} ./bin status --snapshot-dir node --reference \
+        ids",
         content_digest()
     );
     assert_eq!(as_root(dir.path(), &script).exits(0).stderr, "");
@@ -192,7 +195,8 @@ fn chown_hint_works_for_leftovers_of_root() {
     let dir = dir.path();
     as_root(
         dir,
-        "mkdir out .out.bin.chunks.tmp; touch .out.bin.chunks.tmp/set; install -m 600 s.bin secret.bin",
+        "mkdir out .out.bin.chunks.tmp; touch .out.bin.chunks.tmp/set; install -m 600 s.bin \
+         secret.bin",
     )
     .exits(0);
     for line in [

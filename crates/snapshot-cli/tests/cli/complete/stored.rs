@@ -1,5 +1,5 @@
-//! What released commits stored opens whole: everything in `golden-vectors/stored`, by its kind. All of it was made of the
-//! rows of one node, those of the fixtures.
+//! What released commits stored opens whole: everything in `golden-vectors/stored`, by its kind.
+//! All of it was made of the rows of one node, those of the fixtures.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -175,7 +175,8 @@ fn a_fetch_that_was_interrupted_goes_on() {
     assert!(resumed > 0, "nothing was there before");
 }
 
-/// The copy of the directory of `b37466a`, the first release with fingerprints, lists and stores on record.
+/// The copy of the directory of `b37466a`, the first release with fingerprints, lists and stores on
+/// record.
 fn stored_documents() -> TempDir {
     stored_by("b37466a")
 }
@@ -233,7 +234,8 @@ fn stored_list_is_read_and_restored() {
 #[test]
 fn stored_store_serves_its_snapshot_and_list() {
     let dir = stored_documents();
-    let fetch = "fetch --from store -o new.bin --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
+    let fetch = "fetch --from store -o new.bin --expect-blob-id \
+        CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
     command(dir.path(), fetch).exits(0);
     assert_eq!(digest(&dir.path().join("new.bin")), content_digest());
     command(dir.path(), "verify new.invalid-blobs --expect-epoch 11").exits(0);
@@ -266,7 +268,8 @@ fn stored_bootstrap_is_finished_from_a_stored_store() {
 fn stored_status_state_remembers_a_snapshot_that_differs() {
     let dir = stored_by("18a0aa6a");
     let path = &dir.path().canonicalize().expect("a directory");
-    // The state is kept by the directory of the node's snapshots. The node has moved on to epoch 12.
+    // The state is kept by the directory of the node's snapshots. The node has moved on to
+    // epoch 12.
     let state = path.join("status/state/status.json");
     let text = fs::read_to_string(&state).expect("recorded");
     fs::write(state, text.replace("/tmp/gold/st", &path.to_string_lossy())).expect("written");

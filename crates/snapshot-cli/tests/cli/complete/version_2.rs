@@ -1,4 +1,5 @@
-//! Format version 2 in the commands that write, convert and verify files. Another implementation built the expected files.
+//! Format version 2 in the commands that write, convert and verify files. Another implementation
+//! built the expected files.
 
 use std::fs;
 use std::path::Path;

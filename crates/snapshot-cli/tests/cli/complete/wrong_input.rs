@@ -63,7 +63,8 @@ fn files() -> TempDir {
     dir
 }
 
-/// Runs each of `lines` with each file in place of `X`, except for the files that are `valid` there.
+/// Runs each of `lines` with each file in place of `X`, except for the files that are `valid`
+/// there.
 fn assert_named(needed: &str, valid: &[&str], lines: &[&str]) {
     let dir = files();
     let wrong = FILES
@@ -240,8 +241,10 @@ fn status_files_from_editors_give_same_verdict_or_name_the_cause() {
 #[test]
 fn wrong_kind_of_binary_file_is_named() {
     let dir = files();
-    let script = "head -c 4096 /dev/zero > zeros; cp $(ls db/*.sst | head -n 1) 1.sst; cp db/MANIFEST-* MANIFEST-1
-        blob-snapshot blob-id s.bin --metadata s.meta; (printf '\\377\\376'; iconv -f latin1 -t utf-16le s.bin) > saved";
+    let script = "head -c 4096 /dev/zero > zeros; cp $(ls db/*.sst | head -n 1) 1.sst; cp \
+    db/MANIFEST-* MANIFEST-1
+        blob-snapshot blob-id s.bin --metadata s.meta; (printf '\\377\\376'; iconv -f latin1 -t \
+        utf-16le s.bin) > saved";
     shell(dir.path(), script);
     for (file, kind) in [
         ("zeros", "a file that starts with zero bytes"),

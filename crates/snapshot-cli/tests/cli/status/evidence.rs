@@ -1,4 +1,5 @@
-//! Which peers count, what a failure or a restore leaves of earlier results, and which repair is printed.
+//! Which peers count, what a failure or a restore leaves of earlier results, and which repair is
+//! printed.
 
 use std::fs;
 use std::sync::{Arc, Barrier};

@@ -235,8 +235,9 @@ fn a_full_disk_is_reported_with_what_is_free() {
     assert_eq!(
         said(),
         format!(
-            "no space left for {name} after 1048576 bytes, with 0 bytes free on its file system; free \
-             some space, or choose a path on another file system: No space left on device (os error 28)"
+            "no space left for {name} after 1048576 bytes, with 0 bytes free on its file system; \
+             free some space, or choose a path on another file system: No space left on device (os \
+             error 28)"
         )
     );
     let incomplete = format!("{name} is incomplete, because an earlier write to it failed");

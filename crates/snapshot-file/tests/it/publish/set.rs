@@ -45,7 +45,8 @@ fn whole_set(what: &str) -> BTreeMap<String, String> {
     MEMBERS.into_iter().map(file).collect()
 }
 
-/// The steps that replace a set: the new files are recorded, the old ones moved aside, the new ones named.
+/// The steps that replace a set: the new files are recorded, the old ones moved aside, the new ones
+/// named.
 const STEPS: [PublishStep; 10] = [
     PublishStep::Sync,
     PublishStep::Rename,

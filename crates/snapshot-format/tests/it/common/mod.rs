@@ -1,4 +1,5 @@
-//! What several test files need: snapshots as plain values, events as plain values, and the vectors.
+//! What several test files need: snapshots as plain values, events as plain values, and the
+//! vectors.
 
 pub(crate) mod strategies;
 pub(crate) mod vectors;

@@ -1,5 +1,5 @@
-//! The operators inside RocksDB: wherever it merges (in the memtable, at a flush, in a compaction, at
-//! a read), and in whatever portions, a row comes out the same.
+//! The operators inside RocksDB: wherever it merges (in the memtable, at a flush, in a compaction,
+//! at a read), and in whatever portions, a row comes out the same.
 
 use node_tables::ColumnFamily;
 use node_tables::merge::{
@@ -150,8 +150,12 @@ fn blob_histories() -> impl Strategy<Value = Vec<Vec<u8>>> {
             let change_info = pooled_info(epoch, by);
             BlobInfoOperand::PooledBlobChangeStatus { change_type, change_info }
         }),
-        2 => any::<bool>().prop_map(|was_certified| BlobInfoOperand::DeletableExpired { was_certified }),
-        2 => any::<bool>().prop_map(|was_certified| BlobInfoOperand::PermanentExpired { was_certified }),
+        2 => any::<bool>().prop_map(
+            |was_certified| BlobInfoOperand::DeletableExpired { was_certified }
+        ),
+        2 => any::<bool>().prop_map(
+            |was_certified| BlobInfoOperand::PermanentExpired { was_certified }
+        ),
         1 => any::<bool>().prop_map(|was_certified| BlobInfoOperand::PoolExpired {
             storage_pool_id: object(2),
             was_certified,

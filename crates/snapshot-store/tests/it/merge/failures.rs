@@ -358,8 +358,8 @@ fn a_failure_reads_well() {
             EVENT_CURSOR_KEY,
             MergeError::StoredValue { source }
         ),
-        "0x637572736f72 of event_cursor: stored value cannot be read: 1 bytes follow the end of the \
-         value at offset 50"
+        "0x637572736f72 of event_cursor: stored value cannot be read: 1 bytes follow the end of \
+         the value at offset 50"
     );
 }
 

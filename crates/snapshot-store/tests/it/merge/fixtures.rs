@@ -117,7 +117,8 @@ fn section<'a>(options: &'a str, title: &str) -> BTreeMap<&'a str, &'a str> {
         .collect()
 }
 
-/// Whether two values of an option differ. Of groups, as `{a=1;b=2;}`, those members must agree that both have.
+/// Whether two values of an option differ. Of groups, as `{a=1;b=2;}`, those members must agree
+/// that both have.
 fn differ(value: &str, other: &str) -> bool {
     fn members(group: &str) -> BTreeMap<&str, &str> {
         let members = group.trim_matches(['{', '}']).split(';');

@@ -68,7 +68,8 @@ pub(crate) fn flush(db: &Db, family: ColumnFamily) {
         .expect("the flush succeeds");
 }
 
-/// Compacts a column family down to its last level, and rewrites even files that could just be moved.
+/// Compacts a column family down to its last level, and rewrites even files that could just be
+/// moved.
 pub(crate) fn compact(db: &Db, family: ColumnFamily) {
     let handle = db.cf_handle(family.name()).expect("all families are open");
     let mut options = CompactOptions::default();

@@ -1,5 +1,5 @@
-//! The rules by which `aggregate_blob_info` is rebuilt, against a second implementation, and each broken rule found
-//! out. Each by hand is in `node-tables`.
+//! The rules by which `aggregate_blob_info` is rebuilt, against a second implementation, and each
+//! broken rule found out. Each by hand is in `node-tables`.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use snapshot_store::restore::RestoreOptions;
 use super::model::{self, BROKEN, Numbers};
 use super::support::{restored, rows, snapshot_file};
 
-/// The rows that a restore makes of generated tables are those of the model, and each broken rule gives
-/// others on at least one of the tables.
+/// The rows that a restore makes of generated tables are those of the model, and each broken rule
+/// gives others on at least one of the tables.
 #[test]
 fn restored_rows_are_the_model_s_and_a_broken_rule_is_caught() {
     let mut caught: BTreeMap<String, u32> = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! `install_checked` must give the result of a full check, and install nothing if there is a violation.
+//! `install_checked` must give the result of a full check, and install nothing if there is a
+//! violation.
 
 use std::path::Path;
 
@@ -65,7 +66,12 @@ fn install_checked_reports_result_of_full_check() {
 /// Rows without violations in epoch 5. The last one is the pool of all pooled objects.
 fn consistent_rows() -> Vec<Row> {
     let mut rows = model::objects(&mut Numbers(6), 200);
-    rows.retain(|(_, record)| !matches!(record, Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) if row.deleted));
+    rows.retain(|(_, record)| {
+        !matches!(
+            record,
+            Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) if row.deleted
+        )
+    });
     rows.push(([9; 32], pool(12)));
     rows
 }

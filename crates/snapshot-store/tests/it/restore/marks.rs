@@ -41,7 +41,8 @@ fn objects() -> Vec<([u8; 32], Record)> {
     rows
 }
 
-/// The marks of three blobs without objects, of one with an object, and of one with an object in a storage pool.
+/// The marks of three blobs without objects, of one with an object, and of one with an object in a
+/// storage pool.
 fn some_marks() -> Vec<InvalidBlob> {
     let owned = objects().into_iter().find_map(|(_, record)| match record {
         Record::PerObjectBlobInfo(snapshot_format::PerObjectBlobInfo::V1(row)) => Some(row.blob_id),
@@ -163,7 +164,8 @@ fn restore_v1_adds_a_complete_list_to_the_old_marks() {
     assert_eq!(marks_in(&db), marks);
 }
 
-/// Restores `file`, but puts the file of `aggregate_blob_info` of `other` in place of its own before it is installed.
+/// Restores `file`, but puts the file of `aggregate_blob_info` of `other` in place of its own
+/// before it is installed.
 fn install_with_aggregate_of(file: &[u8], other: &[u8], row: &[u8; 32]) -> RestoreError {
     let dir = tempfile::tempdir().unwrap();
     let progress = Progress::new();

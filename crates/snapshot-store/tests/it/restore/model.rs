@@ -1,5 +1,5 @@
-//! A second, naive rebuilding of `aggregate_blob_info`, written from the rules alone, with a switch for
-//! breaking each of them; and made-up tables on which each break shows.
+//! A second, naive rebuilding of `aggregate_blob_info`, written from the rules alone, with a switch
+//! for breaking each of them; and made-up tables on which each break shows.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;

@@ -318,7 +318,8 @@ fn restore_that_fails_before_the_switch_keeps_the_names_of_snapshots() {
             .unwrap()
             .build_aggregate(&progress)
             .unwrap();
-        // A directory blocks either the new name of the snapshot or the temporary name of `CURRENT`.
+        // A directory blocks either the new name of the snapshot or the temporary name of
+        // `CURRENT`.
         let blocked = if rename_fails {
             own.join("snapshot_epoch_6.bin.before-restore")
         } else {

@@ -1,5 +1,6 @@
-//! What a restore leaves for a node to go on from, on databases and a snapshot that a node's own code wrote: a healthy one
-//! at the snapshot's boundary, one two epochs behind it, and one an epoch ahead whose garbage collection was under way.
+//! What a restore leaves for a node to go on from, on databases and a snapshot that a node's own
+//! code wrote: a healthy one at the snapshot's boundary, one two epochs behind it, and one an epoch
+//! ahead whose garbage collection was under way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -169,7 +170,8 @@ fn tables_are_replaced_so_that_no_data_is_forgotten_and_no_old_collection_goes_o
                 were_invalid.contains(id) || expected.get(id).is_some_and(BlobInfo::is_invalid);
             assert_eq!(row.is_invalid(), is_known_to_be_invalid, "{name}: {id}");
         }
-        // Blobs without an object keep a row, since the node deletes the data only of blobs that have one.
+        // Blobs without an object keep a row, since the node deletes the data only of blobs that
+        // have one.
         let lost: Vec<_> = known.keys().filter(|id| !found.contains_key(id)).collect();
         assert_eq!(lost, [] as [&BlobId; 0], "{name}");
         let empty = BlobInfo::V1(BlobInfoV1::Valid(Default::default()));
@@ -293,7 +295,10 @@ fn a_missing_file_of_a_table_does_not_stop_its_own_replacement() {
         fs::remove_file(flushed(&db, family)).unwrap();
         let report = restored(&db, true, Some(list(&healthy))).unwrap();
         assert!(
-            matches!(report.warnings[..], [RestoreWarning::Unread { family: named, .. }] if named == family),
+            matches!(
+                report.warnings[..],
+                [RestoreWarning::Unread { family: named, .. }] if named == family
+            ),
             "{:?}",
             report.warnings
         );

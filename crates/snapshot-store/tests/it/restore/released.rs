@@ -1,5 +1,5 @@
-//! What interrupted restores of released versions left beside the database: a clone that takes the name of its original
-//! by one rename or two, killed at the worst moment.
+//! What interrupted restores of released versions left beside the database: a clone that takes the
+//! name of its original by one rename or two, killed at the worst moment.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, symlink};
@@ -30,8 +30,9 @@ pub(crate) fn keep_old() -> RestoreOptions {
     }
 }
 
-/// Replaces the tables, and leaves everything as a run does that is killed before it removes the old database, or
-/// keeps that if `keep`; and that exchanged the names by two renames, if `two_renames`.
+/// Replaces the tables, and leaves everything as a run does that is killed before it removes the
+/// old database, or keeps that if `keep`; and that exchanged the names by two renames, if
+/// `two_renames`.
 fn killed_at_the_end(target: &Path, file: &Path, keep: bool, two_renames: bool) {
     restored(file, target, &keep_old()).unwrap();
     let staging = target.with_file_name("db.restore.tmp");

@@ -1,5 +1,5 @@
-//! Tables replaced in a stopped node's database: nothing else changes, and until they are complete nothing
-//! at all.
+//! Tables replaced in a stopped node's database: nothing else changes, and until they are complete
+//! nothing at all.
 
 use std::path::{Path, PathBuf};
 use std::{fs, slice};
@@ -19,8 +19,8 @@ use crate::common::{Fixture, Row, TRASH, create_database, epoch_row, pool_row, w
 /// A column family that is none of ours.
 pub(crate) const OTHER: &str = "shard-1/primary-slivers";
 
-/// A node's database with other rows in all tables, part of them in the write-ahead log only, and with
-/// a column family that is none of ours.
+/// A node's database with other rows in all tables, part of them in the write-ahead log only, and
+/// with a column family that is none of ours.
 pub(crate) fn node_database(path: &Path) {
     let rows: Vec<Row> = (1..50)
         .flat_map(|n| [epoch_row(n, u64::from(n)), pool_row(n, u64::from(n))])
@@ -86,8 +86,8 @@ pub(crate) fn assert_replaced(target: &Path) {
     Database::open(target, &OpenOptions::default()).expect("it is whole");
 }
 
-/// Whether something that knows nothing of restores can open the database for writing: all its column
-/// families, whatever they are.
+/// Whether something that knows nothing of restores can open the database for writing: all its
+/// column families, whatever they are.
 fn opens_for_writing(target: &Path) -> Result<(), String> {
     let names = Db::list_cf(&Options::default(), target).unwrap();
     // A copy, as opening changes files.

@@ -1,4 +1,5 @@
-//! What the tests of restores share: all rows of a database, snapshots of made-up rows, and restores.
+//! What the tests of restores share: all rows of a database, snapshots of made-up rows, and
+//! restores.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,5 @@
-//! A restore refuses an unusable target before it builds anything, and copes with damaged logs and with refused direct reads.
+//! A restore refuses an unusable target before it builds anything, and copes with damaged logs and
+//! with refused direct reads.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -41,7 +42,10 @@ fn nothing_is_restored_inside_a_database() {
         fs::create_dir_all(dir.path().join("node/below")).unwrap();
         let found = findings(&file, &node.join(below), &options(false));
         assert!(
-            matches!(&found[..], [Finding::Path { path, what: Obstacle::IsDatabase }] if path.ends_with("node")),
+            matches!(
+                &found[..],
+                [Finding::Path { path, what: Obstacle::IsDatabase }] if path.ends_with("node")
+            ),
             "{found:?}"
         );
     }
@@ -145,7 +149,8 @@ fn a_torn_log_is_refused_unless_it_may_recover_as_a_node_does() {
     snapshot_store::Database::open(&target, &OpenOptions::default()).unwrap();
 }
 
-/// Makes a database whose logs have rows before and after a flush of the column family `flushed`, and damages the second.
+/// Makes a database whose logs have rows before and after a flush of the column family `flushed`,
+/// and damages the second.
 fn damage_before_flush(db: &Path, flushed: &str) {
     let mut creating = Options::default();
     creating.create_if_missing(true);
@@ -323,7 +328,8 @@ fn a_file_system_may_refuse_reads_past_the_page_cache() {
     assert_replaced(&db);
 }
 
-/// Makes the kernel answer this thread, and those that it starts, as a file system without `O_DIRECT` does.
+/// Makes the kernel answer this thread, and those that it starts, as a file system without
+/// `O_DIRECT` does.
 fn refuse_direct_reads() {
     let flag = O_DIRECT as u64;
     let has_flag = SeccompCmpOp::MaskedEq(flag);

@@ -1,4 +1,5 @@
-//! How a database switches to new tables: in the node's own directory, by one rename, and with whatever else lies there.
+//! How a database switches to new tables: in the node's own directory, by one rename, and with
+//! whatever else lies there.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
@@ -150,7 +151,8 @@ fn only_tables_that_no_manifest_knew_are_a_sign_of_one_that_was_cut() {
         let database = Database::open(&target, &OpenOptions::default()).unwrap();
         database.warnings().to_vec()
     };
-    // Each has another cursor, so that the tables are replaced again. No node has removed those before.
+    // Each has another cursor, so that the tables are replaced again. No node has removed those
+    // before.
     let replace = |next| RestoreOptions {
         cursor: told(next).cursor,
         ..options(true)
@@ -264,7 +266,8 @@ fn the_old_database_gets_its_name_from_the_run_after_the_one_that_was_killed() {
     );
     assert_eq!(contents(&kept), expected);
     assert_eq!(names(dir.path()), ["db", "db.old", "snapshot.bin"]);
-    // The family is still there, so the database had not switched: what is in the directory is no old database.
+    // The family is still there, so the database had not switched: what is in the directory is no
+    // old database.
     let after = read_manifest(&target).unwrap();
     let (id, _) = after
         .families

@@ -1,5 +1,5 @@
-//! Asks sources for the length and the header of a blob whose rows cannot be verified individually, and rejects what cannot
-//! be that blob before anything is written.
+//! Asks sources for the length and the header of a blob whose rows cannot be verified individually,
+//! and rejects what cannot be that blob before anything is written.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -31,15 +31,17 @@ const SAMPLE: u64 = 16 << 20;
 pub(super) struct Offer<'a> {
     pub(super) place: Place<'a>,
     pub(super) size: u64,
-    /// The error is a newer format version. Only the blob ID can show whether the source is to blame for it.
+    /// The error is a newer format version. Only the blob ID can show whether the source is to
+    /// blame for it.
     pub(super) header: Result<(Header, FormatVersion), ReadError>,
     /// An answer with the entire blob: the bytes that were read, and the rest.
     pub(super) stream: Cell<Option<(Bytes, Body)>>,
 }
 
 impl Session<'_> {
-    /// Takes the first source that makes an offer from `queue`. A silent source may be dead or filling its cache, so it is
-    /// not dropped, but the next one is asked too. `needs_all` says that the entire blob is to be downloaded.
+    /// Takes the first source that makes an offer from `queue`. A silent source may be dead or
+    /// filling its cache, so it is not dropped, but the next one is asked too. `needs_all` says
+    /// that the entire blob is to be downloaded.
     pub(super) async fn next_offer<'a>(
         &'a self,
         candidate: &Candidate,
@@ -107,8 +109,9 @@ impl Session<'_> {
     }
 }
 
-/// Reads the beginning of a blob. With `as_stream`, the request is for the entire blob: an aggregator then rebuilds it once,
-/// whereas each further request would miss a cache that is still filling. Clears `as_stream` if that does not work.
+/// Reads the beginning of a blob. With `as_stream`, the request is for the entire blob: an
+/// aggregator then rebuilds it once, whereas each further request would miss a cache that is still
+/// filling. Clears `as_stream` if that does not work.
 async fn open(place: &Place<'_>, as_stream: &Cell<bool>) -> Result<(Bytes, Body), SourceError> {
     if as_stream.get() {
         match head(place, None).await {
@@ -143,7 +146,8 @@ async fn head(place: &Place<'_>, range: Option<Range<u64>>) -> Result<(Bytes, Bo
             match body.next().await {
                 Ok(Some(bytes)) => beginning.extend_from_slice(&bytes),
                 Ok(None) => break,
-                // If the length is not known, a file that is shorter than [`HEADER_LENGTH`] ends like this.
+                // If the length is not known, a file that is shorter than [`HEADER_LENGTH`] ends
+                // like this.
                 Err(SourceError::Cut { .. }) if body.part.length.is_none() => break,
                 Err(error) => return Err(error),
             }
@@ -153,7 +157,8 @@ async fn head(place: &Place<'_>, range: Option<Range<u64>>) -> Result<(Bytes, Bo
     (timeout(ANSWER_TIMEOUT, read).await).unwrap_or(Err(SourceError::Slow))
 }
 
-/// The size of the blob of which `body` is a part. Fails if it is longer than the `known` size, or than its snapshot.
+/// The size of the blob of which `body` is a part. Fails if it is longer than the `known` size, or
+/// than its snapshot.
 async fn check_size(
     candidate: &Candidate,
     place: &Place<'_>,
@@ -180,7 +185,8 @@ async fn check_size(
     }
 }
 
-/// Counts the bytes of a blob or of a `range` at its start, and fails at the first byte that is not part of a snapshot.
+/// Counts the bytes of a blob or of a `range` at its start, and fails at the first byte that is not
+/// part of a snapshot.
 async fn decode(
     place: &Place<'_>,
     range: Option<Range<u64>>,

@@ -9,7 +9,8 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
-/// The size of a range request in bytes. An aggregator rebuilds each range before it answers, so few requests are best.
+/// The size of a range request in bytes. An aggregator rebuilds each range before it answers, so
+/// few requests are best.
 const PIECE: u64 = 16 << 20;
 
 /// The ranges of a blob of `size` bytes that `file` does not have: the end of each, by its start.

@@ -1,7 +1,8 @@
 //! Receives the missing bytes of a blob from one source, on several connections.
 //!
 //! The connections take ranges from a shared list. If the offer came with an answer for the entire
-//! blob, the first connection reads that from the start, and the others work backwards from the end.
+//! blob, the first connection reads that from the start, and the others work backwards from the
+//! end.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ use crate::fetch::part::Part;
 use crate::fetch::session::{Session, TransferError};
 use crate::remote::{Body, SourceError};
 
-/// Fetches the missing parts of a blob, and returns the number of bytes that were not fetched again.
+/// Fetches the missing parts of a blob, and returns the number of bytes that were not fetched
+/// again.
 pub(super) async fn receive(
     session: &Session<'_>,
     offer: &Offer<'_>,
@@ -104,7 +106,8 @@ impl Transfer<'_> {
         }
         drop(connections);
 
-        // A source may serve fewer connections than were opened, and reject the others after the last good one has ended.
+        // A source may serve fewer connections than were opened, and reject the others after the
+        // last good one has ended.
         let has_advanced = self.unfinished.get() < total;
         if has_advanced && !self.is_complete() {
             return self.receive_ranges().await;

@@ -70,7 +70,8 @@ impl Sample {
 /// Reads a file of a store, if it is there.
 pub(crate) type Read = dyn Fn(&str) -> Option<Vec<u8>>;
 
-/// Asserts that the store has every file that its catalog names, and that each is one of `samples`. Returns the epochs.
+/// Asserts that the store has every file that its catalog names, and that each is one of `samples`.
+/// Returns the epochs.
 #[track_caller]
 pub(crate) fn assert_complete(
     get: &dyn Fn(&str) -> Option<Vec<u8>>,

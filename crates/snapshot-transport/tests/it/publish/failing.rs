@@ -1,5 +1,5 @@
-//! Tests publishing and pruning in a store that fails at each of its operations in turn. The catalog must stay true, and the
-//! same call must complete the work.
+//! Tests publishing and pruning in a store that fails at each of its operations in turn. The
+//! catalog must stay true, and the same call must complete the work.
 
 use std::cell::Cell;
 use std::num::NonZeroUsize;
@@ -76,8 +76,8 @@ impl Store for Failing<'_> {
     }
 }
 
-/// Runs `job` in copies of a store that has the first sample as epochs 1 to 3, with a failure at each operation, and then
-/// again without one.
+/// Runs `job` in copies of a store that has the first sample as epochs 1 to 3, with a failure at
+/// each operation, and then again without one.
 fn with_each_failure(
     samples: &[&Sample],
     job: &dyn Fn(&dyn Store) -> Result<(), StoreError>,

@@ -1,5 +1,5 @@
-//! Tests credentials for the web identity of a pod. A service like Amazon's gives them over TLS, and an S3 server demands
-//! them.
+//! Tests credentials for the web identity of a pod. A service like Amazon's gives them over TLS,
+//! and an S3 server demands them.
 
 use std::fs;
 use std::io::BufReader;
@@ -23,8 +23,8 @@ const REQUEST: [&str; 3] = [
     "WebIdentityToken=t0ken",
 ];
 
-/// Makes an authority `ca.pem` in `dir`, and a certificate of it for this machine, `server.pem`. False if `openssl` is not
-/// installed, but never in CI.
+/// Makes an authority `ca.pem` in `dir`, and a certificate of it for this machine, `server.pem`.
+/// False if `openssl` is not installed, but never in CI.
 fn certify(dir: &Path) -> bool {
     let openssl = |name: &str, options: &[&str]| {
         let mut command = Command::new("openssl");
@@ -47,7 +47,8 @@ fn certify(dir: &Path) -> bool {
         }
         made => assert!(made.expect("started").status.success()),
     }
-    let options = "-CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE";
+    let options = "-CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 -addext \
+        basicConstraints=CA:FALSE";
     let options: Vec<&str> = options.split(' ').collect();
     let made = openssl("server", &options).expect("started");
     assert!(made.status.success(), "{made:?}");
@@ -88,7 +89,8 @@ fn an_authority_is_read_from_the_file_that_the_environment_names() {
     }
 }
 
-/// Starts the service with the certificate in `dir`. It gives the credentials that [`on_disk`] wants. Returns its address.
+/// Starts the service with the certificate in `dir`. It gives the credentials that [`on_disk`]
+/// wants. Returns its address.
 fn token_service(dir: &Path) -> String {
     let certificate = CertificateDer::from_pem_file(dir.join("server.pem")).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(dir.join("server.key")).expect("a key");
@@ -105,14 +107,15 @@ fn token_service(dir: &Path) -> String {
             true => (
                 200,
                 "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
-                     <AccessKeyId>key</AccessKeyId><SecretAccessKey>secret</SecretAccessKey><SessionToken>session</SessionToken>\
-                     <Expiration>2100-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult>\
-                     </AssumeRoleWithWebIdentityResponse>",
+                 <AccessKeyId>key</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>\
+                 <SessionToken>session</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>\
+                 </Credentials></AssumeRoleWithWebIdentityResult></\
+                 AssumeRoleWithWebIdentityResponse>",
             ),
             false => (
                 400,
-                "<ErrorResponse><Error><Type>Sender</Type><Code>InvalidIdentityToken</Code><Message>No such \
-                     token</Message></Error></ErrorResponse>",
+                "<ErrorResponse><Error><Type>Sender</Type><Code>InvalidIdentityToken</Code>\
+                 <Message>No such token</Message></Error></ErrorResponse>",
             ),
         };
         answer(status, body).send(reader.get_mut())

@@ -1,5 +1,5 @@
-//! Publishes to buckets and fetches from them in a process of its own, which reads its settings from the environment and can
-//! be killed.
+//! Publishes to buckets and fetches from them in a process of its own, which reads its settings
+//! from the environment and can be killed.
 
 use std::env;
 use std::path::Path;

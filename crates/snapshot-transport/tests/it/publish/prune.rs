@@ -31,7 +31,8 @@ fn the_newest_the_pinned_and_the_last_certified_stay() {
         publish(&store, &sample.parcel(epoch), NEW).expect("published");
     }
     fs::write(root.join("2").join(PIN), "").expect("pinned");
-    // The certificate of epoch 3 is of another snapshot, and that of epoch 5 was cut, or is of a later version.
+    // The certificate of epoch 3 is of another snapshot, and that of epoch 5 was cut, or is of a
+    // later version.
     for (epoch, document) in [
         (3, &certificate[..]),
         (4, &certificate),

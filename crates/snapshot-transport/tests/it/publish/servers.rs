@@ -1,6 +1,7 @@
 //! Starts real servers, each on a free port of this machine, and ends them with the test.
 //!
-//! A test whose server is not installed says so and passes, except in CI: `.ci/run` installs all of them.
+//! A test whose server is not installed says so and passes, except in CI: `.ci/run` installs all of
+//! them.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -34,8 +35,8 @@ impl Drop for Server {
     }
 }
 
-/// Runs `rclone serve` for a directory, with the protocol `http`, `webdav` or `s3`. The buckets of `s3` are the directories
-/// in it. Without a `key` it is open to all.
+/// Runs `rclone serve` for a directory, with the protocol `http`, `webdav` or `s3`. The buckets of
+/// `s3` are the directories in it. Without a `key` it is open to all.
 pub(crate) fn rclone(protocol: &str, key: Option<&str>, dir: &Path) -> Option<Server> {
     let mut command = Command::new("rclone");
     command.args(["serve", protocol, "--addr", "127.0.0.1:0", "--config", ""]);
@@ -57,9 +58,11 @@ pub(crate) fn moto() -> Option<Server> {
     })
 }
 
-/// Runs nginx for a directory. It also serves the directory below these paths, in ways that other servers have:
+/// Runs nginx for a directory. It also serves the directory below these paths, in ways that other
+/// servers have:
 ///
-/// - `compressing`: through a proxy that has all compressed, whether its clients ask for that or not,
+/// - `compressing`: through a proxy that has all compressed, whether its clients ask for that or
+///   not,
 /// - `packed`: with `FILE.gz` in place of each file that has one,
 /// - `signed`: only to those who give the query `sig=s3cret`,
 /// - `site`: with a page in place of what is not there.
@@ -93,7 +96,8 @@ pub(crate) fn nginx_cache(origin: &str, directives: &str) -> Option<Server> {
             "proxy_cache_path {own}/cache keys_zone=blobs:1m;
             server {{
                 listen 127.0.0.1:{port};
-                location / {{ proxy_pass {origin}; proxy_cache blobs; proxy_cache_valid 200 206 1h; {directives} }}
+                location / {{ proxy_pass {origin}; proxy_cache blobs; proxy_cache_valid 200 206 \
+                1h; {directives} }}
             }}"
         )
     })
@@ -110,7 +114,8 @@ fn nginx_with(servers: impl Fn(u16, &str) -> String) -> Option<Server> {
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let paths = paths.map(|name| format!("{name}_temp_path {own}/{name};"));
     let paths = paths.join(" ");
-    // As root, nginx needs the option `user`: by default it would run as a user who cannot read the directory of a test.
+    // As root, nginx needs the option `user`: by default it would run as a user who cannot read the
+    // directory of a test.
     let configuration = format!(
         "user root root; daemon off; pid {own}/pid; error_log stderr notice; events {{}}
         http {{ access_log off; {paths} {servers} }}"

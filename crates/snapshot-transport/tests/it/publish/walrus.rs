@@ -20,8 +20,8 @@ const MAX_BODY: u64 = 10 << 20;
 /// An answer without storing a blob: the status, and the body.
 type Reply = (u16, &'static str);
 
-/// Starts a server that gives `answers`, one for each request, and then behaves like a publisher of a network with `shards`
-/// shards. Returns its address, and the first lines of the requests.
+/// Starts a server that gives `answers`, one for each request, and then behaves like a publisher of
+/// a network with `shards` shards. Returns its address, and the first lines of the requests.
 fn publisher(shards: u16, answers: &'static [Reply]) -> (Location, Arc<Mutex<Vec<String>>>) {
     let asked = Arc::new(Mutex::new(Vec::new()));
     let (log, state) = (Arc::clone(&asked), Mutex::new((answers.iter(), Vec::new())));
@@ -109,7 +109,8 @@ fn the_token_of_the_environment_goes_to_the_publisher() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let (publisher, asked) = publisher(100, &[]);
-    // Tokens may end with a line break, as in a file, and begin with the word that the header has before them.
+    // Tokens may end with a line break, as in a file, and begin with the word that the header has
+    // before them.
     for token in ["t0ken\n", "Bearer t0ken", " bearer  t0ken"] {
         let mut publishing = publishing(&sample.path, 1, &publisher.to_string(), "");
         sent(publishing.env("WALRUS_PUBLISHER_TOKEN", token));

@@ -1,6 +1,8 @@
-//! Provokes each message that suggests a command, runs that command as printed, and checks the outcome.
+//! Provokes each message that suggests a command, runs that command as printed, and checks the
+//! outcome.
 //!
-//! The `chown`, `mount`, `dmesg` and `chattr` hints do not run here, because they need root and a second user.
+//! The `chown`, `mount`, `dmesg` and `chattr` hints do not run here, because they need root and a
+//! second user.
 
 use super::host::{Host, Layout};
 use super::{code_spans, source};
@@ -11,8 +13,8 @@ use crate::common::checkpoint;
 struct Followed(Vec<String>);
 
 impl Followed {
-    /// Runs the commands in `output` that contain `part`, in order, and returns what the last one prints. Each must exit
-    /// with `code`. `fill` has the operator's value for each placeholder.
+    /// Runs the commands in `output` that contain `part`, in order, and returns what the last one
+    /// prints. Each must exit with `code`. `fill` has the operator's value for each placeholder.
     #[track_caller]
     fn follow(
         &mut self,
@@ -41,7 +43,8 @@ impl Followed {
         last.unwrap_or_else(|| panic!("no command with {part:?} in:\n{output}"))
     }
 
-    /// Fails if the source suggests a command with arguments, and no command with its name and options has run.
+    /// Fails if the source suggests a command with arguments, and no command with its name and
+    /// options has run.
     fn assert_complete(&self) {
         let mut missing = Vec::new();
         for (file, code) in source::files() {

@@ -1,4 +1,5 @@
-//! The official installation of a Testnet node, below a temporary directory, with a chain that has certified epoch 11.
+//! The official installation of a Testnet node, below a temporary directory, with a chain that has
+//! certified epoch 11.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -108,7 +109,8 @@ impl Host {
         self.chain.describe(chain(&Value::Null));
     }
 
-    /// Makes the network as Mainnet is: it certifies nothing, and the node and both peers have format version 1.
+    /// Makes the network as Mainnet is: it certifies nothing, and the node and both peers have
+    /// format version 1.
     pub(super) fn become_like_mainnet(&self) {
         self.stop_certifying();
         self.succeeds(
@@ -119,7 +121,8 @@ impl Host {
         );
     }
 
-    /// Makes the node miss the certification of one blob, and write its snapshot again in the same format version.
+    /// Makes the node miss the certification of one blob, and write its snapshot again in the same
+    /// format version.
     pub(super) fn miss_an_event(&self) {
         let db = make_database(&self.home().join("db"), &ColumnFamily::ALL);
         let table = db.cf_handle(Table::PerObjectBlobInfo.name());
@@ -136,13 +139,15 @@ impl Host {
         self.succeeds(&format!(
             "OWN=db/blob_info_snapshots/snapshot_epoch_11.bin
             VERSION=$(blob-snapshot inspect --json $OWN | jq .version)
-            blob-snapshot create db --epoch 11 --format-version $VERSION --framing counted {} -o wrong.bin
+            blob-snapshot create db --epoch 11 --format-version $VERSION --framing counted {} -o \
+            wrong.bin
             mv wrong.bin $OWN",
             cursor().join(" ")
         ));
     }
 
-    /// Runs a script with the manual's paths, and returns its exit code and its output with the manual's paths.
+    /// Runs a script with the manual's paths, and returns its exit code and its output with the
+    /// manual's paths.
     pub(super) fn run(&self, script: &str) -> (i32, String) {
         let root = self.root.to_str().expect("UTF-8");
         let peers = PEERS.map(|it| (format!("https://{it}.example.com"), format!("{root}/{it}")));

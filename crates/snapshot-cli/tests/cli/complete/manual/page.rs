@@ -75,7 +75,8 @@ impl Page {
         block
     }
 
-    /// Exempts a block from running. It must contain `command`, which cannot run in a test for the given reason.
+    /// Exempts a block from running. It must contain `command`, which cannot run in a test for the
+    /// given reason.
     #[track_caller]
     pub(super) fn skip(&mut self, heading: &str, index: usize, command: &str, reason: &str) {
         let script = &self.cover(heading, index).script;

@@ -1,4 +1,5 @@
-//! Runs every command block of the manual in the situation that its page describes, and checks the outcome.
+//! Runs every command block of the manual in the situation that its page describes, and checks the
+//! outcome.
 
 use std::fs;
 
@@ -211,7 +212,8 @@ fn manual_publishing() {
         host.succeeds("mkdir /srv/snapshots");
         for snapshot in ["$V1", "$V2"] {
             host.succeeds(&format!(
-                "cp {snapshot} db/blob_info_snapshots/snapshot_epoch_11.bin; rm -rf /srv/snapshots/*"
+                "cp {snapshot} db/blob_info_snapshots/snapshot_epoch_11.bin; rm -rf \
+                 /srv/snapshots/*"
             ));
             page.run(host, "What the timer runs", 0);
             let again = page.run(host, "What the timer runs", 0);
@@ -239,7 +241,8 @@ fn manual_certificates() {
             page.run(host, "A group of operators", 1);
             let attestation = host.succeeds(
                 "mv group.key config/protocol.key
-                blob-snapshot -q attest $V2 --key config/protocol.key --network testnet -o new.json > /dev/null
+                blob-snapshot -q attest $V2 --key config/protocol.key --network testnet -o \
+                new.json > /dev/null
                 cat new.json",
             );
             host.succeeds(&format!("mv new.json {name}.json"));

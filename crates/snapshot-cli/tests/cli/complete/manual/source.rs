@@ -6,7 +6,8 @@ use std::path::Path;
 use super::repository;
 use crate::common::names;
 
-/// The name and code of each source file, without comments and unit tests, and with continued strings joined.
+/// The name and code of each source file, without comments and unit tests, and with continued
+/// strings joined.
 pub(super) fn files() -> Vec<(String, String)> {
     let (crates, mut files) = (repository().join("crates"), Vec::new());
     for name in names(&crates).iter().filter(|name| *name != "lab") {
