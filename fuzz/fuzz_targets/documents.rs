@@ -91,7 +91,12 @@ fuzz_target!(init: check_seeds(), |data: &[u8]| {
     }
     if let Ok(catalog) = Catalog::from_json(data) {
         let written = catalog.to_json();
-        is_kept(&written);
+        // `out_of_order` is a set: an epoch that it lists twice is written once.
+        let out_of_order = document.get("out_of_order").or(document.get(3));
+        let listed = out_of_order.and_then(Value::as_array).map_or(0, Vec::len);
+        if listed == catalog.out_of_order().count() {
+            is_kept(&written);
+        }
         let again = Catalog::from_json(&written).expect("its own document");
         assert_eq!(again, catalog);
     }
