@@ -335,11 +335,11 @@ pub fn join(
 pub fn join_with(
     files: &[PathBuf],
     out: impl Write,
-    mut decode: impl FnMut(&Path, &mut dyn FnMut(Event<'_>)) -> Result<SnapshotSummary, VerifyError>,
+    mut read: impl FnMut(&Path, &mut dyn FnMut(Event<'_>)) -> Result<SnapshotSummary, VerifyError>,
 ) -> Result<SnapshotSummary, ChunkFileError> {
     let joined = join_versioned(files, out, |path, on_item| {
         let on_event = &mut |event: Event<'_>| on_item(Item::Event(event));
-        decode(path, on_event).map(Versioned::v1)
+        read(path, on_event).map(Versioned::v1)
     })?;
     Ok(joined.base)
 }

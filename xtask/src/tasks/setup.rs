@@ -52,7 +52,8 @@ const BUILD: [Need; 4] = [
         // These are the places where bindgen looks: the variable, the linker's cache, and the
         // directory that LLVM names.
         probe: r#"if [ -n "$LIBCLANG_PATH" ]; then echo "libclang in $LIBCLANG_PATH"; else
-            /sbin/ldconfig -p | grep -om1 '/.*/libclang[-.][0-9s].*' || ls "$(llvm-config --libdir)"/libclang.*
+            /sbin/ldconfig -p | grep -om1 '/.*/libclang[-.][0-9s].*' ||
+                ls "$(llvm-config --libdir)"/libclang.*
         fi"#,
     },
     Need {

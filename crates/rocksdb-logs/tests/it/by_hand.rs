@@ -69,7 +69,8 @@ fn a_lost_block_between_whole_records_is_a_gap() {
     bytes.drain(BLOCK..2 * BLOCK);
     let error = verify(&bytes).unwrap_err();
     assert!(
-        matches!(&error, WalError::SequenceGap { offset: 32_768, expected: 11, got: 21, path, previous, .. }
+        matches!(&error,
+            WalError::SequenceGap { offset: 32_768, expected: 11, got: 21, path, previous, .. }
             if path == previous),
         "{error}"
     );

@@ -103,16 +103,21 @@ impl From<RestoreError> for CliError {
 impl CliError {
     /// The error of a restore, which needs `needed` of the disk.
     pub(crate) fn restoring(error: RestoreError, needed: impl Display) -> Self {
-        match &error {
-            RestoreError::Io { source, .. } if matches!(errno(&**source), Some(Errno::NOSPC | Errno::DQUOT)) =>
-                Self::new("restore", error)
-                .context(format_args!(
-                    "the disk became full: a restore needs about {needed} free; its partial output \
-                     was removed, and nothing else was changed"
-                ))
-                .advise("free enough disk space, and run the same command again"),
-            _ => error.into(),
+        let is_disk_full = match &error {
+            RestoreError::Io { source, .. } => {
+                matches!(errno(&**source), Some(Errno::NOSPC | Errno::DQUOT))
+            }
+            _ => false,
+        };
+        if !is_disk_full {
+            return error.into();
         }
+        Self::new("restore", error)
+            .context(format_args!(
+                "the disk became full: a restore needs about {needed} free; its partial output \
+                 was removed, and nothing else was changed"
+            ))
+            .advise("free enough disk space, and run the same command again")
     }
 }
 

@@ -117,7 +117,8 @@ pub(super) fn rejections(
             }
             _ => continue,
         };
-        rejections.push(CliError::rejection("restore", format!("nothing was installed: {problem}")).advise(
+        let message = format!("nothing was installed: {problem}");
+        rejections.push(CliError::rejection("restore", message).advise(
             "check that the snapshot and the database belong to the same network; if they do, pass \
              --allow-other-blobs",
         ));

@@ -316,7 +316,8 @@ fn bucket_region_header_is_followed() {
 #[test]
 fn public_bucket_is_read_unless_the_machine_has_a_role() {
     let dir = published();
-    let role = r#"{"AccessKeyId":"role","SecretAccessKey":"b","Token":"c","Expiration":"2999-01-01T00:00:00Z"}"#;
+    let role = r#"{"AccessKeyId":"role","SecretAccessKey":"b","Token":"c",
+        "Expiration":"2999-01-01T00:00:00Z"}"#;
     for status in [200, 404, 403, 0] {
         let metadata = Scripted::start(move |request| match request.path.as_str() {
             path if path.ends_with("/name") => answer(200, role),

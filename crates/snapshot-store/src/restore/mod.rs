@@ -684,11 +684,10 @@ impl Built {
 
     /// Reads the new tables back, and installs them if `approve` returns `true`. `approve` gets the
     /// open working copy, unless the target already has these tables.
-    fn install_if(
-        self,
-        progress: &Progress,
-        approve: impl FnOnce(&Verified, Option<(&Database, &Rebuilt)>) -> Result<bool, RestoreError>,
-    ) -> Result<RestoreReport, RestoreError> {
+    fn install_if<F>(self, progress: &Progress, approve: F) -> Result<RestoreReport, RestoreError>
+    where
+        F: FnOnce(&Verified, Option<(&Database, &Rebuilt)>) -> Result<bool, RestoreError>,
+    {
         let verified = &self.verified;
         let target = &verified.run.target;
         let action = verified.preflight().action;

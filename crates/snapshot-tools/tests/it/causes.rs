@@ -208,7 +208,8 @@ fn a_range_of_rows_is_lost() {
         .split_off(&a.pooled.keys().nth(480).copied().expect("a row"));
     let cause = differences(&b.sealed(), &a.sealed()).1.reading().causes;
     assert!(
-        matches!(cause[..], [Cause::RangeMissing { side: Side::A, table: Table::PerObjectPooledBlobInfo, run }]
+        matches!(cause[..],
+            [Cause::RangeMissing { side: Side::A, table: Table::PerObjectPooledBlobInfo, run }]
             if run.rows == lost.len() as u64),
         "{cause:?}"
     );

@@ -181,7 +181,8 @@ fn dump_writes_marks_in_every_format() {
         .expect("a Parquet file")
         .into_iter();
     let start = format!(
-        r#"{{table: "invalid_blobs", key: "{id}", blob_id: "{id}", registered_epoch: null, certified_epoch: null, start_epoch: 10,"#
+        "{{table: \"invalid_blobs\", key: \"{id}\", blob_id: \"{id}\", registered_epoch: null, \
+         certified_epoch: null, start_epoch: 10,"
     );
     assert_eq!(
         rows.filter(|row| row.as_ref().expect("a row").to_string().starts_with(&start))

@@ -115,8 +115,13 @@ const SITUATIONS: [Situation; 19] = [
     Situation {
         snapshot: V1, database: "behind", stderr: &["invalid blobs"], next: ADD_LIST, ..REPAIR
     },
-    Situation { snapshot: V1, prepare: "printf X | dd of=db/000109.sst bs=1 conv=notrunc \
-        seek=$(($(wc -c < db/000109.sst) - 400))", stderr: &["node_status of the previous"], absent: &["aggregate_blob_info", "invalid"], ..REPAIR },
+    Situation {
+        snapshot: V1,
+        prepare: "printf X | dd of=db/000109.sst bs=1 conv=notrunc \
+                  seek=$(($(wc -c < db/000109.sst) - 400))",
+        stderr: &["node_status of the previous"], absent: &["aggregate_blob_info", "invalid"],
+        ..REPAIR
+    },
     Situation {
         snapshot: V1, prepare: "rm $(grep -l aggregate_blob_info db/*.sst)",
         stderr: &["aggregate_blob_info of the previous", "marks are lost"], next: ADD_LIST, ..REPAIR

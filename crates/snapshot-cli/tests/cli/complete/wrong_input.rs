@@ -53,7 +53,8 @@ fn files() -> TempDir {
         blob-snapshot invalid-blobs db --all --epoch 11 --output list
         blob-snapshot attest s.bin --key protocol.key --network testnet --output attestation.json
         echo "{{$(grep -E '"(network|epoch|n_shards)"' attestation.json)
-            \"members\": [{{$(grep public_key attestation.json) \"name\": \"node-a\", \"weight\": 1000}}]}}" > committee.json
+            \"members\": [{{$(grep public_key attestation.json)
+                \"name\": \"node-a\", \"weight\": 1000}}]}}" > committee.json
         echo '{{"format": "blob-snapshot-catalog-1", "snapshots": []}}' > catalog.json
         printf 'name: node-a\nstorage_path: db\n' > node.yaml
         echo '<!DOCTYPE html><title>404 Not Found</title>' > page

@@ -271,7 +271,8 @@ fn a_damaged_table_does_not_stop_its_own_replacement() {
     fs::write(&table, bytes).unwrap();
     let report = restored(&db, true, Some(list(&healthy))).unwrap();
     assert!(
-        matches!(&report.warnings[..], [RestoreWarning::Unread { family: "aggregate_blob_info", cause }]
+        matches!(&report.warnings[..],
+            [RestoreWarning::Unread { family: "aggregate_blob_info", cause }]
             if cause.contains("mismatch")),
         "{:?}",
         report.warnings

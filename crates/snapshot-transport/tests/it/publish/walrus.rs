@@ -60,8 +60,9 @@ fn store(body: &std::fs::File, shards: u16, stored: &mut Vec<BlobId>) -> String 
     }
     stored.push(id);
     format!(
-        r#"{{"newlyCreated":{{"blobObject":{{"id":"0x1","registeredEpoch":33,"blobId":"{id}","size":1,"encodingType":"RS2",
-        "certifiedEpoch":33,"storage":{{"id":"0x2","startEpoch":33,"endEpoch":35,"storageSize":1}},"deletable":false}},
+        r#"{{"newlyCreated":{{"blobObject":{{"id":"0x1","registeredEpoch":33,"blobId":"{id}",
+        "size":1,"encodingType":"RS2","certifiedEpoch":33,
+        "storage":{{"id":"0x2","startEpoch":33,"endEpoch":35,"storageSize":1}},"deletable":false}},
         "resourceOperation":{{}},"cost":1}}}}"#
     )
 }

@@ -89,7 +89,8 @@ impl Host {
             _directory: directory,
         };
         host.succeeds(&format!(
-            r#"mkdir config bin db/{{blob_info_snapshots,events,event_blob_writer}} "$ROOT"/node-{{b,c}}
+            r#"mkdir config bin db/{{blob_info_snapshots,events,event_blob_writer}}
+            mkdir "$ROOT"/node-{{b,c}}
             mkdir -p "$HOME"
             echo MANIFEST-000005 | tee db/events/CURRENT db/event_blob_writer/CURRENT
             cp "$V2" db/blob_info_snapshots/snapshot_epoch_11.bin
@@ -117,7 +118,8 @@ impl Host {
             r#"rm -rf "$HOME/.local/state/blob-snapshot"
             cp "$V1" db/blob_info_snapshots/snapshot_epoch_11.bin
             blob-snapshot invalid-blobs db --all --snapshot "$V1" -o "$ROOT/list"
-            blob-snapshot publish "$V1" --invalid-blobs "$ROOT/list" --to "$ROOT/node-b" --to "$ROOT/node-c""#,
+            blob-snapshot publish "$V1" --invalid-blobs "$ROOT/list" \
+                --to "$ROOT/node-b" --to "$ROOT/node-c""#,
         );
     }
 

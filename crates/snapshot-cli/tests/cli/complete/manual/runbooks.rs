@@ -69,11 +69,13 @@ fn manual_operations() {
         page.skip("Monitoring", 0, "apt install", DIST);
         page.run(host, "Monitoring", 1);
         host.succeeds(
-            r#"grep -x 'blob_snapshot_status{status="agrees"} 1' $ROOT/var/lib/blob-snapshot/blob-snapshot.prom"#,
+            r#"grep -x 'blob_snapshot_status{status="agrees"} 1' \
+                $ROOT/var/lib/blob-snapshot/blob-snapshot.prom"#,
         );
         // Debian's file has these keys, in this order.
         host.succeeds(
-            r"printf 'rule_files:\n  # - a\nscrape_configs:\n  - job_name: node\n' > /etc/prometheus/prometheus.yml",
+            r"printf 'rule_files:\n  # - a\nscrape_configs:\n  - job_name: node\n' \
+                > /etc/prometheus/prometheus.yml",
         );
         page.run(host, "Monitoring", 2);
         host.succeeds("cd /etc/prometheus; test -s $(grep -o 'blob_info.*' prometheus.yml)");
