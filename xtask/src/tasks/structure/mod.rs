@@ -24,6 +24,11 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         "write it in ASCII or as an escape, so that a reviewer sees what the compiler reads",
     ),
     (
+        r"^.{101}",
+        "*.rs :!examples/released",
+        "wrap it at 100 columns; rustfmt leaves comments and strings alone, and skips their code",
+    ),
+    (
         r"^\s*#\[(ignore|should_panic)",
         "*.rs",
         "a test that does not run proves nothing, and one that panics may do so for another reason",
@@ -90,6 +95,14 @@ mod tests {
             sh.write_file(path, text).unwrap();
         }
         check(&sh).unwrap()
+    }
+
+    #[test]
+    fn line_of_more_than_100_columns_is_found() {
+        let text = format!("//! {}\n//! {}\n", "a".repeat(96), "b".repeat(97));
+        let found = mistakes(forbidden, &[("a.rs", &text)]);
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(found[0].starts_with("a.rs:2:"), "{found:?}");
     }
 
     #[test]
