@@ -24,7 +24,6 @@ use crate::publish::{AtomicFile, FileSet, PublishError, PublishWarning, Replace}
 use crate::sink::{ContentWriter, OutputError, WriteSink};
 use crate::summary::SnapshotSummary;
 use crate::verify::{Hashing, ReadBackError, SnapshotReader, VerifyError, read_back};
-use crate::version1::decode_file;
 
 /// Why chunks could not be written or joined.
 #[derive(Debug, thiserror::Error)]
@@ -316,13 +315,14 @@ fn begin_set(whole: &Path, count: u32, replace: Replace) -> Result<FileSet, Publ
 ///
 /// As [`join_versioned`].
 #[deprecated = "use `join_versioned`, which supports every format version"]
+#[expect(deprecated, reason = "it calls other adapters")]
 pub fn join(
     files: &[PathBuf],
     out: impl Write,
     progress: &Progress,
 ) -> Result<SnapshotSummary, ChunkFileError> {
     join_with(files, out, |path, on_event| {
-        decode_file(path, Hashing::File, progress, on_event)
+        crate::version1::decode_file(path, Hashing::File, progress, on_event)
     })
 }
 

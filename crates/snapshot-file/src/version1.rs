@@ -36,6 +36,7 @@ impl SnapshotReader {
 
 /// As [`verify_file_versioned`](crate::verify_file_versioned), for version 1 only.
 #[deprecated = "use `verify_file_versioned`, which supports every format version"]
+#[expect(deprecated, reason = "it calls another adapter")]
 pub fn verify_file(path: &Path, progress: &Progress) -> Result<SnapshotSummary, VerifyError> {
     decode_file(path, Hashing::File, progress, |_| {})
 }

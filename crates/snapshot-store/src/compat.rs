@@ -48,5 +48,7 @@ pub mod transport {
 }
 
 pub mod verify {
-    pub use snapshot_file::{ReadError, VerifyError, decode, decode_file, verify_file};
+    pub use snapshot_file::{ReadError, VerifyError};
+    #[expect(deprecated, reason = "earlier programs use these names")]
+    pub use snapshot_file::{decode, decode_file, verify_file};
 }
