@@ -1,4 +1,7 @@
 //! Everything that the verdict depends on, as plain data.
+//!
+//! The chain, the peers and the reference file are the sources. Whatever they say about a snapshot
+//! becomes a [`Claim`], and each claim is later compared with the node's snapshot of that epoch.
 
 use std::fmt::{self, Display, Formatter};
 

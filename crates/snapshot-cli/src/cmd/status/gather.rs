@@ -1,11 +1,15 @@
 //! Collects the facts: what the sources claim, and how each claim compares with the node's
 //! snapshots.
+//!
+//! The cheapest evidence comes first. Most claims have the node's own blob ID. For another blob ID,
+//! that snapshot's header shows whether the rows must differ. Only if it does not, as in another
+//! format version, is the snapshot downloaded and compared row by row.
 
 use std::collections::BTreeSet;
 use std::mem;
 use std::time::{Duration, Instant};
 
-use snapshot_format::Epoch;
+use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{Catalog, Location};
 use snapshot_trust::ShardCount;
 
@@ -26,6 +30,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it waits for a snapshot whose blob ID does not show whether the rows differ.
 const ROWS_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
+/// One run of `status`.
 pub(super) struct Check<'a> {
     pub(super) args: &'a StatusArgs,
     pub(super) node: Node,
@@ -70,10 +75,13 @@ impl<'a> Check<'a> {
             }
             self.report_incomparable(epoch);
         }
+
+        // Downloads that a signal has cancelled only look like failures of the sources.
         Ok(cancellable_progress().check()?)
     }
 
-    /// Derives the node's values of `epoch`.
+    /// Derives the node's record of `epoch`, with a blob ID for each number of shards that the
+    /// sources use.
     pub(super) fn update(&mut self, epoch: Epoch, out: &mut Output) -> Result<()> {
         let mut numbers = Vec::new();
         for claim in self.facts.deciding(epoch) {
@@ -94,6 +102,7 @@ impl<'a> Check<'a> {
         if !self.args.as_watch
             && let Some(kept) = self.node.kept.get_mut(&epoch)
         {
+            // A source that has failed in this run counts with what it claimed in the last one.
             let earlier = mem::take(&mut kept.claims);
             kept.claims = recall::weigh_claims(&mut self.facts, epoch, &kept.record, earlier);
         }
@@ -187,38 +196,18 @@ impl<'a> Check<'a> {
     }
 
     /// The snapshot `id` of `epoch` with its mirrors; `None` if it cannot be downloaded.
-    ///
-    /// The mirrors are the peers, and `--from` or else, for a certified snapshot, the public
-    /// aggregator.
     pub(super) fn other(&self, epoch: Epoch, id: SnapshotId) -> Option<Other> {
         let (blob_id, n_shards) = id.blob()?;
-        let peers = &self.facts.peers;
-        let from = &self.args.from;
         let is_certified = self.facts.is_certified(epoch);
-
-        let lists_it = |catalog: &Catalog| {
-            catalog
-                .get(epoch)
-                .is_some_and(|entry| entry.blob_id == blob_id)
-        };
-        let mut mirrors = peers.locations(lists_it);
-        if mirrors.is_empty() {
-            // A peer may list the same bytes for another number of shards.
-            mirrors = peers.locations(|catalog| catalog.get(epoch).is_some());
-        }
-        mirrors.retain(|peer| !from.contains(peer));
-        mirrors.extend_from_slice(from);
-        if is_certified && from.is_empty() && !self.args.no_diff {
-            mirrors.extend(self.aggregator());
-        }
+        let mirrors = self.mirrors_of(epoch, blob_id, is_certified);
         if mirrors.is_empty() {
             return None;
         }
 
-        let origins = peers
-            .answers()
+        let answers = self.facts.peers.answers();
+        let origins = answers
             .flat_map(|answer| &answer.catalog)
-            .filter(|catalog| lists_it(catalog))
+            .filter(|catalog| lists(catalog, epoch, blob_id))
             .map(|catalog| catalog.origin(epoch).copied());
         Some(Other {
             epoch,
@@ -229,4 +218,28 @@ impl<'a> Check<'a> {
             mirrors,
         })
     }
+
+    /// The peers that have a snapshot, and then `--from`. Without that option, a certified snapshot
+    /// can also come from the public aggregator.
+    fn mirrors_of(&self, epoch: Epoch, blob_id: BlobId, is_certified: bool) -> Vec<Location> {
+        let peers = &self.facts.peers;
+        let mut mirrors = peers.locations(|catalog| lists(catalog, epoch, blob_id));
+        if mirrors.is_empty() {
+            // A peer may list the same bytes for another number of shards.
+            mirrors = peers.locations(|catalog| catalog.get(epoch).is_some());
+        }
+
+        let from = &self.args.from;
+        mirrors.retain(|peer| !from.contains(peer));
+        mirrors.extend_from_slice(from);
+        if is_certified && from.is_empty() && !self.args.no_diff {
+            mirrors.extend(self.aggregator());
+        }
+        mirrors
+    }
+}
+
+fn lists(catalog: &Catalog, epoch: Epoch, blob_id: BlobId) -> bool {
+    let entry = catalog.get(epoch);
+    entry.is_some_and(|entry| entry.blob_id == blob_id)
 }

@@ -34,8 +34,7 @@ pub(super) struct KeptMarks {
     pub(super) votes: Vec<Vote<InvalidBlobsDigest>>,
 }
 
-/// The `earlier` marks if they are from the present tables of `db`, and otherwise the marks of
-/// `db`.
+/// Reads the marks of the database `db`, unless the `earlier` marks are from its present tables.
 pub(super) fn own_marks(
     earlier: Option<KeptMarks>,
     db: &Path,
@@ -43,6 +42,7 @@ pub(super) fn own_marks(
     artifact: &Path,
     out: &mut Output,
 ) -> Result<KeptMarks> {
+    // An ID that cannot be read is no sign of a restore.
     let tables_id = database::tables_id(db);
     if let Some(earlier) = earlier
         && (tables_id.is_none() || tables_id == earlier.tables_id)

@@ -5,6 +5,15 @@
 //! 2. `verdict` decides, and `readiness` counts without this node. Both are pure.
 //! 3. The `textfile` and the `report` publish the verdict.
 //! 4. Only then does `explain` download the `other` snapshot, and print the `repair`.
+//!
+//! | term | meaning |
+//! | --- | --- |
+//! | source | the chain, a peer's store, or the reference file |
+//! | claim | a source's statement that the snapshot of an epoch has some blob ID or digest |
+//! | artifact | a snapshot or a checkpoint in the node's directory |
+//! | record | the digests and blob IDs of an artifact, which the state keeps between runs |
+//! | mark | the note in a node's database that a blob is invalid |
+//! | list | a file with all marks of a node, which snapshots of format version 1 do not have |
 
 mod args;
 mod database;
@@ -155,7 +164,8 @@ pub(crate) fn withdraw_verdict(out: &mut Output) {
         .map(|word| word.to_string_lossy().into_owned())
         .collect();
 
-    // The mistake may be the path itself, so no other kind of file is replaced.
+    // Opening the textfile withdraws the verdict. The mistake may be the path itself, so no other
+    // kind of file is replaced.
     if let Some(path) = value_of("--textfile", &words)
         && path.ends_with(".prom")
         && words.iter().any(|word| word == "status")

@@ -1,5 +1,11 @@
 //! The node's snapshots and checkpoints, and the state that keeps their records after the node has
 //! removed them.
+//!
+//! A node deletes each snapshot at the next boundary, but a source may answer later than that. So
+//! the state keeps a record of each file's digests, which also saves reading the file in every run.
+//!
+//! Only files and records of the node's *present tables* count. A restore replaces the tables, and
+//! whatever the node wrote before it says nothing about them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -48,6 +54,22 @@ pub(super) struct Kept {
     pub(super) claims: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) marks: Option<KeptMarks>,
+}
+
+impl Kept {
+    /// Takes what still holds from the `old` entry of the same epoch.
+    fn take_over(&mut self, old: Self) {
+        // What others have said does not depend on the node's file.
+        self.claims = old.claims;
+
+        // The same file is read again if a source uses another number of shards.
+        if old.stamp == self.stamp {
+            self.record.blob_ids.extend(old.record.blob_ids);
+            self.record.is_comparable = old.record.is_comparable;
+            self.record.diffs = old.record.diffs;
+            self.marks = old.marks;
+        }
+    }
 }
 
 pub(super) struct Node {
@@ -181,19 +203,14 @@ impl Node {
         }
 
         if let Some(old) = old {
-            // What others have said does not depend on the node's file.
-            kept.claims = old.claims;
-            if old.stamp == kept.stamp {
-                // The file is the same, and was read only for another number of shards.
-                kept.record.blob_ids.extend(old.record.blob_ids);
-                kept.record.is_comparable = old.record.is_comparable;
-                kept.record.diffs = old.record.diffs;
-                kept.marks = old.marks;
-            } else if old.record.content != kept.record.content {
+            let has_other_rows =
+                old.stamp != kept.stamp && old.record.content != kept.record.content;
+            if has_other_rows {
                 // The epoch number repeats, so the earlier records belong to another history.
-                self.kept
-                    .retain(|epoch, _| self.present.contains_key(epoch));
+                let present = &self.present;
+                self.kept.retain(|epoch, _| present.contains_key(epoch));
             }
+            kept.take_over(old);
         }
         self.kept.insert(epoch, kept);
         Ok(())
@@ -201,6 +218,7 @@ impl Node {
 
     pub(super) fn save(&self, out: &mut Output) -> Result<()> {
         let mut state: State = self.state_dir.load();
+        // Other nodes of this host share the file. Those whose directory is gone are dropped.
         state.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
 
         // Marks are compared only for the newest epoch.
@@ -247,14 +265,16 @@ fn require_same_network(present: &BTreeMap<Epoch, PathBuf>, facts: &Facts) -> Re
     Ok(())
 }
 
-/// Makes `present`, the artifacts in `dir`, those that describe the present tables of `db`.
+/// Corrects `present`, the artifacts in `dir`, so that it has exactly the artifacts that were
+/// written from the present tables of `db`.
 fn keep_to_present_tables(
     present: &mut BTreeMap<Epoch, PathBuf>,
     dir: &Path,
     db: &Path,
     restored: Option<RestoreRecord>,
 ) {
-    // A restore renames stale files only in the database's own directory of snapshots.
+    // A restore renames stale files only in the database's own directory of snapshots. Elsewhere, a
+    // file of the restored epoch may be stale too.
     if !is_same_file(dir, &db.join(SNAPSHOTS)) {
         present.retain(|epoch, _| restored.is_none_or(|record| *epoch > record.epoch));
         return;

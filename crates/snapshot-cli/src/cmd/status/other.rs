@@ -51,18 +51,20 @@ impl Other {
         options
     }
 
-    /// Whether this snapshot's blob ID, which is not in `own`, shows that the rows differ. That is
-    /// so in the framing that nodes write, and in the same format version.
+    /// Whether this snapshot has the counted framing, which nodes write, and the format version of
+    /// the node's record `own`. Only then does another blob ID show that the rows differ.
     ///
-    /// Fails if that depends on the header, and the header does not arrive by `deadline`.
+    /// Fails if the header is needed, and does not arrive by `deadline`.
     pub(super) fn is_comparable(
         &self,
         own: &DigestRecord,
         deadline: Instant,
     ) -> Result<bool, FetchError> {
-        // The peers' word on the file is as good as their vote for it, unless the chain decides.
+        // The catalogs usually make the request unnecessary. They are the peers' word, so they are
+        // no evidence about a snapshot that the chain has certified.
         if !self.is_certified {
-            if self.all_peers_state(|origin| origin.version != own.version) {
+            let has_other_version = |origin: &Origin| origin.version != own.version;
+            if self.all_peers_state(has_other_version) {
                 return Ok(false);
             }
             let has_other_rows =
@@ -77,6 +79,7 @@ impl Other {
         Ok(found.header.framing() == Framing::Counted && found.version == own.version)
     }
 
+    /// Whether every peer that lists the snapshot describes its file, in a way that passes `test`.
     fn all_peers_state(&self, test: impl Fn(&Origin) -> bool) -> bool {
         let passes = |origin: &Option<Origin>| origin.as_ref().is_some_and(&test);
         !self.origins.is_empty() && self.origins.iter().all(passes)
@@ -87,11 +90,10 @@ impl Other {
     pub(super) fn diff(&self, node: &mut Node, timeout: Duration, out: &mut Output) {
         // The node may have deleted its snapshot. An unusable state directory is reported
         // elsewhere.
-        let (Some(own), Some(kept), Ok(download)) = (
-            node.present.get(&self.epoch),
-            node.kept.get_mut(&self.epoch),
-            node.state_dir.file(DOWNLOAD),
-        ) else {
+        let own = node.present.get(&self.epoch);
+        let kept = node.kept.get_mut(&self.epoch);
+        let download = node.state_dir.file(DOWNLOAD);
+        let (Some(own), Some(kept), Ok(download)) = (own, kept, download) else {
             return;
         };
         if kept.record.diff(self.id()).is_some() {
@@ -116,6 +118,8 @@ impl Other {
         Ok(())
     }
 
+    /// Compares the node's file, A, with the download, B. The lines of the result are the names of
+    /// the files, the first differing rows, a summary by table, and the likely causes.
     fn compare_rows(&self, own: &Path, download: &Path, out: &mut Output) -> Result<Diff> {
         let b = &mut Input::file(download);
         let a = &mut artifacts::open(own, Some(b.version), out)?;

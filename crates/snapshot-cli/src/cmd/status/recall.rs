@@ -38,6 +38,7 @@ pub(super) fn compare_claims(facts: &mut Facts, epoch: Epoch, record: &DigestRec
     }
 }
 
+/// Whether a `claim` of an earlier run stands in for its source in this run.
 fn still_counts(claim: &Claim, facts: &Facts, record: &DigestRecord) -> bool {
     // An emptied file, and a full node that has not seen the certification yet, answer without an
     // error. Their silence must not clear `differs`.
@@ -48,6 +49,7 @@ fn still_counts(claim: &Claim, facts: &Facts, record: &DigestRecord) -> bool {
             let lags = facts.chain.is_some() && !facts.is_certified(claim.epoch);
             facts.has_chain_failed || (lags && contradicts_node)
         }
+        // A file that has any entry has answered, and replaces all its earlier lines.
         Claimant::Reference(_) if facts.newest_in_reference().is_some() => false,
         Claimant::Reference(_) => match facts.reference {
             Reference::NotGiven => false,
@@ -60,12 +62,14 @@ fn still_counts(claim: &Claim, facts: &Facts, record: &DigestRecord) -> bool {
 
 /// Whether another store of the same node makes `claim` in this run. A node has only one vote.
 fn is_repeated(claim: &Claim, facts: &Facts) -> bool {
-    let is_same_node = |other: &Claim| {
-        let mut nodes = claim.nodes.iter();
-        let shares_identity = nodes.any(|node| other.nodes.iter().any(|id| id.is_same_node(node)));
-        shares_identity || other.stores.iter().any(|name| claim.stores.contains(name))
-    };
     facts
         .claims_about(claim.epoch)
-        .any(|other| other.id == claim.id && is_same_node(other))
+        .any(|other| other.id == claim.id && is_from_same_node(claim, other))
+}
+
+fn is_from_same_node(claim: &Claim, other: &Claim) -> bool {
+    let speaks_for = |node| other.nodes.iter().any(|id| id.is_same_node(node));
+    let shares_identity = claim.nodes.iter().any(speaks_for);
+    let shares_store = other.stores.iter().any(|name| claim.stores.contains(name));
+    shares_identity || shares_store
 }

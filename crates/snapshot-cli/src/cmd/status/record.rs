@@ -1,5 +1,10 @@
 //! The digests and blob IDs of one of the node's snapshots, and how other snapshots compare with
 //! it.
+//!
+//! A blob ID covers every byte of a file. Equal blob IDs therefore mean equal rows, but different
+//! blob IDs mean different rows only if both files have the same format version and the counted
+//! framing, which nodes write and vote for. The other file's header shows that. Otherwise only a
+//! download can compare the rows. The record keeps the results of both.
 
 use std::collections::BTreeMap;
 
@@ -22,9 +27,10 @@ pub(super) struct DigestRecord {
     pub(super) blob_ids: BTreeMap<u16, Vec<BlobId>>,
     /// Whether the event cursor is known, without which there is no counted framing.
     pub(super) has_cursor: bool,
+    /// The other snapshots that were downloaded and compared row by row.
     pub(super) diffs: Vec<Diff>,
-    /// Whether another blob ID shows that the rows differ. It does not if that snapshot has another
-    /// framing or format version.
+    /// For each other snapshot whose header is known: whether it has the counted framing and this
+    /// format version.
     #[serde(default, rename = "alike")]
     pub(super) is_comparable: BTreeMap<BlobId, bool>,
 }
@@ -39,6 +45,17 @@ pub(super) struct Diff {
     pub(super) differences: u64,
     /// The first rows, the summary by table and the likely causes.
     pub(super) lines: Vec<String>,
+}
+
+/// What a record shows about the rows of another snapshot.
+#[derive(PartialEq, Eq)]
+enum Evidence {
+    SameRows,
+    OtherRows,
+    /// The blob IDs differ, and the other snapshot's header would show whether the rows do.
+    HeaderMissing,
+    /// The blob IDs cannot show whether the rows differ.
+    Incomparable,
 }
 
 impl DigestRecord {
@@ -62,54 +79,62 @@ impl DigestRecord {
 
     /// Whether `id` is known to stand for the node's rows.
     pub(super) fn matches(&self, id: SnapshotId) -> bool {
-        if let Some(diff) = self.diff(id) {
-            let differs_only_in_version = diff.differences == 0 && diff.version != self.version;
-            return diff.same || differs_only_in_version;
-        }
-        match id {
-            SnapshotId::Content(content) => content == self.content,
-            SnapshotId::File(digest) => self.digests.contains(&digest),
-            SnapshotId::Blob(blob_id, shards) => {
-                let own = self.blob_ids.get(&shards);
-                own.is_some_and(|own| own.contains(&blob_id))
-            }
-        }
+        self.evidence(id) == Evidence::SameRows
     }
 
     /// Whether the header of the snapshot `id` would show if its rows differ, and is not known.
     pub(super) fn needs_header(&self, id: SnapshotId) -> bool {
-        let Some((blob_id, shards)) = id.blob() else {
-            return false;
-        };
-        self.has_counted_id(shards)
-            && !self.matches(id)
-            && self.diff(id).is_none()
-            && !self.is_comparable.contains_key(&blob_id)
+        self.evidence(id) == Evidence::HeaderMissing
     }
 
     pub(super) fn rows_of(&self, claim: &Claim) -> Rows {
-        if self.matches(claim.id) {
-            return Rows::Equal;
-        }
-        let Some((blob_id, shards)) = claim.id.blob() else {
-            return Rows::Different;
-        };
-        if self.diff(claim.id).is_some() {
-            return Rows::Different;
-        }
-
-        // The chain and the reference have the blob IDs that nodes vote for. A peer can publish any
-        // file, so its blob ID shows nothing until the header is known.
-        let known = self.is_comparable.get(&blob_id).copied();
-        let is_comparable = known.unwrap_or(!claim.is_of_peer());
-        if is_comparable && self.has_counted_id(shards) {
-            Rows::Different
-        } else {
-            Rows::Unknown
+        match self.evidence(claim.id) {
+            Evidence::SameRows => Rows::Equal,
+            Evidence::OtherRows => Rows::Different,
+            Evidence::Incomparable => Rows::Unknown,
+            // A peer can publish any file, so its blob ID shows nothing until the header is known.
+            Evidence::HeaderMissing if claim.is_of_peer() => Rows::Unknown,
+            // The chain and the reference have the blob IDs that nodes vote for.
+            Evidence::HeaderMissing => Rows::Different,
         }
     }
 
-    fn has_counted_id(&self, shards: u16) -> bool {
-        self.has_cursor && self.blob_ids.contains_key(&shards)
+    fn evidence(&self, id: SnapshotId) -> Evidence {
+        let of_rows = |are_equal: bool| {
+            if are_equal {
+                Evidence::SameRows
+            } else {
+                Evidence::OtherRows
+            }
+        };
+
+        if let Some(diff) = self.diff(id) {
+            let differs_only_in_version = diff.differences == 0 && diff.version != self.version;
+            return of_rows(diff.same || differs_only_in_version);
+        }
+        match id {
+            SnapshotId::Content(content) => of_rows(content == self.content),
+            SnapshotId::File(digest) => of_rows(self.digests.contains(&digest)),
+            SnapshotId::Blob(blob_id, shards) => self.evidence_of_blob_id(blob_id, shards),
+        }
+    }
+
+    fn evidence_of_blob_id(&self, blob_id: BlobId, shards: u16) -> Evidence {
+        // The node may have deleted its file before an ID for this number of shards was needed.
+        let Some(own_ids) = self.blob_ids.get(&shards) else {
+            return Evidence::Incomparable;
+        };
+        if own_ids.contains(&blob_id) {
+            return Evidence::SameRows;
+        }
+        if !self.has_cursor {
+            return Evidence::Incomparable;
+        }
+
+        match self.is_comparable.get(&blob_id) {
+            Some(true) => Evidence::OtherRows,
+            Some(false) => Evidence::Incomparable,
+            None => Evidence::HeaderMissing,
+        }
     }
 }

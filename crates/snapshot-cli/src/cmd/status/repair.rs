@@ -1,4 +1,8 @@
-//! The commands that repair a node that differs.
+//! The commands that repair a node that differs: stop the node, run `bootstrap`, start the node,
+//! and update the verdict.
+//!
+//! `bootstrap` counts the peers again, but without this node. Its options are chosen so that it
+//! cannot install a snapshot that `status` would not accept.
 
 use std::env;
 use std::path::Path;
@@ -45,7 +49,8 @@ impl Repair {
         epoch: Epoch,
         has_aggregator: bool,
     ) -> Self {
-        // `bootstrap` gets all peers, so that it counts again. It would reject the other locations.
+        // `bootstrap` gets all peers that it accepts, so that it counts again. It accepts neither
+        // an unauthenticated peer nor an aggregator, which has no catalog.
         let peers: Vec<Location> = facts
             .peers
             .answers()

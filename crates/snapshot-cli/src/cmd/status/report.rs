@@ -1,4 +1,7 @@
 //! The result of `status`, as text and JSON.
+//!
+//! Building the [`Report`] also sets the exit code, and prints the errors and warnings that go with
+//! the verdict, so that they come before the result.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -80,6 +83,8 @@ impl Report {
             version: record.version,
             rows: record.rows,
         });
+
+        // The vote on chain is about the chain's epoch, so no other snapshot has a weight in it.
         let mut chain = facts.chain.clone();
         if let Some(own) = node.as_ref().and_then(|node| node.blob_id)
             && let Some(chain) = &mut chain
@@ -116,11 +121,10 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
         return None;
     }
 
-    let mut claims = facts
-        .epoch
-        .iter()
-        .flat_map(|ours| facts.claims_about(*ours));
-    let has_support = claims.any(|claim| claim.is(Rows::Equal));
+    let has_support = facts.epoch.is_some_and(|ours| {
+        let mut claims = facts.claims_about(ours);
+        claims.any(|claim| claim.is(Rows::Equal))
+    });
     let (problem, advice) = if has_support && !facts.peers.is_empty() {
         (
             "too few answers confirm this node",

@@ -1,4 +1,19 @@
 //! The verdict, as a pure function of the facts (`docs/operations.md`, "Verdicts").
+//!
+//! 1. Find the newest epoch in which the node's rows are known to be equal to the network's rows,
+//!    or to be different.
+//! 2. Find what differs there, if anything does, and whether a repair may install it.
+//! 3. Take the first status that applies: `differs`, `behind`, `agrees`, `pending`, `unchecked`.
+//!
+//! The chain alone decides an epoch that it has certified. In any other epoch, every line of the
+//! reference must match, and the peers vote together with this node. Each question has its own
+//! voters, because a wrong answer to each does different harm:
+//!
+//! | question | peers that are voters | votes that count |
+//! | --- | --- | --- |
+//! | Does the node differ? | those with this epoch | also the last vote of a peer that fails |
+//! | Does the node agree? | all named peers | the votes of this run |
+//! | May it be repaired? | all named peers | the authenticated votes of this run |
 
 use std::collections::BTreeSet;
 
@@ -45,18 +60,22 @@ pub(super) enum Difference {
     Marks,
 }
 
-pub(super) fn verdict(facts: &Facts) -> Verdict {
-    let compared = newest_comparison(facts);
-    let difference = match compared {
-        Some((epoch, Rows::Different)) => other_rows(facts, epoch),
-        Some((epoch, _)) if facts.epoch == Some(epoch) && lacks_marks(facts) => {
-            Some(Difference::Marks)
-        }
-        _ => None,
-    };
+/// An epoch in which the node's rows are known to be `Equal` or `Different`.
+#[derive(Clone, Copy)]
+struct Comparison {
+    epoch: Epoch,
+    rows: Rows,
+}
 
-    let compared = compared.map(|(epoch, _)| epoch);
-    let (status, reason) = first_row(facts, compared, difference);
+pub(super) fn verdict(facts: &Facts) -> Verdict {
+    let comparison = newest_comparison(facts);
+    let compared = comparison.map(|comparison| comparison.epoch);
+    let difference = comparison.and_then(|comparison| difference_in(facts, comparison));
+
+    let (status, reason) = match facts.epoch {
+        Some(ours) => status_with_snapshot(facts, ours, compared, difference),
+        None => status_without_snapshot(facts),
+    };
     Verdict {
         status,
         reason,
@@ -65,25 +84,13 @@ pub(super) fn verdict(facts: &Facts) -> Verdict {
     }
 }
 
-/// The first row of the table of verdicts that applies.
-fn first_row(
+/// The status of a node whose newest snapshot is from the epoch `ours`, and the reason for it.
+fn status_with_snapshot(
     facts: &Facts,
+    ours: Epoch,
     compared: Option<Epoch>,
     difference: Option<Difference>,
 ) -> (Status, String) {
-    let overdue = overdue(facts);
-    let Some(ours) = facts.epoch else {
-        if let Some(reason) = overdue {
-            let reason = format!("is behind: it has no snapshot since its restore, and {reason}");
-            return (Status::Behind, reason);
-        }
-        if facts.restored.is_some() {
-            let reason = "was repaired, and is pending until its next epoch boundary";
-            return (Status::Pending, reason.to_owned());
-        }
-        return (Status::Behind, "is behind: it has no snapshot".to_owned());
-    };
-
     if let (Some(epoch), Some(difference)) = (compared, difference) {
         let reason = match difference {
             Difference::Rows { .. } => wording::differs(facts, epoch),
@@ -91,7 +98,7 @@ fn first_row(
         };
         return (Status::Differs, reason);
     }
-    if let Some(reason) = overdue {
+    if let Some(reason) = overdue(facts) {
         return (Status::Behind, format!("is behind: {reason}"));
     }
     if compared == Some(ours) && is_confirmed(facts, ours) {
@@ -103,28 +110,56 @@ fn first_row(
     }
 }
 
-/// The newest of the node's epochs that can be compared, with the result.
-fn newest_comparison(facts: &Facts) -> Option<(Epoch, Rows)> {
-    let looked_at = facts.claims.iter().filter(|claim| claim.rows.is_some());
-    let epochs: BTreeSet<Epoch> = looked_at.map(|claim| claim.epoch).collect();
-    epochs
-        .into_iter()
-        .rev()
-        .map(|epoch| (epoch, compare_with_network(facts, epoch)))
-        .find(|(_, rows)| *rows != Rows::Unknown)
+/// The status of a node that has no snapshot of its present tables, and the reason for it.
+fn status_without_snapshot(facts: &Facts) -> (Status, String) {
+    if facts.restored.is_none() {
+        return (Status::Behind, "is behind: it has no snapshot".to_owned());
+    }
+    if let Some(reason) = overdue(facts) {
+        let reason = format!("is behind: it has no snapshot since its restore, and {reason}");
+        return (Status::Behind, reason);
+    }
+    let reason = "was repaired, and is pending until its next epoch boundary";
+    (Status::Pending, reason.to_owned())
+}
+
+fn newest_comparison(facts: &Facts) -> Option<Comparison> {
+    // A claim has `rows` if the node has a record of that epoch.
+    let evaluated = facts.claims.iter().filter(|claim| claim.rows.is_some());
+    let epochs: BTreeSet<Epoch> = evaluated.map(|claim| claim.epoch).collect();
+
+    for epoch in epochs.into_iter().rev() {
+        let rows = compare_with_network(facts, epoch);
+        if rows != Rows::Unknown {
+            return Some(Comparison { epoch, rows });
+        }
+    }
+    None
+}
+
+fn difference_in(facts: &Facts, comparison: Comparison) -> Option<Difference> {
+    if comparison.rows == Rows::Different {
+        return other_rows(facts, comparison.epoch);
+    }
+
+    // Marks are compared only in the node's newest epoch.
+    let is_newest = facts.epoch == Some(comparison.epoch);
+    if is_newest && lacks_marks(facts) {
+        return Some(Difference::Marks);
+    }
+    None
 }
 
 /// Compares the node's snapshot of `epoch` with the network's.
 ///
 /// A source that failed counts with what it said before, so that a failure changes no result.
-/// `is_confirmed` and `other_rows` do without such claims.
 pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
     let claims = facts.deciding(epoch);
     if claims.is_empty() {
         return Rows::Unknown;
     }
 
-    // The chain, and every line of the reference, must match.
+    // A claim of the chain or of the reference is binding: it cannot be outvoted.
     let (of_peers, binding): (Vec<&Claim>, Vec<&Claim>) =
         claims.iter().partition(|claim| claim.is_of_peer());
     if binding.iter().any(|claim| claim.is(Rows::Different)) || is_outnumbered(&of_peers) {
@@ -141,8 +176,8 @@ pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
     }
 }
 
-/// Whether the node's side is not more than half of those who have the epoch. A snapshot that
-/// cannot be compared may be on the node's side.
+/// Whether the node lacks a majority among itself and the peers that have the epoch. A snapshot
+/// that cannot be compared may be on the node's side, so it counts for the node.
 fn is_outnumbered(of_peers: &[&Claim]) -> bool {
     let votes = of_peers.iter().enumerate().map(|(node, claim)| Vote {
         node,
@@ -153,7 +188,8 @@ fn is_outnumbered(of_peers: &[&Claim]) -> bool {
     !count.has_majority(|rows| *rows != Rows::Different)
 }
 
-/// Whether the node's snapshot of `epoch` wins among all voters, on the strength of `claims`.
+/// Whether the node's snapshot of `epoch` has a majority among the node and all named peers. A peer
+/// without one of the `claims` is a voter that does not support it.
 fn wins_among_peers(facts: &Facts, epoch: Epoch, claims: &[&Claim]) -> bool {
     let rows_of_voter = |voter: &str| {
         let source = Claimant::Peer(voter.to_owned());
@@ -188,23 +224,31 @@ fn other_rows(facts: &Facts, epoch: Epoch) -> Option<Difference> {
     let mut different = facts.deciding(epoch);
     different.retain(|claim| claim.is(Rows::Different));
 
-    // A repair needs a winner that `bootstrap` would find too, so a forgeable answer is no vote.
-    // The node counts as a voter, or each side of a tie would be told to install the other's rows.
-    let peers = facts.peers.without_forgeable_answers();
-    let count = peers.snapshots(epoch).with_own_vote(None);
-    let winner = count.winner().copied().map(SnapshotId::from);
-    let is_winner = |claim: &Claim| claim.source == Claimant::Chain || Some(claim.id) == winner;
+    let winner = winner_for_repair(facts, epoch);
+    let wins = |claim: &&&Claim| claim.source == Claimant::Chain || Some(claim.id) == winner;
+    if let Some(claim) = different.iter().find(wins) {
+        return Some(Difference::Rows {
+            other: claim.id,
+            is_winner: true,
+        });
+    }
 
-    // Without a winner, a blob ID explains more than a digest, because it can be downloaded.
-    let claim = different
-        .iter()
-        .find(|claim| is_winner(claim))
-        .or_else(|| different.iter().find(|claim| claim.id.blob().is_some()))
-        .or(different.first())?;
+    // A blob ID explains more than a digest, because its snapshot can be downloaded.
+    let with_blob_id = different.iter().find(|claim| claim.id.blob().is_some());
+    let claim = with_blob_id.or(different.first())?;
     Some(Difference::Rows {
         other: claim.id,
-        is_winner: is_winner(claim),
+        is_winner: false,
     })
+}
+
+/// The peers' snapshot of `epoch` that a node which differs may install.
+fn winner_for_repair(facts: &Facts, epoch: Epoch) -> Option<SnapshotId> {
+    // `bootstrap` must find the same winner, and it accepts no answer that can be forged.
+    let peers = facts.peers.without_forgeable_answers();
+    // The node counts as a voter, or each side of a tie would be told to install the other's rows.
+    let count = peers.snapshots(epoch).with_own_vote(None);
+    count.winner().copied().map(SnapshotId::from)
 }
 
 fn lacks_marks(facts: &Facts) -> bool {
@@ -222,6 +266,7 @@ pub(super) fn overdue(facts: &Facts) -> Option<String> {
     }
 
     match &facts.chain {
+        // One epoch is no sign yet: the node writes its snapshot some time after the boundary.
         Some(chain) if chain.epoch.0.saturating_sub(ours.0) >= 2 => {
             Some(format!("the chain is in epoch {}", chain.epoch))
         }
@@ -235,23 +280,16 @@ pub(super) fn overdue(facts: &Facts) -> Option<String> {
 /// The source that can be expected to answer about `ours`, if that answer can then be compared.
 fn answer_due(facts: &Facts, ours: Epoch) -> Option<Due> {
     let previous = Epoch(ours.0.saturating_sub(1));
-    // If the previous answers could not be compared, neither can the next ones.
-    let is_stuck = compare_with_network(facts, previous) == Rows::Unknown
-        && facts
-            .deciding(previous)
-            .iter()
-            .any(|claim| claim.is(Rows::Unknown));
-    let can_compare = !is_stuck && facts.reference != Reference::Unread && !facts.is_state_lost;
-    if !can_compare || facts.is_certified(ours) {
+    if facts.is_certified(ours) || !can_compare_next_answer(facts, previous) {
         return None;
     }
 
-    if let Some(chain) = &facts.chain
-        && chain.epoch == ours
-        && (facts.is_certified(previous) || chain.vote.is_some())
-        && chain.can_certify()
-    {
-        return Some(Due::Chain);
+    if let Some(chain) = &facts.chain {
+        // The contract of some networks certifies nothing.
+        let certifies_snapshots = facts.is_certified(previous) || chain.vote.is_some();
+        if certifies_snapshots && chain.epoch == ours && chain.can_certify() {
+            return Some(Due::Chain);
+        }
     }
 
     let absent = facts.peers.absent(ours);
@@ -262,4 +300,17 @@ fn answer_due(facts: &Facts, ours: Epoch) -> Option<Due> {
         return Some(Due::Reference);
     }
     None
+}
+
+/// Whether waiting can help. If it cannot, the node must not stay `pending` forever.
+fn can_compare_next_answer(facts: &Facts, previous: Epoch) -> bool {
+    if facts.reference == Reference::Unread || facts.is_state_lost {
+        return false;
+    }
+
+    // If the answers about the previous epoch could not be compared, neither can the next ones.
+    let claims = facts.deciding(previous);
+    let had_incomparable_answer = claims.iter().any(|claim| claim.is(Rows::Unknown));
+    let stayed_undecided = compare_with_network(facts, previous) == Rows::Unknown;
+    !(had_incomparable_answer && stayed_undecided)
 }

@@ -1,7 +1,13 @@
-//! The output lines, digest files and exit codes of `blob-snapshot-watch`.
+//! `status --as-watch`: the output lines, files and exit codes of the script `blob-snapshot-watch`,
+//! which hosts that were set up with release 0.1 still run.
 //!
-//! Unlike `status`, it reports on every artifact, and succeeds without a source: it then only
-//! derives digests.
+//! 1. For each of the node's snapshots and checkpoints, it prints the content digest, saves that
+//!    in the file `digest_epoch_<N>`, and compares it with the sources.
+//! 2. If nothing has failed, it also asks for the verdict, which covers epochs whose files the node
+//!    has deleted.
+//!
+//! Every difference is an error, and the first error sets the exit code. Unlike `status`, it
+//! succeeds without a source: it then only derives digests.
 
 use std::fmt::Display;
 use std::fs;
@@ -9,7 +15,7 @@ use std::path::Path;
 
 use snapshot_format::{ContentDigest, Epoch};
 
-use super::facts::{Claim, Rows, SnapshotId};
+use super::facts::{Rows, SnapshotId};
 use super::gather::Check;
 use super::node::Node;
 use super::report::why_unchecked;
@@ -18,16 +24,7 @@ use crate::error::{CliError, Result};
 use crate::output::{Escaped, Output};
 
 pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
-    let mut errors = Vec::new();
-    for (epoch, path) in check.node.present.clone() {
-        if let Err(error) = examine(&mut check, epoch, &path, out) {
-            // The node removes an artifact that is superseded.
-            let is_gone = matches!(path.try_exists(), Ok(false));
-            if !is_gone {
-                errors.push(error);
-            }
-        }
-    }
+    let mut errors = examine_all(&mut check, out);
     if check.node.present.is_empty() {
         let dir = check.args.snapshot_dir()?;
         out.line(format_args!("nothing in {} yet", Escaped(dir.display())))?;
@@ -37,10 +34,10 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
     if errors.is_empty() && has_source {
         errors = judge(&mut check, out);
     } else if let Some(reason) = overdue(&check.facts) {
-        errors.push(CliError::unexpected(format!(
-            "this node is behind: {reason}"
-        )));
+        let message = format!("this node is behind: {reason}");
+        errors.push(CliError::unexpected(message));
     }
+
     errors.append(&mut check.sources.errors);
     errors.extend(check.node.save(out).err());
 
@@ -53,40 +50,48 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
     Ok(())
 }
 
+fn examine_all(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
+    let mut errors = Vec::new();
+    for (epoch, path) in check.node.present.clone() {
+        if let Err(error) = examine(check, epoch, &path, out) {
+            // The node removes an artifact that is superseded.
+            let is_gone = matches!(path.try_exists(), Ok(false));
+            if !is_gone {
+                errors.push(error);
+            }
+        }
+    }
+    errors
+}
+
 /// Derives the digest of one artifact, writes it to its digest file, and compares it.
 fn examine(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -> Result<()> {
     check.update(epoch, out)?;
     let record = &check.node.kept[&epoch].record;
     let content = record.content;
+
     let claims = check.facts.deciding(epoch);
-    let with_rows = |rows: Rows| -> Vec<&Claim> {
-        let all = claims.iter().copied();
-        all.filter(|claim| record.rows_of(claim) == rows).collect()
+    let ids_with = |rows: Rows| -> Vec<SnapshotId> {
+        let matching = claims.iter().filter(|claim| record.rows_of(claim) == rows);
+        matching.map(|claim| claim.id).collect()
     };
-    let equal = with_rows(Rows::Equal);
+    let equal = ids_with(Rows::Equal);
+    let different = ids_with(Rows::Different);
 
-    // The second line of the digest file is the file digest, if the reference has confirmed one.
     let was_derived = read_digest_file(&check.node, epoch) == Some(content);
-    let confirmed = equal
-        .iter()
-        .find(|claim| matches!(claim.id, SnapshotId::File(_)));
-    if !was_derived || confirmed.is_some() {
-        let mut text = format!("{content}\n");
-        if let Some(claim) = confirmed {
-            text += &format!("{}\n", claim.id);
-        }
-        check
-            .node
-            .state_dir
-            .write(&digest_file(epoch), &text, out)?;
+    let file_digest = equal.iter().find(|id| matches!(id, SnapshotId::File(_)));
+    if !was_derived || file_digest.is_some() {
+        write_digest_file(&check.node, epoch, content, file_digest, out)?;
     }
 
-    if let Some(claim) = with_rows(Rows::Different).first() {
-        return Err(mismatch(path.display(), record.own(claim.id), claim.id));
+    if let Some(&expected) = different.first() {
+        return Err(mismatch(path.display(), record.own(expected), expected));
     }
+
+    let sources_have_only_other_epochs = claims.is_empty() && !check.facts.claims.is_empty();
     let compared = if !equal.is_empty() {
         ", as expected"
-    } else if claims.is_empty() && !check.facts.claims.is_empty() {
+    } else if sources_have_only_other_epochs {
         ", which the reference does not list"
     } else {
         ""
@@ -95,26 +100,28 @@ fn examine(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -
     out.line(format_args!("epoch {epoch}: {content}{compared}{before}"))
 }
 
-/// The errors that the verdict shows, also about epochs whose artifacts are gone.
+/// Turns the verdict into errors.
 fn judge(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
     let mut errors = Vec::new();
-    errors.extend(check.compare(out).err());
+    if let Err(error) = check.compare(out) {
+        errors.push(error);
+    }
+
     let verdict = verdict(&check.facts);
     if verdict.status == Status::Behind {
-        errors.push(CliError::unexpected(format!(
-            "this node {}",
-            verdict.reason
-        )));
+        let message = format!("this node {}", verdict.reason);
+        errors.push(CliError::unexpected(message));
     }
+    // A reference or a peer may omit an epoch. A chain that has no answer is an error.
     let has_only_chain = check.args.peer.is_empty() && check.args.reference.is_none();
     if has_only_chain {
         errors.extend(why_unchecked(&check.facts, &verdict));
     }
 
     if let Some(epoch) = verdict.compared {
+        let record = check.node.record(epoch);
         for claim in check.facts.deciding(epoch) {
             if claim.is(Rows::Different) {
-                let record = check.node.record(epoch);
                 let own = record.and_then(|record| record.own(claim.id));
                 errors.push(mismatch(format!("epoch {epoch}"), own, claim.id));
             }
@@ -124,8 +131,15 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
     errors
 }
 
-/// Compares the newest epoch that has only a digest file, as release 0.1 leaves them, unless a
-/// later epoch was `compared`.
+/// The content digest in one of the node's digest files, and a source's digest for that epoch.
+struct DigestPair {
+    epoch: Epoch,
+    own: ContentDigest,
+    expected: ContentDigest,
+}
+
+/// Compares a past epoch of which only the digest file is left, as after an upgrade from release
+/// 0.1. Only the latest such epoch counts, and only if the verdict has not `compared` a later one.
 fn compare_digest_files(check: &Check<'_>, compared: Option<Epoch>) -> Option<CliError> {
     let node = &check.node;
     let newest = check.facts.epoch?;
@@ -136,29 +150,48 @@ fn compare_digest_files(check: &Check<'_>, compared: Option<Epoch>) -> Option<Cl
 
     let mut pairs = Vec::new();
     for claim in &check.facts.claims {
-        if let SnapshotId::Content(expected) = claim.id
-            && Some(claim.epoch) > compared
-            && claim.epoch < newest
-            && let Some(own) = read_digest_file(node, claim.epoch)
+        let epoch = claim.epoch;
+        let is_after_compared = compared.is_none_or(|compared| epoch > compared);
+        if is_after_compared
+            && epoch < newest
+            && let SnapshotId::Content(expected) = claim.id
+            && let Some(own) = read_digest_file(node, epoch)
         {
-            pairs.push((claim.epoch, own, expected));
+            pairs.push(DigestPair {
+                epoch,
+                own,
+                expected,
+            });
         }
     }
 
-    let latest = pairs.iter().map(|(epoch, ..)| *epoch).max()?;
-    let (_, own, expected) = pairs
-        .into_iter()
-        .rfind(|(epoch, own, expected)| *epoch == latest && own != expected)?;
-    let expected = SnapshotId::Content(expected);
+    let latest = pairs.iter().map(|pair| pair.epoch).max()?;
+    pairs.retain(|pair| pair.epoch == latest && pair.own != pair.expected);
+    let wrong = pairs.last()?;
     Some(mismatch(
         format!("epoch {latest}"),
-        Some(own.to_string()),
-        expected,
+        Some(wrong.own.to_string()),
+        SnapshotId::Content(wrong.expected),
     ))
 }
 
 fn digest_file(epoch: Epoch) -> String {
     format!("digest_epoch_{epoch}")
+}
+
+/// Writes the content digest, and on a second line the file digest if the reference confirms one.
+fn write_digest_file(
+    node: &Node,
+    epoch: Epoch,
+    content: ContentDigest,
+    file_digest: Option<&SnapshotId>,
+    out: &mut Output,
+) -> Result<()> {
+    let text = match file_digest {
+        Some(file_digest) => format!("{content}\n{file_digest}\n"),
+        None => format!("{content}\n"),
+    };
+    node.state_dir.write(&digest_file(epoch), &text, out)
 }
 
 fn read_digest_file(node: &Node, epoch: Epoch) -> Option<ContentDigest> {

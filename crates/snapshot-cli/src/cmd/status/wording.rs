@@ -130,6 +130,7 @@ fn sources(facts: &Facts, epoch: Epoch, claims: &[&Claim], rows: Rows) -> String
 
     let mut matching = claims.to_vec();
     matching.retain(|claim| claim.is(rows));
+    // The other claims are lines of the reference.
     let (peers, lines): (Vec<&Claim>, Vec<&Claim>) =
         matching.iter().partition(|claim| claim.is_of_peer());
     let voters = facts.peers.snapshots(epoch).votes().len();

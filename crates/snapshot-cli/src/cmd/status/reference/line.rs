@@ -1,0 +1,217 @@
+//! Finds the epoch and the digests or blob IDs in one line of the reference file.
+//!
+//! The line has no fixed syntax. Its words are recognized by their shape, and all others are
+//! skipped. Each of these lines gives a value for epoch 11:
+//!
+//! ```text
+//! 11 BLOB_ID
+//! CONTENT_DIGEST  FILE_DIGEST  11  snapshot.bin      from `blob-snapshot digest`
+//! BLOB_ID  db/snapshot_epoch_11.bin                  from `blob-snapshot blob-id`
+//! 12:00:05 INFO epoch=11 blob_id=BLOB_ID             from a log
+//! node-b,7,11,BLOB_ID                                below a heading whose third column is `epoch`
+//! ```
+
+use snapshot_file::naming::ArtifactName;
+use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
+
+use crate::decimal;
+
+/// The characters other than white space that separate words.
+const PUNCTUATION: &str = ",;:|\"'=()[]{}<>`";
+/// The characters that separate the columns of a table.
+const COLUMN_SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
+
+#[derive(Clone, Copy)]
+pub(crate) enum Value {
+    Blob(BlobId),
+    Content(ContentDigest),
+    File(Digest),
+}
+
+/// What one line has.
+pub(super) enum Line {
+    /// An empty line or a comment.
+    Ignored,
+    /// A title or the heading of a table, with the position of the column `epoch`.
+    Heading(Option<usize>),
+    Values(Epoch, Vec<Value>),
+    Invalid(Problem),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Problem {
+    NoEpochWithDigest,
+    Mistyped,
+    SeveralNumbers,
+}
+
+impl Problem {
+    pub(super) const fn text(self) -> &'static str {
+        match self {
+            Self::NoEpochWithDigest => {
+                "has no epoch with a digest: write the epoch and then a blob ID or the first \
+                 digest from `blob-snapshot digest`"
+            }
+            Self::Mistyped => "has an invalid digest or blob ID: copy it again",
+            Self::SeveralNumbers => {
+                "has several numbers that could be the epoch: add the heading `epoch` above its \
+                 column"
+            }
+        }
+    }
+}
+
+/// Classifies `line`. `epoch_column` is the position of `epoch` in an earlier heading, and
+/// `has_entries` says whether an earlier line had values.
+pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: bool) -> Line {
+    let words = words(line);
+    let Some(first_word) = words.first() else {
+        return Line::Ignored;
+    };
+    let values = values(&words);
+    let epoch = find_epoch(line, &words, epoch_column);
+
+    // `words` keeps a first word such as `#Mainnet` or `#N/A`. It starts a comment, unless it is a
+    // spreadsheet's error in place of the epoch. Such a line has values and no epoch.
+    let lacks_only_epoch = !values.is_empty() && epoch == Err(Problem::NoEpochWithDigest);
+    if first_word.starts_with('#') && !lacks_only_epoch {
+        return Line::Ignored;
+    }
+
+    if values.is_empty() {
+        return classify_without_values(line, &words, has_entries);
+    }
+    if words.iter().any(|word| is_mistyped(word)) {
+        return Line::Invalid(Problem::Mistyped);
+    }
+    match epoch {
+        Ok(epoch) => Line::Values(epoch, values),
+        Err(problem) => Line::Invalid(problem),
+    }
+}
+
+/// A line without values must be a title or a heading, and must come before the first entry.
+fn classify_without_values(line: &str, words: &[&str], has_entries: bool) -> Line {
+    let column = cells(line).position(|cell| cell.eq_ignore_ascii_case("epoch"));
+    // "epoch 11" is an entry whose value is missing.
+    let is_heading = column.is_some() && labeled_epoch(words).is_none();
+    let is_title = !line.contains(|c: char| c.is_ascii_digit());
+
+    if !has_entries && (is_heading || is_title) {
+        return Line::Heading(column);
+    }
+    Line::Invalid(Problem::NoEpochWithDigest)
+}
+
+/// The words before a comment. `#N/A` and the other errors of spreadsheets do not start one.
+fn words(line: &str) -> Vec<&str> {
+    let starts_comment = |word: &str| {
+        let rest = word.strip_prefix('#');
+        rest.is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_uppercase()))
+    };
+    line.split(|c: char| c.is_whitespace() || PUNCTUATION.contains(c))
+        .map(|word| word.trim_end_matches('.'))
+        .filter(|word| !word.is_empty())
+        .take_while(|word| !starts_comment(word))
+        .collect()
+}
+
+/// The columns of a table. With separators, they can be empty or contain spaces.
+fn cells(line: &str) -> impl Iterator<Item = &str> {
+    let cells: Vec<&str> = if line.contains(COLUMN_SEPARATORS) {
+        line.split(COLUMN_SEPARATORS).collect()
+    } else {
+        line.split(' ').filter(|cell| !cell.is_empty()).collect()
+    };
+    cells.into_iter().map(|cell| cell.trim_matches([' ', '"']))
+}
+
+fn values(words: &[&str]) -> Vec<Value> {
+    let mut values: Vec<Value> = words.iter().filter_map(|word| parse_value(word)).collect();
+    // `digest` prints the file digest too, which differs between the framings of the same rows.
+    let is_content = |value: &Value| matches!(value, Value::Content(_));
+    if values.iter().any(is_content) {
+        values.retain(|value| !matches!(value, Value::File(_)));
+    }
+    values
+}
+
+/// The length of a word says which kind of value it is.
+fn parse_value(word: &str) -> Option<Value> {
+    let lower = word.to_ascii_lowercase();
+    let hex = lower.strip_prefix("0x").unwrap_or(&lower);
+    match hex.len() {
+        16 => hex.parse().ok().map(Value::File),
+        64 => hex.parse().ok().map(Value::Content),
+        // The chain shows a blob ID as a decimal number, and Walrus's tools show it in Base64.
+        65.. => decimal::parse(word).ok().map(Value::Blob),
+        _ => word.parse().ok().map(Value::Blob),
+    }
+}
+
+/// Whether `word` is a digest or a blob ID with a few characters too many or too few.
+fn is_mistyped(word: &str) -> bool {
+    let hex = word.strip_prefix("0x").unwrap_or(word);
+    let is_hex = hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match hex.len() {
+        // A file digest has 16 digits. A word of only decimal digits is more likely a time or size.
+        14 | 15 | 17 | 18 => is_hex && hex.parse::<u64>().is_err(),
+        // A blob ID has 43 characters.
+        40..=44 => {
+            let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+            let has_both_cases = word != word.to_lowercase() && word != word.to_uppercase();
+            has_both_cases && word.bytes().all(is_base64) && word.parse::<BlobId>().is_err()
+        }
+        // A content digest has 64 digits.
+        48..=63 | 65..=69 => is_hex,
+        _ => false,
+    }
+}
+
+/// The epoch of a line. `column` is the position of the heading `epoch`.
+fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch, Problem> {
+    let cell = column.and_then(|column| cells(line).nth(column));
+    if let Some(epoch) = cell.and_then(parse_epoch) {
+        return Ok(epoch);
+    }
+
+    let before_values: Vec<Epoch> = words
+        .iter()
+        .take_while(|word| parse_value(word).is_none())
+        .filter_map(|word| parse_epoch(word))
+        .collect();
+    match before_values[..] {
+        [only] => Ok(only),
+        [] => {
+            let after_values = words.iter().find_map(|word| parse_epoch(word));
+            let epoch = after_values.or_else(|| epoch_in_path(words.last()?));
+            epoch.ok_or(Problem::NoEpochWithDigest)
+        }
+        // The other numbers may be a time, for example.
+        _ => labeled_epoch(words).ok_or(Problem::SeveralNumbers),
+    }
+}
+
+fn parse_epoch(word: &str) -> Option<Epoch> {
+    // A spreadsheet may write 11 as 11.0.
+    let digits = word.strip_suffix(".0").unwrap_or(word);
+    // A longer word is a digest that happens to begin with zeros.
+    if digits.len() > 10 {
+        return None;
+    }
+    digits.parse().ok().map(Epoch)
+}
+
+/// The number after the word `epoch`.
+fn labeled_epoch(words: &[&str]) -> Option<Epoch> {
+    let label = words
+        .iter()
+        .position(|word| word.eq_ignore_ascii_case("epoch"))?;
+    parse_epoch(words.get(label + 1)?)
+}
+
+/// `blob-id` prints the epoch only as a part of the path.
+fn epoch_in_path(path: &str) -> Option<Epoch> {
+    let file_name = path.rsplit('/').next()?;
+    Some(ArtifactName::parse(file_name)?.epoch)
+}
