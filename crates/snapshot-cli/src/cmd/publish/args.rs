@@ -1,23 +1,16 @@
-//! The options of `publish`, and the list of invalid blobs that they name.
+//! The options and help of `publish`.
 
 use std::num::NonZeroU32;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::builder::ArgPredicate;
 use clap::{Args, ValueHint};
-use snapshot_file::filesystem::{parent, require_writable_dir};
-use snapshot_file::naming::invalid_blobs_path;
-use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_transport::Location;
-use snapshot_trust::{InvalidBlobsCertificate, ShardCount};
+use snapshot_trust::ShardCount;
 
 use crate::args::positive;
-use crate::error::{Result, with_exit_codes};
-use crate::hint::quoted_path;
-use crate::input::{
-    CertificateArgs, Source, Summary, location, mismatch, read_list, shards, writing_command,
-};
-use crate::output::{Output, require_outside};
+use crate::error::with_exit_codes;
+use crate::input::{CertificateArgs, Source, location, shards};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and \
@@ -63,7 +56,7 @@ pub(crate) struct PublishArgs {
     /// List of invalid blobs to publish with a version 1 snapshot [default: the list next to the
     /// snapshot, if any]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    invalid_blobs: Option<PathBuf>,
+    pub(super) invalid_blobs: Option<PathBuf>,
     /// Where to publish; repeat for more locations
     #[arg(long, value_name = "LOCATION", required = true, value_parser = location())]
     pub(super) to: Vec<Location>,
@@ -86,63 +79,4 @@ pub(crate) struct PublishArgs {
     pub(super) dry_run: bool,
     #[command(flatten)]
     pub(super) certificates: CertificateArgs,
-}
-
-pub(super) type CertifiedList = (InvalidBlobs, Option<InvalidBlobsCertificate>);
-
-impl PublishArgs {
-    /// The command that writes the list of invalid blobs, and the option that `publish` then needs.
-    pub(super) fn list_command(&self, epoch: Epoch) -> (String, String) {
-        let usual = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
-        let snapshot = match &self.file {
-            Some(Source::File(snapshot)) => snapshot,
-            _ => &usual,
-        };
-        let directory = parent(snapshot).canonicalize().unwrap_or_default();
-        let is_database = |dir: &&Path| dir.join("CURRENT").is_file();
-        let db = directory.ancestors().find(is_database);
-        // Nothing is written inside a database, where a node keeps its snapshots.
-        let is_usable = require_outside(snapshot, &directory, "").is_ok()
-            && require_writable_dir(&directory).is_ok();
-        let next_to_it = invalid_blobs_path(snapshot);
-        let list = match &self.invalid_blobs {
-            Some(list) => list.clone(),
-            None if is_usable => next_to_it.clone(),
-            None => invalid_blobs_path(&usual),
-        };
-        let option =
-            (list != next_to_it).then(|| format!(" with --invalid-blobs {}", quoted_path(&list)));
-        let command = writing_command(db.unwrap_or("/path/to/db".as_ref()), snapshot, &list);
-        (command, option.unwrap_or_default())
-    }
-
-    pub(super) fn list(
-        &self,
-        snapshot: &Summary,
-        out: &mut Output,
-    ) -> Result<Option<CertifiedList>> {
-        let epoch = snapshot.header.epoch();
-        let needs_list = !snapshot.version.has_marks();
-        let beside = match &self.file {
-            Some(Source::File(snapshot)) if needs_list => {
-                Some(invalid_blobs_path(snapshot)).filter(|it| it.exists())
-            }
-            _ => None,
-        };
-        let Some(path) = self.invalid_blobs.clone().or(beside) else {
-            if needs_list {
-                let (command, option) = self.list_command(epoch);
-                out.note(format_args!(
-                    "there is no list of invalid blobs next to the snapshot, and a restore needs \
-                     one: create it with `{command}`, then publish again{option}"
-                ));
-            }
-            // A certificate without a list is an error.
-            return self.certificates.read_for_list("", None, out).map(|_| None);
-        };
-        let (list, name) = (read_list(&path)?, path.display().to_string());
-        out.require_expected(mismatch(&name, "epoch", Some(epoch), list.epoch()))?;
-        let certificate = self.certificates.read_for_list(&name, Some(&list), out)?;
-        Ok(Some((list, certificate)))
-    }
 }

@@ -1,7 +1,13 @@
 //! `publish`: puts a snapshot, and what proves it, where other machines can fetch it.
+//!
+//! This file publishes a snapshot that the operator names. `node` is `publish --config`, which
+//! finds the snapshot itself. Both send a `publication` to each location.
 
 mod args;
+mod list;
 mod node;
+mod node_files;
+mod node_store;
 mod plan;
 mod publication;
 mod report;
@@ -56,7 +62,7 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     }
 
     publication.certificate = certificate;
-    publication.list = args.list(&summary, out)?;
+    publication.list = list::read(args, &summary, out)?;
     publication.warn_of_foreign_list(out)?;
 
     publication.introduce(out)?;
@@ -67,12 +73,13 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
         locations.push(report(location, published, args.dry_run, out)?);
     }
 
+    let sent_list = publication.list.as_ref();
     out.json_result(&PublishReport {
         dry_run: args.dry_run,
         snapshot: (&summary).into(),
         blob_id: publication.metadata.blob_id(),
         n_shards: shards.get(),
-        invalid_blobs: publication.list.as_ref().map(|it| (&it.0).into()),
+        invalid_blobs: sent_list.map(|sent| ListReport::from(&sent.list)),
         locations,
     })
 }

@@ -1,33 +1,27 @@
 //! `publish --config`: keeps stores up to date with the snapshots that a running node writes.
 //!
-//! For each store, this withdraws what may be wrong, checks whether the newest snapshot is there,
-//! and sends it otherwise. `plan` makes the decisions.
+//! For each store, this withdraws what may be wrong (`node_store`), and then sends the node's
+//! newest snapshot with its list of invalid blobs, unless the store has both. A timer runs it every
+//! hour, so the usual run reads neither the snapshot nor the database.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
-use std::{fs, io};
+use std::path::Path;
 
 use serde_json::json;
-use snapshot_file::SnapshotReader;
-use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, Header, InvalidBlobs};
-use snapshot_transport::{
-    Catalog, Files, Location, Origin, Published, Store, StoreError, verify_daily,
-};
+use snapshot_transport::{Catalog, Files, Location, Origin, Published};
 use snapshot_trust::ShardCount;
 
 use super::args::PublishArgs;
+use super::list::CertifiedList;
+use super::node_files;
+use super::node_store::{Reconciled, StoredCopy, reconcile};
 use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::report;
-use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
-use crate::input::artifacts::{restore_record, restored_snapshot};
-use crate::input::{ChainArgs, Source, host_id, mismatch, read_chain, with_store};
+use crate::input::{ChainArgs, Source, mismatch, read_chain, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
-use crate::peers::NodeId;
 
 pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result<()> {
     let is_publisher = |location: &Location| matches!(location, Location::Walrus(_));
@@ -56,7 +50,8 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     for location in &args.to {
         let published = loop {
             let published = node.publish(&holdings, location, out);
-            // At a boundary, the node writes a newer snapshot and deletes this one.
+            // At a boundary, the node writes a newer snapshot and deletes this one. The result is
+            // then outdated, whether it is a success or an error.
             let latest = node.holdings()?;
             if latest == holdings {
                 break published;
@@ -76,42 +71,9 @@ struct Node<'a> {
     chain: &'a ChainArgs,
 }
 
-/// The state of a store's copy of the node's newest snapshot.
-#[derive(PartialEq)]
-enum StoredCopy {
-    Complete,
-    Incomplete,
-    Corrupt,
-}
-
 impl<'a> Node<'a> {
     fn holdings(&self) -> Result<Holdings> {
-        let id = NodeId::new(&self.chain.node_names()?, host_id(self.db));
-        let written = self.newest_written()?;
-        let restored = restore_record(self.db)?;
-        Ok(Holdings::new(
-            id,
-            restored,
-            written,
-            kept_by_restore(self.db),
-        ))
-    }
-
-    fn newest_written(&self) -> Result<Option<SnapshotFile>> {
-        let dir = self.db.join(SNAPSHOTS);
-        // The node creates the directory at its first boundary.
-        if !dir.exists() && self.db.join("CURRENT").exists() {
-            return Ok(None);
-        }
-
-        // The node may delete the file while its directory is read.
-        let newest = newest_in(&dir).or_else(|_| newest_in(&dir));
-        newest.map_err(|error| {
-            let context = format!("cannot read the snapshots in {}", dir.display());
-            CliError::new("snapshot", error).context(context).advise(
-                "check storage_path and that the disk is mounted, and run as the node's user",
-            )
-        })
+        node_files::holdings(self.db, &self.chain.node_names()?)
     }
 
     fn publish(
@@ -122,11 +84,11 @@ impl<'a> Node<'a> {
     ) -> Result<Published> {
         require_mounted(location)?;
         let dry_run = self.args.dry_run;
-        let (withdrawn, catalog, copy) = with_store(location, out, |store| {
-            let (withdrawn, catalog) = reconcile(store, holdings, dry_run)?;
-            let copy = examine_copy(store, &catalog, holdings, dry_run)?;
-            Ok((withdrawn, catalog, copy))
-        })?;
+        let Reconciled {
+            catalog,
+            withdrawn,
+            copy,
+        } = with_store(location, out, |store| reconcile(store, holdings, dry_run))?;
         if !withdrawn.is_empty() {
             out.warn(format_args!(
                 "{}: withdrawing the epochs from before the restore, which may be wrong: {}",
@@ -147,15 +109,9 @@ impl<'a> Node<'a> {
         }
 
         let mut publication = self.read(holdings, file, holdings.key(&catalog), out)?;
-        let blob_id = publication.metadata.blob_id();
-        let has_same_snapshot = catalog
-            .get(file.epoch)
-            .is_some_and(|entry| entry.blob_id == blob_id);
-        if has_same_snapshot && holdings.has_former_list(&catalog, file.epoch) {
+        if needs_list_replaced(holdings, &catalog, &publication) {
             // A list that others have signed is not this node's to replace.
-            let name = Files::of(file.epoch).list_certificate;
-            let files = with_store(location, out, |store| store.list())?;
-            publication.may_replace |= files.iter().all(|(stored, _)| *stored != name);
+            publication.may_replace |= !has_list_certificate(location, file.epoch, out)?;
         }
         if copy == StoredCopy::Corrupt {
             out.warn(format_args!(
@@ -210,7 +166,10 @@ impl<'a> Node<'a> {
         publication.origin = Some((key, origin));
         if !summary.version.has_marks() {
             match complete_list(self.db, &summary.header, out) {
-                Ok(list) => publication.list = Some((list, None)),
+                Ok(list) => {
+                    let certificate = None;
+                    publication.list = Some(CertifiedList { list, certificate });
+                }
                 Err(error) if signal_behind(&error).is_some() => return Err(error),
                 Err(error) => {
                     out.failed(&error.context("cannot list the invalid blobs"));
@@ -221,167 +180,18 @@ impl<'a> Node<'a> {
     }
 }
 
-fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        if let Some(name) = entry?.file_name().to_str().and_then(ArtifactName::parse)
-            && name.kind != ArtifactKind::Attestation
-            && !name.unfinished
-        {
-            names.push(name);
-        }
-    }
-
-    // Within an epoch, a snapshot sorts after a checkpoint.
-    let Some(name) = names.into_iter().max() else {
-        return Ok(None);
-    };
-    if name.kind == ArtifactKind::Checkpoint {
-        return Err(io::Error::other(
-            "it has only checkpoints: set the hook's mode to snapshot or live",
-        ));
-    }
-    describe(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)
+/// Whether `catalog` has the right snapshot, with a list that may come from the node's former
+/// tables.
+fn needs_list_replaced(holdings: &Holdings, catalog: &Catalog, new: &Publication<'_>) -> bool {
+    let listed = catalog.get(new.epoch());
+    let has_same_snapshot = listed.is_some_and(|entry| entry.blob_id == new.metadata.blob_id());
+    has_same_snapshot && holdings.has_former_list(catalog, new.epoch())
 }
 
-/// The snapshot that the last restore of `db` has kept, unless it is gone.
-fn kept_by_restore(db: &Path) -> Option<SnapshotFile> {
-    let path = restored_snapshot(db);
-    let epoch = SnapshotReader::open(&path).ok()?.header().epoch();
-    describe(path, epoch, Writer::Restore).ok()
-}
-
-fn describe(path: PathBuf, epoch: Epoch, writer: Writer) -> io::Result<SnapshotFile> {
-    let metadata = fs::metadata(&path)?;
-    let modified = metadata.modified()?.duration_since(UNIX_EPOCH);
-    Ok(SnapshotFile {
-        epoch,
-        path,
-        size: metadata.len(),
-        modified: modified.unwrap_or_default().as_micros() as u64,
-        writer,
-    })
-}
-
-/// Withdraws the snapshots that may be wrong, and marks the store as this node's. Returns the
-/// withdrawn epochs and the resulting catalog.
-///
-/// The mark comes last. So if this is interrupted, the next run withdraws again what `prune` may
-/// have listed again in between.
-fn reconcile(
-    store: &dyn Store,
-    holdings: &Holdings,
-    dry_run: bool,
-) -> Result<(BTreeSet<Epoch>, Catalog), StoreError> {
-    let mut catalog = store.catalog()?;
-
-    let mut withdrawn = BTreeSet::new();
-    if holdings.is_outdated(&catalog) {
-        catalog = updated(store, catalog, dry_run, |catalog| {
-            // A bucket applies a change again, to confirm that it has taken effect.
-            for epoch in holdings.withdrawals(catalog) {
-                catalog.remove(epoch);
-                withdrawn.insert(epoch);
-            }
-        })?;
-        if !dry_run {
-            remove_unlisted(store, &catalog)?;
-        }
-    }
-    if !holdings.has_adopted(&catalog) {
-        catalog = updated(store, catalog, dry_run, |catalog| holdings.adopt(catalog))?;
-    }
-    Ok((withdrawn, catalog))
-}
-
-/// Applies `change` to the catalog of `store`, and returns the result. A dry run changes only the
-/// `copy` that was read before.
-fn updated(
-    store: &dyn Store,
-    mut copy: Catalog,
-    dry_run: bool,
-    mut change: impl FnMut(&mut Catalog),
-) -> Result<Catalog, StoreError> {
-    if dry_run {
-        change(&mut copy);
-        return Ok(copy);
-    }
-
-    store.update(&mut |stored| {
-        change(stored);
-        copy.clone_from(stored);
-        Ok(())
-    })?;
-    Ok(copy)
-}
-
-/// Removes the metadata and the list of each epoch that `catalog` does not have, because `prune`
-/// would list them again. The snapshot itself stays for a diagnosis.
-fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreError> {
-    let names: BTreeSet<String> = store.list()?.into_iter().map(|(name, _)| name).collect();
-    let epoch_of = |name: &String| name.split('/').next()?.parse().ok();
-    let epochs: BTreeSet<Epoch> = names.iter().filter_map(epoch_of).collect();
-
-    for epoch in epochs {
-        let files = Files::of(epoch);
-        // A certified snapshot is unlisted only if the catalog was lost.
-        if catalog.get(epoch).is_none() && !names.contains(&files.certificate) {
-            store.remove(&files.metadata)?;
-            if catalog.invalid_blobs(epoch).is_none() {
-                store.remove(&files.list)?;
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Examines the store's files of the node's snapshot. The node's own file is not read.
-fn examine_copy(
-    store: &dyn Store,
-    catalog: &Catalog,
-    holdings: &Holdings,
-    dry_run: bool,
-) -> Result<StoredCopy, StoreError> {
-    let (Some(file), Some(origin)) = (&holdings.snapshot, holdings.published_origin(catalog))
-    else {
-        return Ok(StoredCopy::Incomplete);
-    };
-    let Some(entry) = catalog.get(file.epoch) else {
-        return Ok(StoredCopy::Incomplete);
-    };
-
-    let names = Files::of(file.epoch);
-    let listing = store.list()?;
-    let size_of = |name: &str| {
-        let found = listing.iter().find(|(stored, _)| stored == name);
-        found.map(|(_, size)| *size)
-    };
-    // The file that a restore has kept may be compressed.
-    let is_same_size = file.writer == Writer::Restore || entry.size == file.size;
-    let has_snapshot = is_same_size
-        && size_of(&names.snapshot) == Some(entry.size)
-        && size_of(&names.metadata).is_some();
-    if !has_snapshot {
-        return Ok(StoredCopy::Incomplete);
-    }
-    if !verify_daily(store, file.epoch, dry_run)? {
-        return Ok(StoredCopy::Corrupt);
-    }
-    if origin.version.has_marks() {
-        return Ok(StoredCopy::Complete);
-    }
-
-    let list_size = size_of(&names.list).unwrap_or(0);
-    let bytes = store.read(&names.list, list_size as usize)?;
-    let list = bytes.and_then(|bytes| InvalidBlobs::decode(&bytes).ok());
-    let has_list = list.is_some_and(|list| {
-        list.is_complete() && catalog.invalid_blobs(file.epoch) == Some(list.digest())
-    });
-    if has_list {
-        Ok(StoredCopy::Complete)
-    } else {
-        Ok(StoredCopy::Incomplete)
-    }
+fn has_list_certificate(location: &Location, epoch: Epoch, out: &mut Output) -> Result<bool> {
+    let certificate = Files::of(epoch).list_certificate;
+    let files = with_store(location, out, |store| store.list())?;
+    Ok(files.iter().any(|(name, _)| *name == certificate))
 }
 
 /// The number of shards of the node's network. Only a private network needs its chain for this.

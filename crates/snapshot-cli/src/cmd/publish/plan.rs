@@ -1,7 +1,17 @@
 //! Decides what `publish --config` adds to a store and withdraws from it. Nothing here does I/O.
 //!
-//! A store must say what the node holds now. The node's key in the catalog names the restore that
-//! its entries descend from. If the node has other tables by now, those entries may be wrong.
+//! A store is the node's vote, so it must say what the node holds now. Its catalog records each
+//! snapshot under the *key* of the node that published it. A key names the node, and also the
+//! restore that produced the node's tables ([`NodeId`]). So a repair changes the key, and what the
+//! catalog has under the *former* key came from tables that may have been wrong.
+//!
+//! For each store, `publish` asks in this order:
+//!
+//! 1. [`Holdings::is_outdated`]: may the catalog have snapshots of former tables? It then removes
+//!    the [`Holdings::withdrawals`].
+//! 2. [`Holdings::has_adopted`]: does the catalog know the node only by its present key? If not, it
+//!    calls [`Holdings::adopt`].
+//! 3. [`Holdings::published_origin`]: was the node's newest file published already?
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -38,8 +48,20 @@ pub(super) enum Writer {
     Restore,
 }
 
-/// A node's key in a catalog, and the snapshots that it lists under that key.
-type Entry<'a> = (&'a str, &'a BTreeMap<Epoch, Origin>);
+/// One key of a catalog, and the files that were published under it.
+struct Publisher<'a> {
+    key: &'a str,
+    id: NodeId,
+    origins: &'a BTreeMap<Epoch, Origin>,
+}
+
+fn publishers(catalog: &Catalog) -> impl Iterator<Item = Publisher<'_>> {
+    catalog.nodes().map(|(key, origins)| Publisher {
+        key,
+        id: NodeId::parse(key),
+        origins,
+    })
+}
 
 impl Holdings {
     /// `written` is the node's newest snapshot, and `kept` is the one that a restore has kept.
@@ -49,13 +71,14 @@ impl Holdings {
         written: Option<SnapshotFile>,
         kept: Option<SnapshotFile>,
     ) -> Self {
-        // A restore leaves a snapshot of its own epoch in place only if that snapshot is right.
-        let snapshot = match restored {
-            None => written,
-            Some(record) => written
-                .filter(|file| file.epoch >= record.epoch)
-                .or(kept.filter(|file| file.epoch == record.epoch)),
-        };
+        let mut snapshot = written;
+        if let Some(restore) = restored {
+            // A restore leaves a snapshot of its own epoch in place only if that snapshot is right.
+            let written_since = snapshot.filter(|file| file.epoch >= restore.epoch);
+            let kept_by_this_restore = kept.filter(|file| file.epoch == restore.epoch);
+            snapshot = written_since.or(kept_by_this_restore);
+        }
+
         Self {
             id: id.with_tables(restored.as_ref()),
             restored,
@@ -63,47 +86,14 @@ impl Holdings {
         }
     }
 
-    /// The key under which the node publishes to `catalog`.
-    pub(super) fn key(&self, catalog: &Catalog) -> String {
-        let id = match self.own_entries(catalog).next() {
-            Some((former, _)) => self.id.clone().succeeding(&NodeId::parse(former)),
-            None => self.id.clone(),
-        };
-        id.to_string()
-    }
-
-    /// Whether `catalog` has the node's present key, and no former one.
-    pub(super) fn has_adopted(&self, catalog: &Catalog) -> bool {
-        let keys: Vec<&str> = self.own_entries(catalog).map(|(key, _)| key).collect();
-        keys == [self.key(catalog)]
-    }
-
-    /// Moves the node's entries to its present key. Entries of other tables are not moved: they
-    /// have stayed on the word of a certificate or of another node.
-    pub(super) fn adopt(&self, catalog: &mut Catalog) {
-        let key = self.key(catalog);
-        let mut former_keys = Vec::new();
-        let mut origins = BTreeMap::new();
-        for entry in self.own_entries(catalog) {
-            former_keys.push(entry.0.to_owned());
-            if self.is_of_present_tables(entry) {
-                origins.extend(entry.1);
-            }
-        }
-
-        for former in former_keys {
-            catalog.remove_node(&former);
-        }
-        *catalog.add_node(&key) = origins;
-    }
-
-    /// Whether `catalog` may have entries from before the node's tables were replaced.
+    /// Whether `catalog` may have snapshots from before the node's tables were replaced.
     pub(super) fn is_outdated(&self, catalog: &Catalog) -> bool {
-        let mut own = self.own_entries(catalog).peekable();
-        if own.peek().is_none() {
+        let own = self.own_publishers(catalog);
+        if own.is_empty() {
+            // The node's snapshots may have been published by hand, or by release 0.2.
             return self.restored.is_some();
         }
-        own.any(|entry| !self.is_of_present_tables(entry))
+        own.iter().any(|own| !self.has_present_tables(own))
     }
 
     /// The epochs to withdraw from an outdated `catalog`. An epoch that names no node counts as
@@ -124,54 +114,92 @@ impl Holdings {
 
     /// Whether another node, or this node with its present tables, has published `epoch`.
     fn is_vouched_for(&self, catalog: &Catalog, epoch: Epoch) -> bool {
-        catalog.nodes().any(|entry @ (_, origins)| {
-            let is_from_former_tables = self.is_own(entry) && !self.is_of_present_tables(entry);
-            origins.contains_key(&epoch) && !is_from_former_tables
-        })
+        publishers(catalog)
+            .filter(|publisher| publisher.origins.contains_key(&epoch))
+            .any(|publisher| !self.is_this_node(&publisher) || self.has_present_tables(&publisher))
+    }
+
+    /// The node's present key in `catalog`.
+    pub(super) fn key(&self, catalog: &Catalog) -> String {
+        match self.own_publishers(catalog).first() {
+            Some(former) => self.id.clone().succeeding(&former.id).to_string(),
+            None => self.id.to_string(),
+        }
+    }
+
+    /// Whether `catalog` has the node's present key, and no former one.
+    pub(super) fn has_adopted(&self, catalog: &Catalog) -> bool {
+        match &self.own_publishers(catalog)[..] {
+            [only] => only.key == self.key(catalog),
+            _ => false,
+        }
+    }
+
+    /// Replaces the node's keys in `catalog` by its present key, which takes over the snapshots of
+    /// the present tables. Any other snapshot that is still listed has stayed because of a
+    /// certificate or another node, so this node no longer claims it.
+    pub(super) fn adopt(&self, catalog: &mut Catalog) {
+        let key = self.key(catalog);
+        let mut former_keys = Vec::new();
+        let mut origins = BTreeMap::new();
+        for own in self.own_publishers(catalog) {
+            former_keys.push(own.key.to_owned());
+            if self.has_present_tables(&own) {
+                origins.extend(own.origins);
+            }
+        }
+
+        for former in former_keys {
+            catalog.remove_node(&former);
+        }
+        *catalog.add_node(&key) = origins;
     }
 
     /// The origin that `catalog` has for the node's snapshot, if it was published from that file.
     pub(super) fn published_origin<'a>(&self, catalog: &'a Catalog) -> Option<&'a Origin> {
-        let mut own = self.own_entries(catalog);
-        own.find_map(|(_, origins)| self.origin_of_snapshot(origins))
+        let own = self.own_publishers(catalog);
+        own.iter().find_map(|own| self.origin_of_snapshot(own))
     }
 
-    fn origin_of_snapshot<'a>(&self, origins: &'a BTreeMap<Epoch, Origin>) -> Option<&'a Origin> {
+    /// The origin of the node's newest snapshot, if `publisher` has published that very file.
+    fn origin_of_snapshot<'a>(&self, publisher: &Publisher<'a>) -> Option<&'a Origin> {
         let file = self.snapshot.as_ref()?;
-        let origin = origins.get(&file.epoch)?;
+        let origin = publisher.origins.get(&file.epoch)?;
         (origin.modified == file.modified).then_some(origin)
     }
 
-    fn own_entries<'a>(&self, catalog: &'a Catalog) -> impl Iterator<Item = Entry<'a>> {
-        catalog.nodes().filter(|entry| self.is_own(*entry))
+    /// The node's present and former keys in `catalog`.
+    fn own_publishers<'a>(&self, catalog: &'a Catalog) -> Vec<Publisher<'a>> {
+        publishers(catalog)
+            .filter(|publisher| self.is_this_node(publisher))
+            .collect()
     }
 
-    fn is_own(&self, (key, origins): Entry<'_>) -> bool {
-        let id = NodeId::parse(key);
-        if id.is_same_node(&self.id) {
+    fn is_this_node(&self, publisher: &Publisher<'_>) -> bool {
+        if publisher.id.is_same_node(&self.id) {
             return true;
         }
 
-        // A host can get a new name, and a node a new address. The node's very file shows whose
-        // key it was.
-        let may_be_former_key = id.is_host_only() || id.shares_host_with(&self.id);
-        may_be_former_key && self.origin_of_snapshot(origins).is_some()
+        // The key no longer matches if the host was renamed, or the node got a new address. It is
+        // still the node's key if the node's own file was published under it.
+        let may_have_changed =
+            publisher.id.is_host_only() || publisher.id.shares_host_with(&self.id);
+        may_have_changed && self.origin_of_snapshot(publisher).is_some()
     }
 
-    fn is_of_present_tables(&self, (key, origins): Entry<'_>) -> bool {
-        let id = NodeId::parse(key);
-        if id.tables() == self.id.tables() {
+    /// Whether the node had its present tables when it published under the key `own`.
+    fn has_present_tables(&self, own: &Publisher<'_>) -> bool {
+        if own.id.tables() == self.id.tables() {
             return true;
         }
 
-        // The keys of release 0.3 name no tables. That release had withdrawn the old entries by
-        // the time it published a snapshot from after the restore.
-        let (Some(record), Some(file)) = (&self.restored, &self.snapshot) else {
-            return false;
+        // A key of release 0.3 does not name the tables. But that release withdrew the snapshots
+        // of former tables before it published one that the node wrote after the restore.
+        let is_from_release_0_3 = own.id.is_host_only() && own.id.tables().is_none();
+        let is_written_after_restore = match (&self.restored, &self.snapshot) {
+            (Some(restore), Some(file)) => restore.precedes(file.epoch),
+            _ => false,
         };
-        id.is_host_only()
-            && id.tables().is_none()
-            && record.precedes(file.epoch)
-            && self.origin_of_snapshot(origins).is_some()
+        is_from_release_0_3 && is_written_after_restore && self.origin_of_snapshot(own).is_some()
     }
 }

@@ -7,7 +7,8 @@ use snapshot_transport::{
 };
 use snapshot_trust::{BlobMetadata, Certificate, ShardCount};
 
-use super::args::{CertifiedList, PublishArgs};
+use super::args::PublishArgs;
+use super::list::{CertifiedList, ListAdvice};
 use crate::error::{CliError, Result};
 use crate::hint::advice_on_mounting;
 use crate::input::{Blob, Source, Summary, note_delay, require_whole, with_store};
@@ -55,20 +56,24 @@ impl<'a> Publication<'a> {
     }
 
     pub(super) fn introduce(&self, out: &mut Output) -> Result<()> {
-        let (name, blob_id) = (self.blob.source.name(), self.metadata.blob_id());
-        let (name, epoch) = (Escaped(name), self.epoch());
+        let name = Escaped(self.blob.source.name());
+        let epoch = self.epoch();
+        let blob_id = self.metadata.blob_id();
         out.line(format_args!("{name}: epoch {epoch}, blob ID {blob_id}"))
     }
 
+    /// Warns if the list marks blobs that the snapshot does not have.
     pub(super) fn warn_of_foreign_list(&self, out: &mut Output) -> Result<()> {
-        let Some((list, _)) = &self.list else {
+        let Some(CertifiedList { list, .. }) = &self.list else {
             return Ok(());
         };
-        let foreign =
-            (out.meter()).stages(|progress| foreign_blobs(list, &self.blob.file, progress));
-        let foreign = foreign.map_err(|error| self.blob.source.unreadable(error))?;
+        let foreign = out
+            .meter()
+            .stages(|progress| foreign_blobs(list, &self.blob.file, progress))
+            .map_err(|error| self.blob.source.unreadable(error))?;
+
         if let Some(first) = foreign.first() {
-            let (command, option) = self.args.list_command(self.epoch());
+            let ListAdvice { command, option } = ListAdvice::new(self.args, self.epoch());
             out.warn(format_args!(
                 "the list of invalid blobs belongs to another network or snapshot: this snapshot \
                  has no certified object for {} of its {} blobs (first: {first}); run \
@@ -82,32 +87,41 @@ impl<'a> Publication<'a> {
 
     pub(super) fn send(&self, location: &Location, out: &mut Output) -> Result<Published> {
         require_mounted(location)?;
-        let (higher, published) = match location {
-            Location::Walrus(publisher) => (None, self.store_on_walrus(publisher, out)?),
-            location => with_store(location, out, |store| {
-                let catalog = store.catalog()?;
-                let higher = catalog.ahead_of(self.epoch(), self.metadata.blob_id());
-                Ok((higher, self.publish(store)?))
-            })?,
+        let published = match location {
+            Location::Walrus(publisher) => self.store_on_walrus(publisher, out)?,
+            store => self.send_to_store(store, out)?,
         };
-        if let Some(higher) = higher {
-            out.warn(format_args!(
-                "{} already has the higher epoch {higher}: if the network was reset, publish to a \
-                 new, empty store",
-                Escaped(location)
-            ));
-        }
         // The snapshot was verified before it was sent: a change in between would have gone out
         // unverified.
         self.blob.require_unchanged()?;
+
         let lacks_list = self.list.is_none() && !self.summary.version.has_marks();
+        let lacks_enclosure = lacks_list || self.certificate.is_none();
+        let is_manual = self.args.config.is_none();
         if let Some(replaced) = published.replaced
-            && (lacks_list || self.certificate.is_none())
-            && self.args.config.is_none()
+            && lacks_enclosure
+            && is_manual
         {
             out.warn(format_args!(
                 "any certificate and list of invalid blobs of the replaced snapshot {replaced} are \
                  removed too: publish new ones with --certificate and --invalid-blobs"
+            ));
+        }
+        Ok(published)
+    }
+
+    fn send_to_store(&self, location: &Location, out: &mut Output) -> Result<Published> {
+        let (higher_epoch, published) = with_store(location, out, |store| {
+            let catalog = store.catalog()?;
+            let higher_epoch = catalog.ahead_of(self.epoch(), self.metadata.blob_id());
+            Ok((higher_epoch, self.publish(store)?))
+        })?;
+
+        if let Some(higher) = higher_epoch {
+            out.warn(format_args!(
+                "{} already has the higher epoch {higher}: if the network was reset, publish to a \
+                 new, empty store",
+                Escaped(location)
             ));
         }
         Ok(published)
@@ -125,7 +139,7 @@ impl<'a> Publication<'a> {
             file(&files.snapshot, Some(self.metadata.length() as usize)),
             file(&files.metadata, Some(self.metadata.to_bytes().len())),
         ];
-        if let Some((list, _)) = &self.list {
+        if let Some(CertifiedList { list, .. }) = &self.list {
             sent.push(file(&files.list, Some(list.encode().len())));
         }
         sent.push(file(CATALOG, None));
@@ -148,7 +162,7 @@ impl<'a> Publication<'a> {
         };
 
         let mut enclosures = Enclosures::default();
-        if let Some((list, certificate)) = &self.list {
+        if let Some(CertifiedList { list, certificate }) = &self.list {
             enclosures.list = Some(list);
             enclosures.list_certificate = certificate.as_ref();
         }
@@ -159,7 +173,8 @@ impl<'a> Publication<'a> {
     }
 
     fn store_on_walrus(&self, publisher: &Url, out: &Output) -> Result<Published> {
-        let (blob_id, size) = (self.metadata.blob_id(), self.metadata.length());
+        let blob_id = self.metadata.blob_id();
+        let size = self.metadata.length();
         let mut published = Published {
             sent: vec![Sent {
                 name: blob_id.to_string(),
@@ -170,14 +185,17 @@ impl<'a> Publication<'a> {
         if self.args.dry_run {
             return Ok(published);
         }
+
         let snapshot = Snapshot {
             file: &self.blob.file,
             size,
             blob_id,
         };
-        let (epochs, on_delay) = (self.args.epochs, note_delay(out));
-        let stored = (out.meter())
-            .stages(|progress| store_blob(publisher, &snapshot, epochs, progress, &on_delay))?;
+        let on_delay = note_delay(out);
+        let stored = out.meter().stages(|progress| {
+            store_blob(publisher, &snapshot, self.args.epochs, progress, &on_delay)
+        })?;
+
         if let Some(end) = stored.end_epoch {
             out.note(format_args!("Walrus stores the snapshot until epoch {end}"));
         }

@@ -1,0 +1,101 @@
+//! The list of invalid blobs that `publish FILE` sends with a snapshot of format version 1, and the
+//! advice on how to create that list.
+
+use std::path::{Path, PathBuf};
+
+use snapshot_file::filesystem::{parent, require_writable_dir};
+use snapshot_file::naming::invalid_blobs_path;
+use snapshot_format::{Epoch, InvalidBlobs};
+use snapshot_trust::InvalidBlobsCertificate;
+
+use super::args::PublishArgs;
+use crate::error::Result;
+use crate::hint::quoted_path;
+use crate::input::{Source, Summary, mismatch, read_list, writing_command};
+use crate::output::{Output, require_outside};
+
+pub(super) struct CertifiedList {
+    pub(super) list: InvalidBlobs,
+    pub(super) certificate: Option<InvalidBlobsCertificate>,
+}
+
+/// Reads the list that the options name, or else the list next to the `snapshot`.
+pub(super) fn read(
+    args: &PublishArgs,
+    snapshot: &Summary,
+    out: &mut Output,
+) -> Result<Option<CertifiedList>> {
+    let epoch = snapshot.header.epoch();
+    let needs_list = !snapshot.version.has_marks();
+    let mut path = args.invalid_blobs.clone();
+    if needs_list && path.is_none() {
+        path = next_to_snapshot(args);
+    }
+
+    let Some(path) = path else {
+        if needs_list {
+            let ListAdvice { command, option } = ListAdvice::new(args, epoch);
+            out.note(format_args!(
+                "there is no list of invalid blobs next to the snapshot, and a restore needs one: \
+                 create it with `{command}`, then publish again{option}"
+            ));
+        }
+        // This fails if the options name a certificate for the missing list.
+        args.certificates.read_for_list("", None, out)?;
+        return Ok(None);
+    };
+
+    let list = read_list(&path)?;
+    let name = path.display().to_string();
+    out.require_expected(mismatch(&name, "epoch", Some(epoch), list.epoch()))?;
+    let certificate = args.certificates.read_for_list(&name, Some(&list), out)?;
+    Ok(Some(CertifiedList { list, certificate }))
+}
+
+fn next_to_snapshot(args: &PublishArgs) -> Option<PathBuf> {
+    let Some(Source::File(snapshot)) = &args.file else {
+        return None;
+    };
+    let list = invalid_blobs_path(snapshot);
+    list.exists().then_some(list)
+}
+
+/// How the operator can create the list for the snapshot that is being published.
+pub(super) struct ListAdvice {
+    /// The `invalid-blobs` command that writes the list.
+    pub(super) command: String,
+    /// Completes "publish again". It is empty if `publish` finds the list without an option.
+    pub(super) option: String,
+}
+
+impl ListAdvice {
+    pub(super) fn new(args: &PublishArgs, epoch: Epoch) -> Self {
+        // Standard input has no name, so the command shows the usual one.
+        let usual_name = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
+        let snapshot = match &args.file {
+            Some(Source::File(snapshot)) => snapshot,
+            _ => &usual_name,
+        };
+        let directory = parent(snapshot).canonicalize().unwrap_or_default();
+
+        // A node keeps its snapshots inside its database, where nothing else may be written. The
+        // list then goes to the current directory.
+        let is_outside_database = require_outside(snapshot, &directory, "").is_ok();
+        let can_write_there = is_outside_database && require_writable_dir(&directory).is_ok();
+        let next_to_snapshot = invalid_blobs_path(snapshot);
+        let list = match &args.invalid_blobs {
+            Some(named) => named.clone(),
+            None if can_write_there => next_to_snapshot.clone(),
+            None => invalid_blobs_path(&usual_name),
+        };
+
+        let mut option = String::new();
+        if list != next_to_snapshot {
+            option = format!(" with --invalid-blobs {}", quoted_path(&list));
+        }
+        let is_database = |dir: &&Path| dir.join("CURRENT").is_file();
+        let db = directory.ancestors().find(is_database);
+        let command = writing_command(db.unwrap_or(Path::new("/path/to/db")), snapshot, &list);
+        Self { command, option }
+    }
+}

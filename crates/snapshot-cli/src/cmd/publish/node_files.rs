@@ -1,0 +1,86 @@
+//! Finds what a node holds: its newest snapshot, and its last restore.
+//!
+//! The node keeps running meanwhile. At a boundary, it writes a snapshot and deletes the previous
+//! one.
+
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+use std::{fs, io};
+
+use snapshot_file::SnapshotReader;
+use snapshot_file::naming::{ArtifactKind, ArtifactName};
+use snapshot_format::Epoch;
+
+use super::plan::{Holdings, SnapshotFile, Writer};
+use crate::args::SNAPSHOTS;
+use crate::error::{CliError, Result};
+use crate::input::artifacts::{restore_record, restored_snapshot};
+use crate::input::{NodeNames, host_id};
+use crate::peers::NodeId;
+
+/// The holdings of the node with the database `db`, and these `names` in its configuration.
+pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {
+    let id = NodeId::new(names, host_id(db));
+    let written = newest_written(db)?;
+    let restored = restore_record(db)?;
+    Ok(Holdings::new(id, restored, written, kept_by_restore(db)))
+}
+
+fn newest_written(db: &Path) -> Result<Option<SnapshotFile>> {
+    let dir = db.join(SNAPSHOTS);
+    // The node creates the directory at its first boundary.
+    if !dir.exists() && db.join("CURRENT").exists() {
+        return Ok(None);
+    }
+
+    // The node may delete the file while its directory is read.
+    let newest = newest_in(&dir).or_else(|_| newest_in(&dir));
+    newest.map_err(|error| {
+        let context = format!("cannot read the snapshots in {}", dir.display());
+        CliError::new("snapshot", error)
+            .context(context)
+            .advise("check storage_path and that the disk is mounted, and run as the node's user")
+    })
+}
+
+fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        if let Some(name) = entry?.file_name().to_str().and_then(ArtifactName::parse)
+            && name.kind != ArtifactKind::Attestation
+            && !name.unfinished
+        {
+            names.push(name);
+        }
+    }
+
+    // Within an epoch, a snapshot sorts after a checkpoint.
+    let Some(name) = names.into_iter().max() else {
+        return Ok(None);
+    };
+    if name.kind == ArtifactKind::Checkpoint {
+        return Err(io::Error::other(
+            "it has only checkpoints: set the hook's mode to snapshot or live",
+        ));
+    }
+    describe(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)
+}
+
+/// The snapshot that the last restore of `db` has kept, unless it is gone.
+fn kept_by_restore(db: &Path) -> Option<SnapshotFile> {
+    let path = restored_snapshot(db);
+    let epoch = SnapshotReader::open(&path).ok()?.header().epoch();
+    describe(path, epoch, Writer::Restore).ok()
+}
+
+fn describe(path: PathBuf, epoch: Epoch, writer: Writer) -> io::Result<SnapshotFile> {
+    let metadata = fs::metadata(&path)?;
+    let modified = metadata.modified()?.duration_since(UNIX_EPOCH);
+    Ok(SnapshotFile {
+        epoch,
+        path,
+        size: metadata.len(),
+        modified: modified.unwrap_or_default().as_micros() as u64,
+        writer,
+    })
+}
