@@ -16,7 +16,7 @@ use snapshot_transport::{Event, Found, fetch_undecoded};
 
 use super::builder::Builder;
 use super::keep::{self, Restored};
-use super::mirrors::partial;
+use super::partial::partial;
 use super::{Mirrors, Reporter};
 use crate::error::{CliError, Result};
 use crate::output::Escaped;
@@ -57,6 +57,8 @@ impl Download {
         options.keep_partial = true;
         options.extra_space = needed_space;
 
+        // The event `Found` starts a build on another thread, which reads the bytes as they are
+        // verified. It occurs again if the download falls back to an older snapshot.
         let builder = RefCell::new(Builder::new(plan));
         let progress = builder.borrow().download_progress();
         let downloaded = mirrors.run(reporter, &progress, |report| {
@@ -85,6 +87,7 @@ impl Download {
     /// Removes the download after a recovery, unless that ended with an `error` after which the
     /// same command resumes.
     pub(super) fn clean_up(&self, error: Option<&CliError>, reporter: Reporter<'_>) {
+        // A rejected snapshot would be rejected again, so its download is of no use.
         let is_final = |error: &CliError| match error.cause::<RestoreError>() {
             Some(cause) => cause.is_verdict() || matches!(cause, RestoreError::Refused { .. }),
             None => error.is_rejection,
@@ -98,8 +101,9 @@ impl Download {
     /// resumes at event `next`.
     pub(super) fn remove_leftover(&self, db: &Path, next: u64, reporter: Reporter<'_>) {
         // A restored database resumes with the last event before the snapshot's cursor.
-        let is_restored =
-            |it: SnapshotReader| it.header().event_cursor().element_index == next.saturating_add(1);
+        let is_restored = |download: SnapshotReader| {
+            download.header().event_cursor().element_index == next.saturating_add(1)
+        };
         if SnapshotReader::open(&self.part).is_ok_and(is_restored) {
             keep::keep(db, &Restored::Download(&self.part), reporter);
             self.remove(reporter);

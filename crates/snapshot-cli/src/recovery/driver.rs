@@ -1,4 +1,13 @@
-//! The steps of a recovery, in order.
+//! The steps of a recovery, in order. Each step of the library returns the input of the next one.
+//!
+//! 1. `Destination`: lock and examine the database's directory.
+//! 2. `Plan`: read the snapshot's header, from files or from a download, and add the list of
+//!    invalid blobs.
+//! 3. `Tables`: verify the snapshot, and meanwhile build its tables apart from the database. A dry
+//!    run only verifies it, and ends here.
+//! 4. Run the checks that need the rows, build the aggregate table, and switch the database to the
+//!    new tables. Only this step changes what the node sees.
+//! 5. Keep the snapshot, so that the node can publish it.
 
 use std::mem;
 use std::path::{Path, PathBuf};
@@ -10,10 +19,10 @@ use snapshot_store::restore::{
     self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, Source, Tables,
 };
 
-use super::checks::{self, Warning};
 use super::keep::{self, Restored};
 use super::list::{self, Marks};
-use super::{Notice, Origin, Outcome, Reporter, Request, Times, Wal, target};
+use super::warning::Warning;
+use super::{Notice, Origin, Outcome, Reporter, Request, Times, Wal, checks, target, wording};
 use crate::error::{CliError, Result};
 use crate::input::{Blob, Claim, Source as Input, Summary};
 use crate::interrupt;
@@ -25,8 +34,10 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     let mut recovery = Recovery::new(request, reporter);
     target::require_mounted(request.db)?;
     if !request.dry_run {
+        // An earlier restore may have been interrupted.
         restore::recover(request.origin.files(), request.db, &request.options)?;
     }
+
     let destination = reporter
         .meter
         .stages(|progress| Destination::examine_with(request.db, &request.options, progress))?;
@@ -90,11 +101,11 @@ impl<'a> Recovery<'a> {
     ) -> Result<()> {
         let proven = claim.map(|claim| self.prove(files, claim)).transpose()?;
         let source = match (&proven, files) {
-            (Some((blob, _)), _) => Source::open(&[blob.descriptor()]),
-            (None, [stream]) if stream.as_os_str() == "-" => Source::stdin(),
-            (None, files) => Source::open(files),
+            // The path may name another file by now, so this reads the open file that was checked.
+            (Some((blob, _)), _) => Source::open(&[blob.descriptor()])?,
+            (None, [stream]) if stream.as_os_str() == "-" => Source::stdin()?,
+            (None, files) => Source::open(files)?,
         };
-        let source = source?;
         let version = source.version();
         let plan = self.plan(destination, source, version)?;
         if self.request.dry_run {
@@ -112,13 +123,11 @@ impl<'a> Recovery<'a> {
             return Err(blob.source.changed("it was written to"));
         }
 
-        let has_cursor = tables
-            .snapshot_versioned()
-            .header
-            .event_cursor()
-            .event_id
-            .is_some();
+        let header = tables.snapshot_versioned().header;
         self.install(tables)?;
+
+        // No other node can resume from a snapshot without an event cursor.
+        let has_cursor = header.event_cursor().event_id.is_some();
         match files {
             [file] if has_cursor && is_regular_file(file) => self.keep(&Restored::File(file)),
             _ => self.keep(&Restored::NotKept),
@@ -128,31 +137,44 @@ impl<'a> Recovery<'a> {
 
     /// Keeps the snapshot for `publish --config`, if the database was restored from it.
     fn keep(&self, restored: &Restored<'_>) {
-        let has_violations = self.outcome.check.is_some_and(|check| check.violations > 0);
+        if self.has_violations() {
+            return;
+        }
+
+        // A restore that finds its tables in place changes nothing without --replace-tables. The
+        // exception is the rerun of a restore that was killed just before this step.
         let may_change_directory =
             self.outcome.action == restore::Action::Create || self.request.options.replace_tables;
         let is_unfinished = keep::is_missing(self.request.db, self.content);
-        if (may_change_directory || is_unfinished) && !has_violations {
+        if may_change_directory || is_unfinished {
             keep::keep(self.request.db, restored, self.reporter);
         }
+    }
+
+    /// Whether the new tables have failed their consistency check, and so were not installed.
+    fn has_violations(&self) -> bool {
+        self.outcome.check.is_some_and(|check| check.violations > 0)
     }
 
     /// Checks `files` against `claim`. Returns the bytes that were checked, and their digests. A
     /// temporary copy of the bytes may be next to the database.
     fn prove(&self, files: &[PathBuf], claim: &Claim) -> Result<(Blob, Summary)> {
-        let (db, meter) = (self.request.db, self.reporter.meter);
+        let db = self.request.db;
         let disk = if db.is_dir() {
             db
         } else {
             filesystem::parent(db)
         };
         OUTPUT_DISK.get_or_init(|| disk.to_path_buf());
+
+        let meter = self.reporter.meter;
         let mut blob = match files {
             [file] => Blob::open(&Input::of(file.clone()), claim.shards, meter)?,
             chunks => Blob::join(chunks, meter)?,
         };
         let summary = blob.verify(meter)?;
         let metadata = blob.encode(claim.shards, meter)?;
+
         let differences = claim.differences(&blob.source.name(), &summary, &metadata);
         if let Some(difference) = differences.into_iter().next_back() {
             return Err(difference);
@@ -166,19 +188,13 @@ impl<'a> Recovery<'a> {
         mut destination: Destination,
         mirrors: &super::Mirrors,
     ) -> Result<()> {
-        let (request, reporter) = (self.request, self.reporter);
+        let request = self.request;
+        let reporter = self.reporter;
         let download = super::download::Download::of(request.db);
         destination.require_clear()?;
         super::require_resumable(&download.path)?;
         if request.dry_run {
-            let found = mirrors.find(reporter)?;
-            let source = Source::announced(found.header, found.size);
-            let plan = self.plan_download(destination, source, found, mirrors)?;
-            target::require_space(request.db, self.outcome.needed)?;
-            let warnings = checks::before_download(request, plan.preflight(), &self.marks);
-            self.warn(warnings);
-            self.warn(target::unwritable_snapshots(plan.preflight()));
-            return Ok(());
+            return self.preview_download(destination, mirrors);
         }
 
         let mut examined = Some(destination);
@@ -201,6 +217,24 @@ impl<'a> Recovery<'a> {
         installed
     }
 
+    /// The dry run of a download, which reads only the snapshot's header.
+    #[cfg(feature = "transport")]
+    fn preview_download(
+        &mut self,
+        destination: Destination,
+        mirrors: &super::Mirrors,
+    ) -> Result<()> {
+        let found = mirrors.find(self.reporter)?;
+        let source = Source::announced(found.header, found.size);
+        let plan = self.plan_download(destination, source, found, mirrors)?;
+        target::require_space(self.request.db, self.outcome.needed)?;
+
+        let warnings = wording::before_download(self.request, plan.preflight(), &self.marks);
+        self.warn(warnings);
+        self.warn(target::unwritable_snapshots(plan.preflight()));
+        Ok(())
+    }
+
     #[cfg(feature = "transport")]
     fn plan_download(
         &mut self,
@@ -209,9 +243,11 @@ impl<'a> Recovery<'a> {
         found: snapshot_transport::Found,
         mirrors: &super::Mirrors,
     ) -> Result<Plan> {
-        let (epoch, blob_id, size) = (found.header.epoch(), found.blob_id, found.size);
         self.reporter.note(format_args!(
-            "found the snapshot of epoch {epoch}: {size} bytes, blob ID {blob_id}"
+            "found the snapshot of epoch {}: {} bytes, blob ID {}",
+            found.header.epoch(),
+            found.size,
+            found.blob_id
         ));
         mirrors.warn_of_peers(&found, self.reporter);
         self.outcome.found = Some(found);
@@ -219,7 +255,7 @@ impl<'a> Recovery<'a> {
 
         let mut plan = self.plan(destination, source, found.version)?;
         plan.require_clear()?;
-        self.outcome.needed += size;
+        self.outcome.needed += found.size;
         Ok(plan)
     }
 
@@ -231,9 +267,12 @@ impl<'a> Recovery<'a> {
         source: Source,
         version: FormatVersion,
     ) -> Result<Plan> {
-        let (request, epoch) = (self.request, source.header().epoch());
+        let request = self.request;
+        let epoch = source.header().epoch();
         let age = checks::age(request, epoch)?;
-        let plan = destination.plan(source, request.origin.chain().map(|(epoch, _)| epoch));
+
+        let chain_epoch = request.origin.chain().map(|(current, _)| current);
+        let plan = destination.plan(source, chain_epoch);
         let (plan, marks) = list::add(plan, request, epoch, version, self.reporter)?;
         let preflight = plan.preflight();
         self.marks = marks;
@@ -263,18 +302,18 @@ impl<'a> Recovery<'a> {
         let rejections = checks::rejections(self.request, self.outcome.proof, &report);
 
         let preflight = verified.preflight();
-        let findings = preflight.findings.iter().map(|it| one_line(it));
-        let findings: Vec<_> = findings
-            .chain(rejections.iter().map(|it| one_line(it)))
-            .collect();
+        let mut obstacles = Vec::new();
+        obstacles.extend(preflight.findings.iter().map(|finding| one_line(finding)));
+        obstacles.extend(rejections.iter().map(|rejection| one_line(rejection)));
         self.outcome.action = preflight.action;
-        self.conclude(report, findings.is_empty());
+        self.conclude(report, obstacles.is_empty());
 
+        // The real run would end with this error.
         let first_obstacle = match verified.require_clear() {
             Err(error) => Some(error.into()),
             Ok(()) => rejections.into_iter().next(),
         };
-        self.outcome.obstacles = first_obstacle.map(|error| (findings, error));
+        self.outcome.obstacles = first_obstacle.map(|error| (obstacles, error));
         Ok(())
     }
 
@@ -283,6 +322,8 @@ impl<'a> Recovery<'a> {
     fn install(&mut self, tables: Tables) -> Result<()> {
         let snapshot = *tables.snapshot_versioned();
         self.content = snapshot.content;
+
+        // The database is still untouched. A rejection must come before the switch below.
         let report = snapshot.map(|_| tables.report());
         self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
         let rejections = checks::rejections(self.request, self.outcome.proof, &report);
@@ -299,8 +340,8 @@ impl<'a> Recovery<'a> {
             // `restore` is the way to install a snapshot in spite of its violations.
             self.stage(|progress| built.install(progress))?
         } else {
-            let list = |it: &_| on_notice(Notice::Line(Escaped(it).to_string()));
-            let (report, check) = self.stage(|progress| built.install_checked(progress, list))?;
+            let print = |violation: &_| on_notice(Notice::Line(Escaped(violation).to_string()));
+            let (report, check) = self.stage(|progress| built.install_checked(progress, print))?;
             self.outcome.check = Some(check);
             report
         };
@@ -308,7 +349,7 @@ impl<'a> Recovery<'a> {
         self.outcome.action = report.action;
 
         let report = snapshot.map(|_| report);
-        if self.outcome.check.is_some_and(|it| it.violations > 0) {
+        if self.has_violations() {
             self.outcome.report = Some(report);
         } else {
             self.conclude(report, true);
@@ -320,7 +361,8 @@ impl<'a> Recovery<'a> {
     /// obstacles.
     fn conclude(&mut self, report: Versioned<RestoreReport>, is_possible: bool) {
         let is_proven = self.outcome.proof.is_some();
-        let warnings = checks::warnings(self.request, &report, &self.marks, is_proven, is_possible);
+        let warnings =
+            wording::after_reading(self.request, &report, &self.marks, is_proven, is_possible);
         self.warn(warnings);
         self.outcome.report = Some(report);
     }
@@ -332,6 +374,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
+    /// Runs a step of the library, and shows its progress.
     fn stage<T>(&self, job: impl FnOnce(&Progress) -> Result<T, RestoreError>) -> Result<T> {
         let done = self.reporter.meter.stages(job);
         done.map_err(|error| CliError::restoring(error, bytes(self.outcome.needed)))

@@ -1,7 +1,16 @@
-//! The recovery of a node, for `restore` and `bootstrap`. Nothing here parses options or prints.
+//! The recovery of a node, for `restore` and `bootstrap`. The commands resolve their options into a
+//! [`Request`], and print the [`Outcome`]. Warnings go to a [`Reporter`].
 //!
-//! `driver` has the steps in order: lock and examine, find, build while verifying, check, switch.
-//! `fetch` shares `mirrors`, `proof` and `peer_lists`.
+//! | modules | job |
+//! | --- | --- |
+//! | `driver` | the steps in order; start here |
+//! | `if_absent`, `target` | the database's directory |
+//! | `proof`, `no_winner` | which snapshots a download may take |
+//! | `mirrors`, `transfer`, `partial` | the transfers, which `fetch` shares |
+//! | `download`, `builder` | building the tables while the snapshot is downloaded |
+//! | `list`, `peer_lists`, `missing_marks` | the invalid blobs, which format version 1 lacks |
+//! | `checks`, `wording`, `warning` | what rejects a snapshot, and what deserves a warning |
+//! | `keep` | the copy of the snapshot that the node publishes afterwards |
 
 #[cfg(all(feature = "database", feature = "transport"))]
 mod builder;
@@ -11,14 +20,20 @@ mod checks;
 mod download;
 #[cfg(feature = "database")]
 mod driver;
+#[cfg(all(feature = "database", feature = "transport"))]
+mod if_absent;
 #[cfg(feature = "database")]
 mod keep;
 #[cfg(feature = "database")]
 mod list;
 #[cfg(feature = "transport")]
 mod mirrors;
+#[cfg(feature = "database")]
+mod missing_marks;
 #[cfg(feature = "transport")]
 mod no_winner;
+#[cfg(feature = "transport")]
+mod partial;
 #[cfg(feature = "transport")]
 mod peer_lists;
 #[cfg(feature = "transport")]
@@ -29,15 +44,23 @@ mod request;
 mod target;
 #[cfg(feature = "transport")]
 mod transfer;
+#[cfg(feature = "database")]
+mod warning;
+#[cfg(feature = "database")]
+mod wording;
 
 #[cfg(feature = "database")]
 pub(crate) use self::driver::run;
+#[cfg(all(feature = "database", feature = "transport"))]
+pub(crate) use self::if_absent::is_present;
 #[cfg(feature = "transport")]
-pub(crate) use self::mirrors::{ChainSource, ListSearch, Mirrors, require_resumable};
+pub(crate) use self::mirrors::list::ListSearch;
+#[cfg(feature = "transport")]
+pub(crate) use self::mirrors::{ChainSource, Mirrors};
+#[cfg(feature = "transport")]
+pub(crate) use self::partial::require_resumable;
 #[cfg(feature = "transport")]
 pub(crate) use self::proof::{Authority, ignore_future_epochs};
 #[cfg(feature = "database")]
 pub(crate) use self::request::{LIST_OPTIONS, ListRequest, Origin, Outcome, Request, Times, Wal};
-#[cfg(all(feature = "database", feature = "transport"))]
-pub(crate) use self::target::is_present;
 use crate::output::{Notice, Reporter};

@@ -1,4 +1,9 @@
 //! Builds the list of invalid blobs of one epoch from the peers' lists, mark by mark.
+//!
+//! A mark says that a blob is invalid. The new list has each mark that more than half of the peers
+//! have, so it need not equal any peer's list. Every other mark is *disputed*. The node does not
+//! get a disputed mark, but the operator may confirm it with the committee, and then add a peer's
+//! list that has it. The result names those lists.
 
 use std::collections::BTreeMap;
 
@@ -34,47 +39,53 @@ pub(super) fn count(
     options: &FetchOptions,
     reporter: Reporter<'_>,
 ) -> Result<PeerLists> {
+    // The three counts have the same voters. Each vote is a digest, a list, or the list's marks.
     let digests = peers.lists(epoch);
     let downloads = download(peers, epoch, &digests, options, reporter)?;
-    let lists = digests.map(|vote| Some(&downloads.get(&vote.value?)?.list));
-
+    let lists = digests.map(|vote| {
+        let download = downloads.get(&vote.value?)?;
+        Some(&download.list)
+    });
     let marks = lists.map(|vote| vote.value.map(InvalidBlobs::blobs));
+
     let count = MarkCount::new(&marks, OwnMarks::Kept(kept));
     for warning in describe_disputes(&count.disputed) {
         reporter.warn(warning);
     }
-    let mut with_more_marks = covering(&count.disputed, &digests, &downloads);
-    let lacks_disputed_marks = !with_more_marks.is_empty();
+    let with_more_marks = lists_with_disputed_marks(&count.disputed, &digests, &downloads);
+    let mut result = PeerLists {
+        list: None,
+        signed: None,
+        lacks_disputed_marks: !with_more_marks.is_empty(),
+        with_more_marks,
+    };
 
-    if !lists.has_majority(|_| true) {
-        // Even a list without a disputed mark would show that the node has all marks.
-        if with_more_marks.is_empty() {
-            with_more_marks.extend(downloads.keys().next());
+    let most_peers_have_list = lists.has_majority(|_| true);
+    if !most_peers_have_list {
+        // The node gets no list. Adding any peer's list would at least confirm the node's marks.
+        if result.with_more_marks.is_empty() {
+            result.with_more_marks.extend(downloads.keys().next());
         }
-        return Ok(PeerLists {
-            with_more_marks,
-            lacks_disputed_marks,
-            ..PeerLists::default()
-        });
+        return Ok(result);
     }
 
+    // An incomplete list has only the invalid blobs that still have objects.
     let list = if lists.has_majority(|list| list.is_complete()) {
         InvalidBlobs::complete(epoch, count.winners)
     } else {
         InvalidBlobs::new(epoch, count.winners)
     };
     let list = list.map_err(CliError::unsound)?;
+
+    // A certificate applies only if the winners are exactly one peer's list.
     let same_list = downloads.get(&list.digest());
-    Ok(PeerLists {
-        signed: same_list.and_then(|download| download.signed),
-        list: Some(list),
-        with_more_marks,
-        lacks_disputed_marks,
-    })
+    result.signed = same_list.and_then(|download| download.signed);
+    result.list = Some(list);
+    Ok(result)
 }
 
-/// Downloads each list once. A peer whose list cannot be downloaded holds no mark, but the list of
-/// a majority is required.
+/// Downloads each distinct list once. A peer whose list cannot be downloaded counts as having no
+/// mark. If more than half of the peers have that list, its failure is an error.
 fn download(
     peers: &Peers,
     epoch: Epoch,
@@ -106,13 +117,14 @@ fn download(
 }
 
 /// Chooses lists that together have every `disputed` mark that the node lacks.
-fn covering(
+fn lists_with_disputed_marks(
     disputed: &[Dispute],
     digests: &Count<InvalidBlobsDigest>,
     downloads: &Downloads,
 ) -> Vec<InvalidBlobsDigest> {
     let mut chosen = Vec::new();
     for dispute in disputed.iter().filter(|dispute| !dispute.node_has_it) {
+        // The lists that have this mark.
         let candidates: Vec<InvalidBlobsDigest> = digests
             .votes()
             .iter()

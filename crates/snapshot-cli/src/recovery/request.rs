@@ -98,13 +98,16 @@ impl Origin<'_> {
     /// The chain's current epoch and the snapshots that it has certified, if the chain was read.
     pub(super) fn chain(&self) -> Option<(Epoch, Option<&SnapshotState>)> {
         match self {
-            Self::Files(_, claim) => claim
-                .as_ref()?
-                .1
-                .chain()
-                .map(|(epoch, it)| (epoch, Some(it))),
+            Self::Files(_, proven) => {
+                let (_, claim) = proven.as_ref()?;
+                let (epoch, snapshots) = claim.chain()?;
+                Some((epoch, Some(snapshots)))
+            }
             #[cfg(feature = "transport")]
-            Self::Mirrors(mirrors) => (mirrors.chain()).map(|it| (it.epoch, it.snapshots.as_ref())),
+            Self::Mirrors(mirrors) => {
+                let chain = mirrors.chain()?;
+                Some((chain.epoch, chain.snapshots.as_ref()))
+            }
         }
     }
 

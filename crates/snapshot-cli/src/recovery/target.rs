@@ -1,24 +1,20 @@
-//! The checks of the database's directory that depend on the host: its disk, its owner, and whether
-//! it is needed at all.
+//! The checks of the database's directory that depend on the host: its disk and its owner.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, Path};
 use std::{fs, iter};
 
 use snapshot_file::{filesystem, space};
-use snapshot_store::OpenError;
-use snapshot_store::restore::{
-    self, Action, Destination, Finding, Preflight, RestoreError, RestoreOptions,
-};
+use snapshot_store::restore::{Action, Finding, Preflight, RestoreError};
 
-use super::Reporter;
-use super::checks::Warning;
+use super::warning::Warning;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::hint::{advice_on_mounting, chown, quoted_path};
-use crate::input::{FilesCondition, check_files};
 use crate::mount;
-use crate::output::{Escaped, one_line};
+use crate::output::Escaped;
+
+const ROOT: u32 = 0;
 
 /// Rejects a directory whose disk is not mounted: the disk would hide the new database from the
 /// node.
@@ -34,70 +30,9 @@ pub(super) fn require_mounted(db: &Path) -> Result<()> {
         "{} is listed in /etc/fstab, but is not mounted",
         point.display()
     );
-    Err((CliError::new("restore", cause).context(message)).advise(advice_on_mounting(&point)))
-}
-
-/// Implements `--if-absent`: whether `db` has a database. A database that no node can resume from
-/// is an error, whose advice begins with the command `again`.
-#[cfg(feature = "transport")]
-pub(crate) fn is_present(
-    db: &Path,
-    dry_run: bool,
-    again: &str,
-    reporter: Reporter<'_>,
-) -> Result<bool> {
-    require_mounted(db)?;
-    if !db.join("CURRENT").is_file() {
-        return Ok(false);
-    }
-    if let Some(finding) = restore::unfinished_wipe(db) {
-        return Err(RestoreError::from(finding).into());
-    }
-
-    let problem = match check_files(db, reporter.meter) {
-        Err(error) => match error.cause() {
-            // Only a database that works can have a running node.
-            Some(RestoreError::Open(OpenError::InUse { .. })) => return Ok(true),
-            Some(RestoreError::Open(_)) => one_line(&error),
-            _ => return Err(error),
-        },
-        Ok(files) if files.condition == FilesCondition::Restoring => {
-            return Err(CliError::new("restore", files.text).context(db.display()));
-        }
-        Ok(files) => match files.complete.map(|database| database.next_event_index()) {
-            None => files.text,
-            Some(Ok(Some(next))) => {
-                if !dry_run {
-                    super::download::Download::of(db).remove_leftover(db, next, reporter);
-                }
-                return Ok(true);
-            }
-            Some(Ok(None)) => "it has no event cursor".to_owned(),
-            Some(Err(error)) => one_line(&error),
-        },
-    };
-
-    let replacing = RestoreOptions {
-        replace_tables: true,
-        ..RestoreOptions::default()
-    };
-    let examine =
-        |progress: &_| Destination::examine_with(db, &replacing, progress)?.require_clear();
-    let advice = match reporter.meter.stages(examine) {
-        Ok(()) => format!("replace its tables with `{again} --replace-tables`"),
-        Err(_) => format!(
-            "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` \
-             shows why; to begin anew, move its files aside as in \"A lost database\" in \
-             docs/recovery.md, and run `{again}`"
-        ),
-    };
-    let context = format!(
-        "{} has a database, but a node cannot resume from it",
-        db.display()
-    );
-    Err(CliError::new("database", problem)
-        .context(context)
-        .advise(advice))
+    Err(CliError::new("restore", cause)
+        .context(message)
+        .advise(advice_on_mounting(&point)))
 }
 
 /// Fails unless `needed` bytes are free for `db`.
@@ -111,14 +46,16 @@ pub(super) fn require_space(db: &Path, needed: u64) -> Result<(), RestoreError> 
 #[cfg(feature = "transport")]
 pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
     let own = preflight.target.join(SNAPSHOTS);
-    (own.is_dir() && filesystem::require_writable_dir(&own).is_err()).then(|| {
-        let problem = format!(
-            "this user cannot write to {}, so the restore fails if it has to rename a snapshot \
-             there",
-            Escaped(own.display())
-        );
-        Warning::needing(problem, format!("run {}", Escaped(chown(&own))))
-    })
+    if !own.is_dir() || filesystem::require_writable_dir(&own).is_ok() {
+        return None;
+    }
+
+    let problem = format!(
+        "this user cannot write to {}, so the restore fails if it has to rename a snapshot there",
+        Escaped(own.display())
+    );
+    let action = format!("run {}", Escaped(chown(&own)));
+    Some(Warning::needing(problem, action))
 }
 
 /// Warns if a new database in `db` will belong to root by accident. It gets the owner of its
@@ -130,34 +67,63 @@ pub(super) fn owned_by_root(db: &Path, preflight: &Preflight) -> Option<Warning>
     } else {
         filesystem::parent(target)
     };
-    let owner = |path: &Path| fs::metadata(path).ok().map(|it| (it.uid(), it.gid()));
+
     // Root owns `/proc/self` if this process runs as root.
-    let is_root = |path: &Path| owner(path).is_some_and(|(uid, _)| uid == 0);
-    if preflight.action != Action::Create || !is_root(dir) || !is_root("/proc/self".as_ref()) {
+    let will_belong_to_root = preflight.action == Action::Create
+        && is_owned_by_root(dir)
+        && is_owned_by_root(Path::new("/proc/self"));
+    if !will_belong_to_root || is_shared_by_group(dir) {
         return None;
     }
-    // A volume may give access by group, as Kubernetes does with `fsGroup`.
-    let by_group =
-        |it: fs::Metadata| it.mode() & 0o070 == 0o070 && (it.gid() != 0 || it.mode() & 0o2000 != 0);
-    if fs::metadata(dir).is_ok_and(by_group) {
-        return None;
-    }
-    let given = path::absolute(db).unwrap_or_default();
-    let above = given.ancestors().chain(iter::once(filesystem::parent(dir)));
-    let user = match above.filter_map(owner).find(|(uid, _)| *uid != 0) {
-        Some((uid, gid)) => format!("{uid}:{gid}"),
-        None if filesystem::is_mount_point(dir).unwrap_or(false) => "walrus:walrus".to_owned(),
-        None => return None,
+
+    let user = likely_node_user(db, dir)?;
+    let problem = format!(
+        "the new database will belong to root, like {}, so a node that runs as another user cannot \
+         open it",
+        Escaped(dir.display())
+    );
+    let action = format!(
+        "unless the node runs as root, run `sudo chown -R {user} {}`",
+        Escaped(quoted_path(target))
+    );
+    Some(Warning::needing(problem, action))
+}
+
+fn is_owned_by_root(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|metadata| metadata.uid() == ROOT)
+}
+
+/// Whether `dir` gives the node access through its group, as a Kubernetes volume with `fsGroup`
+/// does.
+fn is_shared_by_group(dir: &Path) -> bool {
+    const GROUP_ACCESS: u32 = 0o070;
+    const SET_GROUP_ID: u32 = 0o2000;
+
+    let Ok(metadata) = fs::metadata(dir) else {
+        return false;
     };
-    Some(Warning::needing(
-        format!(
-            "the new database will belong to root, like {}, so a node that runs as another user \
-             cannot open it",
-            Escaped(dir.display())
-        ),
-        format!(
-            "unless the node runs as root, run `sudo chown -R {user} {}`",
-            Escaped(quoted_path(target))
-        ),
-    ))
+    let group_has_full_access = metadata.mode() & GROUP_ACCESS == GROUP_ACCESS;
+    let group_was_chosen = metadata.gid() != ROOT || metadata.mode() & SET_GROUP_ID != 0;
+    group_has_full_access && group_was_chosen
+}
+
+/// The user and group that the node probably runs as, for `chown`. Returns `None` if nothing
+/// suggests another user than root.
+///
+/// `db` is the path that the operator gave, and `dir` is the real directory behind it.
+fn likely_node_user(db: &Path, dir: &Path) -> Option<String> {
+    let given = path::absolute(db).unwrap_or_default();
+    for above in given.ancestors().chain(iter::once(filesystem::parent(dir))) {
+        if let Ok(metadata) = fs::metadata(above)
+            && metadata.uid() != ROOT
+        {
+            return Some(format!("{}:{}", metadata.uid(), metadata.gid()));
+        }
+    }
+
+    // A new disk says nothing about its user, so this assumes the official installation.
+    if filesystem::is_mount_point(dir).unwrap_or(false) {
+        return Some("walrus:walrus".to_owned());
+    }
+    None
 }

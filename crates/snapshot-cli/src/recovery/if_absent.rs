@@ -1,0 +1,107 @@
+//! `bootstrap --if-absent`: decides whether the node already has a database.
+//!
+//! This runs before each start of a node. Without a database, the recovery goes ahead. With a
+//! database that the node can resume from, nothing is done. Any other database is an error: it may
+//! have slivers, so only the operator may replace it.
+
+use std::path::Path;
+
+use snapshot_store::OpenError;
+use snapshot_store::restore::{self, Destination, RestoreError, RestoreOptions};
+
+use super::Reporter;
+use super::download::Download;
+use super::target::require_mounted;
+use crate::error::{CliError, Result};
+use crate::input::{FilesCondition, check_files};
+use crate::output::one_line;
+
+enum Database {
+    /// A running node has it open, so it works.
+    InUse,
+    Resumable {
+        next_event: u64,
+    },
+    /// With the cause.
+    Unusable(String),
+}
+
+/// Whether `db` has a database. The advice of an error begins with the command `again`.
+pub(crate) fn is_present(
+    db: &Path,
+    dry_run: bool,
+    again: &str,
+    reporter: Reporter<'_>,
+) -> Result<bool> {
+    require_mounted(db)?;
+    if !db.join("CURRENT").is_file() {
+        return Ok(false);
+    }
+    if let Some(finding) = restore::unfinished_wipe(db) {
+        return Err(RestoreError::from(finding).into());
+    }
+
+    match examine(db, reporter)? {
+        Database::InUse => Ok(true),
+        Database::Resumable { next_event } => {
+            if !dry_run {
+                Download::of(db).remove_leftover(db, next_event, reporter);
+            }
+            Ok(true)
+        }
+        Database::Unusable(cause) => {
+            let context = format!(
+                "{} has a database, but a node cannot resume from it",
+                db.display()
+            );
+            Err(CliError::new("database", cause)
+                .context(context)
+                .advise(advice_on_unusable(db, again, reporter)))
+        }
+    }
+}
+
+fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
+    let files = match check_files(db, reporter.meter) {
+        Ok(files) => files,
+        Err(error) => {
+            return match error.cause() {
+                Some(RestoreError::Open(OpenError::InUse { .. })) => Ok(Database::InUse),
+                Some(RestoreError::Open(_)) => Ok(Database::Unusable(one_line(&error))),
+                _ => Err(error),
+            };
+        }
+    };
+    if files.condition == FilesCondition::Restoring {
+        return Err(CliError::new("restore", files.text).context(db.display()));
+    }
+
+    let Some(database) = files.complete else {
+        return Ok(Database::Unusable(files.text));
+    };
+    Ok(match database.next_event_index() {
+        Ok(Some(next_event)) => Database::Resumable { next_event },
+        Ok(None) => Database::Unusable("it has no event cursor".to_owned()),
+        Err(error) => Database::Unusable(one_line(&error)),
+    })
+}
+
+/// Suggests a repair, which keeps the slivers, if the preflight checks allow one.
+fn advice_on_unusable(db: &Path, again: &str, reporter: Reporter<'_>) -> String {
+    let replacing = RestoreOptions {
+        replace_tables: true,
+        ..RestoreOptions::default()
+    };
+    let preflight = reporter
+        .meter
+        .stages(|progress| Destination::examine_with(db, &replacing, progress)?.require_clear());
+
+    if preflight.is_ok() {
+        return format!("replace its tables with `{again} --replace-tables`");
+    }
+    format!(
+        "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` shows \
+         why; to begin anew, move its files aside as in \"A lost database\" in docs/recovery.md, \
+         and run `{again}`"
+    )
+}

@@ -1,0 +1,124 @@
+//! Finds the list of invalid blobs that a snapshot of format version 1 needs.
+//!
+//! 1. If the operator expects a digest, only the list with that digest is taken, from any mirror.
+//! 2. Otherwise the peers' lists are counted mark by mark, and the marks that win form the list.
+//! 3. If too few peers have a list, another mirror's list is fetched. It is unverified, unless it
+//!    has a certificate.
+
+use snapshot_format::{Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
+use snapshot_transport::{FetchOptions, fetch_invalid_blobs};
+
+use super::Mirrors;
+use crate::error::{CliError, Result};
+use crate::interrupt;
+use crate::output::{Escaped, Reporter, joined};
+use crate::recovery::peer_lists::{self, PeerLists};
+
+/// The result of looking for a list of invalid blobs.
+pub(crate) struct ListSearch {
+    /// The list, or why there is none.
+    pub(crate) found: Result<FetchedList, String>,
+    /// The digests of the peers' lists that would add marks which no majority holds.
+    pub(crate) with_more_marks: Vec<InvalidBlobsDigest>,
+    /// Whether a peer has a mark that the node neither keeps nor gets.
+    pub(crate) lacks_disputed_marks: bool,
+}
+
+/// A list of invalid blobs from the mirrors.
+pub(crate) struct FetchedList {
+    pub(crate) list: InvalidBlobs,
+    /// The shards that signed its certificate.
+    pub(crate) signed: Option<u16>,
+    pub(crate) is_verified: bool,
+}
+
+impl Mirrors {
+    /// Looks for the list of `epoch`. `kept` returns the marks that the node keeps in any case. It
+    /// reads the database, so it is called only if the peers' lists are counted.
+    pub(crate) fn list(
+        &self,
+        epoch: Epoch,
+        expected: Option<InvalidBlobsDigest>,
+        kept: impl FnOnce() -> Vec<InvalidBlob>,
+        reporter: Reporter<'_>,
+    ) -> Result<ListSearch> {
+        // A peer is asked only for the list that its catalog names.
+        let mut options = self.options();
+        options.sources.clone_from(&self.others);
+
+        let has_peer_lists = self.peers.lists(epoch).values().next().is_some();
+        let mut of_peers = PeerLists::default();
+        if expected.is_some() {
+            let holders = self
+                .peers
+                .locations(|catalog| catalog.invalid_blobs(epoch) == expected);
+            options.sources.extend(holders);
+        } else if has_peer_lists {
+            interrupt::clean_up_on_signals();
+            let counted = peer_lists::count(&self.peers, epoch, &kept(), &options, reporter);
+            // After a signal, the downloads have failed only because they were cancelled.
+            interrupt::cancellable_progress().check()?;
+            of_peers = counted?;
+        }
+
+        let found = match of_peers.list {
+            Some(list) => Some(FetchedList {
+                list,
+                signed: of_peers.signed,
+                is_verified: true,
+            }),
+            None => self.fetch_list(&options, epoch, expected, reporter)?,
+        };
+        Ok(ListSearch {
+            found: found.ok_or_else(|| self.why_no_list(epoch)),
+            with_more_marks: of_peers.with_more_marks,
+            lacks_disputed_marks: of_peers.lacks_disputed_marks,
+        })
+    }
+
+    /// Fetches a list from the sources in `options`. If a digest is `expected`, a missing list is
+    /// an error.
+    fn fetch_list(
+        &self,
+        options: &FetchOptions,
+        epoch: Epoch,
+        expected: Option<InvalidBlobsDigest>,
+        reporter: Reporter<'_>,
+    ) -> Result<Option<FetchedList>> {
+        let mut fetched = None;
+        if !options.sources.is_empty() {
+            // No progress is shown, because the download of the snapshot may be showing its own.
+            let progress = &interrupt::cancellable_progress();
+            fetched = self.watch(reporter, |on_event| {
+                fetch_invalid_blobs(options, epoch, expected, progress, on_event)
+            })?;
+        }
+
+        if fetched.is_none() && expected.is_some() {
+            return Err(CliError::new(
+                "transport",
+                format!("no mirror has the expected list of invalid blobs for epoch {epoch}"),
+            ));
+        }
+        Ok(fetched.map(|fetched| FetchedList {
+            is_verified: expected.is_some() || fetched.signed.is_some(),
+            signed: fetched.signed,
+            list: fetched.list,
+        }))
+    }
+
+    fn why_no_list(&self, epoch: Epoch) -> String {
+        let list = format!("list of invalid blobs for epoch {epoch}");
+        if self.peers.is_empty() {
+            return format!("no mirror has the {list}");
+        }
+
+        let lists = self.peers.lists(epoch);
+        let offering = lists.holders(|_| true);
+        if offering.is_empty() {
+            return format!("no peer has a {list}");
+        }
+        let names = Escaped(joined(offering, ", "));
+        format!("no majority of the peers has a {list} (only these list one: {names})")
+    }
+}

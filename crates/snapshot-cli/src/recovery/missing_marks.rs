@@ -1,0 +1,97 @@
+//! Words the warning that a restored database lacks marks of invalid blobs, and how to add them.
+//!
+//! A snapshot of format version 1 does not say which blobs are invalid. A node without those marks
+//! keeps trying to recover such blobs, and may never become active.
+
+use snapshot_store::restore::{KeptMarks, RestoreWarning};
+
+use super::list::{Gap, Marks, Remedy};
+use super::warning::Warning;
+use super::{Origin, Request};
+use crate::input::writing_command_of;
+use crate::output::joined;
+
+/// The column family that has the marks.
+pub(super) const AGGREGATE: &str = "aggregate_blob_info";
+
+/// The warning if the database will not have the marks of all invalid blobs.
+pub(super) fn warning(
+    request: &Request<'_>,
+    marks: &Marks,
+    warnings: &[RestoreWarning],
+) -> Option<Warning> {
+    let commands = marks.adding_commands.iter();
+    let commands = joined(commands.map(|command| format!("`{command}`")), " and ");
+
+    if let Some(gap) = &marks.gap
+        && let Some(effect) = effect_of_gap(gap, warnings)
+    {
+        let action = if commands.is_empty() {
+            how_to_add_list(request)
+        } else {
+            format!("add the list of invalid blobs that only some peers have with {commands}")
+        };
+        let problem = format!(
+            "{}, and format version 1 does not record invalid blobs: {effect}; any healthy node's \
+             operator can create the complete list, and print its digest, with `{}`",
+            gap.cause,
+            writing_command_of(gap.epoch)
+        );
+        return Some(Warning {
+            text: format!("{problem}; {action}"),
+            action: Some(action),
+        });
+    }
+
+    // The list is complete, but some peers have more marks.
+    if !marks.lacks_disputed_marks {
+        return None;
+    }
+    Some(Warning::needing(
+        "the node does not get the disputed marks, and may not become active without a true one",
+        format!(
+            "if the committee reports the disputed blobs as invalid, add their marks with \
+             {commands}"
+        ),
+    ))
+}
+
+/// What happens to a node with this `gap` in its marks; `None` if its own marks close the gap.
+fn effect_of_gap(gap: &Gap, warnings: &[RestoreWarning]) -> Option<&'static str> {
+    let own_marks_are_lost = warnings.iter().any(
+        |warning| matches!(warning, RestoreWarning::Unread { family, .. } if *family == AGGREGATE),
+    );
+    Some(match gap.remedy {
+        Remedy::PartialList => {
+            "the node will differ from other nodes once format version 2 is active"
+        }
+        Remedy::OwnMarks(_) if own_marks_are_lost => {
+            "the node's own marks are lost, so it will keep requesting invalid blobs and may never \
+             become active"
+        }
+        Remedy::OwnMarks(KeptMarks::Current) => return None,
+        Remedy::OwnMarks(KeptMarks::Older) => {
+            "the node keeps its own marks, but may not become active if blobs were found invalid \
+             since its last event"
+        }
+        Remedy::OwnMarks(_) => {
+            "the node will keep requesting such blobs, may never become active, and will differ \
+             from other nodes once format version 2 is active"
+        }
+    })
+}
+
+fn how_to_add_list(request: &Request<'_>) -> String {
+    let again = &request.again;
+    match request.origin {
+        #[cfg(feature = "transport")]
+        Origin::Mirrors(mirrors) if mirrors.peers().is_empty() => format!(
+            "add the list of invalid blobs from another operator's store with `{again} \
+             --replace-tables --peer URL`"
+        ),
+        _ => format!(
+            "add the list of invalid blobs with `{again} --replace-tables --invalid-blobs LIST \
+             --expect-invalid-blobs DIGEST`"
+        ),
+    }
+}

@@ -1,0 +1,32 @@
+//! The partial file of a download, from which an interrupted run resumes.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+
+use crate::error::{CliError, Result};
+use crate::hint::advice_on_access;
+
+/// The path of the partial download of `output`.
+pub(super) fn partial(output: &Path) -> PathBuf {
+    let mut part = output.as_os_str().to_owned();
+    part.push(".part");
+    part.into()
+}
+
+/// Fails if the partial download of `output` exists and this user may not continue it, as after a
+/// run with sudo.
+pub(crate) fn require_resumable(output: &Path) -> Result<()> {
+    let part = partial(output);
+    match access(&part, Access::READ_OK | Access::WRITE_OK) {
+        Err(errno @ (Errno::ACCESS | Errno::ROFS)) => {
+            Err(CliError::new("transport", io::Error::from(errno))
+                .context(format_args!("cannot resume {}", part.display()))
+                .advise(advice_on_access(&part, errno.kind())))
+        }
+        // Usually the file does not exist. The download reports any other error.
+        _ => Ok(()),
+    }
+}

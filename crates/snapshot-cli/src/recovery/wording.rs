@@ -1,0 +1,182 @@
+//! Words the warnings about a snapshot and the database that it is restored to. Nothing here does
+//! I/O.
+
+use std::path::Path;
+
+use snapshot_format::Versioned;
+use snapshot_store::restore::{Preflight, RestoreReport, RestoreWarning};
+
+use super::Request;
+use super::list::Marks;
+use super::missing_marks::{self, AGGREGATE};
+use super::warning::Warning;
+use crate::hint::quoted_path;
+use crate::output::{Escaped, counted};
+
+pub(super) const EXPIRED: &str = "the snapshot has none of the node's sampled blobs, which is \
+    normal only if the node was stopped until they expired";
+
+const CONFIRM: &str = "confirm that the snapshot is from the node's network";
+
+type Report = Versioned<RestoreReport>;
+
+/// The warnings that a dry run can give without the rows of the snapshot.
+#[cfg(feature = "transport")]
+pub(super) fn before_download(
+    request: &Request<'_>,
+    preflight: &Preflight,
+    marks: &Marks,
+) -> Vec<Warning> {
+    let mut warnings = of_database(request, &preflight.target, &preflight.warnings);
+    warnings.extend(missing_marks::warning(request, marks, &preflight.warnings));
+    warnings
+}
+
+/// The warnings about a snapshot that was read to its end. `is_possible` is false if the restore
+/// has obstacles.
+pub(super) fn after_reading(
+    request: &Request<'_>,
+    report: &Report,
+    marks: &Marks,
+    is_proven: bool,
+    is_possible: bool,
+) -> Vec<Warning> {
+    let mut warnings = of_database(request, &report.target, &report.warnings);
+    let mut warn = |text: String| warnings.push(text.into());
+    if report.contradictory_objects > 0 && is_proven {
+        let problem = contradictions(report);
+        warn(format!(
+            "{problem}, and compare the content digests of several nodes"
+        ));
+    }
+    if report.ended_objects > 0 {
+        warn(format!(
+            "{} had ended when epoch {} started: the snapshot was not taken directly after garbage \
+             collection, or has the wrong epoch",
+            counted(report.ended_objects, "object"),
+            report.snapshot.header.epoch()
+        ));
+    }
+    if report.deleted_objects > 0 {
+        warn(format!(
+            "the snapshot has {} marked as deleted, so it was not taken directly after garbage \
+             collection; aggregate_blob_info does not count such objects",
+            counted(report.deleted_objects, "object")
+        ));
+    }
+    // A missing event cursor may be one of the obstacles.
+    if is_possible && report.next_event_index.is_none() {
+        warn(
+            "a node cannot resume from these tables: the snapshot has no event cursor, so \
+             event_cursor and latest_handled_event_index are empty; restore with \
+             --event-tx-digest, --event-seq and --next-event-index, or use a snapshot that a node \
+             wrote"
+                .to_owned(),
+        );
+    }
+    warnings.extend(missing_marks::warning(request, marks, &report.warnings));
+    warnings
+}
+
+pub(super) fn contradictions(report: &Report) -> String {
+    format!(
+        "in {}, an object was certified before it was registered, so the snapshot is probably \
+         corrupt: get it from another node",
+        counted(report.contradictory_objects, "row")
+    )
+}
+
+pub(super) fn other_blobs(db: &Path, known: u64, found: u64) -> String {
+    format!(
+        "the snapshot has only {found} of {known} sampled blobs that {} should still have, so it \
+         is probably from another network, and the node's garbage collection would delete its \
+         slivers",
+        Escaped(db.display())
+    )
+}
+
+/// Words the library's `warnings` about the database `db`.
+fn of_database(request: &Request<'_>, db: &Path, warnings: &[RestoreWarning]) -> Vec<Warning> {
+    let mut worded: Vec<Warning> = warnings
+        .iter()
+        .filter_map(|warning| word(request, db, warning))
+        .collect();
+    worded.extend(of_stale_files(warnings, request.dry_run));
+    worded
+}
+
+/// Returns `None` for a warning that is reported elsewhere.
+fn word(request: &Request<'_>, db: &Path, warning: &RestoreWarning) -> Option<Warning> {
+    let worded = match warning {
+        RestoreWarning::TakenLate { objects } => Warning::needing(
+            format!(
+                "the snapshot has {} from after the epoch began, so it was taken too late, and a \
+                 node that resumes from it processes some events twice and may crash",
+                counted(*objects, "object")
+            ),
+            "restore a snapshot that was taken at the epoch boundary".to_owned(),
+        ),
+        RestoreWarning::Owner { path } => Warning::needing(
+            format!(
+                "cannot set the owner and group of the new files in {}, because this user is not \
+                 permitted to",
+                Escaped(path.display())
+            ),
+            format!(
+                "run `sudo chown -R walrus:walrus {}`, with the node's user and group",
+                Escaped(quoted_path(path))
+            ),
+        ),
+        RestoreWarning::Database(warning) => Warning::from(warning.to_string()),
+        RestoreWarning::Unread { family, cause } => Warning::from(format!(
+            "{family} of the previous database cannot be read completely ({cause}): {}",
+            effect_of_unread(family)
+        )),
+        RestoreWarning::GoesBack { database, snapshot } => Warning::from(format!(
+            "the snapshot is from epoch {snapshot}, but the node was in epoch {database}: the node \
+             goes back by {}, and must replay all later events before it is Active; use the \
+             snapshot of epoch {database} to avoid this",
+            counted(database.0.saturating_sub(snapshot.0).into(), "epoch")
+        )),
+        // Without the option, `checks` rejects the snapshot.
+        RestoreWarning::OtherBlobs { known, found } if request.allow_other_blobs => {
+            Warning::needing(other_blobs(db, *known, *found), CONFIRM.to_owned())
+        }
+        RestoreWarning::ExpiredBlobs => Warning::needing(EXPIRED, CONFIRM.to_owned()),
+        _ => return None,
+    };
+    Some(worded)
+}
+
+/// What it means for the node that the column `family` of its database cannot be read.
+fn effect_of_unread(family: &str) -> &'static str {
+    match family {
+        AGGREGATE => "the node's blobs were listed from the metadata column family instead",
+        "metadata" => {
+            "the node will not delete the data of some expired blobs, and may fail when it reads \
+             metadata, which a restore does not replace; if it fails, restore to a new directory"
+        }
+        _ => "the restore replaces it",
+    }
+}
+
+/// One warning for all of the node's snapshots and checkpoints that the restore renames.
+fn of_stale_files(warnings: &[RestoreWarning], dry_run: bool) -> Option<Warning> {
+    let mut stale = warnings.iter().filter_map(|warning| match warning {
+        RestoreWarning::StaleArtifact { path, renamed } => Some((path, renamed)),
+        _ => None,
+    });
+    let (path, renamed) = stale.next()?;
+
+    let others = match stale.count() {
+        0 => String::new(),
+        count => format!(", like {} next to it", counted(count as u64, "other file")),
+    };
+    let verb = if dry_run { "would be" } else { "is" };
+    Some(Warning::from(format!(
+        "{} {verb} renamed to {}{others}, so that the node does not use it: it may come from wrong \
+         tables; remove it when the node is Active",
+        Escaped(path.display()),
+        Escaped(renamed.display())
+    )))
+}
