@@ -63,13 +63,13 @@ fn answer_of(location: &Location, limit: Duration) -> Answer {
     let (catalog, address) = match read_catalog_and_location(location, &progress) {
         Ok((catalog, answered)) => (Ok(catalog), address_of(&answered)),
         Err(error) => {
+            let has_timed_out = is_late() && Cancelled::is_cause_of(&error);
             let cause = match &error {
+                // The caller names the peer, so only the reason is needed.
                 FetchError::Nothing { sources } if !sources.is_empty() => {
                     one_line(&sources[0].reason)
                 }
-                _ if is_late() && Cancelled::is_cause_of(&error) => {
-                    format!("no answer within {} s", limit.as_secs_f64())
-                }
+                _ if has_timed_out => format!("no answer within {} s", limit.as_secs_f64()),
                 _ => one_line(&error),
             };
             (Err(cause), address_of(location))

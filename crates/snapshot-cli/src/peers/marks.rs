@@ -13,6 +13,9 @@ use crate::output::{Escaped, counted, joined};
 /// The number of disputed marks that warnings name.
 const MAX_NAMED: usize = 10;
 
+/// Each voter's marks, ordered by blob ID.
+type Lists<'a> = Count<&'a [InvalidBlob]>;
+
 /// The marks of the node itself, ordered by blob ID.
 #[derive(Clone, Copy)]
 pub(crate) enum OwnMarks<'a> {
@@ -45,50 +48,61 @@ pub(crate) struct Dispute {
 impl MarkCount {
     /// Counts each mark in the peers' `lists` and in the node's `own`. A peer without a list is a
     /// voter that holds no mark.
-    pub(crate) fn new(lists: &Count<&[InvalidBlob]>, own: OwnMarks<'_>) -> Self {
+    pub(crate) fn new(lists: &Lists<'_>, own: OwnMarks<'_>) -> Self {
         let (own_marks, voters) = match own {
             OwnMarks::Voting(marks) => (marks, lists.clone().with_own_vote(Some(marks))),
             OwnMarks::Kept(marks) => (marks, lists.clone()),
         };
 
-        // Nodes may disagree about the event that made one blob invalid.
-        let mut by_blob: BTreeMap<BlobId, Vec<InvalidBlob>> = BTreeMap::new();
-        for mark in lists.values().copied().flatten().chain(own_marks) {
-            let variants = by_blob.entry(mark.blob_id).or_default();
-            if !variants.contains(mark) {
-                variants.push(*mark);
-            }
-        }
-
         let mut count = Self::default();
-        for variants in by_blob.values() {
-            if let Some(winner) = variants.iter().find(|mark| wins(mark, &voters)) {
-                count.winners.push(*winner);
-                if !contains(own_marks, winner) {
-                    count.missing.push(*winner);
-                    for peer in lists.holders(|list| contains(list, winner)) {
-                        count
-                            .holders_of_missing
-                            .push((peer.to_owned(), winner.blob_id));
-                    }
-                }
-                continue;
-            }
-            for mark in variants {
-                let peers = lists.holders(|list| contains(list, mark));
-                count.disputed.push(Dispute {
-                    mark: *mark,
-                    peers: peers.into_iter().map(str::to_owned).collect(),
-                    node_has_it: contains(own_marks, mark),
-                });
+        for variants in marks_by_blob(lists, own_marks).values() {
+            match variants.iter().find(|mark| wins(mark, &voters)) {
+                Some(winner) => count.add_winner(*winner, lists, own_marks),
+                None => count.add_disputes(variants, lists, own_marks),
             }
         }
         count
     }
+
+    fn add_winner(&mut self, mark: InvalidBlob, lists: &Lists<'_>, own: &[InvalidBlob]) {
+        self.winners.push(mark);
+        if contains(own, &mark) {
+            return;
+        }
+
+        self.missing.push(mark);
+        for peer in lists.holders(|list| contains(list, &mark)) {
+            let holder = (peer.to_owned(), mark.blob_id);
+            self.holders_of_missing.push(holder);
+        }
+    }
+
+    fn add_disputes(&mut self, marks: &[InvalidBlob], lists: &Lists<'_>, own: &[InvalidBlob]) {
+        for mark in marks {
+            let peers = lists.holders(|list| contains(list, mark));
+            self.disputed.push(Dispute {
+                mark: *mark,
+                peers: peers.into_iter().map(str::to_owned).collect(),
+                node_has_it: contains(own, mark),
+            });
+        }
+    }
+}
+
+/// All distinct marks. A blob has several if nodes disagree about the event that made it invalid.
+fn marks_by_blob(lists: &Lists<'_>, own: &[InvalidBlob]) -> BTreeMap<BlobId, Vec<InvalidBlob>> {
+    let mut by_blob: BTreeMap<BlobId, Vec<InvalidBlob>> = BTreeMap::new();
+    for mark in lists.values().copied().flatten().chain(own) {
+        let variants = by_blob.entry(mark.blob_id).or_default();
+        if !variants.contains(mark) {
+            variants.push(*mark);
+        }
+    }
+    by_blob
 }
 
 /// Two stores of one node can have different lists, and still agree about `mark`.
-fn wins(mark: &InvalidBlob, lists: &Count<&[InvalidBlob]>) -> bool {
+fn wins(mark: &InvalidBlob, lists: &Lists<'_>) -> bool {
     lists
         .map(|vote| Some(contains(vote.value?, mark)))
         .once_per_node()

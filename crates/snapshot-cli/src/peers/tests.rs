@@ -276,7 +276,9 @@ fn store_with_list(name: &str, key: &str, marks: &[InvalidBlob]) -> Answer {
 #[test]
 fn marks_of_one_node_count_once_although_its_lists_differ() {
     let [true_mark, false_mark] = [mark(1), mark(2)];
-    let (repaired, late, right) = ([true_mark, false_mark], [false_mark], [true_mark]);
+    let repaired = [true_mark, false_mark];
+    let late = [false_mark];
+    let right = [true_mark];
     let answers = vec![
         store_with_list("a", "a", &repaired),
         store_with_list("mirror", "a", &late),

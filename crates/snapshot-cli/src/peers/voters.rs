@@ -1,4 +1,9 @@
 //! Who votes: each node once, however many of its stores were named.
+//!
+//! The operator names *stores* with `--peer`. A node may publish to several stores, and a mirror
+//! may copy one, so stores are grouped by the node that their catalogs name as the publisher. Each
+//! such group is one *peer*. A store that cannot be read names no node, so it is a peer of its own:
+//! a voter without a vote.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
@@ -194,14 +199,17 @@ impl Peers {
             let Some(before) = earlier_vote(&vote.voter) else {
                 continue;
             };
-            // Of the stores of its earlier node, one that answers knows best which node that is
-            // now.
-            let sibling = present
-                .iter()
-                .filter(|other| earlier_vote(&other.voter).is_some_and(|it| it.node == before.node))
-                .min_by_key(|other| self.has_failed(&other.voter));
-            vote.node = sibling.map_or(vote.node, |sibling| sibling.node);
             vote.value = before.value;
+
+            // The numbers of nodes change from run to run. So the store takes the present number
+            // of a store that had the same number as it, preferably of one that has answered.
+            let had_same_node = |other: &&Vote<_>| {
+                earlier_vote(&other.voter).is_some_and(|theirs| theirs.node == before.node)
+            };
+            let siblings = present.iter().filter(had_same_node);
+            if let Some(sibling) = siblings.min_by_key(|other| self.has_failed(&other.voter)) {
+                vote.node = sibling.node;
+            }
         }
         votes
     }
@@ -247,8 +255,9 @@ impl Peers {
     }
 }
 
-/// Lets a store that several nodes have published to speak only for the nodes that have no other
-/// voice. Such a store often began as a copy of another node's store, and must not merge with it.
+/// Decides whom a store with several publishers speaks for: only the publishers that are neither
+/// the node `own` nor the only publisher of another store. Such a store often began as a copy of
+/// another node's store, and must not be grouped with that store.
 fn assign_shared_stores(stores: &mut [Store], own: Option<&NodeId>) {
     let mut heard: Vec<NodeId> = own.into_iter().cloned().collect();
     for store in stores.iter() {
