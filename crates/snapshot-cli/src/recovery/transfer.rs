@@ -1,10 +1,14 @@
 //! Turns the events of one transfer into warnings, without repeating what its error lists.
+//!
+//! A mirror that is lost deserves a warning if the transfer continues with another mirror. If the
+//! transfer fails, its error lists the mirrors itself. So such warnings wait until one of the two
+//! is clear.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use snapshot_file::with_causes;
-use snapshot_transport::{Event, FetchError, SourceFailure};
+use snapshot_transport::{Event, FetchError, Refusal, SourceFailure};
 
 use super::Reporter;
 use crate::output::Escaped;
@@ -92,8 +96,11 @@ impl<'a> TransferWarnings<'a> {
             if matches!(error, FetchError::Refused(_)) {
                 self.unusable_snapshots.clear();
             }
-            let listed = with_causes(error);
-            self.lost_mirrors.retain(|reason| !listed.contains(reason));
+            let listed = failures_in(error);
+            self.lost_mirrors.retain(|lost| {
+                let is_same = |failure: &&SourceFailure| with_causes(*failure) == *lost;
+                !listed.iter().any(is_same)
+            });
         }
         self.flush();
     }
@@ -105,5 +112,27 @@ impl<'a> TransferWarnings<'a> {
         for reason in self.lost_mirrors.drain(..) {
             self.reporter.warn(Escaped(format!("gave up on {reason}")));
         }
+    }
+}
+
+/// The failures of mirrors that `error` shows.
+fn failures_in(error: &FetchError) -> Vec<&SourceFailure> {
+    match error {
+        FetchError::Nothing { sources } | FetchError::Sources { sources, .. } => {
+            sources.iter().collect()
+        }
+        FetchError::Unfit(refusal) => failures_behind(refusal).iter().collect(),
+        FetchError::Refused(refusals) => refusals
+            .iter()
+            .flat_map(|(_, refusal)| failures_behind(refusal))
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn failures_behind(refusal: &Refusal) -> &[SourceFailure] {
+    match refusal {
+        Refusal::Certificate(sources) | Refusal::Sources(sources) => sources,
+        _ => &[],
     }
 }
