@@ -24,6 +24,7 @@ use rand_chacha::ChaCha8Rng;
 
 #[cfg(feature = "benchmark")]
 pub mod bench;
+pub mod event;
 pub mod faults;
 pub mod follow;
 pub mod node;

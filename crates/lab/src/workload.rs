@@ -12,8 +12,8 @@ use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
-pub use crate::node::event::FIRST_EPOCH;
-use crate::node::event::{BlobObject, Event, EventKind, Storage};
+pub use crate::event::FIRST_EPOCH;
+use crate::event::{BlobObject, Event, EventKind, Storage};
 
 /// How many random objects are looked at to find a deletable one. Without success, an object is
 /// registered instead.

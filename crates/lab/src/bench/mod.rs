@@ -7,6 +7,7 @@
 pub mod baseline;
 mod files;
 mod growth;
+mod logs;
 mod loopback;
 pub mod machine;
 pub mod measure;

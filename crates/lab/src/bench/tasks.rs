@@ -29,7 +29,7 @@ use snapshot_trust::ShardCount;
 use test_support::plain_blob_id;
 
 use crate::bench::measure::{Usage, time};
-use crate::bench::{baseline, machine, upstream, wal};
+use crate::bench::{baseline, logs, machine, upstream};
 use crate::node::bench_db::EPOCH;
 
 /// An event ID for headers. No measurement depends on it.
@@ -116,7 +116,7 @@ impl Task {
             Self::Replace(db, file) => {
                 // A restore does not change intact logs.
                 crate::copy(db, to, |file| {
-                    crate::is_immutable(file) || wal::is_log(file)
+                    crate::is_immutable(file) || logs::is_log(file)
                 })?;
                 machine::sync()?;
                 let line = format!("restore {file} --replace-tables --db {OUTPUT}");
@@ -126,7 +126,7 @@ impl Task {
                 fs::create_dir(to)?;
                 return program(&format!("publish --config {config} --to {OUTPUT}"), "");
             }
-            Self::ReadWal(db) => time(|| wal::read_with_checksums(db)),
+            Self::ReadWal(db) => time(|| logs::read_with_checksums(db)),
             Self::Nothing => time(|| Ok(())),
             Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
             Self::Create(db) => create_snapshot(db, Framing::Sealed, FormatVersion::V1, OUTPUT),

@@ -24,8 +24,8 @@ use snapshot_trust::ShardCount;
 use test_support::plain_blob_id;
 
 use crate::bench::baseline::{MAGIC, create_database, decode, handle, number};
+use crate::event::{BlobObject, Storage};
 use crate::node::bench_db::LIFE;
-use crate::node::event::{BlobObject, Storage};
 
 /// The tag of the section with the marks of invalid blobs.
 const MARKS: u64 = 4;

@@ -1,8 +1,6 @@
 //! Measures what a busy node's WAL adds to `publish --config` and to a repair.
 
-use std::fs::{self, File};
-use std::hint::black_box;
-use std::io::Read as _;
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -109,26 +107,6 @@ fn fill_wal(path: &Path, mib: u64) -> Result<()> {
         db.put_cf(&handled, LATEST_HANDLED_EVENT_INDEX_KEY, &index)?;
         // Slivers overwrite each other, so that the SST files take no space.
         db.put_cf(&slivers, [(number % SLIVERS_PER_MIB) as u8; 32], &sliver)?;
-    }
-    Ok(())
-}
-
-pub(super) fn is_log(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "log")
-}
-
-/// The least work that verifies the logs of `db`: one thread reads them and computes CRC32C.
-pub(super) fn read_with_checksums(db: &Path) -> Result<()> {
-    let mut piece = vec![0; 256 << 10];
-    for entry in fs::read_dir(db)? {
-        let path = entry?.path();
-        if !is_log(&path) {
-            continue;
-        }
-        let mut log = File::open(path)?;
-        while let length @ 1.. = log.read(&mut piece)? {
-            black_box(crc32c::crc32c(&piece[..length]));
-        }
     }
     Ok(())
 }

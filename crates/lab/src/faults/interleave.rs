@@ -18,7 +18,7 @@ use super::judge::Violations;
 use super::supervise::{Exit, Fault, ITSELF, Run};
 use super::syscalls::Class;
 use super::worker::Worker;
-use crate::node::event::{BlobObject, Event, EventKind, Storage};
+use crate::event::{BlobObject, Event, EventKind, Storage};
 use crate::node::families::Tuning;
 use crate::node::tables::Tables;
 

@@ -18,7 +18,7 @@ use snapshot_format::{BlobId, Epoch, EventId, ObjectId, PerTable, Table, Transac
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::options;
 
-use crate::node::event::{BlobObject, Storage};
+use crate::event::{BlobObject, Storage};
 use crate::node::families::{self, Tuning};
 use crate::node::make_db::{DATABASE, take_empty_dir};
 use crate::node::shards::ShardStatus;

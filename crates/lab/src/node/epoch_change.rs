@@ -10,7 +10,7 @@ use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
 use rocksdb::WriteBatch;
 use snapshot_format::{BlobId, Epoch};
 
-use crate::node::event::{Event, EventKind, FIRST_EPOCH};
+use crate::event::{Event, EventKind, FIRST_EPOCH};
 use crate::node::shards::ShardStatus;
 use crate::node::{DeferredWork, ReferenceNode};
 

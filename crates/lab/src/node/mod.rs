@@ -11,7 +11,6 @@
 pub mod bench_db;
 pub mod chain;
 mod epoch_change;
-pub mod event;
 pub mod families;
 pub mod gc;
 pub mod make_db;
@@ -34,8 +33,8 @@ use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
 use prometheus::Registry;
 use snapshot_format::{BlobId, Epoch, FormatVersion};
 
+use crate::event::{Event, EventKind};
 use crate::node::chain::Chain;
-use crate::node::event::{Event, EventKind};
 use crate::node::families::Tuning;
 use crate::node::gc::Collected;
 use crate::node::point::{Point, Watch};

@@ -21,7 +21,7 @@ use rocksdb::{
 use snapshot_format::{BlobId, Epoch, EventId, PerTable, Table, ValueError};
 use snapshot_store::merge::MergeFailures;
 
-use crate::node::event::{Event, EventKind};
+use crate::event::{Event, EventKind};
 use crate::node::families::{self, Tuning};
 
 /// A node's database. It is multi-threaded, so that shards can be created and dropped through a

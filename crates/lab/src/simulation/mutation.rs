@@ -16,7 +16,7 @@ use snapshot_format::{Epoch, PerObjectBlobInfo, PerTable, Table};
 use snapshot_store::{Extent, KeyRange, Row, RowCursor, ScanError, TableView};
 
 use super::oracle::Expected;
-use crate::node::event::Event;
+use crate::event::Event;
 use crate::node::tables::Tables;
 use crate::node::{Handled, ReferenceNode, gc, vote};
 

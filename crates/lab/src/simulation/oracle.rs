@@ -16,7 +16,7 @@ use snapshot_format::{
 };
 
 use super::report::Finding;
-use crate::node::event::{BlobObject, Event, EventKind, Storage};
+use crate::event::{BlobObject, Event, EventKind, Storage};
 use crate::workload::{Mix, Workload};
 
 /// The events of the simulation. Short lifetimes give every boundary garbage to collect, and

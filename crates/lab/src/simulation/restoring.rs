@@ -21,7 +21,7 @@ use super::member::Member;
 use super::mutation::{Mutation, STRAY_BLOB};
 use super::oracle::Oracle;
 use super::report::Finding;
-use crate::node::event::EventKind;
+use crate::event::EventKind;
 use crate::node::families::{self, PENDING_RECOVER_BLOBS, SNAPSHOT_PUBLICATION, Tuning};
 use crate::node::tables::Tables;
 

@@ -1,6 +1,6 @@
 //! Tests the rows that each kind of event leaves, which are written out by hand.
 
-use lab::node::event::{BlobObject, Event, EventKind, Storage};
+use lab::event::{BlobObject, Event, EventKind, Storage};
 use lab::node::gc;
 use lab::node::tables::Tables;
 use node_tables::merge::ChangeType::{Certify, Delete, Extend, Register};

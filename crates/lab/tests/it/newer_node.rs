@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fs;
 
-use lab::node::event::EventKind;
+use lab::event::EventKind;
 use lab::node::families::{PENDING_RECOVER_BLOBS, SNAPSHOT_PUBLICATION};
 use lab::node::{Handled, NodeConfig, ReferenceNode};
 use lab::simulation::{EventStream, Oracle};

@@ -1,6 +1,6 @@
 //! Tests crashes and replays: an event counts once, however often it is handled.
 
-use lab::node::event::Event;
+use lab::event::Event;
 use lab::node::{Handled, NodeConfig, ReferenceNode};
 
 use crate::support::{

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use lab::node::event::Event;
+use lab::event::Event;
 use lab::node::families::Tuning;
 use lab::node::tables::Tables;
 use lab::node::{Handled, NodeConfig, ReferenceNode};

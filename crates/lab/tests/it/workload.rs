@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use lab::node::event::{Event, EventKind, Storage};
+use lab::event::{Event, EventKind, Storage};
 use lab::workload::{FIRST_EPOCH, Mix, Workload};
 use node_tables::merge::{ChangeType, StoragePoolOperand};
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId};

@@ -4,8 +4,8 @@
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
+use lab::event::{BlobObject, Event, EventKind};
 use lab::node::ReferenceNode;
-use lab::node::event::{BlobObject, Event, EventKind};
 use lab::node::gc::phase_one;
 use lab::node::tables::Tables;
 use node_tables::merge::ChangeType::{Certify, Extend, Register};
