@@ -13,11 +13,11 @@
 //! ```
 //!
 //! Functions with the suffix `_versioned` handle every format version. Their counterparts without
-//! the suffix handle only version 1, and reject other files.
+//! the suffix are deprecated: they handle only version 1, and reject other files.
 //!
 //! [`publish`] makes files appear, [`compression`] reads and writes `.zst`, [`chunks`] splits and
 //! joins snapshots. With the feature `blob-id`, `encode_blob` computes the blob ID that a file has
-//! on Walrus, and `statement` makes what a node signs about it.
+//! on Walrus, and `statement_versioned` builds what a node signs about it.
 
 #[cfg(feature = "blob-id")]
 mod blob_id;
