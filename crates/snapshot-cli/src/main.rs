@@ -1,7 +1,7 @@
 //! `blob-snapshot`: blob info snapshots on the command line.
 //!
-//! This file parses, dispatches and ends the process. One file per command lies in `cmd`; only
-//! `output` prints. What a snapshot is and how it is made stands in the libraries.
+//! This file parses the command line, runs the command and ends the process. `cmd` has one module
+//! for each command, and only `output` prints. The libraries define and create snapshots.
 
 #![allow(
     rustdoc::broken_intra_doc_links,
@@ -50,12 +50,14 @@ fn main() -> ExitCode {
     interrupt::init(|signal| Output::unparsed().timed_out(signal));
     let exit = match parse() {
         Ok((cli, options)) => run(cli, options),
-        Err(error) => {
+        Err(mut error) => {
             #[cfg(feature = "transport")]
             if error.use_stderr() {
                 cmd::status::withdraw_verdict(&mut Output::unparsed());
             }
-            explain(&cmd::with_tip(error, env::args_os()))
+            cmd::hide_secrets(&mut error);
+            cmd::add_hyphen_tip(&mut error, &Cli::command(), env::args_os());
+            explain(&error)
         }
     };
     ExitCode::from(exit as u8)

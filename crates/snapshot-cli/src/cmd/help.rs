@@ -1,115 +1,176 @@
 //! The list of commands in `--help`, and the short help of `-h`.
 
+mod short;
+
 use std::ffi::OsString;
-use std::fmt::Write as _;
 
 use clap::{Arg, Command};
 
-/// All commands by the job they are for, as `--help` lists them. A build without some features has
-/// fewer.
-#[rustfmt::skip]
-pub(super) const GROUPS: [(&str, &str); 6] = [
-    ("Everyday commands", "status bootstrap publish"),
-    ("Checkpoints and databases", "create restore check invalid-blobs"),
-    ("Compare snapshots", "verify digest diff compare fingerprint"),
-    ("Inspect and convert files", "inspect report get dump convert split join"),
-    ("Stores and certificates", "fetch prune blob-id attest certify"),
-    ("Other", "bench completions man"),
+/// Commands for one kind of job.
+struct Group {
+    title: &'static str,
+    names: &'static [&'static str],
+}
+
+const EVERYDAY: Group = Group {
+    title: "Everyday commands",
+    names: &["status", "bootstrap", "publish"],
+};
+
+const OTHER_GROUPS: [Group; 5] = [
+    Group {
+        title: "Checkpoints and databases",
+        names: &["create", "restore", "check", "invalid-blobs"],
+    },
+    Group {
+        title: "Compare snapshots",
+        names: &["verify", "digest", "diff", "compare", "fingerprint"],
+    },
+    Group {
+        title: "Inspect and convert files",
+        names: &[
+            "inspect", "report", "get", "dump", "convert", "split", "join",
+        ],
+    },
+    Group {
+        title: "Stores and certificates",
+        names: &["fetch", "prune", "blob-id", "attest", "certify"],
+    },
+    Group {
+        title: "Other",
+        names: &["bench", "completions", "man"],
+    },
 ];
 
-/// The options that `-h` leaves out.
-const UNCOMMON: &str = "allow-live allow-other-blobs chunk color event-seq event-tx-digest \
-    expect-blob-id-decimal first-available-event invalid-blobs-certificate min-epoch min-speed \
-    n-shards next-event-index no-fallback no-verify parallel prev-snapshot-blob-id progress \
-    system-object threads threshold unproven-invalid-blobs wal-recovery without-cursor";
+impl Group {
+    /// The commands that `cli` has. A build without some features has fewer.
+    fn commands<'a>(&self, cli: &'a Command) -> Vec<&'a Command> {
+        let names = self.names.iter();
+        names.filter_map(|name| cli.find_subcommand(name)).collect()
+    }
+}
 
-/// The characters that fit next to the longest option, in 100 columns.
-const MAX_HELP: usize = 64;
+fn all_groups() -> impl Iterator<Item = &'static Group> {
+    [&EVERYDAY].into_iter().chain(&OTHER_GROUPS)
+}
+
+/// The names of all commands, including the commands that this build lacks.
+pub(super) fn command_names() -> impl Iterator<Item = &'static str> {
+    all_groups().flat_map(|group| group.names).copied()
+}
+
+fn about(command: &Command) -> String {
+    command
+        .get_about()
+        .map(ToString::to_string)
+        .unwrap_or_default()
+}
 
 /// Lists the commands of `cli` in groups, which clap cannot do.
 pub(super) fn grouped(cli: Command) -> Command {
-    let styles = cli.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
-    let mut commands = String::new();
-    // Writing to a string cannot fail.
-    for (job, names) in GROUPS {
-        let names = names.split(' ');
-        let mut subcommands = names
-            .filter_map(|name| cli.find_subcommand(name))
-            .peekable();
-        if subcommands.peek().is_none() {
+    // `{style}` turns a style on, and `{style:#}` turns it off.
+    let header = cli.get_styles().get_header();
+    let literal = cli.get_styles().get_literal();
+
+    let mut list = String::new();
+    for group in all_groups() {
+        let commands = group.commands(&cli);
+        if commands.is_empty() {
             continue;
         }
-        let _ = writeln!(commands, "{header}{job}:{header:#}");
-        for subcommand in subcommands {
-            let (name, about) = (subcommand.get_name(), subcommand.get_about());
-            let about = about.map(ToString::to_string).unwrap_or_default();
-            let _ = writeln!(commands, "  {literal}{name:13}{literal:#}  {about}");
+        list += &format!("{header}{}:{header:#}\n", group.title);
+        for command in commands {
+            let name = command.get_name();
+            list += &format!("  {literal}{name:13}{literal:#}  {}\n", about(command));
         }
-        commands.push('\n');
+        list.push('\n');
     }
+
     let template = format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n\
-         {commands}{header}Options:{header:#}\n{{options}}{{after-help}}"
+         {list}{header}Options:{header:#}\n{{options}}{{after-help}}"
     );
     cli.help_template(template)
 }
 
-/// Whether the command line `args` asks for the short help.
+/// Whether the command line `args` asks for the short help. The first request for help counts.
 pub(super) fn asks_for_short(args: impl Iterator<Item = OsString>) -> bool {
     let mut options = args.take_while(|arg| arg != "--");
-    (options.find(|arg| arg == "-h" || arg == "--help")).is_some_and(|arg| arg == "-h")
+    let request = options.find(|arg| arg == "-h" || arg == "--help");
+    request.is_some_and(|arg| arg == "-h")
 }
 
-/// Changes the help of `cli` to one line for each common option, and one line for each group of
-/// other commands.
+/// Changes the help of `cli` and of its commands to the short help.
 pub(super) fn shortened(cli: Command) -> Command {
-    let mut commands = String::new();
-    for (index, (job, names)) in GROUPS.into_iter().enumerate() {
-        let found = names.split(' ').filter_map(|it| cli.find_subcommand(it));
-        let describe = |it: &Command| match (index, it.get_about()) {
-            (0, Some(about)) => format!("\n  {:10} {about}", it.get_name()),
-            _ => format!(" {}", it.get_name()),
-        };
-        let _ = writeln!(
-            commands,
-            "{job}:{}",
-            found.map(describe).collect::<String>()
-        );
-        commands.push_str(if index == 0 { "\n" } else { "" });
-    }
-    let commands = commands.trim_end();
+    let list = short_list(&cli);
     let template =
-        format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{commands}{{after-help}}");
-    let shorten = |command: Command| {
-        let more = format!(
-            "All options, examples and exit codes: blob-snapshot {} --help",
-            command.get_name()
-        );
-        command.mut_args(one_line).after_help(more)
+        format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{{after-help}}");
+
+    let shorten_command = |command: Command| {
+        let name = command.get_name();
+        let more = format!("All options, examples and exit codes: blob-snapshot {name} --help");
+        shorten_options(command).after_help(more)
     };
-    (cli.help_template(template).mut_args(one_line)).mut_subcommands(shorten)
+    shorten_options(cli.help_template(template)).mut_subcommands(shorten_command)
 }
 
-/// Hides an uncommon option, and cuts the help of any other after its first clause.
-fn one_line(arg: Arg) -> Arg {
-    let is_uncommon = UNCOMMON.split(' ').any(|name| arg.get_long() == Some(name));
-    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-    let ends = [
-        "; ", ": ", ". ", " [", " (", ", which ", ", as ", ", and ", ", to ", ", for ",
-    ];
-    let end = ends.iter().filter_map(|it| help.find(it)).min();
-    let mut help = &help[..end.unwrap_or(help.len())];
-    while let Some((start, _)) = help.rsplit_once(", ").filter(|_| help.len() > MAX_HELP) {
-        help = start;
+/// One line for each everyday command, and one line for each other group.
+fn short_list(cli: &Command) -> String {
+    let mut list = format!("{}:\n", EVERYDAY.title);
+    for command in EVERYDAY.commands(cli) {
+        list += &format!("  {:10} {}\n", command.get_name(), about(command));
     }
-    let (is_hidden, takes_value) = (
-        is_uncommon || arg.is_hide_set(),
-        arg.get_action().takes_values(),
-    );
-    (arg.hide(is_hidden).help_heading(None))
-        .help(help.to_owned())
-        .long_help(None)
-        .hide_default_value(takes_value)
-        .hide_possible_values(takes_value)
+
+    for group in &OTHER_GROUPS {
+        list += &format!("\n{}:", group.title);
+        for command in group.commands(cli) {
+            list += &format!(" {}", command.get_name());
+        }
+    }
+    list
+}
+
+/// Gives each common option of `command` its one line, and hides the others.
+fn shorten_options(command: Command) -> Command {
+    let name = command.get_name().to_owned();
+    command.mut_args(|arg| {
+        let Some(line) = short::line(&name, &key_of(&arg)) else {
+            return arg.hide(true).help_heading(None).long_help(None);
+        };
+        // clap accepts the last two settings only for an option that takes a value.
+        let takes_value = arg.get_action().takes_values();
+        arg.help(line)
+            .long_help(None)
+            .help_heading(None)
+            .hide_default_value(takes_value)
+            .hide_possible_values(takes_value)
+    })
+}
+
+/// The name of `arg` in the tables of `short`.
+fn key_of(arg: &Arg) -> String {
+    if let Some(long) = arg.get_long() {
+        return format!("--{long}");
+    }
+    let value_name = arg.get_value_names().and_then(<[_]>::first);
+    value_name.map(ToString::to_string).unwrap_or_default()
+}
+
+/// The lines of the short help that name no argument of `cli`, as after a rename.
+#[cfg(all(test, feature = "database", feature = "parquet", feature = "transport"))]
+pub(super) fn unused_short_lines(cli: &Command) -> Vec<&'static str> {
+    let has = |command: &Command, key: &str| command.get_arguments().any(|arg| key_of(arg) == key);
+
+    let mut unused = Vec::new();
+    for (key, _) in short::SHARED {
+        if !has(cli, key) && !cli.get_subcommands().any(|command| has(command, key)) {
+            unused.push(*key);
+        }
+    }
+    for (name, lines) in short::BY_COMMAND {
+        let command = cli.find_subcommand(name).expect("a command");
+        let keys = lines.iter().map(|(key, _)| *key);
+        unused.extend(keys.filter(|key| !has(command, key)));
+    }
+    unused
 }

@@ -1,6 +1,5 @@
-//! The command line as a whole: every command, what `--help` says of it, and what runs it. Each
-//! command has a file with its options, its help, its steps and its result, and prints only through
-//! [`Output`].
+//! Every command, its line in `--help`, and the function that runs it. Each command has a module
+//! with its options, its help, its steps and its result, and prints only through [`Output`].
 
 mod attest;
 #[cfg(feature = "database")]
@@ -40,16 +39,16 @@ mod shell;
 mod split;
 #[cfg(feature = "transport")]
 pub(crate) mod status;
+mod usage;
 mod verify;
 
 use std::ffi::OsString;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser, Subcommand};
 
-use self::help::GROUPS;
+pub(crate) use self::usage::{add_hyphen_tip, hide_secrets, not_built, require_expanded};
 use crate::args::GlobalArgs;
-use crate::error::{CliError, Result, with_exit_codes};
+use crate::error::{Result, with_exit_codes};
 use crate::output::Output;
 
 const HELP: &str = with_exit_codes!(
@@ -84,88 +83,11 @@ pub(crate) struct Cli {
 
 /// The definition of the command line, with the help that `args` ask for.
 pub(crate) fn command(args: impl Iterator<Item = OsString>) -> clap::Command {
-    match help::asks_for_short(args) {
-        true => help::shortened(Cli::command()),
-        false => help::grouped(Cli::command()),
-    }
-}
-
-/// Refuses a path that begins with `~/`, as in `--output=~/x`: the shell did not replace it by the
-/// home directory.
-pub(crate) fn require_expanded(args: impl Iterator<Item = OsString>) -> Result<(), clap::Error> {
-    for arg in args.skip(1) {
-        let arg = arg.to_string_lossy();
-        let (option, value) = match arg.split_once('=') {
-            Some((option, value)) if option.starts_with("--") => (format!("{option}="), value),
-            _ => (String::new(), &*arg),
-        };
-        if let Some(rest) = value.strip_prefix("~/") {
-            let what =
-                format!("the shell did not expand ~ in {arg}: write {option}\"$HOME/{rest}\"\n");
-            return Err(clap::Error::raw(ErrorKind::ValueValidation, what));
-        }
-    }
-    Ok(())
-}
-
-/// An error of the command line `args`. What may be a password or a signature in an address is left
-/// out. If the value of an option begins with a hyphen, the error has the right tip: that of clap
-/// makes the value an argument of its own.
-pub(crate) fn with_tip(
-    mut error: clap::Error,
-    args: impl Iterator<Item = OsString>,
-) -> clap::Error {
-    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
-        && let Some((scheme, rest)) = value.split_once("://")
-    {
-        let (secret, place) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let hidden = if secret.is_empty() { "" } else { "***@" };
-        let place = place.split('?').next().unwrap_or_default();
-        let value = ContextValue::String(format!("{scheme}://{hidden}{place}"));
-        error.insert(ContextKind::InvalidValue, value);
-    }
-    let takes_value = |option: &str| {
-        let command = Cli::command();
-        let mut all = (command.get_subcommands()).flat_map(clap::Command::get_arguments);
-        all.any(|arg| {
-            let long = arg.get_long().map(|name| format!("--{name}"));
-            let short = arg.get_short().map(|name| format!("-{name}"));
-            let is_named = [long, short].iter().flatten().any(|name| name == option);
-            is_named && arg.get_action().takes_values() && !arg.is_allow_hyphen_values_set()
-        })
-    };
-    // clap takes `-final.bin` for short flags. If the first exists, the error is about the option
-    // before it.
-    let is_cluster =
-        |word: &str| word.len() > 2 && word.starts_with('-') && !word.starts_with("--");
-    let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
-    let mut pairs = args.iter().zip(args.iter().skip(1));
-    if let Some(ContextValue::String(wrong)) = error.get(ContextKind::InvalidArg)
-        && let Some((option, value)) = pairs.find(|(option, value)| {
-            (value.starts_with(wrong.as_str()) || is_cluster(value)) && takes_value(option)
-        })
-    {
-        let text = format!("to pass '{value}' as the value of '{option}', use '{option}={value}'");
-        let tip = ContextValue::StyledStrs(vec![text.into()]);
-        error.insert(ContextKind::Suggested, tip);
-    }
-    error
-}
-
-/// The error of a command that this build lacks, if that is why clap does not know it.
-pub(crate) fn not_built(error: &clap::Error) -> Option<CliError> {
-    let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else {
-        return None;
-    };
-    let mut known = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
-    let is_known = name == "bench-blob-info-snapshot" || known.any(|known| known == name);
-    let is_remote = ["publish", "prune", "fetch", "bootstrap", "status"].contains(&name.as_str());
-    let kind = if is_remote && !cfg!(feature = "transport") {
-        "transport"
+    if help::asks_for_short(args) {
+        help::shortened(Cli::command())
     } else {
-        "database"
-    };
-    is_known.then(|| CliError::not_built(kind, format_args!("have `{name}`")))
+        help::grouped(Cli::command())
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -315,9 +237,16 @@ mod tests {
     fn the_help_lists_every_command_once() {
         for command in Cli::command().get_subcommands() {
             let name = command.get_name();
-            let listed = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
-            let times = listed.filter(|listed| *listed == name).count();
-            assert_eq!(times, 1, "name {name} in one group of GROUPS");
+            let times = help::command_names()
+                .filter(|listed| *listed == name)
+                .count();
+            assert_eq!(times, 1, "name {name} in one group of cmd/help.rs");
         }
+    }
+
+    #[test]
+    #[cfg(all(feature = "database", feature = "parquet", feature = "transport"))]
+    fn short_help_names_only_arguments_that_exist() {
+        assert_eq!(help::unused_short_lines(&Cli::command()), [""; 0]);
     }
 }

@@ -1,0 +1,106 @@
+//! Improves clap's errors about a command line, and finds one mistake that clap cannot.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, Command};
+
+use super::help;
+use crate::error::CliError;
+
+/// The commands that need the feature `transport`.
+const REMOTE_COMMANDS: [&str; 5] = ["publish", "prune", "fetch", "bootstrap", "status"];
+
+/// Rejects a path that begins with `~/`. A shell does not expand it in `--output=~/x`.
+pub(crate) fn require_expanded(args: impl Iterator<Item = OsString>) -> Result<(), clap::Error> {
+    for arg in args.skip(1) {
+        let arg = arg.to_string_lossy();
+        let (option, value) = match arg.split_once('=') {
+            Some((option, value)) if option.starts_with("--") => (format!("{option}="), value),
+            _ => (String::new(), &*arg),
+        };
+        if let Some(rest) = value.strip_prefix("~/") {
+            let message =
+                format!("the shell did not expand ~ in {arg}: write {option}\"$HOME/{rest}\"\n");
+            return Err(clap::Error::raw(ErrorKind::ValueValidation, message));
+        }
+    }
+    Ok(())
+}
+
+/// Removes the credentials and the query from a URL that `error` quotes as an invalid value.
+pub(crate) fn hide_secrets(error: &mut clap::Error) {
+    let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) else {
+        return;
+    };
+    let Some((scheme, rest)) = value.split_once("://") else {
+        return;
+    };
+
+    let (credentials, address) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let hidden = if credentials.is_empty() { "" } else { "***@" };
+    let without_query = address.split('?').next().unwrap_or_default();
+    let shown = format!("{scheme}://{hidden}{without_query}");
+    error.insert(ContextKind::InvalidValue, ContextValue::String(shown));
+}
+
+/// Suggests `--option=-value` if clap has taken a value in `args` for an option. Clap's own tip,
+/// `-- -value`, would make it a positional argument.
+pub(crate) fn add_hyphen_tip(
+    error: &mut clap::Error,
+    cli: &Command,
+    args: impl Iterator<Item = OsString>,
+) {
+    let Some(ContextValue::String(rejected)) = error.get(ContextKind::InvalidArg) else {
+        return;
+    };
+
+    let words: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
+    for (option, value) in words.iter().zip(words.iter().skip(1)) {
+        // Clap takes `-final.bin` for short flags. If `-f` exists, the error names not that word,
+        // but the option before it.
+        let looks_like_flags =
+            value.len() > 2 && value.starts_with('-') && !value.starts_with("--");
+        let may_be_cause = value.starts_with(rejected.as_str()) || looks_like_flags;
+
+        if may_be_cause && rejects_hyphen_values(cli, option) {
+            let tip =
+                format!("to pass '{value}' as the value of '{option}', use '{option}={value}'");
+            let tips = ContextValue::StyledStrs(vec![tip.into()]);
+            error.insert(ContextKind::Suggested, tips);
+            return;
+        }
+    }
+}
+
+/// Whether a command has this `option`, and its value must not begin with a hyphen.
+fn rejects_hyphen_values(cli: &Command, option: &str) -> bool {
+    let is_that_option = |arg: &&Arg| {
+        let long = arg.get_long().map(|name| format!("--{name}"));
+        let short = arg.get_short().map(|name| format!("-{name}"));
+        long.as_deref() == Some(option) || short.as_deref() == Some(option)
+    };
+    cli.get_subcommands()
+        .flat_map(Command::get_arguments)
+        .filter(is_that_option)
+        .any(|arg| arg.get_action().takes_values() && !arg.is_allow_hyphen_values_set())
+}
+
+/// The error of a command that this build lacks, if that is why clap does not know it.
+pub(crate) fn not_built(error: &clap::Error) -> Option<CliError> {
+    let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else {
+        return None;
+    };
+    let is_alias = name == "bench-blob-info-snapshot";
+    if !is_alias && !help::command_names().any(|known| known == name) {
+        return None;
+    }
+
+    let is_remote = REMOTE_COMMANDS.contains(&name.as_str());
+    let feature = if is_remote && !cfg!(feature = "transport") {
+        "transport"
+    } else {
+        "database"
+    };
+    Some(CliError::not_built(feature, format_args!("have `{name}`")))
+}
