@@ -22,9 +22,13 @@ pub(super) const TESTNET: &str =
 /// The blob ID of the fixture `counted-v2.bin`.
 const CERTIFIED: &str = "pTkVKWSvL_9qta77yV9Oans8z_Vq7bqWzWUXjnJ4C8c";
 
+/// The store that the package's timer publishes to.
+pub(super) const STORE: &str = "/var/lib/blob-snapshot-store";
+
 /// The directories in the manual that are moved below the temporary directory.
-const DIRECTORIES: [&str; 6] = [
+const DIRECTORIES: [&str; 7] = [
     "/opt/walrus",
+    STORE,
     "/srv",
     "/mnt/disk",
     "/mnt/old",

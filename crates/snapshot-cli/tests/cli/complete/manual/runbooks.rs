@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::PAGES;
-use super::host::{Host, Layout, TESTNET};
+use super::host::{Host, Layout, STORE, TESTNET};
 use super::page::Page;
 use crate::common::checkpoint;
 
@@ -211,20 +211,16 @@ fn manual_publishing() {
         page.skip("A host without a web server", 0, "apt install", DIST);
         page.skip("A host with an nginx site", 0, "apt install", DIST);
         page.skip("Start the timers", 0, "systemctl enable", DIST);
-        host.succeeds("mkdir /srv/snapshots");
         for snapshot in ["$V1", "$V2"] {
             host.succeeds(&format!(
-                "cp {snapshot} db/blob_info_snapshots/snapshot_epoch_11.bin; rm -rf \
-                 /srv/snapshots/*"
+                "cp {snapshot} db/blob_info_snapshots/snapshot_epoch_11.bin; rm -rf {STORE}/*"
             ));
             page.run(host, "What the timer runs", 0);
             let again = page.run(host, "What the timer runs", 0);
             assert!(again.contains("already up to date"), "{again}");
-            host.succeeds(&format!(
-                "cmp {snapshot} /srv/snapshots/11/snapshot_epoch_11.bin"
-            ));
+            host.succeeds(&format!("cmp {snapshot} {STORE}/11/snapshot_epoch_11.bin"));
         }
-        host.succeeds("cp -r /srv/snapshots/* $ROOT/node-b");
+        host.succeeds(&format!("cp -r {STORE}/* $ROOT/node-b"));
         page.run(host, "How a snapshot is fetched", 0);
         host.succeeds("cmp snapshot.bin $V2");
     });
@@ -271,10 +267,10 @@ fn manual_certificates() {
             r#"jq -e '.network == "{TESTNET}" and .epoch == 11' committee-11.json"#
         ));
 
-        host.succeeds("mkdir /srv/snapshots; cp $V2 snapshot_epoch_11.bin");
+        host.succeeds("cp $V2 snapshot_epoch_11.bin");
         page.run(host, "Sign and certify", 0);
         page.run(host, "Sign and certify", 1);
-        host.succeeds("cp -r /srv/snapshots/* $ROOT/node-b; empty_disk");
+        host.succeeds(&format!("cp -r {STORE}/* $ROOT/node-b; empty_disk"));
         page.run(host, "Use a certificate", 0);
         host.succeeds("has_rows_of $V2");
         page.run(host, "A group of operators", 0);
