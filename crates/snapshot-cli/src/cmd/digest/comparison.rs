@@ -1,0 +1,203 @@
+//! Compares the inputs of `digest` with each other.
+//!
+//! Each comparison first groups the inputs whose digests should be equal, such as the snapshots of
+//! one epoch. It returns one error for each group in which they are not.
+
+use std::collections::BTreeSet;
+
+use snapshot_format::Epoch;
+use snapshot_tools::groups::{by_epoch, by_key, largest_first};
+
+use super::report::InputReport;
+use crate::error::CliError;
+use crate::output::{Escaped, Output, joined};
+
+/// Compares the lists of invalid blobs among `inputs`, within each epoch.
+pub(super) fn compare_lists(inputs: &[&InputReport]) -> Vec<CliError> {
+    let lists = inputs
+        .iter()
+        .copied()
+        .filter(|input| input.invalid_blobs.is_some());
+
+    let mut differences = Vec::new();
+    for epoch in by_epoch(lists, |list| list.epoch) {
+        let headline = format!("the lists of invalid blobs{} differ", of_epoch(epoch.key));
+        differences.extend(compare_digests(&epoch.members, &headline));
+    }
+    differences
+}
+
+/// Compares the snapshots among `inputs` by their content digests.
+///
+/// Content digests can be equal only within one epoch, chunk and format version. Different epochs
+/// and versions are errors too; different chunks only get a warning.
+pub(super) fn compare_rows(inputs: &[&InputReport], out: &mut Output) -> Vec<CliError> {
+    let snapshots = snapshots(inputs);
+    let mut differences = Vec::new();
+    differences.extend(compare_epochs(&snapshots));
+
+    for epoch in by_epoch(snapshots, |input| input.epoch) {
+        let chunks = by_key(epoch.members, |input| {
+            input.snapshot.map(|snapshot| snapshot.header.chunk())
+        });
+        if chunks.len() > 1 {
+            out.warn(
+                "a chunk is compared only with the same chunk of other nodes; to compare complete \
+                 snapshots, run `blob-snapshot join` first",
+            );
+        }
+
+        for chunk in chunks {
+            differences.extend(compare_versions(&chunk.members, epoch.key));
+            for version in by_key(chunk.members, |input| input.version()) {
+                differences.extend(compare_contents(&version.members, epoch.key));
+            }
+        }
+    }
+    differences
+}
+
+/// Checks that all snapshots whose epoch is known have the same epoch.
+fn compare_epochs(snapshots: &[&InputReport]) -> Option<CliError> {
+    let mut with_epoch = snapshots.to_vec();
+    with_epoch.retain(|input| input.epoch.is_some());
+    disagreement(
+        &with_epoch,
+        |input| format!("epoch {}", input.epoch.unwrap_or_default()),
+        "the epochs differ, and rows are compared only within an epoch",
+    )
+}
+
+/// Checks that snapshots of one epoch have the same format version. If not, the error says whether
+/// the three tables that both versions have are equal.
+fn compare_versions(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<CliError> {
+    let are_tables_equal = by_key(snapshots, |input| input.tables_digest).len() == 1;
+    let tables = if are_tables_equal {
+        "the three tables that both versions have are equal; upgrade the older node, or check the \
+         nodes' activation epochs"
+    } else {
+        "the three tables that both versions have are not equal either; `blob-snapshot diff` shows \
+         where"
+    };
+
+    let epoch = of_epoch(epoch);
+    disagreement(
+        snapshots,
+        |input| format!("version {}", input.version().unwrap_or_default()),
+        &format!("the format versions{epoch} differ, and {tables}"),
+    )
+}
+
+/// Checks that snapshots of one epoch, chunk and format version have the same rows.
+fn compare_contents(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<CliError> {
+    let epoch = of_epoch(epoch);
+    let counts =
+        differing_counts(snapshots).unwrap_or_else(|| "the same number in each table".to_owned());
+    let headline = format!("the rows{epoch} differ ({counts}); `blob-snapshot diff` shows which");
+    compare_digests(snapshots, &headline)
+}
+
+/// Compares the snapshots among `inputs` by their file digests, which can be equal only within one
+/// framing, epoch and chunk.
+pub(super) fn compare_files(inputs: &[&InputReport], out: &mut Output) -> Vec<CliError> {
+    let groups = by_key(snapshots(inputs), |input| {
+        let snapshot = input.snapshot?;
+        Some((snapshot.framing, snapshot.epoch, snapshot.header.chunk()))
+    });
+    if groups.len() > 1 {
+        out.warn("only files of the same framing and epoch are compared");
+    }
+
+    let mut differences = Vec::new();
+    for group in groups {
+        let Some((framing, epoch, _chunk)) = group.key else {
+            continue;
+        };
+        let how = how_files_differ(&group.members);
+        let headline = format!("{framing} snapshots of epoch {epoch} differ {how}");
+        differences.extend(compare_digests(&group.members, &headline));
+    }
+    differences
+}
+
+/// The first explanation that fits `files`, if their file digests differ.
+fn how_files_differ(files: &[&InputReport]) -> String {
+    let versions = by_key(files, |file| file.version());
+    if versions.len() > 1 {
+        return "in their format versions: omit --files to compare the three tables".to_owned();
+    }
+
+    if let Some(counts) = differing_counts(files) {
+        return format!("in the number of rows ({counts})");
+    }
+
+    let headers = by_key(files, |file| file.snapshot.map(|snapshot| snapshot.header));
+    if headers.len() > 1 {
+        return "in their headers (event cursor or previous blob ID), and possibly in their rows: \
+                omit --files to compare rows"
+            .to_owned();
+    }
+
+    "in the values of their rows".to_owned()
+}
+
+/// The tables whose numbers of rows differ, as in "storage_pool_info: 7 or 8"; `None` if there is
+/// no such table.
+fn differing_counts(inputs: &[&InputReport]) -> Option<String> {
+    let counts = inputs
+        .iter()
+        .filter_map(|input| input.snapshot.as_ref())
+        .flat_map(|snapshot| snapshot.counts.named());
+
+    let mut differing = Vec::new();
+    for table in by_key(counts, |(name, _)| *name) {
+        let distinct: BTreeSet<u64> = table.members.iter().map(|(_, rows)| *rows).collect();
+        if distinct.len() > 1 {
+            differing.push(format!("{}: {}", table.key, joined(distinct, " or ")));
+        }
+    }
+
+    if differing.is_empty() {
+        return None;
+    }
+    Some(differing.join("; "))
+}
+
+fn compare_digests(inputs: &[&InputReport], headline: &str) -> Option<CliError> {
+    disagreement(inputs, |input| input.digest.clone(), headline)
+}
+
+/// Checks that all inputs have the same `value`. If not, the error is the `headline`, and a line
+/// for each value with the inputs that have it, the most frequent value first.
+fn disagreement(
+    inputs: &[&InputReport],
+    value: impl Fn(&InputReport) -> String,
+    headline: &str,
+) -> Option<CliError> {
+    let mut groups = by_key(inputs, |input| value(input));
+    if groups.len() < 2 {
+        return None;
+    }
+
+    largest_first(&mut groups);
+    let mut message = headline.to_owned();
+    for group in groups {
+        let names = joined(group.members.iter().map(|input| Escaped(&input.path)), ", ");
+        message.push_str(&format!("\n  {}: {names}", group.key));
+    }
+    Some(CliError::unexpected(message))
+}
+
+/// The inputs that are snapshots or databases, and could be read.
+fn snapshots<'a>(inputs: &[&'a InputReport]) -> Vec<&'a InputReport> {
+    inputs
+        .iter()
+        .copied()
+        .filter(|input| input.snapshot.is_some())
+        .collect()
+}
+
+/// The words " of epoch 11", or nothing if the epoch is unknown.
+fn of_epoch(epoch: Option<Epoch>) -> String {
+    epoch.map_or_else(String::new, |epoch| format!(" of epoch {epoch}"))
+}

@@ -1,0 +1,290 @@
+//! `digest`: prints the digests of snapshots and checkpoints, and compares them.
+//!
+//! The *content digest* covers only the rows; the *file digest* covers every byte. An input is a
+//! snapshot, a database or a list of invalid blobs.
+//!
+//! 1. Each input is read, and its line is printed. An unreadable input does not stop the others.
+//! 2. `comparison` compares the inputs with each other.
+//! 3. The differences are printed: first those from the `--expect-*` options, then those between
+//!    the inputs.
+
+mod comparison;
+mod report;
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use serde_json::json;
+use snapshot_file::Hashing;
+use snapshot_format::{ContentDigest, ContentHasher, FormatVersion};
+use snapshot_tools::header::{HeaderFacts, Origin};
+
+use self::comparison::{compare_files, compare_lists, compare_rows};
+use self::report::InputReport;
+use crate::error::{CliError, Exit, Result, with_exit_codes};
+use crate::input::{
+    ASSUMED_VERSION, ExpectArgs, Input, InputsArgs, Source, Summary, distinct_nodes,
+    epoch_of_checkpoint, known_version, read_if_list, require_whole,
+};
+use crate::output::{Escaped, Output};
+
+pub(crate) const HELP: &str = with_exit_codes!(
+    "Each line is the content digest, the file digest, the epoch and the path, separated by two \
+     spaces; \"-\" ",
+    "means that the value is unknown for a database. The content digest covers only the rows: it \
+     is the same for a checkpoint ",
+    "and for files of either framing, with or without an event cursor. Exit code 1 means that rows \
+     or epochs ",
+    "differ.\n",
+    "\n",
+    "The content digest also depends on the format version. A database gets the version of the \
+     files that it is ",
+    "compared with. Inputs of different versions never agree, but their three common tables are \
+     compared.\n",
+    "\n",
+    "With --files, each line is a file digest and the path, and only files of the same framing and \
+     epoch are ",
+    "compared. For a database, that is the file that `create` would write with the same options.\n",
+    "\n",
+    "For a list of invalid blobs, the digest of the list is printed in place of the content \
+     digest.\n",
+    "\n",
+    "The content digest of a chunk covers only the rows in that chunk. For the complete snapshot, \
+     join the chunks.\n",
+    "\n",
+    "Examples:\n",
+    "  blob-snapshot digest snapshot_epoch_11.bin\n",
+    "  blob-snapshot digest node-a/checkpoint_epoch_11 node-b/snapshot_epoch_11.bin\n",
+    "  blob-snapshot digest --files epoch_11.bin --expect-digest 0123456789abcdef\n",
+    "  blob-snapshot join epoch_11.chunk-*.bin --output - | blob-snapshot digest -"
+);
+
+#[derive(Debug, Args)]
+pub(crate) struct DigestArgs {
+    /// Print and compare file digests instead of content digests
+    #[arg(long, conflicts_with = "expect_content")]
+    files: bool,
+    #[command(flatten)]
+    expect: ExpectArgs,
+    /// Accept a single chunk of a split snapshot
+    #[arg(long)]
+    chunk: bool,
+    #[command(flatten)]
+    inputs: InputsArgs,
+}
+
+pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
+    let sources = &args.inputs.sources;
+    args.inputs.read.check(sources, out)?;
+
+    let mut differences = Vec::new();
+    let inputs = read_all(args, &mut differences, out)?;
+
+    let nodes = one_per_node(sources, &inputs, out);
+    differences.extend(compare_lists(&nodes));
+    if args.files {
+        differences.extend(compare_files(&nodes, out));
+    } else {
+        differences.extend(compare_rows(&nodes, out));
+    }
+
+    out.unexpected(&differences);
+    let agree = out.exit == Exit::Ok;
+    out.json_result(&json!({ "agree": agree, "inputs": inputs }))
+}
+
+/// Reads all inputs and prints their lines. Lines and reports are in the order of the arguments.
+///
+/// Mismatches with the `--expect-*` options are added to `differences`.
+fn read_all(
+    args: &DigestArgs,
+    differences: &mut Vec<CliError>,
+    out: &mut Output,
+) -> Result<Vec<InputReport>> {
+    let sources = &args.inputs.sources;
+    // A database has no format version. It is read in the newest version among the other inputs.
+    let mut newest_version = sources.iter().filter_map(known_version).max();
+    let mut reports = Vec::new();
+    // The reports that wait for an earlier argument to be read, by their position.
+    let mut waiting = BTreeMap::new();
+
+    for position in reading_order(sources) {
+        let source = &sources[position];
+        let report = match read_input(args, source, newest_version, differences, out) {
+            Ok(report) => report,
+            Err(error) => InputReport::failed(source, out.failed(&error)),
+        };
+        newest_version = newest_version.max(report.version());
+        waiting.insert(position, report);
+
+        while let Some(next) = waiting.remove(&reports.len()) {
+            if next.error.is_none() {
+                out.line(next.line(args.files))?;
+            }
+            reports.push(next);
+        }
+    }
+    Ok(reports)
+}
+
+/// The positions of `sources`, in the order in which to read them.
+fn reading_order(sources: &[Source]) -> Vec<usize> {
+    let mut positions: Vec<usize> = (0..sources.len()).collect();
+    // A stream shows its version only when it is read, so the databases must come last.
+    if sources.iter().any(Source::is_stream) {
+        positions.sort_by_key(|position| matches!(sources[*position], Source::Database(_)));
+    }
+    positions
+}
+
+/// Reads one input to its end. Mismatches with the `--expect-*` options are added to `differences`.
+fn read_input(
+    args: &DigestArgs,
+    source: &Source,
+    newest_version: Option<FormatVersion>,
+    differences: &mut Vec<CliError>,
+    out: &mut Output,
+) -> Result<InputReport> {
+    let name = source.name();
+    if let Some(list) = read_if_list(source)? {
+        differences.extend(args.expect.list_differences(&name, &list));
+        return Ok(InputReport::of_list(source, &list));
+    }
+
+    let mut input = args.inputs.read.open_like(source, newest_version, out)?;
+    let hashed = hash(args, &mut input, out)?;
+    let mut summary = hashed.summary;
+    if !args.chunk {
+        require_whole(&summary.header, &name)?;
+    }
+    warn_of_ignored_options(args, &name, &summary, out);
+
+    // A database has no file digest. The expected digest may belong to any file created from it,
+    // including a file without the event cursor. For a file, the call only prints a warning.
+    let without_cursor = args
+        .expect
+        .match_without_cursor(&mut input, &summary, out)?;
+    if let Some(without_cursor) = without_cursor
+        && input.origin() == Origin::Assumed
+    {
+        summary = without_cursor;
+    }
+
+    let mismatches = args.expect.differences(&name, &summary);
+    let requested_version = args.inputs.read.header.format_version;
+    let is_version_assumed = newest_version.is_none() && requested_version.is_none();
+    if let Source::Database(path) = source
+        && is_version_assumed
+        && (epoch_of_checkpoint(path).is_none() || !mismatches.is_empty())
+    {
+        out.note(ASSUMED_VERSION);
+    }
+    differences.extend(mismatches);
+
+    let digest = match summary.content {
+        Some(content) if !args.files => content.to_string(),
+        _ => summary.digest.to_string(),
+    };
+    Ok(InputReport {
+        snapshot: Some((&summary).into()),
+        digest,
+        epoch: HeaderFacts::new(&summary.header, input.origin()).epoch(),
+        tables_digest: hashed.tables_digest,
+        ..InputReport::new(source)
+    })
+}
+
+/// The digests of one snapshot or database.
+struct Hashed {
+    summary: Summary,
+    /// See [`InputReport::tables_digest`].
+    tables_digest: Option<ContentDigest>,
+}
+
+/// Reads `input` to its end, and computes only the digests that are needed.
+fn hash(args: &DigestArgs, input: &mut Input, out: &Output) -> Result<Hashed> {
+    let hashing = if args.files && args.expect.expect_content.is_none() {
+        Hashing::File
+    } else {
+        Hashing::FileAndContent
+    };
+
+    // To be compared with version 1, a version 2 input needs a second digest, without its marks.
+    if input.version.has_marks() && other_may_be_version_1(args, &input.source) {
+        let mut hasher = ContentHasher::new();
+        let summary = input.scan(hashing, out, |item| {
+            if let Some(event) = item.event() {
+                hasher.event(&event);
+            }
+        })?;
+        return Ok(Hashed {
+            summary,
+            tables_digest: Some(hasher.finish()),
+        });
+    }
+
+    let summary = input.summarize(hashing, out)?;
+    let tables_digest = if summary.version.has_marks() {
+        None
+    } else {
+        summary.content
+    };
+    Ok(Hashed {
+        summary,
+        tables_digest,
+    })
+}
+
+/// Whether an input other than `source` may have format version 1.
+fn other_may_be_version_1(args: &DigestArgs, source: &Source) -> bool {
+    let requested_version = args.inputs.read.header.format_version;
+    let mut others = args.inputs.sources.iter().filter(|other| *other != source);
+    others.any(|other| match other {
+        Source::Database(_) => requested_version == Some(FormatVersion::V1),
+        _ => known_version(other) != Some(FormatVersion::V2),
+    })
+}
+
+/// Warns if a file does not have the framing or the version that the options request.
+fn warn_of_ignored_options(args: &DigestArgs, name: &str, summary: &Summary, out: &mut Output) {
+    let options = &args.inputs.read.header;
+
+    let framing = summary.header.framing();
+    if options
+        .framing
+        .is_some_and(|requested| requested != framing)
+    {
+        out.warn(format_args!(
+            "{} is a {framing} file: --framing only applies to databases",
+            Escaped(name)
+        ));
+    }
+
+    let version = summary.version;
+    if options
+        .format_version
+        .is_some_and(|requested| requested != version)
+    {
+        out.warn(format_args!(
+            "{} has format version {version}: --format-version only applies to databases",
+            Escaped(name)
+        ));
+    }
+}
+
+/// The reports to compare: a file that was given under several names counts once, with a warning.
+fn one_per_node<'a>(
+    sources: &[Source],
+    reports: &'a [InputReport],
+    out: &mut Output,
+) -> Vec<&'a InputReport> {
+    // The distinct sources keep their order, so one pass finds their reports.
+    let mut distinct = distinct_nodes(sources, out).into_iter().peekable();
+    let mut nodes = Vec::new();
+    for (source, report) in sources.iter().zip(reports) {
+        if distinct.next_if_eq(source).is_some() {
+            nodes.push(report);
+        }
+    }
+    nodes
+}

@@ -1,0 +1,84 @@
+//! The result of `digest` for one input: its line of text, and its JSON object.
+
+use serde::Serialize;
+use snapshot_format::{ContentDigest, Epoch, FormatVersion, InvalidBlobs};
+
+use crate::input::{ListReport, Source};
+use crate::output::{Escaped, SnapshotReport};
+
+/// One input after it was read. Exactly one of `snapshot`, `invalid_blobs` and `error` is set.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct InputReport {
+    pub(super) path: String,
+    pub(super) kind: &'static str,
+    #[serde(skip)]
+    pub(super) is_database: bool,
+    #[serde(flatten)]
+    pub(super) snapshot: Option<SnapshotReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) invalid_blobs: Option<ListReport>,
+    pub(super) error: Option<String>,
+    /// The digest that is printed first, and compared: the content digest, the file digest with
+    /// `--files`, or the digest of a list.
+    #[serde(skip)]
+    pub(super) digest: String,
+    /// `None` for a database if neither its name nor an option has the epoch.
+    #[serde(skip)]
+    pub(super) epoch: Option<Epoch>,
+    /// The content digest in version 1, which covers the three tables that both versions have.
+    /// `None` if all inputs have version 2.
+    #[serde(skip)]
+    pub(super) tables_digest: Option<ContentDigest>,
+}
+
+impl InputReport {
+    /// A report that only names `source`.
+    pub(super) fn new(source: &Source) -> Self {
+        Self {
+            path: source.name(),
+            kind: source.kind(),
+            is_database: matches!(source, Source::Database(_)),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of_list(source: &Source, list: &InvalidBlobs) -> Self {
+        Self {
+            invalid_blobs: Some(list.into()),
+            digest: list.digest().to_string(),
+            epoch: Some(list.epoch()),
+            ..Self::new(source)
+        }
+    }
+
+    pub(super) fn failed(source: &Source, error: String) -> Self {
+        Self {
+            error: Some(error),
+            ..Self::new(source)
+        }
+    }
+
+    pub(super) fn version(&self) -> Option<FormatVersion> {
+        self.snapshot.map(|snapshot| snapshot.version)
+    }
+
+    /// The input's line: the digest, the file digest, the epoch and the path. With `--files`, the
+    /// line `is_short`: the digest and the path.
+    pub(super) fn line(&self, is_short: bool) -> String {
+        let digest = &self.digest;
+        let name = Escaped(&self.path);
+        if is_short {
+            return format!("{digest}  {name}");
+        }
+
+        let file_digest = match &self.snapshot {
+            Some(snapshot) if !self.is_database => snapshot.digest.to_string(),
+            _ => "-".to_owned(),
+        };
+        let epoch = match self.epoch {
+            Some(epoch) => epoch.to_string(),
+            None => "-".to_owned(),
+        };
+        format!("{digest}  {file_digest}  {epoch}  {name}")
+    }
+}
