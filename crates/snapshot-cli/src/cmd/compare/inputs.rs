@@ -1,0 +1,190 @@
+//! Turns each input of `compare` into a fingerprint.
+//!
+//! An input is either a *document*, which is a fingerprint that `fingerprint` printed, or a
+//! snapshot or database, whose fingerprint is taken here.
+
+use std::path::Path;
+
+use serde::Serialize;
+use snapshot_file::filesystem::is_same_file;
+use snapshot_format::{ContentDigest, FormatVersion};
+use snapshot_tools::fingerprint::{AnyFocus, InputKind, MAX_DOCUMENT, VersionedFingerprint};
+
+use crate::cmd::fingerprint::fingerprint_of;
+use crate::error::{Cause, CliError, Result};
+use crate::file_kind::FileKind;
+use crate::input::{Input, ReadArgs, Source, open_each, require_whole};
+use crate::output::{Escaped, Output, UnreadableInput};
+
+#[derive(Default)]
+pub(super) struct Inputs {
+    /// The usable inputs. The comparison refers to them by their index.
+    pub(super) reports: Vec<InputReport>,
+    /// The fingerprint of each usable input, at the same index.
+    pub(super) fingerprints: Vec<VersionedFingerprint>,
+    pub(super) unusable: Vec<UnreadableInput>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct InputReport {
+    pub(super) path: String,
+    /// The name of the snapshot or database that the fingerprint was taken of.
+    pub(super) of: String,
+    pub(super) kind: InputKind,
+    pub(super) rows: u64,
+    pub(super) content: ContentDigest,
+    #[serde(skip_serializing_if = "is_version_1")]
+    pub(super) version: FormatVersion,
+    /// Whether the input was given as a fingerprint, so that its snapshot may be on another
+    /// machine.
+    #[serde(skip)]
+    pub(super) is_document: bool,
+}
+
+fn is_version_1(version: &FormatVersion) -> bool {
+    *version == FormatVersion::V1
+}
+
+impl Inputs {
+    /// Reads all `sources`. An input that fails is reported, and does not stop the others.
+    pub(super) fn read(
+        sources: &[Source],
+        options: &ReadArgs,
+        accepts_chunk: bool,
+        out: &mut Output,
+    ) -> Self {
+        // All inputs are opened first: the documents decide which keys the other inputs must cover.
+        let open = |source: &Source, like| OpenedInput::new(options.open_like(source, like, out)?);
+        let opened = open_each(sources, open, OpenedInput::version);
+        let focus = common_focus(&opened);
+
+        let mut inputs = Self::default();
+        for (source, opened) in sources.iter().zip(opened) {
+            let is_document = matches!(opened, Ok(OpenedInput::Document(_)));
+            match opened.and_then(|input| input.into_fingerprint(focus, accepts_chunk, out)) {
+                Ok(fingerprint) => inputs.add(source, fingerprint, is_document),
+                Err(error) => inputs.unusable.push(UnreadableInput {
+                    path: source.name(),
+                    error: out.failed(&error),
+                }),
+            }
+        }
+        inputs
+    }
+
+    fn add(&mut self, source: &Source, fingerprint: VersionedFingerprint, is_document: bool) {
+        self.reports.push(InputReport {
+            path: source.name(),
+            of: fingerprint.input.clone(),
+            kind: fingerprint.kind,
+            rows: fingerprint.rows(),
+            content: fingerprint.content,
+            version: fingerprint.version(),
+            is_document,
+        });
+        self.fingerprints.push(fingerprint);
+    }
+
+    /// Removes each document that was taken of another input, so that no node votes twice.
+    pub(super) fn remove_duplicate_fingerprints(&mut self, out: &mut Output) {
+        // Going backwards keeps the remaining indices valid.
+        for index in (0..self.reports.len()).rev() {
+            let input = &self.reports[index];
+            let snapshot = self
+                .reports
+                .iter()
+                .find(|other| input.is_fingerprint_of(other));
+            let Some(snapshot) = snapshot else {
+                continue;
+            };
+
+            out.warn(format_args!(
+                "{} has the path and rows of {}, so both count as one node; if it is from another \
+                 node, pass a copy of your snapshot with another name",
+                Escaped(&input.path),
+                Escaped(&snapshot.path)
+            ));
+            self.reports.remove(index);
+            self.fingerprints.remove(index);
+        }
+    }
+}
+
+impl InputReport {
+    /// Whether this input is a document that names the snapshot `other`, and has its rows.
+    fn is_fingerprint_of(&self, other: &Self) -> bool {
+        if !self.is_document || other.is_document || self.content != other.content {
+            return false;
+        }
+
+        // A relative path may start in the current directory, or in the document's directory.
+        let next_to_document = Path::new(&self.path).with_file_name(&self.of);
+        let snapshot = Path::new(&other.path);
+        is_same_file(Path::new(&self.of), snapshot) || is_same_file(&next_to_document, snapshot)
+    }
+}
+
+enum OpenedInput {
+    Document(Box<VersionedFingerprint>),
+    /// A snapshot or database that is not read yet.
+    Snapshot(Input),
+}
+
+impl OpenedInput {
+    /// Parses `input` if it is a document.
+    fn new(input: Input) -> Result<Self> {
+        if !input.is_json {
+            return Ok(Self::Snapshot(input));
+        }
+
+        let name = input.source.name();
+        let path = input.source.path().to_path_buf();
+        let unusable = |cause: Cause| {
+            CliError::new("fingerprint", cause)
+                .context(&name)
+                .expecting(&path, FileKind::Fingerprint)
+        };
+        let text = input
+            .text(MAX_DOCUMENT, FileKind::Fingerprint)
+            .map_err(|error| unusable(error.into()))?;
+        let document =
+            VersionedFingerprint::parse(&text).map_err(|error| unusable(error.into()))?;
+        Ok(Self::Document(Box::new(document)))
+    }
+
+    fn version(&self) -> FormatVersion {
+        match self {
+            Self::Document(fingerprint) => fingerprint.version(),
+            Self::Snapshot(input) => input.version,
+        }
+    }
+
+    fn into_fingerprint(
+        self,
+        focus: AnyFocus,
+        accepts_chunk: bool,
+        out: &Output,
+    ) -> Result<VersionedFingerprint> {
+        match self {
+            Self::Document(fingerprint) => Ok(*fingerprint),
+            Self::Snapshot(mut input) => {
+                let (fingerprint, summary) = fingerprint_of(&mut input, focus, out)?;
+                if !accepts_chunk {
+                    require_whole(&summary.header, &input.source.name())?;
+                }
+                Ok(fingerprint)
+            }
+        }
+    }
+}
+
+/// The range of keys that the documents break down. `None`, which means all keys, if no document
+/// is limited to a range, or if their ranges differ.
+fn common_focus(opened: &[Result<OpenedInput>]) -> AnyFocus {
+    let mut ranges = opened.iter().filter_map(|input| match input {
+        Ok(OpenedInput::Document(fingerprint)) => fingerprint.focus(),
+        _ => None,
+    });
+    let first = ranges.next()?;
+    ranges.all(|range| range == first).then_some(first)
+}

@@ -1,0 +1,77 @@
+//! `compare`: shows which snapshots, checkpoints and fingerprints agree, and where the others
+//! differ.
+//!
+//! A *fingerprint* is a small JSON document with a digest for each range of keys.
+//!
+//! 1. `inputs` reads the given fingerprints, and takes a fingerprint of each other input.
+//! 2. `snapshot_tools::compare` finds the differences.
+//! 3. `next` suggests the commands that narrow the differences down.
+//! 4. `report` prints the differences and the commands.
+
+mod inputs;
+mod next;
+mod report;
+
+use clap::{Args, ValueHint};
+use snapshot_tools::compare::{Unsaid, VersionedEpoch, compare_versioned};
+
+use self::inputs::Inputs;
+use self::next::NextCommands;
+use self::report::CompareReport;
+use crate::error::{Exit, Result, with_exit_codes};
+use crate::input::{ReadArgs, Source, distinct_nodes, note_not_compared};
+use crate::output::Output;
+
+pub(crate) const HELP: &str = with_exit_codes!(
+    "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, \
+     and ",
+    "so are the header fields that both sides have. A file that is named twice, through a link, or \
+     with its own fingerprint counts as one node. ",
+    "If fingerprints cover only a range of keys, other inputs are ",
+    "compared in that range. Run the suggested commands and repeat until one key remains; if you \
+     have both ",
+    "snapshots, `diff` shows all differing rows at once.\n",
+    "\n",
+    "Format version 2 adds the table invalid_blobs. Databases are read in the newest version among \
+     the ",
+    "inputs. If the versions differ, invalid_blobs is not compared, and the exit code is 1.\n",
+    "\n",
+    "Examples:\n",
+    "  blob-snapshot compare node-a.json node-b.json node-c.json\n",
+    "  blob-snapshot compare snapshot_epoch_11.bin checkpoint_epoch_11 node-b.json\n",
+    "  blob-snapshot compare node-*.json --json | jq .next"
+);
+
+#[derive(Debug, Args)]
+pub(crate) struct CompareArgs {
+    /// Fingerprints, snapshot files, checkpoints, or databases of stopped nodes; use - for standard
+    /// input
+    #[arg(required = true, num_args = 2.., value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    sources: Vec<Source>,
+    /// Accept a single chunk of a split snapshot
+    #[arg(long)]
+    chunk: bool,
+    #[command(flatten)]
+    read: ReadArgs,
+}
+
+pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
+    args.read.check(&args.sources, out)?;
+    let sources = distinct_nodes(&args.sources, out);
+    let mut inputs = Inputs::read(&sources, &args.read, args.chunk, out);
+    inputs.remove_duplicate_fingerprints(out);
+
+    let epochs = compare_versioned(&inputs.fingerprints);
+    for Unsaid { input, fields } in epochs.iter().flat_map(|epoch| &epoch.unsaid) {
+        note_not_compared(&inputs.reports[*input].path, fields, out);
+    }
+
+    out.check(epochs.len() <= 1 && epochs.iter().all(VersionedEpoch::agree));
+    out.result(&CompareReport {
+        agree: out.exit == Exit::Ok,
+        commands: NextCommands::new(&epochs, &inputs.reports),
+        inputs: inputs.reports,
+        unusable: inputs.unusable,
+        epochs,
+    })
+}

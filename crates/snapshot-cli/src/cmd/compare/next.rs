@@ -1,0 +1,159 @@
+//! Suggests the commands that narrow down the differences that `compare` found.
+//!
+//! If both snapshots are on this machine, one `diff` lists all rows. Otherwise each node takes a
+//! fingerprint of a smaller range of keys, and another `compare` reads these files.
+
+use serde::Serialize;
+use snapshot_format::FormatVersion;
+use snapshot_tools::compare::{VersionedDifference, VersionedEpoch};
+use snapshot_tools::fingerprint::{InputKind, Prefix};
+use snapshot_tools::table::AnyTable;
+
+use super::inputs::InputReport;
+use crate::output::quoted;
+
+/// The commands to run next, ready to be pasted into a shell.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct NextCommands {
+    /// For `--json`: the `diff` and `fingerprint` commands, without redirections.
+    next: Vec<String>,
+    #[serde(skip)]
+    pub(super) diffs: Vec<String>,
+    /// Each command runs on the node that has the snapshot, and writes a file.
+    #[serde(skip)]
+    pub(super) fingerprints: Vec<String>,
+    /// The commands that compare those files.
+    #[serde(skip)]
+    pub(super) compares: Vec<String>,
+}
+
+impl NextCommands {
+    pub(super) fn new(epochs: &[VersionedEpoch], inputs: &[InputReport]) -> Self {
+        let differences = epochs
+            .iter()
+            .flat_map(|epoch| [&epoch.vote].into_iter().chain(&epoch.marks))
+            .flat_map(|vote| &vote.groups)
+            .flat_map(|group| &group.tables);
+
+        let mut commands = Self::default();
+        for difference in differences {
+            let a = &inputs[difference.inputs.a];
+            let b = &inputs[difference.inputs.b];
+            if !a.is_document && !b.is_document {
+                commands.add_diff(a, b);
+            } else if let Some(prefix) = difference.located.next() {
+                commands.add_fingerprints(difference, prefix, inputs);
+            }
+        }
+        commands
+    }
+
+    fn add_diff(&mut self, a: &InputReport, b: &InputReport) {
+        let version = version_option(&[a, b]);
+        let command = format!(
+            "blob-snapshot diff {} {}{version}",
+            quoted(&a.of),
+            quoted(&b.of)
+        );
+        push_unique(&mut self.next, &command);
+        push_unique(&mut self.diffs, &command);
+    }
+
+    /// Adds a `fingerprint` of the keys with `prefix` for each side, and their `compare`.
+    fn add_fingerprints(
+        &mut self,
+        difference: &VersionedDifference,
+        prefix: Prefix,
+        inputs: &[InputReport],
+    ) {
+        let range = range_options(difference.table, prefix);
+        let compare_number = self.compares.len() + 1;
+
+        let mut files = Vec::new();
+        for index in [difference.inputs.a, difference.inputs.b] {
+            let input = &inputs[index];
+            let snapshot = quoted(&input.of);
+            let version = version_option(&[input]);
+            let file = quoted(&next_file_name(inputs, index, compare_number));
+
+            let command = format!("blob-snapshot fingerprint {snapshot}{version} {range}");
+            push_unique(&mut self.next, &command);
+            push_unique(&mut self.fingerprints, &format!("{command} > {file}"));
+            files.push(file);
+        }
+        self.compares
+            .push(format!("blob-snapshot compare {}", files.join(" ")));
+    }
+}
+
+fn push_unique(commands: &mut Vec<String>, command: &str) {
+    if !commands.iter().any(|other| other == command) {
+        commands.push(command.to_owned());
+    }
+}
+
+/// The option that reads `inputs` in the same format version again. Only a database needs it,
+/// because it does not record its version.
+fn version_option(inputs: &[&InputReport]) -> &'static str {
+    let is_needed = inputs
+        .iter()
+        .any(|input| input.kind == InputKind::Database && input.version == FormatVersion::V2);
+    if is_needed { " --format-version 2" } else { "" }
+}
+
+/// The options of `fingerprint` that select the keys of `table` that begin with `prefix`.
+fn range_options(table: AnyTable, prefix: Prefix) -> String {
+    if let Some(key) = prefix.as_key()
+        && table == AnyTable::Marks
+    {
+        // The key is a blob ID, which may begin with a hyphen.
+        return format!("--table {table} --prefix={}", table.id(key));
+    }
+    if prefix == Prefix::EMPTY {
+        return format!("--table {table}");
+    }
+    format!("--table {table} --prefix {prefix}")
+}
+
+/// The file name for the next fingerprint of the input at `index`.
+///
+/// The name has a number, which grows by `compare_number`: 1 for the first suggested `compare`, 2
+/// for the second. After `a.json` come `a.2.json` and `a.3.json`; after `a.2.json` comes
+/// `a.3.json`.
+fn next_file_name(inputs: &[InputReport], index: usize, compare_number: usize) -> String {
+    let name = file_name(&inputs[index].path);
+    let (stem, number) = stem_and_number(name);
+    let number = number.saturating_add(compare_number);
+
+    // Inputs in different directories can have the same file name; their fingerprints must not
+    // overwrite each other.
+    let is_taken = inputs[..index]
+        .iter()
+        .any(|earlier| file_name(&earlier.path) == name);
+    if is_taken {
+        return format!("{stem}-{}.{number}.json", index + 1);
+    }
+    format!("{stem}.{number}.json")
+}
+
+/// The last component of `path`, or "stdin".
+fn file_name(path: &str) -> &str {
+    match path.rsplit('/').find(|component| !component.is_empty()) {
+        None | Some("-") => "stdin",
+        Some(name) => name,
+    }
+}
+
+/// Splits `a.2.json` into `a` and 2. A name without a number has the number 1.
+fn stem_and_number(name: &str) -> (&str, usize) {
+    let without_extension = name
+        .strip_suffix(".json")
+        .or(name.strip_suffix(".bin"))
+        .unwrap_or(name);
+    if let Some((stem, number)) = without_extension.rsplit_once('.')
+        && let Ok(number) = number.parse()
+    {
+        return (stem, number);
+    }
+    (without_extension, 1)
+}

@@ -1,0 +1,290 @@
+//! The result of `compare`, as JSON and as text.
+//!
+//! Each epoch has a *vote*: its inputs, grouped by their rows, with the largest group first. The
+//! text lists the groups, then how each other group (side B) differs from the first (side A), and
+//! ends with the commands to run next. *Marks* are the rows of `invalid_blobs`, which only format
+//! version 2 has.
+
+use std::fmt::{self, Display, Formatter};
+
+use serde::Serialize;
+use snapshot_format::FormatVersion;
+use snapshot_tools::compare::{
+    Located, RangeDifference, VersionedDifference, VersionedEpoch, VersionedGroup, Vote,
+};
+use snapshot_tools::diff::Cause;
+use snapshot_tools::header::HeaderDifference;
+use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::table::AnyTable;
+
+use super::inputs::InputReport;
+use super::next::NextCommands;
+use crate::output::{Escaped, UnreadableInput, counted, joined};
+
+/// The maximum number of ranges that the text lists for one table.
+const MAX_RANGES: usize = 8;
+
+#[derive(Debug, Serialize)]
+pub(super) struct CompareReport {
+    pub(super) agree: bool,
+    pub(super) inputs: Vec<InputReport>,
+    pub(super) unusable: Vec<UnreadableInput>,
+    pub(super) epochs: Vec<VersionedEpoch>,
+    #[serde(flatten)]
+    pub(super) commands: NextCommands,
+}
+
+impl Display for CompareReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.epochs.len() > 1 {
+            writeln!(
+                f,
+                "the inputs are from different epochs, so their rows are expected to differ; only \
+                 inputs of the same epoch are compared"
+            )?;
+        }
+        for compared in &self.epochs {
+            self.write_epoch(compared, f)?;
+        }
+
+        write_commands("next:", &self.commands.diffs, f)?;
+        write_commands(
+            "next, run each command on the node that has the snapshot:",
+            &self.commands.fingerprints,
+            f,
+        )?;
+        write_commands(
+            "then collect the files in one directory and run:",
+            &self.commands.compares,
+            f,
+        )
+    }
+}
+
+impl CompareReport {
+    fn name(&self, index: usize) -> Escaped<&str> {
+        Escaped(&self.inputs[index].path)
+    }
+
+    fn write_epoch(&self, compared: &VersionedEpoch, f: &mut Formatter<'_>) -> fmt::Result {
+        match compared.epoch {
+            Some(epoch) => write!(f, "epoch {epoch}: ")?,
+            None => f.write_str("epoch unknown: ")?,
+        }
+
+        // If the versions differ, the three common tables and the marks have separate votes.
+        if compared.versions_differ {
+            self.write_versions(&compared.vote, f)?;
+            f.write_str("without the invalid blobs: ")?;
+            self.write_vote(&compared.vote, "tables", f)?;
+        } else {
+            self.write_vote(&compared.vote, "rows", f)?;
+        }
+        if let Some(marks) = &compared.marks {
+            f.write_str("version 2 inputs of the largest group: ")?;
+            self.write_vote(marks, "marks", f)?;
+        }
+
+        let reference = self.name(compared.vote.groups[0].members[0]);
+        for outlier in &compared.headers {
+            let name = self.name(outlier.input);
+            for HeaderDifference { field, a, b } in &outlier.fields {
+                writeln!(f, "  header: {field} is {a} in {reference}, {b} in {name}")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes which inputs have format version 1, and which have version 2.
+    fn write_versions(&self, vote: &Vote, f: &mut Formatter<'_>) -> fmt::Result {
+        let names_with = |version: FormatVersion| {
+            let names = vote
+                .groups
+                .iter()
+                .flat_map(|group| &group.members)
+                .filter(|input| self.inputs[**input].version == version)
+                .map(|input| self.name(*input));
+            joined(names, ", ")
+        };
+        let version_1 = names_with(FormatVersion::V1);
+        let version_2 = names_with(FormatVersion::V2);
+
+        let names = Sides {
+            a: version_1.as_str(),
+            b: version_2.as_str(),
+        };
+        let cause = Cause::DifferentVersions { side: Side::A };
+        writeln!(f, "{}", cause.named(&names))
+    }
+
+    /// Writes the result of a vote on `what`, its groups, and their differences.
+    fn write_vote(&self, vote: &Vote, what: &str, f: &mut Formatter<'_>) -> fmt::Result {
+        let Some((first, others)) = vote.groups.split_first() else {
+            return Ok(());
+        };
+        let members: usize = vote.groups.iter().map(|group| group.members.len()).sum();
+        let is_unanimous = others.is_empty();
+
+        if is_unanimous && members == 1 {
+            writeln!(f, "one input, nothing to compare it with")?;
+        } else if is_unanimous {
+            writeln!(f, "all {members} inputs have the same {what}")?;
+        } else if vote.has_majority {
+            let agree = first.members.len();
+            writeln!(
+                f,
+                "{agree} of {members} inputs have the same {what}, the others differ"
+            )?;
+        } else {
+            writeln!(f, "{members} inputs differ, with no majority")?;
+        }
+
+        let first_role = if is_unanimous || vote.has_majority {
+            "agree"
+        } else {
+            "first"
+        };
+        self.write_group(first_role, first, f)?;
+        for group in others {
+            self.write_group("differ", group, f)?;
+        }
+
+        let reference = self.name(first.members[0]).to_string();
+        for group in others {
+            let name = self.name(group.members[0]).to_string();
+            writeln!(f, "{name} compared with {reference}:")?;
+            for table in &group.tables {
+                write_table(table, f)?;
+                // Only a majority shows whose marks are wrong.
+                if table.table == AnyTable::Marks && vote.has_majority {
+                    write_causes_of_marks(
+                        table,
+                        &Sides {
+                            a: &reference,
+                            b: &name,
+                        },
+                        f,
+                    )?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn write_group(
+        &self,
+        role: &str,
+        group: &VersionedGroup,
+        f: &mut Formatter<'_>,
+    ) -> fmt::Result {
+        let names = joined(group.members.iter().map(|input| self.name(*input)), ", ");
+        writeln!(f, "  {role:6}  content {}  {names}", group.content)
+    }
+}
+
+fn write_commands(heading: &str, commands: &[String], f: &mut Formatter<'_>) -> fmt::Result {
+    if commands.is_empty() {
+        return Ok(());
+    }
+    writeln!(f, "{heading}\n  {}", commands.join("\n  "))
+}
+
+/// Writes why the marks of a group (side B) differ from the majority's marks (side A).
+fn write_causes_of_marks(
+    marks: &VersionedDifference,
+    names: &Sides<&str>,
+    f: &mut Formatter<'_>,
+) -> fmt::Result {
+    let only_in = match &marks.located {
+        Located::Keys { only, .. } => Sides {
+            a: only.a.len() as u64,
+            b: only.b.len() as u64,
+        },
+        // The keys are not listed, so only the difference in numbers is known.
+        _ => Sides {
+            a: marks.rows.a.saturating_sub(marks.rows.b),
+            b: marks.rows.b.saturating_sub(marks.rows.a),
+        },
+    };
+    let wrong = Cause::WrongMarks {
+        side: Side::B,
+        rows: only_in.b,
+    };
+    let missing = Cause::MarksMissing {
+        side: Side::B,
+        rows: only_in.a,
+        epoch: None,
+    };
+
+    for cause in [wrong, missing] {
+        if cause.rows() > 0 {
+            writeln!(f, "  likely cause: {}", cause.named(names))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes where a table differs between two groups, and the keys or fields if they are known.
+fn write_table(table: &VersionedDifference, f: &mut Formatter<'_>) -> fmt::Result {
+    let rows = match table.rows {
+        Sides { a, b } if a == b => format!("{} each", counted(a, "row")),
+        Sides { a, b } => format!("{} instead of {a}", counted(b, "row")),
+    };
+    writeln!(f, "  {} differs ({rows}){}", table.table, location(table))?;
+
+    match &table.located {
+        Located::Keys { only, differ } => {
+            let kinds = [
+                ("only in the first", &only.a),
+                ("only in the other", &only.b),
+                ("differs", differ),
+            ];
+            for (what, keys) in kinds {
+                for key in keys {
+                    writeln!(f, "    {}  {what}", table.table.id(*key))?;
+                }
+            }
+        }
+        Located::Row { key, fields } => {
+            writeln!(f, "    {}  {}", table.table.id(*key), joined(fields, ", "))?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// The end of the sentence "TABLE differs (ROWS)", which says in which keys.
+fn location(table: &VersionedDifference) -> String {
+    let keys = match table.table {
+        AnyTable::Marks => "blob IDs that, in hex,",
+        _ => "keys that",
+    };
+    match &table.located {
+        Located::Ranges { differing, .. } if differing.is_empty() => {
+            ", but the fingerprints cannot locate the difference (a hash collision or a forged \
+             fingerprint): use `diff`"
+                .to_owned()
+        }
+        Located::Ranges { differing, .. } => {
+            format!(", in {keys} begin with {}", list_ranges(differing))
+        }
+        Located::Keys { .. } => ", in these rows:".to_owned(),
+        Located::Row { .. } => ", in this row:".to_owned(),
+        Located::Elsewhere { prefix } => format!(", but not in {keys} begin with {prefix}"),
+        Located::Unknown => ", but these fingerprints cover different keys".to_owned(),
+    }
+}
+
+/// Lists the first ranges with their numbers of rows, and counts the remaining ranges.
+fn list_ranges(ranges: &[RangeDifference]) -> String {
+    let describe = |range: &RangeDifference| match range.rows {
+        Sides { a, b } if a == b => format!("{} ({})", range.prefix, counted(a, "row")),
+        Sides { a, b } => format!("{} ({} instead of {a})", range.prefix, counted(b, "row")),
+    };
+    let listed = joined(ranges.iter().take(MAX_RANGES).map(describe), ", ");
+
+    match ranges.len().saturating_sub(MAX_RANGES) {
+        0 => listed,
+        more => format!("{listed} and {}", counted(more as u64, "more range")),
+    }
+}
