@@ -1,0 +1,245 @@
+//! `bench`: measures how fast this machine creates, verifies, loads and compresses a snapshot of a
+//! database.
+//!
+//! The snapshot is written to `--output` or into a temporary directory (`scratch`), and read back.
+//! `steps` then loads and compresses that file. No step holds a whole snapshot in memory.
+
+mod scratch;
+mod steps;
+
+use std::fmt::{self, Display, Formatter};
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+use std::{env, slice};
+
+use clap::Args;
+use serde::Serialize;
+use snapshot_file::publish::Destination as Kind;
+use snapshot_file::{Hashing, Unit, filesystem};
+use snapshot_format::max_size;
+use snapshot_store::TableView as _;
+
+use self::scratch::Scratch;
+use self::steps::{FurtherSteps, LoadStep, Step, ZstdStep};
+use crate::args::{DatabaseArg, OpenArgs};
+use crate::error::{CliError, Result, with_exit_codes};
+use crate::input::{HeaderArgs, Source, open_database};
+use crate::output::{
+    Content, Destination, Escaped, ForceArg, Output, SnapshotReport, WriteArgs, bytes,
+    check_output, require_outside,
+};
+
+/// Space in bytes for the files that RocksDB adds to a database of any size.
+const MARGIN: u64 = 16 << 20;
+
+pub(crate) const HELP: &str = with_exit_codes!(
+    "Temporary files are created next to the output, next to the database or in $TMPDIR, whichever \
+     has ",
+    "enough space first, and are deleted at the end. The database may be read from the page cache: \
+     run twice ",
+    "for stable results.\n",
+    "\n",
+    "Examples:\n",
+    "  blob-snapshot bench /data/checkpoint_epoch_11\n",
+    "  blob-snapshot bench checkpoint_epoch_11 --zstd-levels 1,19 --skip-bulk-load"
+);
+
+#[derive(Debug, Args)]
+pub(crate) struct BenchArgs {
+    #[command(flatten)]
+    db: DatabaseArg,
+    /// Keep the snapshot in this file [default: a temporary file]
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<Destination>,
+    #[command(flatten)]
+    force: ForceArg,
+    /// Zstandard compression levels to measure, from 1 to 22, or none
+    #[arg(long, value_name = "LEVELS", default_value = "1,3,9", value_parser = levels)]
+    zstd_levels: Levels,
+    /// Skip loading the snapshot into a temporary database
+    #[arg(long)]
+    skip_bulk_load: bool,
+    /// Directory for temporary files
+    #[arg(long, value_name = "DIR")]
+    scratch_dir: Option<PathBuf>,
+    #[command(flatten)]
+    header: HeaderArgs,
+    #[command(flatten)]
+    open: OpenArgs,
+}
+
+#[derive(Clone, Debug)]
+struct Levels(Vec<i32>);
+
+fn levels(text: &str) -> Result<Levels, String> {
+    if text == "none" {
+        return Ok(Levels(Vec::new()));
+    }
+
+    let level = |text: &str| match text.trim().parse() {
+        Ok(level @ 1..=22) => Ok(level),
+        _ => Err(format!("`{text}` is not a level from 1 to 22")),
+    };
+    let levels = text.split(',').map(level).collect::<Result<_, _>>()?;
+    Ok(Levels(levels))
+}
+
+#[derive(Debug, Serialize)]
+struct BenchReport {
+    database: String,
+    /// The file that the snapshot is kept in; `null` if it was a temporary one.
+    output: Option<String>,
+    scratch: String,
+    #[serde(flatten)]
+    snapshot: SnapshotReport,
+    bytes_per_row: Option<f64>,
+    create: Step,
+    verify: Step,
+    bulk_load: Option<LoadStep>,
+    zstd: Vec<ZstdStep>,
+}
+
+impl Display for BenchReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let size = self.snapshot.size;
+        writeln!(f, "{}", self.snapshot)?;
+        f.write_str(&self.snapshot.rows_by_table())?;
+        write!(f, "  {size} bytes ({})", bytes(size))?;
+        if let Some(per_row) = self.bytes_per_row {
+            write!(f, ", {per_row:.1} bytes per row")?;
+        }
+        if let Some(path) = &self.output {
+            write!(f, "\n  kept in {}", Escaped(path))?;
+        }
+
+        let [step, time, rate, rows] = ["step", "time", "snapshot bytes/s", "rows/s"];
+        writeln!(f, "\n\n{step:27} {time:>12} {rate:>16} {rows:>14}")?;
+        self.create.write("serialize + write + sync", f)?;
+        self.verify.write("read + decode + verify", f)?;
+        if let Some(load) = &self.bulk_load {
+            load.step.write("bulk load into a database", f)?;
+        }
+        for zstd in &self.zstd {
+            let name = format!("zstd level {}, ", zstd.level);
+            zstd.compress.write(&format!("{name}compress"), f)?;
+            zstd.decompress.write(&format!("{name}decompress"), f)?;
+            let (ratio, compressed) = (zstd.ratio, zstd.compressed);
+            writeln!(f, "  {ratio:.2} times smaller: {compressed} bytes")?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
+    args.check()?;
+    let db = args.db.path();
+    let database = open_database(db, args.header.version(db, None), &args.open, out)?;
+    let header = args.header.resolve(db, out)?;
+
+    let estimated_size = max_size(header.framing(), &database.opened.estimated_counts());
+    let scratch = Scratch::new(&args.scratch_parents(), args.scratch_space(estimated_size))?;
+    let dir = scratch.dir.path();
+    out.note(format_args!("temporary files are in {}", dir.display()));
+
+    // Writing the file includes reading it back, which is the step `verify`.
+    let start = Instant::now();
+    let file = match &args.output {
+        Some(output) => output.clone(),
+        None => Destination::of(dir.join("snapshot.bin")),
+    };
+    let options = WriteArgs {
+        force: args.force,
+        no_verify: false,
+    };
+    let written = file.write(options, Unit::Rows, out, |sink, _, progress| {
+        database.write(&header, sink, None, Hashing::FileAndContent, progress)
+    })?;
+    if args.output.is_none() {
+        out.if_interrupted("interrupted: unfinished output was removed");
+    }
+    let verify_time = written.read_back.unwrap_or_default();
+    let create_time = start.elapsed().saturating_sub(verify_time);
+    drop(database);
+
+    let snapshot = written.snapshot;
+    let further = FurtherSteps {
+        path: &file.path,
+        snapshot: &snapshot,
+        dir,
+        out,
+    };
+    let bulk_load = if args.skip_bulk_load {
+        Ok(None)
+    } else {
+        further.bulk_load().map(Some)
+    };
+    let zstd = further.zstd_levels(&args.zstd_levels.0);
+
+    let report = BenchReport {
+        database: db.display().to_string(),
+        output: args
+            .output
+            .as_ref()
+            .map(|output| output.path.display().to_string()),
+        scratch: dir.display().to_string(),
+        snapshot,
+        bytes_per_row: (snapshot.rows > 0).then(|| snapshot.size as f64 / snapshot.rows as f64),
+        create: Step::new(create_time, &snapshot),
+        verify: Step::new(verify_time, &snapshot),
+        bulk_load: bulk_load?,
+        zstd: zstd?,
+    };
+    if let Err(error) = scratch.dir.close() {
+        out.warn(format_args!("cannot delete {}: {error}", report.scratch));
+    }
+    out.result(&report)
+}
+
+impl BenchArgs {
+    /// Rejects unusable options before the database is opened.
+    fn check(&self) -> Result<()> {
+        self.header.check()?;
+        if let Some(dir) = &self.scratch_dir {
+            require_outside(dir, dir, "--scratch-dir")?;
+        }
+
+        if let Some(output) = &self.output {
+            let source = Source::Database(self.db.path().to_path_buf());
+            let kind = check_output(&output.path, Content::Snapshot, slice::from_ref(&source))?;
+            // The later steps read the output again.
+            if matches!(kind, Kind::Stdout | Kind::Special) {
+                return Err(CliError::not_a_file(output.path.display()));
+            }
+        }
+        Ok(())
+    }
+
+    /// The directories that may hold the temporary files, in the order of preference.
+    ///
+    /// The disks of the output and of the database come first, as operators want to measure those.
+    /// The system's directory for temporary files is often in memory.
+    fn scratch_parents(&self) -> Vec<PathBuf> {
+        if let Some(dir) = &self.scratch_dir {
+            return vec![dir.clone()];
+        }
+
+        let parent = |path: &Path| filesystem::parent(path).to_path_buf();
+        let mut parents = Vec::new();
+        if let Some(output) = &self.output {
+            parents.push(parent(&output.path));
+        }
+        if let Ok(db) = self.db.path().canonicalize() {
+            parents.push(parent(&db));
+        }
+        parents.push(env::temp_dir());
+        parents
+    }
+
+    /// The space in bytes that the temporary files need.
+    fn scratch_space(&self, snapshot_size: u64) -> u64 {
+        // There is room for the loaded tables, one compressed file, and the snapshot itself unless
+        // it is kept in an output file. None of them is larger than the snapshot.
+        let files = if self.output.is_some() { 2 } else { 3 };
+        snapshot_size.saturating_mul(files).saturating_add(MARGIN)
+    }
+}

@@ -1,0 +1,82 @@
+//! The directory for the temporary files of `bench`.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use snapshot_file::{filesystem, space};
+use tempfile::TempDir;
+
+use crate::error::{CliError, Result};
+
+/// A temporary directory, deleted when this is dropped. The next run deletes what a killed run left
+/// behind.
+pub(super) struct Scratch {
+    pub(super) dir: TempDir,
+    /// The lock tells other runs that the directory is in use.
+    _lock: File,
+}
+
+const PREFIX: &str = ".blob-snapshot-bench-";
+
+const LOCK: &str = "lock";
+
+impl Scratch {
+    /// Creates the directory in the first of `parents` that has `needed` bytes free.
+    pub(super) fn new(parents: &[PathBuf], needed: u64) -> Result<Self> {
+        let mut tried = Vec::new();
+        for parent in parents {
+            match Self::in_dir(parent, needed) {
+                Ok(scratch) => return Ok(scratch),
+                Err(error) => tried.push(format!("{} ({error})", parent.display())),
+            }
+        }
+
+        let tried = tried.join(", ");
+        let message = format!(
+            "the benchmark needs a writable directory with {needed} bytes free, and found none: \
+             {tried}"
+        );
+        Err(CliError::new("scratch", message).advise("choose another directory with --scratch-dir"))
+    }
+
+    fn in_dir(parent: &Path, needed: u64) -> io::Result<Self> {
+        remove_leftovers(parent);
+        let free = space::available(parent)?;
+        if free < needed {
+            return Err(io::Error::other(format!("{free} bytes free")));
+        }
+
+        let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
+        filesystem::inherit_owner(&File::open(&dir)?, parent);
+
+        // The lock file is locked before it is renamed into place, because other runs delete
+        // directories whose lock file is unlocked.
+        let new_lock = dir.path().join("new-lock");
+        let lock = File::create_new(&new_lock)?;
+        filesystem::inherit_owner(&lock, parent);
+        lock.try_lock()?;
+        fs::rename(new_lock, dir.path().join(LOCK))?;
+        Ok(Self { dir, _lock: lock })
+    }
+}
+
+/// Deletes the directories that killed runs left in `parent`: those whose lock file no process has
+/// locked.
+fn remove_leftovers(parent: &Path) {
+    let Ok(entries) = fs::read_dir(parent) else {
+        return;
+    };
+    for entry in entries.flatten() {
+        let name = entry.file_name();
+        if !name.as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
+            continue;
+        }
+        // NFS locks only files that are open for writing.
+        let lock = File::options().write(true).open(entry.path().join(LOCK));
+        if lock.is_ok_and(|lock| lock.try_lock().is_ok()) {
+            // A directory that cannot be deleted only takes space, which is checked afterwards.
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+}
