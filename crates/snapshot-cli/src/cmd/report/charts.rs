@@ -13,6 +13,7 @@ const RIGHT: f64 = 8.0;
 const TOP: f64 = 10.0;
 const BOTTOM: f64 = 28.0;
 
+/// The maximum number of labels under a chart.
 const LABELS: usize = 16;
 
 const MAP_COLUMNS: usize = 16;
@@ -20,6 +21,7 @@ const MAP_COLUMNS: usize = 16;
 /// The classes of the parts of a column, from the bottom.
 pub(super) const COLORS: [&str; 4] = ["c0", "c1", "c2", "c3"];
 
+/// The side of one square in a map of keys.
 const CELL: usize = 14;
 
 pub(super) struct Column {
@@ -37,8 +39,10 @@ pub(super) fn shown(count: u64, unit: Unit) -> String {
     }
 }
 
-/// A round distance between about four grid lines up to `most`: 1, 2 or 5 and zeros, of the largest
-/// unit that fits.
+/// The smallest round distance between grid lines with which four steps reach `most`.
+///
+/// A round number is 1, 2 or 5 times a power of ten. For bytes, it counts KiB, MiB or the largest
+/// such unit that fits.
 fn grid_step(most: u64, unit: Unit) -> u64 {
     let mut largest = 1;
     while unit == Unit::Bytes && most / largest >= 1024 {
@@ -55,9 +59,12 @@ pub(super) fn column_chart(what: &str, columns: &[Column], unit: Unit) -> Markup
     let step = grid_step(largest, unit);
     let most = largest.div_ceil(step).max(1) * step;
     let height = |value: u64| value as f64 / most as f64 * (HEIGHT - TOP - BOTTOM);
+
+    // Each column is centered in a slot, and leaves a gap to its neighbors.
     let slot = (WIDTH - LEFT - RIGHT) / columns.len().max(1) as f64;
     let width = (slot * 0.78).min(64.0);
-    let every = columns.len().div_ceil(LABELS).max(1);
+    let label_every = columns.len().div_ceil(LABELS).max(1);
+
     html! {
         div.scroll {
             svg.chart viewBox=(format_args!("0 0 {WIDTH} {HEIGHT}")) role="img" aria-label=(what) {
@@ -72,10 +79,9 @@ pub(super) fn column_chart(what: &str, columns: &[Column], unit: Unit) -> Markup
                         title { (column.title) }
                         @for (class, y, tall) in stack(column, height) {
                             rect class=(class) x=(px(middle - width / 2.0)) y=(px(y))
-                                width=(px(width))
-                                height=(px(tall)) {}
+                                width=(px(width)) height=(px(tall)) {}
                         }
-                        @if index.is_multiple_of(every) {
+                        @if index.is_multiple_of(label_every) {
                             text.x x=(px(middle)) y=(HEIGHT - 8.0) { (column.label) }
                         }
                     }
@@ -134,7 +140,7 @@ pub(super) fn key_map(what: &str, rows: u64, cells: &[Cell]) -> Markup {
                     rect class=(cell.class) x=(index % MAP_COLUMNS * CELL)
                         y=(index / MAP_COLUMNS * CELL)
                         width=(CELL - 1) height=(CELL - 1)
-                            fill-opacity=(format_args!("{:.2}", cell.strength)) {
+                        fill-opacity=(format_args!("{:.2}", cell.strength)) {
                         title { (cell.title) }
                     }
                 }

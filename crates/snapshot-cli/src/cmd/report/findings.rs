@@ -1,5 +1,9 @@
 //! The findings of `report`: an overview of each input, comparisons within an epoch, changes
 //! between epochs, and the verdict. They are its JSON result; `page` renders them as HTML.
+//!
+//! Within an epoch, inputs with the same rows form a *group*, and the largest group comes first.
+//! The first input of a group represents it: only representatives are compared row by row. *Marks*
+//! are the rows of `invalid_blobs`, which only format version 2 has.
 
 use serde::{Serialize, Serializer};
 use snapshot_format::{BlobId, Epoch};
@@ -17,6 +21,7 @@ use crate::error::Result;
 use crate::input::{CauseReport, Causes, Others};
 use crate::output::{SnapshotReport, UnreadableInput, joined};
 
+/// The maximum number of differing rows that are listed for each table.
 const MAX_LISTED: u64 = 20;
 
 #[derive(Debug, Serialize)]
@@ -119,60 +124,64 @@ impl Findings {
         unusable: Vec<UnreadableInput>,
         mut compare: impl FnMut(Sides<usize>, Others, &[InputFindings]) -> Result<PairComparison>,
     ) -> Result<Self> {
-        let overview = |index: &usize| &inputs[*index].overview.base;
-        // A chunk has only a part of the rows, so it is not compared row by row.
-        let is_whole = |index| overview(&index).header.chunk().is_whole();
-        let mut compare_all = |pairs: Vec<Sides<usize>>, others| -> Result<Vec<_>, _> {
-            let are_whole = |of: &Sides<usize>| is_whole(of.a) && is_whole(of.b);
-            let whole = pairs.into_iter().filter(are_whole);
-            whole.map(|pair| compare(pair, others, &inputs)).collect()
-        };
-        let (mut comparisons, mut one_per_epoch) = (Vec::new(), Vec::new());
-        let mut epochs = by_epoch(0..inputs.len(), |index| overview(index).epoch());
-        epochs.sort_by_key(|group| group.key);
-        let has_several = epochs.len() > 1;
-        for group in epochs {
-            let mut compared = EpochComparison::new(group.key, group.members, &inputs);
-            let first = compared.group(0);
-            one_per_epoch.extend(group.key.map(|_| first[0]));
-            // Inputs of version 1 have no vote on the marks, so the others are compared again.
-            let with_marks = first.into_iter().filter(|index| {
-                compared.versions.is_some() && inputs[*index].overview.marks.is_some()
-            });
-            let mut marks = EpochComparison::new(group.key, with_marks.collect(), &inputs);
-            if compared.versions.is_some() {
-                compared.check.text.insert_str(0, "three tables: ");
-                marks.check.text.insert_str(0, "marks: ");
+        let mut compare_pair = |pair: Sides<usize>, others| {
+            // A chunk has only a part of the rows, so it is not compared row by row.
+            if inputs[pair.a].is_chunk() || inputs[pair.b].is_chunk() {
+                return Ok(None);
             }
-            let compared = (compared.members.len() > 1).then_some(compared);
-            let marks = (marks.divergence.groups.len() > 1).then_some(marks);
-            for mut compared in compared.into_iter().chain(marks) {
-                if let (true, Some(epoch)) = (has_several, group.key) {
-                    compared.check.text = format!("epoch {epoch}: {}", compared.check.text);
+            compare(pair, others, &inputs).map(Some)
+        };
+
+        let mut epochs = by_epoch(0..inputs.len(), |index| {
+            inputs[*index].overview.base.epoch()
+        });
+        epochs.sort_by_key(|epoch| epoch.key);
+        let has_several_epochs = epochs.len() > 1;
+
+        // Within each epoch, the largest group is compared with each other group.
+        let mut comparisons = Vec::new();
+        let mut one_per_epoch = Vec::new();
+        for epoch in epochs {
+            let all = EpochComparison::new(epoch.key, epoch.members, &inputs);
+            if all.epoch.is_some() {
+                one_per_epoch.push(all.representative(0));
+            }
+
+            for mut comparison in all.into_reported(&inputs) {
+                if has_several_epochs && let Some(epoch) = comparison.epoch {
+                    comparison
+                        .check
+                        .text
+                        .insert_str(0, &format!("epoch {epoch}: "));
                 }
-                let first = |group| compared.group(group)[0];
-                let rest = (1..compared.divergence.groups.len()).map(first);
-                let pairs = rest.map(|b| Sides { a: first(0), b });
-                let others = match (compared.majority, &compared.versions) {
-                    (true, Some(_)) => Others::MajorityOfTables(Side::A),
-                    (true, None) => Others::Majority(Side::A),
-                    _ if compared.members.len() > 2 => Others::Split,
-                    _ => Others::Unknown,
-                };
-                compared.differences = compare_all(pairs.collect(), others)?;
-                comparisons.push(compared);
+                for pair in comparison.pairs() {
+                    let compared = compare_pair(pair, comparison.others())?;
+                    comparison.differences.extend(compared);
+                }
+                comparisons.push(comparison);
             }
         }
-        let successive = one_per_epoch.windows(2).map(|pair| Sides {
-            a: pair[0],
-            b: pair[1],
-        });
-        let steps = compare_all(successive.collect(), Others::Unknown)?;
+
+        // Each epoch is compared with the next.
+        let mut steps = Vec::new();
+        for successive in one_per_epoch.windows(2) {
+            let pair = Sides {
+                a: successive[0],
+                b: successive[1],
+            };
+            steps.extend(compare_pair(pair, Others::Unknown)?);
+        }
+        let series = if one_per_epoch.len() > 1 {
+            Some(EpochSeries::new(one_per_epoch, steps, &inputs))
+        } else {
+            None
+        };
+
+        // An unreadable input makes the verdict bad, whatever the checks say.
         let mut findings = Self {
             verdict: Level::Bad,
             comparisons,
-            series: (one_per_epoch.len() > 1)
-                .then(|| EpochSeries::new(one_per_epoch, steps, &inputs)),
+            series,
             unusable,
             inputs,
         };
@@ -184,38 +193,47 @@ impl Findings {
 
     /// All checks, with the index of the input if they are about a single one.
     pub(super) fn checks(&self) -> impl Iterator<Item = (Option<usize>, &Check)> {
-        let inputs = self.inputs.iter().enumerate();
-        let of_one =
-            inputs.flat_map(|(index, input)| input.checks.iter().map(move |it| (Some(index), it)));
         let of_several = self.checks_of_several().map(|check| (None, check));
+        let of_one =
+            self.inputs.iter().enumerate().flat_map(|(index, input)| {
+                input.checks.iter().map(move |check| (Some(index), check))
+            });
         of_several.chain(of_one)
     }
 
+    /// The checks that compare inputs: within each epoch, and then between epochs.
     pub(super) fn checks_of_several(&self) -> impl Iterator<Item = &Check> {
-        let comparisons = self.comparisons.iter();
-        let of_epochs = comparisons.flat_map(|it| it.versions.iter().chain([&it.check]));
-        of_epochs.chain(self.series.iter().flat_map(|series| &series.checks))
+        let within_epochs = self
+            .comparisons
+            .iter()
+            .flat_map(|epoch| epoch.versions.iter().chain([&epoch.check]));
+        let between_epochs = self.series.iter().flat_map(|series| &series.checks);
+        within_epochs.chain(between_epochs)
+    }
+}
+
+impl InputFindings {
+    fn is_chunk(&self) -> bool {
+        !self.overview.base.header.chunk().is_whole()
+    }
+
+    fn has_marks(&self) -> bool {
+        self.overview.marks.is_some()
     }
 }
 
 impl EpochComparison {
     /// Groups the members, without comparing them row by row.
     fn new(epoch: Option<Epoch>, members: Vec<usize>, inputs: &[InputFindings]) -> Self {
-        let inputs = members.iter().map(|index| &inputs[*index]);
-        let overviews: Vec<_> = inputs.clone().map(|input| &input.overview).collect();
-        let paths: Vec<_> = inputs.clone().map(|input| &*input.path).collect();
+        let inputs: Vec<&InputFindings> = members.iter().map(|index| &inputs[*index]).collect();
+        let overviews: Vec<_> = inputs.iter().map(|input| &input.overview).collect();
+        let paths: Vec<_> = inputs.iter().map(|input| input.path.as_str()).collect();
         let (divergence, differing_marks) = divergence_versioned(&overviews);
-        let [a, b] = &[false, true].map(|has_marks| {
-            let is_of_kind = |it: &&InputFindings| it.overview.marks.is_some() == has_marks;
-            joined(inputs.clone().filter(is_of_kind).map(|it| &it.path), ", ")
-        });
-        let cause = Cause::DifferentVersions { side: Side::A };
-        let names = Sides { a: &**a, b };
+
         Self {
             epoch,
             differing_marks,
-            versions: (!a.is_empty() && !b.is_empty())
-                .then(|| Check::new(Level::Doubt, cause.named(&names))),
+            versions: mixed_versions_warning(&inputs),
             majority: divergence.has_majority(),
             check: divergence.check(&paths),
             divergence,
@@ -224,11 +242,78 @@ impl EpochComparison {
         }
     }
 
-    /// The indices of the inputs in a group.
-    fn group(&self, group: usize) -> Vec<usize> {
-        let members = self.divergence.groups[group].iter();
-        members.map(|member| self.members[*member]).collect()
+    /// The comparisons that the report shows for this epoch.
+    ///
+    /// A single input has none. If the format versions differ, `self` covers only the three tables,
+    /// so a second comparison follows if the largest group disagrees about the marks.
+    fn into_reported(mut self, inputs: &[InputFindings]) -> Vec<Self> {
+        if self.members.len() < 2 {
+            return Vec::new();
+        }
+        if self.versions.is_none() {
+            return vec![self];
+        }
+
+        self.check.text.insert_str(0, "three tables: ");
+        let with_marks = self.divergence.groups[0]
+            .iter()
+            .map(|member| self.members[*member])
+            .filter(|index| inputs[*index].has_marks())
+            .collect();
+        let mut marks = Self::new(self.epoch, with_marks, inputs);
+        if marks.divergence.groups.len() < 2 {
+            return vec![self];
+        }
+
+        marks.check.text.insert_str(0, "marks: ");
+        vec![self, marks]
     }
+
+    /// The index of the first input of a group.
+    fn representative(&self, group: usize) -> usize {
+        let member = self.divergence.groups[group][0];
+        self.members[member]
+    }
+
+    /// The inputs to compare row by row: the largest group (side A) with each other group.
+    fn pairs(&self) -> Vec<Sides<usize>> {
+        let pair = |group| Sides {
+            a: self.representative(0),
+            b: self.representative(group),
+        };
+        (1..self.divergence.groups.len()).map(pair).collect()
+    }
+
+    /// How the remaining inputs help to decide which side of a pair is correct.
+    fn others(&self) -> Others {
+        if self.majority && self.versions.is_some() {
+            Others::MajorityOfTables(Side::A)
+        } else if self.majority {
+            Others::Majority(Side::A)
+        } else if self.members.len() > 2 {
+            Others::Split
+        } else {
+            Others::Unknown
+        }
+    }
+}
+
+/// A warning that names the inputs of each format version, if both versions occur.
+fn mixed_versions_warning(inputs: &[&InputFindings]) -> Option<Check> {
+    let (version_2, version_1): (Vec<&InputFindings>, Vec<_>) =
+        inputs.iter().partition(|input| input.has_marks());
+    if version_1.is_empty() || version_2.is_empty() {
+        return None;
+    }
+
+    let version_1 = joined(version_1.iter().map(|input| &input.path), ", ");
+    let version_2 = joined(version_2.iter().map(|input| &input.path), ", ");
+    let names = Sides {
+        a: version_1.as_str(),
+        b: version_2.as_str(),
+    };
+    let cause = Cause::DifferentVersions { side: Side::A };
+    Some(Check::new(Level::Doubt, cause.named(&names)))
 }
 
 impl EpochSeries {
@@ -245,6 +330,7 @@ impl EpochSeries {
             let text = "no impossible changes between epochs";
             checks.push(Check::new(Level::Good, text));
         }
+
         let overviews = members.iter().map(|index| &inputs[*index].overview.base);
         checks.extend(growth(&overviews.collect::<Vec<_>>()));
         Self {

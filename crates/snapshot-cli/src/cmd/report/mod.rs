@@ -1,10 +1,15 @@
-//! `report`: writes an HTML health report of snapshots. `findings` has what it says, and `page` how
-//! it looks.
+//! `report`: writes an HTML health report of snapshots.
+//!
+//! 1. Each input is read, which gives an overview and the checks of that input alone.
+//! 2. `findings` groups the inputs by epoch and reaches the verdict. It chooses pairs of inputs,
+//!    which this file reads again to compare them row by row.
+//! 3. `page` renders the findings, using `snapshot`, `comparisons` and `charts`.
 
 mod charts;
+mod comparisons;
 mod findings;
 mod page;
-mod sections;
+mod snapshot;
 
 use std::env;
 use std::fmt::{self, Display, Formatter};
@@ -89,15 +94,21 @@ impl Display for PageReport {
             }
             writeln!(f, "{}", Escaped(&check.text))?;
         }
-        for pair in findings.comparisons.iter().flat_map(|of| &of.differences) {
+
+        for pair in findings
+            .comparisons
+            .iter()
+            .flat_map(|epoch| &epoch.differences)
+        {
             for cause in &pair.causes.causes {
                 writeln!(f, "likely cause: {}", Escaped(&cause.text))?;
             }
-            if let rows @ 1.. = pair.causes.unexplained {
-                let (path, rows) = (path(pair.of.b), differences(rows));
-                writeln!(f, "{path}: {rows} without a likely cause")?;
+            if pair.causes.unexplained > 0 {
+                let rows = differences(pair.causes.unexplained);
+                writeln!(f, "{}: {rows} without a likely cause", path(pair.of.b))?;
             }
         }
+
         write!(f, "verdict: {}", page::verdict(findings))?;
         match &self.output {
             Some(output) => write!(f, "\npage: {}", Escaped(output)),
@@ -116,17 +127,22 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         let path = args.output.path.clone();
         return Err(PublishError::Exists { path }.into());
     }
+
     let sources = &distinct_nodes(sources, out);
-    let (mut inputs, mut found, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
     let inspected = open_each(
         sources,
         |source, like| inspect(args, source, like, out),
         |(input, _)| input.version,
     );
+    // The inputs stay open for the comparisons. `found` has their findings at the same indices.
+    let mut inputs = Vec::new();
+    let mut found = Vec::new();
+    let mut unusable = Vec::new();
     for (source, inspected) in sources.iter().zip(inspected) {
         match inspected {
             Ok((input, findings)) => {
-                let (snapshot, path) = (findings.snapshot.one_line(), Escaped(&findings.path));
+                let snapshot = findings.snapshot.one_line();
+                let path = Escaped(&findings.path);
                 out.line(format_args!("{snapshot}  {path}"))?;
                 inputs.push(input);
                 found.push(findings);
@@ -138,14 +154,17 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         }
     }
     if found.is_empty() {
+        // The errors are already printed, and have set the exit code.
         return Ok(());
     }
+
     let findings = Findings::new(found, unusable, |pair, others, found| {
         compare(&mut inputs, pair, others, found, out)
     })?;
     let made = now();
     let page = page::render(&findings, made);
     args.output.write_whole(page.as_bytes(), args.force, out)?;
+
     out.check(findings.verdict != Level::Bad);
     out.result(&PageReport {
         output: args.output.file().map(|path| path.display().to_string()),
@@ -154,14 +173,14 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
     })
 }
 
-/// The time that the page says it was created: that of `SOURCE_DATE_EPOCH` if set, for reproducible
-/// output.
+/// The page's creation time. `SOURCE_DATE_EPOCH` overrides the clock, for reproducible output.
 fn now() -> DateTime<Utc> {
     let seconds = env::var("SOURCE_DATE_EPOCH").ok();
     let given = seconds.and_then(|seconds| DateTime::from_timestamp(seconds.parse().ok()?, 0));
     given.unwrap_or_else(|| SystemTime::now().into())
 }
 
+/// Reads one input to its end, and checks it on its own.
 fn inspect(
     args: &ReportArgs,
     source: &Source,
@@ -172,17 +191,20 @@ fn inspect(
     let mut collector = Collector::new(input.origin());
     let summary = input.read_keeping_copy(out, |item| collector.item(&item))?;
     note_unproven(source, input.framing, out);
-    let overview =
-        (collector.finish_versioned()).ok_or_else(|| not_comparable("a snapshot has no header"))?;
-    let blob_id = blob_id(&input, &summary, args.n_shards, out);
+    let overview = collector
+        .finish_versioned()
+        .ok_or_else(|| not_comparable("a snapshot has no header"))?;
+
+    // Without temporary space, only the blob ID is missing from the page.
+    let blob_id = blob_id(&input, &summary, args.n_shards, out).unwrap_or_else(|error| {
+        out.failed(&error);
+        None
+    });
+
     let findings = InputFindings {
         path: source.name(),
         kind: source.kind(),
-        // Without temporary space the page lacks the blob ID, but has everything else.
-        blob_id: blob_id.unwrap_or_else(|error| {
-            out.failed(&error);
-            None
-        }),
+        blob_id,
         snapshot: SnapshotReport::from(&summary),
         checks: checks_versioned(&overview),
         overview,
@@ -190,6 +212,7 @@ fn inspect(
     Ok((input, findings))
 }
 
+/// Compares the two inputs at the indices `pair` row by row.
 fn compare(
     inputs: &mut [Input],
     pair: Sides<usize>,
@@ -200,19 +223,26 @@ fn compare(
     let inputs = inputs.get_disjoint_mut([pair.a, pair.b]);
     let [a, b] = inputs.map_err(not_comparable)?;
     let unit = a.stage().unit;
-    let (mut succession, mut suspicious) = (None, SuspiciousRows::default());
+
+    // If the epochs differ, this says which input is older, and so which changes are normal.
+    let mut succession = None;
+    let mut suspicious = SuspiciousRows::default();
     let compared = out.meter().during("comparing", unit, |progress| {
         diff_rows(Sides { a, b }, progress, |event| {
             match event {
                 DiffEvent::Headers(_, collector) => succession = collector.succession(),
-                // Between two epochs, most rows change regularly.
-                DiffEvent::Row(row) if succession.is_some_and(|it| it.explains(row)) => {}
-                DiffEvent::Row(row) => suspicious.add(row),
+                DiffEvent::Row(row) => {
+                    let is_normal = succession.is_some_and(|succession| succession.explains(row));
+                    if !is_normal {
+                        suspicious.add(row);
+                    }
+                }
                 DiffEvent::Unreadable(_) => {}
             }
             Ok(())
         })
     })?;
+
     Ok(PairComparison {
         of: pair,
         differences: compared.differences.differences(),

@@ -1,21 +1,26 @@
 //! Renders the findings of `report` as one HTML document, without scripts or external resources.
 //!
-//! `charts` draws charts, `sections` renders snapshots and comparisons. Untrusted text is wrapped
-//! in `Plain`.
+//! The page has the verdict, then the sections of `comparisons`, then the sections of `snapshot`
+//! for each input. Untrusted text is wrapped in `Plain`.
 
 use chrono::{DateTime, Utc};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use snapshot_tools::overview::checks::{Check, Level, worst};
 
 use super::findings::{Findings, InputFindings};
-use super::sections;
+use super::{comparisons, snapshot};
 use crate::output::Plain;
 
 const STYLE: &str = include_str!("style.css");
 
-/// A wrong snapshot can be valid, so only a comparison shows health.
+/// The verdict in words. A wrong snapshot can be valid, so only a comparison shows health.
 pub(super) fn verdict(findings: &Findings) -> &'static str {
-    let is_compared = |input| (findings.comparisons.iter()).any(|it| it.members.contains(&input));
+    let is_compared = |input| {
+        findings
+            .comparisons
+            .iter()
+            .any(|epoch| epoch.members.contains(&input))
+    };
     match findings.verdict {
         Level::Good if (0..findings.inputs.len()).all(is_compared) => "healthy",
         Level::Good => "valid, but not compared with another node",
@@ -52,8 +57,11 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
                 h1 { (title) }
                 p.quiet {
                     "Created " (made.format("%Y-%m-%d %H:%M UTC").to_string())
-                    @if let ([input], false) =
-                        (findings.inputs.as_slice(), has_several) { " from " (Plain(&input.path)) }
+                    @if !has_several {
+                        @if let Some(input) = findings.inputs.first() {
+                            " from " (Plain(&input.path))
+                        }
+                    }
                 }
                 (summary(findings))
                 @for unusable in &findings.unusable {
@@ -67,19 +75,19 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
                     @for input in &findings.inputs { (problems(input)) }
                 }
                 @for compared in &findings.comparisons {
-                    (sections::comparison(compared, findings))
+                    (comparisons::within_epoch(compared, findings))
                 }
-                @if let Some(series) = series { (sections::series(series, findings)) }
+                @if let Some(series) = series { (comparisons::between_epochs(series, findings)) }
                 @if has_several { h2 { "Each snapshot" } }
                 @for (index, input) in findings.inputs.iter().enumerate() {
                     @if has_several {
                         details open[Some(&index) == newest || findings.inputs.len() == 1] {
                             summary { (mark(worst(&input.checks))) " " (Plain(&input.path)) }
                             (list(&input.checks))
-                            (sections::snapshot(input))
+                            (snapshot::sections(input))
                         }
                     } @else {
-                        (sections::snapshot(input))
+                        (snapshot::sections(input))
                     }
                 }
                 footer {
@@ -94,16 +102,23 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
 
 fn title(findings: &Findings) -> String {
     let count = findings.inputs.len();
-    let inputs = findings.inputs.iter();
-    let epochs = inputs.filter_map(|input| input.overview.base.epoch());
-    match (epochs.clone().min(), epochs.max()) {
-        (Some(first), Some(last)) if first != last => {
-            format!("{count} snapshots, epochs {first} to {last}")
+    let epochs = findings
+        .inputs
+        .iter()
+        .filter_map(|input| input.overview.base.epoch());
+    let (Some(first), Some(last)) = (epochs.clone().min(), epochs.max()) else {
+        if count > 1 {
+            return format!("{count} snapshots of unknown epochs");
         }
-        (Some(epoch), _) if count > 1 => format!("{count} snapshots of epoch {epoch}"),
-        (Some(epoch), _) => format!("Snapshot of epoch {epoch}"),
-        _ if count > 1 => format!("{count} snapshots of unknown epochs"),
-        _ => "Snapshot of an unknown epoch".to_owned(),
+        return "Snapshot of an unknown epoch".to_owned();
+    };
+
+    if first != last {
+        format!("{count} snapshots, epochs {first} to {last}")
+    } else if count > 1 {
+        format!("{count} snapshots of epoch {first}")
+    } else {
+        format!("Snapshot of epoch {first}")
     }
 }
 

@@ -1,0 +1,255 @@
+//! The sections of the page that describe a single snapshot.
+
+use maud::{Markup, html};
+use snapshot_file::Unit;
+use snapshot_format::{Framing, Table};
+use snapshot_tools::overview::{EPOCHS_AHEAD, Overview, VersionedOverview};
+use snapshot_tools::table::AnyTable;
+
+use super::charts::{COLORS, Cell, Column, column_chart, key_map, legend};
+use super::findings::InputFindings;
+use crate::output::{Plain, bytes, grouped, grouped_rows};
+
+/// Minimum number of columns in the chart of end epochs.
+const FEWEST_ENDS: usize = 12;
+
+pub(super) fn sections(input: &InputFindings) -> Markup {
+    html! {
+        (tiles(input))
+        (tables(input))
+        (certified(&input.overview.base))
+        (end_epochs(&input.overview.base))
+        (pools(&input.overview.base))
+        (key_distribution(&input.overview))
+        (header(input))
+    }
+}
+
+fn tiles(input: &InputFindings) -> Markup {
+    let overview = &input.overview.base;
+    let (blobs, certified) = overview.certified();
+    let share = match blobs {
+        0 => "-".to_owned(),
+        _ => format!("{}%", certified * 100 / blobs),
+    };
+    let tiles = [
+        ("epoch", epoch(overview)),
+        ("rows", grouped(input.snapshot.rows)),
+        ("certified", share),
+        ("pools", grouped(overview.pools.pools)),
+        ("size", bytes(input.snapshot.size)),
+        ("file digest", input.snapshot.digest.to_string()),
+    ];
+    html! {
+        section.tiles {
+            @if let Some(content) = input.snapshot.content {
+                div.wide {
+                    span { "content digest: compare it and the epoch with other nodes" }
+                    code { (content.to_string()) }
+                }
+            }
+            @if let Some(blob_id) = input.blob_id {
+                div.wide {
+                    span { "Walrus blob ID: nodes log it for the counted file" }
+                    code { (blob_id.to_string()) }
+                }
+            }
+            @for (name, value) in &tiles { div { span { (name) } strong { (value) } } }
+        }
+    }
+}
+
+fn epoch(overview: &Overview) -> String {
+    let epoch = overview.epoch().map(|epoch| epoch.to_string());
+    epoch.unwrap_or_else(|| "unknown".to_owned())
+}
+
+fn tables(input: &InputFindings) -> Markup {
+    let (rows, size) = (input.snapshot.rows, input.snapshot.size);
+    html! {
+        h3 { "Rows and bytes" }
+        div.scroll { table {
+            tr { th { "table" } th.n { "rows" } th.bar {} th.n { "bytes" } th.bar {} }
+            @for ((table, of), color) in input.overview.tables().iter().zip(COLORS) {
+                tr {
+                    td { (table.name()) }
+                    td.n { (grouped(of.rows)) } td { (bar(color, of.rows, rows)) }
+                    td.n { (grouped(of.bytes)) } td { (bar(color, of.bytes, size)) }
+                }
+            }
+            tr.sum {
+                td { "whole file" } td.n { (grouped(rows)) } td {} td.n { (grouped(size)) }
+                td.quiet { (bytes(size)) }
+            }
+        } }
+    }
+}
+
+fn certified(overview: &Overview) -> Markup {
+    let or_none = |rows: Option<u64>| rows.map_or_else(|| "-".to_owned(), grouped);
+    html! {
+        h3 { "Certified blobs" }
+        div.scroll { table {
+            tr {
+                th { "table" } th.n { "certified" } th.n { "not yet" } th.wide {}
+                th.n { "permanent" }
+                th.n { "deletable" }
+            }
+            @for ((table, of), color) in overview.tables.iter().zip(COLORS) {
+                @if let (Some(yes), Some(no)) = (of.certified, of.uncertified) {
+                    tr {
+                        td { (table.name()) } td.n { (grouped(yes)) } td.n { (grouped(no)) }
+                        td { (bar(color, yes, of.rows)) }
+                        td.n { (or_none(of.permanent)) } td.n { (or_none(of.deletable)) }
+                    }
+                }
+            }
+        } }
+    }
+}
+
+fn end_epochs(overview: &Overview) -> Markup {
+    let unknown = overview.pools.blobs_without_pool.unwrap_or(0);
+    html! {
+        h3 { "When storage ends, by epoch" }
+        (legend(&["blobs with their own storage", "blobs in storage pools"]))
+        (column_chart("When storage ends, in rows by epoch", &end_columns(overview), Unit::Rows))
+        @if unknown > 0 {
+            p.quiet { "Not included: " (grouped(unknown)) " pooled blobs whose pool is missing." }
+        }
+    }
+}
+
+/// One column for each coming epoch. The columns "ended" and "later" appear only if they have rows.
+fn end_columns(overview: &Overview) -> Vec<Column> {
+    // Each column has two parts: the blobs with their own storage, and the pooled blobs.
+    let tables = [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo]
+        .map(|table| &overview.ends[table]);
+    let mut columns = Vec::new();
+
+    let ended = tables.map(|ends| ends.ended);
+    if ended != [0, 0] {
+        columns.push(Column {
+            is_bad: true,
+            ..end_column("ended", "already ended", ended)
+        });
+    }
+
+    // `ahead[0]` counts the rows that end in the epoch after the snapshot's.
+    let next_epoch = u64::from(overview.header.epoch().0) + 1;
+    let last_with_rows = tables
+        .iter()
+        .filter_map(|ends| ends.ahead.iter().rposition(|rows| *rows > 0))
+        .max();
+    let needed = last_with_rows.map_or(0, |last| last + 1);
+    for ahead in 0..needed.clamp(FEWEST_ENDS, EPOCHS_AHEAD) {
+        let end = (next_epoch + ahead as u64).to_string();
+        let parts = tables.map(|ends| ends.ahead.get(ahead).copied().unwrap_or(0));
+        columns.push(end_column(&end, &format!("ends in epoch {end}"), parts));
+    }
+
+    let later = tables.map(|ends| ends.later);
+    if later != [0, 0] {
+        columns.push(end_column("later", "ends later", later));
+    }
+    columns
+}
+
+fn end_column(label: &str, when: &str, parts: [u64; 2]) -> Column {
+    let [objects, pooled] = parts.map(grouped);
+    Column {
+        label: label.to_owned(),
+        title: format!("{when}: {objects} objects, {pooled} pooled blobs"),
+        parts: parts.to_vec(),
+        is_bad: false,
+    }
+}
+
+fn pools(overview: &Overview) -> Markup {
+    let pools = &overview.pools;
+    let most = pools.largest.first().map_or(0, |largest| largest.blobs);
+    html! {
+        h3 { "Largest pools" }
+        @if most > 0 {
+            div.scroll { table {
+                tr {
+                    th { "pool" } th.n { "blobs" } th.bar {} th.n { "certified" }
+                    th.n { "ends in epoch" }
+                }
+                @for pool in &pools.largest {
+                    tr {
+                        td.key { (pool.pool.to_string()) }
+                        td.n { (grouped(pool.blobs)) }
+                        td { (bar("c1", pool.blobs, most)) }
+                        td.n { (grouped(pool.certified)) }
+                        td.n {
+                            @if let Some(end) = pool.end_epoch { (end.to_string()) }
+                            @else { "missing" }
+                        }
+                    }
+                }
+            } }
+        }
+        p.quiet {
+            (grouped(pools.pools)) " pools"
+            @if let Some(empty) = pools.empty { ", " (grouped(empty)) " of them empty" }
+            @if pools.error > 0 { "; counts may be too low by " (grouped(pools.error)) }
+        }
+    }
+}
+
+fn key_distribution(overview: &VersionedOverview) -> Markup {
+    html! {
+        h3 { "Key distribution" }
+        p.quiet {
+            "By the first byte of the key. Object IDs are spread evenly, so a gap or cluster in a \
+             large table is suspicious."
+        }
+        div.maps {
+            @for ((table, of), color) in overview.tables().iter().zip(COLORS) {
+                (key_map(table.name(), of.rows, &key_cells(overview, table, color)))
+            }
+        }
+    }
+}
+
+/// One cell for each first byte of a key. A cell with more rows has a stronger color.
+fn key_cells(overview: &VersionedOverview, table: AnyTable, color: &'static str) -> Vec<Cell> {
+    let ranges = overview.ranges(table);
+    let counts = ranges.iter().map(|(_, range)| range.rows);
+    let most = counts.max().unwrap_or(0).max(1);
+    let cell = |(byte, rows): (u8, u64)| Cell {
+        class: if rows == 0 { "none" } else { color },
+        strength: 0.15 + 0.85 * rows as f64 / most as f64,
+        title: format!("{byte:02x}: {}", grouped_rows(rows)),
+    };
+    let ranges = ranges.iter().map(|(byte, range)| (byte, range.rows));
+    ranges.map(cell).collect()
+}
+
+fn header(input: &InputFindings) -> Markup {
+    let report = &input.snapshot;
+    let checksum = match (report.framing, input.kind) {
+        (Framing::Counted, "file" | "stdin") => ", without a checksum",
+        _ => "",
+    };
+    let framing = format!("{}, version {}{checksum}", report.framing, report.version);
+    let fields = [
+        ("input", format!("{} {}", input.kind, input.path)),
+        ("framing", framing),
+        ("epoch", epoch(&input.overview.base)),
+    ];
+    html! {
+        h3 { "Header" }
+        table {
+            @for (name, value) in fields.into_iter().chain(report.resume_fields()) {
+                tr { td { (name) } td.key { (Plain(&value)) } }
+            }
+        }
+    }
+}
+
+fn bar(color: &str, part: u64, whole: u64) -> Markup {
+    let percent = part as f64 * 100.0 / whole.max(1) as f64;
+    html! { div.track { i class=(color) style=(format_args!("width:{percent:.1}%")) {} } }
+}
