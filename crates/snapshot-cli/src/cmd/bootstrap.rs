@@ -1,5 +1,8 @@
 //! `bootstrap`: creates or repairs a node's database from a snapshot, which is restored while it is
 //! downloaded.
+//!
+//! `fetching` turns the options into mirrors and a proof, and `crate::recovery` does the work. This
+//! file builds the request and prints the outcome.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +18,7 @@ use crate::command_line::{self, DATABASE_FLAGS};
 use crate::error::{Result, with_exit_codes};
 use crate::input::Proof;
 use crate::output::{Escaped, Output, bytes};
-use crate::recovery::{self, Origin, Outcome};
+use crate::recovery::{self, Mirrors, Origin, Outcome, Request};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Downloads the newest snapshot that the chain has certified, or that more than half of the \
@@ -59,49 +62,74 @@ pub(crate) struct BootstrapArgs {
 }
 
 pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
-    let (fetching, dry_run) = (&args.fetching, args.recovery.dry_run);
+    let fetching = &args.fetching;
     let db = match (&args.db, fetching.chain.config()?) {
         (Some(db), _) => db,
         (None, Some(config)) => config.storage_path()?,
         (None, None) => unreachable!("clap requires --db or --config"),
     };
-    let again = command_line::without(&DATABASE_FLAGS, &[]);
-    if args.if_absent && out.reporting(|it| recovery::is_present(db, dry_run, &again, it))? {
-        let db = db.display().to_string();
-        out.line(format_args!(
-            "{} already has a database; nothing to do",
-            Escaped(&db)
-        ))?;
-        return out.json_result(&json!({ "db": db, "exists": true }));
+    if args.if_absent && is_present(db, args.recovery.dry_run, out)? {
+        return print_present(db, out);
     }
+
     out.if_interrupted(
         "interrupted: no database was created or changed, and the same command resumes the \
          download",
     );
     let mirrors = fetching.mirrors(args.recovery.first_available_event, Some(db), out)?;
-    let origin = Origin::Mirrors(&mirrors);
-    let mut request =
-        (args.recovery).request(db, origin, args.expect_invalid_blobs, fetching.signers());
+    let mut request = args.recovery.request(
+        db,
+        Origin::Mirrors(&mirrors),
+        args.expect_invalid_blobs,
+        fetching.signers(),
+    );
+    // The options name a chain, but it could not be read.
     request.is_chain_unread = mirrors.chain().is_none() && fetching.chain.chain()?.is_some();
+
     let outcome = out.reporting(|reporter| recovery::run(&request, reporter))?;
+    print_outcome(&request, &outcome, &mirrors, out)
+}
+
+/// Whether `db` is a database on which a node can start.
+fn is_present(db: &Path, dry_run: bool, out: &mut Output) -> Result<bool> {
+    // Hints show this command line, so that the operator can run it again with another flag.
+    let again = command_line::without(&DATABASE_FLAGS, &[]);
+    out.reporting(|reporter| recovery::is_present(db, dry_run, &again, reporter))
+}
+
+fn print_present(db: &Path, out: &mut Output) -> Result<()> {
+    let db = db.display().to_string();
+    out.line(format_args!(
+        "{} already has a database; nothing to do",
+        Escaped(&db)
+    ))?;
+    out.json_result(&json!({ "db": db, "exists": true }))
+}
+
+fn print_outcome(
+    request: &Request<'_>,
+    outcome: &Outcome,
+    mirrors: &Mirrors,
+    out: &mut Output,
+) -> Result<()> {
     let Some(found) = &outcome.found else {
         unreachable!("a recovery from mirrors fails if it finds no snapshot")
     };
-    let (peers, by_peers) = (
-        mirrors.trusted_peers(found),
-        outcome.proof == Some(Proof::Peers),
-    );
-    let Some(mut restore) = RestoreResult::new(&request, &outcome, out) else {
-        if by_peers {
+    let is_proven_by_peers = outcome.proof == Some(Proof::Peers);
+
+    let Some(mut restore) = RestoreResult::new(request, outcome, out) else {
+        // This is a dry run, which did not download the snapshot.
+        if is_proven_by_peers {
             out.line(format_args!(
                 "the blob ID is listed by {}",
                 mirrors.describe_peers(found)
             ))?;
         }
-        return print_plan(args, db, found, &outcome, out);
+        return print_plan(request, found, outcome, out);
     };
-    if by_peers {
-        restore.proof = format!("{} {}", restore.proof, mirrors.describe_peers(found));
+
+    if is_proven_by_peers {
+        restore.name_peers(&mirrors.describe_peers(found));
     }
     out.check(outcome.check.is_some_and(|check| check.violations == 0));
     out.line(&restore)?;
@@ -109,35 +137,41 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         "blob_id": found.blob_id,
         "restore": restore,
         "check": outcome.check,
-        "peers": peers,
+        "peers": mirrors.trusted_peers(found),
     }))
 }
 
-/// Prints what a run would do with the snapshot `found`.
+/// Prints what a real run would do with the snapshot `found`.
 fn print_plan(
-    args: &BootstrapArgs,
-    db: &Path,
+    request: &Request<'_>,
     found: &Found,
     outcome: &Outcome,
     out: &mut Output,
 ) -> Result<()> {
-    let db = db.display().to_string();
-    let (shown, needed) = (Escaped(&db), bytes(outcome.needed));
-    let free = outcome.free.map_or_else(|| "unknown".to_owned(), bytes);
-    let (verb, blobs) = match outcome.action {
-        Action::Create => ("create", ""),
-        _ => (
-            "replace the tables of",
-            ", and whether the snapshot has this node's blobs",
-        ),
-    };
-    if outcome.action == Action::Create || args.recovery.replace_tables {
+    let db = request.db.display().to_string();
+    let shown = Escaped(&db);
+    let is_new = outcome.action == Action::Create;
+
+    if is_new || request.options.replace_tables {
+        let verb = if is_new {
+            "create"
+        } else {
+            "replace the tables of"
+        };
+        let needed = bytes(outcome.needed);
+        let free = outcome.free.map_or_else(|| "unknown".to_owned(), bytes);
         out.line(format_args!(
             "would {verb} the database {shown}: about {needed} needed, {free} free"
         ))?;
-        if let Some(wal_cost) = describe_wal(outcome.wal, args.recovery.keep_old) {
+        if let Some(wal_cost) = describe_wal(outcome.wal, request.options.keep_old) {
             out.line(wal_cost)?;
         }
+
+        let blobs = if is_new {
+            ""
+        } else {
+            ", and whether the snapshot has this node's blobs"
+        };
         out.line(format_args!(
             "the real run also checks, before it changes anything: every byte of the download, the \
              consistency of its rows{blobs}"
@@ -149,6 +183,7 @@ fn print_plan(
              the command fails if its tables differ from the snapshot"
         ))?;
     }
+
     out.json_result(&json!({
         "dry_run": true,
         "db": db,

@@ -1,4 +1,8 @@
-//! `fetch`: gets a snapshot from mirrors that nobody has to trust.
+//! `fetch`: gets a snapshot from mirrors that need not be trusted.
+//!
+//! 1. `fetching` turns the options into mirrors and a proof: a source of the right blob ID.
+//! 2. The snapshot is downloaded, and every byte is checked against that blob ID.
+//! 3. A snapshot of format version 1 gets its list of invalid blobs, as a second file.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -79,6 +83,7 @@ struct FetchReport {
     signed: Option<u16>,
     /// The peers whose word is the proof.
     peers: Vec<String>,
+    /// The proof in words.
     #[serde(skip)]
     origin: String,
     output: String,
@@ -96,6 +101,7 @@ struct FetchedList {
     output: String,
 }
 
+/// The bytes that came from one mirror.
 #[derive(Debug, Serialize)]
 struct Share {
     source: String,
@@ -113,8 +119,9 @@ impl Display for FetchReport {
             let bytes = self.resumed_bytes;
             writeln!(f, "  {bytes:>12} bytes were already downloaded")?;
         }
-        let (output, size) = (Escaped(&self.output), self.snapshot.size);
-        write!(f, "wrote {output}: {size} bytes")?;
+        let output = Escaped(&self.output);
+        write!(f, "wrote {output}: {} bytes", self.snapshot.size)?;
+
         let Some(fetched) = &self.invalid_blobs else {
             return Ok(());
         };
@@ -126,17 +133,33 @@ impl Display for FetchReport {
     }
 }
 
+/// Says who vouches for the blob ID of `found`.
 fn origin(mirrors: &Mirrors, found: &Found) -> String {
-    match (found.signed, mirrors.proof_of(found)) {
-        (Some(weight), _) => format!("certified by the nodes of {weight} shards"),
-        (_, Proof::Chain) => "certified on chain".to_owned(),
-        (_, Proof::Peers) => format!("listed by {}", mirrors.describe_peers(found)),
+    if let Some(weight) = found.signed {
+        return format!("certified by the nodes of {weight} shards");
+    }
+    match mirrors.proof_of(found) {
+        Proof::Chain => "certified on chain".to_owned(),
+        Proof::Peers => format!("listed by {}", mirrors.describe_peers(found)),
         _ => "as expected".to_owned(),
     }
 }
 
 pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
-    let (output, fetching) = (&args.output.path, &args.fetching);
+    prepare_output(args, out)?;
+    let mirrors = args
+        .fetching
+        .mirrors(args.first_available_event, None, out)?;
+    if args.dry_run {
+        print_plan(&mirrors, out)
+    } else {
+        download(args, &mirrors, out)
+    }
+}
+
+/// Rejects an unusable output before the network is contacted.
+fn prepare_output(args: &FetchArgs, out: &mut Output) -> Result<()> {
+    let output = &args.output.path;
     let is_special = matches!(args.output.kind, Some(Kind::Stdout | Kind::Special));
     if is_special || is_named_compressed(output) {
         // A snapshot is fetched in parts, in any order, which neither a stream nor a compressed
@@ -147,40 +170,57 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
             output.display()
         )));
     }
+
     args.output.prepare(Content::Snapshot, &[], out)?;
     require_resumable(output)?;
     if args.dry_run && !output.exists() {
-        // The file has no name, and vanishes again.
+        // This tests that the directory is writable. The file is anonymous, and is dropped at once.
         AtomicFile::create(output, args.force.replace)?;
     }
-    let mirrors = &fetching.mirrors(args.first_available_event, None, out)?;
-    if args.dry_run {
-        let found = out.reporting(|it| {
-            mirrors
-                .find(it)
-                .inspect(|found| mirrors.warn_of_peers(found, it))
-        })?;
-        let (epoch, size, blob_id) = (found.header.epoch(), found.size, found.blob_id);
-        out.line(format_args!(
-            "would fetch the snapshot of epoch {epoch}, {size} bytes, blob ID {blob_id} ({})",
-            origin(mirrors, &found)
-        ))?;
-        return out.json_result(&json!({
-            "dry_run": true,
-            "epoch": epoch,
-            "size": size,
-            "blob_id": blob_id,
-            "signed": found.signed,
-        }));
-    }
+    Ok(())
+}
+
+/// Finds the snapshot and prints it, without downloading it.
+fn print_plan(mirrors: &Mirrors, out: &mut Output) -> Result<()> {
+    let found = out.reporting(|reporter| {
+        let found = mirrors.find(reporter)?;
+        mirrors.warn_of_peers(&found, reporter);
+        Ok(found)
+    })?;
+
+    let epoch = found.header.epoch();
+    let Found { size, blob_id, .. } = found;
+    out.line(format_args!(
+        "would fetch the snapshot of epoch {epoch}, {size} bytes, blob ID {blob_id} ({})",
+        origin(mirrors, &found)
+    ))?;
+    out.json_result(&json!({
+        "dry_run": true,
+        "epoch": epoch,
+        "size": size,
+        "blob_id": blob_id,
+        "signed": found.signed,
+    }))
+}
+
+/// Downloads the snapshot and its list of invalid blobs, and prints the result.
+fn download(args: &FetchArgs, mirrors: &Mirrors, out: &mut Output) -> Result<()> {
+    let output = &args.output.path;
     let name = output.display().to_string();
     out.if_interrupted(format_args!(
         "interrupted: the partial download is in {name}.part; run the same command to resume"
     ));
-    let (replace, progress) = (args.force.replace, &interrupt::cancellable_progress());
+
+    let progress = &interrupt::cancellable_progress();
     let fetched = out.reporting(|reporter| {
         let fetched = mirrors.run(reporter, progress, |on_event| {
-            fetch(&mirrors.options(), output, replace, progress, on_event)
+            fetch(
+                &mirrors.options(),
+                output,
+                args.force.replace,
+                progress,
+                on_event,
+            )
         })?;
         mirrors.warn_of_peers(&fetched.found, reporter);
         Ok(fetched)
@@ -189,16 +229,25 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
         "{name} is complete; only its summary could not be printed"
     ));
     warn_of(&fetched.warnings, out);
+
+    // A version 2 snapshot contains the invalid blobs, so its list is fetched only on request.
     let found = fetched.found;
-    let invalid_blobs = if found.version.has_marks() && args.expect_invalid_blobs.is_none() {
-        None
+    let needs_list = !found.version.has_marks() || args.expect_invalid_blobs.is_some();
+    let invalid_blobs = if needs_list {
+        download_list(args, mirrors, found.header.epoch(), out)?
     } else {
-        args.list(mirrors, found.header.epoch(), out)?
+        None
     };
-    let sources = fetched.sources.into_iter();
+
+    let summary = Summary::new(fetched.summary, found.version, fetched.marks);
+    let sources = fetched
+        .sources
+        .into_iter()
+        .map(|(source, bytes)| Share { source, bytes })
+        .collect();
     out.result(&FetchReport {
         dry_run: false,
-        snapshot: (&Summary::new(fetched.summary, found.version, fetched.marks)).into(),
+        snapshot: SnapshotReport::from(&summary),
         blob_id: found.blob_id,
         proof: mirrors.proof_of(&found),
         peers: mirrors.trusted_peers(&found),
@@ -206,57 +255,54 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
         signed: found.signed,
         output: name,
         resumed_bytes: fetched.resumed,
-        sources: sources
-            .map(|(source, bytes)| Share { source, bytes })
-            .collect(),
+        sources,
         invalid_blobs,
     })
 }
 
-impl FetchArgs {
-    /// Writes the list of invalid blobs beside the snapshot. That there is none is a warning,
-    /// unless one was expected.
-    fn list(
-        &self,
-        mirrors: &Mirrors,
-        epoch: Epoch,
-        out: &mut Output,
-    ) -> Result<Option<FetchedList>> {
-        let expected = self.expect_invalid_blobs;
-        let search: ListSearch =
-            out.reporting(|reporter| mirrors.list(epoch, expected, Vec::new, reporter))?;
-        let fetched = match search.found {
-            Ok(fetched) => fetched,
-            Err(cause) => {
-                out.warn(format_args!(
-                    "{cause}, and a restored node may never become active without it: create it on \
-                     a healthy node with `{}`",
-                    writing_command_of(epoch)
-                ));
-                return Ok(None);
-            }
-        };
-        if !fetched.is_verified {
-            out.warn(
-                "the list of invalid blobs is unverified: before a restore, compare its digest \
-                 with operators you trust",
-            );
+/// Writes the list of invalid blobs next to the snapshot. If no mirror has a list, that is only a
+/// warning, unless a list was expected.
+fn download_list(
+    args: &FetchArgs,
+    mirrors: &Mirrors,
+    epoch: Epoch,
+    out: &mut Output,
+) -> Result<Option<FetchedList>> {
+    let expected = args.expect_invalid_blobs;
+    let search: ListSearch =
+        out.reporting(|reporter| mirrors.list(epoch, expected, Vec::new, reporter))?;
+    let fetched = match search.found {
+        Ok(fetched) => fetched,
+        Err(cause) => {
+            out.warn(format_args!(
+                "{cause}, and a restored node may never become active without it: create it on \
+                 a healthy node with `{}`",
+                writing_command_of(epoch)
+            ));
+            return Ok(None);
         }
-        let output = Destination::of(invalid_blobs_path(&self.output.path));
-        let is_there = read_list(&output.path).is_ok_and(|there| there == fetched.list);
-        if !is_there {
-            let written = output.write_whole(&fetched.list.encode(), self.force, out);
-            let snapshot = self.output.path.display();
-            written.map_err(|error| {
-                error.context(format_args!(
-                    "{snapshot} is complete, but its list of invalid blobs could not be written"
-                ))
-            })?;
-        }
-        Ok(Some(FetchedList {
-            list: (&fetched.list).into(),
-            signed: fetched.signed,
-            output: output.path.display().to_string(),
-        }))
+    };
+    if !fetched.is_verified {
+        out.warn(
+            "the list of invalid blobs is unverified: before a restore, compare its digest \
+             with operators you trust",
+        );
     }
+
+    let output = Destination::of(invalid_blobs_path(&args.output.path));
+    let is_already_written = read_list(&output.path).is_ok_and(|list| list == fetched.list);
+    if !is_already_written
+        && let Err(error) = output.write_whole(&fetched.list.encode(), args.force, out)
+    {
+        let snapshot = args.output.path.display();
+        return Err(error.context(format_args!(
+            "{snapshot} is complete, but its list of invalid blobs could not be written"
+        )));
+    }
+
+    Ok(Some(FetchedList {
+        list: (&fetched.list).into(),
+        signed: fetched.signed,
+        output: output.path.display().to_string(),
+    }))
 }

@@ -1,4 +1,8 @@
 //! The options that `fetch` and `bootstrap` share: the mirrors, the proof and the transfer.
+//!
+//! A *mirror* serves the bytes, and is not trusted. The *authority* says which blob ID is right: an
+//! option, a committee's certificate, the chain, or a majority of *peers*, which are the stores of
+//! other operators.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -137,6 +141,8 @@ impl FetchingArgs {
             self.read_chain_as_proof(deadline, out)?
         } else {
             let aggregator = self.chain.chain()?.and_then(|chain| chain.aggregator());
+            // Another authority decides, but a restore and the peers' answers are compared with the
+            // chain if it can be read.
             let mut state = None;
             if db.is_some() || matches!(authority, Authority::Peers) {
                 state = self.read_chain_if_possible(start + limit, out);
@@ -225,45 +231,55 @@ impl FetchingArgs {
         })
     }
 
+    /// The authority that the options select.
     fn authority(&self, out: &mut Output) -> Result<Authority> {
         if let Some(blob_id) = self.expect_blob_id.or(self.expect_blob_id_decimal) {
             let shards = self.n_shards;
             return Ok(Authority::Given(Proof::BlobId { blob_id, shards }));
         }
+
         let documents = self.committee.iter().map(|path| read_committee(path));
         let committees: Vec<Committee> = documents.collect::<Result<_, _>>()?;
-        match committees.first() {
-            Some(first) => {
-                if let Some(threshold) = self.threshold {
-                    warn_of_low_threshold(threshold, first.n_shards(), out);
-                }
-                let threshold = self.threshold.map_or(Threshold::Quorum, Threshold::AtLeast);
-                Ok(Authority::Given(Proof::Certificate {
-                    committees,
-                    threshold,
-                }))
+        if let Some(first) = committees.first() {
+            if let Some(threshold) = self.threshold {
+                warn_of_low_threshold(threshold, first.n_shards(), out);
             }
-            None if !self.certified && !self.peer.is_empty() => Ok(Authority::Peers),
-            None if self.certified || self.chain.config_path().is_some() => Ok(Authority::Chain),
-            None => Err(CliError::usage(
+            let threshold = self.threshold.map_or(Threshold::Quorum, Threshold::AtLeast);
+            return Ok(Authority::Given(Proof::Certificate {
+                committees,
+                threshold,
+            }));
+        }
+
+        if self.certified {
+            Ok(Authority::Chain)
+        } else if !self.peer.is_empty() {
+            Ok(Authority::Peers)
+        } else if self.chain.config_path().is_some() {
+            Ok(Authority::Chain)
+        } else {
+            Err(CliError::usage(
                 "a proof is required: pass --peer, --certified, --config, --expect-blob-id or \
                  --committee",
-            )),
+            ))
         }
     }
 
     /// Reads the chain, if the options name one, for a run that has another proof and so can do
     /// without it.
     fn read_chain_if_possible(&self, deadline: Instant, out: &mut Output) -> Option<ChainState> {
-        let chain = self.chain.trusted_chain(out).transpose()?;
-        let state = chain.and_then(|chain| read_chain(&chain.until(Some(deadline)), out));
-        let warn = |error: &CliError| {
+        let state = match self.chain.trusted_chain(out) {
+            Ok(None) => return None,
+            Ok(Some(chain)) => read_chain(&chain.until(Some(deadline)), out),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = &state {
             let cause = one_line(error);
             out.warn(format_args!(
                 "the snapshot is not compared with the chain, which cannot be read: {cause}"
             ));
-        };
-        state.inspect_err(warn).ok()
+        }
+        state.ok()
     }
 
     pub(crate) fn signers(&self) -> Signers<'_> {

@@ -1,5 +1,8 @@
-//! `restore`: makes a node's tables from a snapshot, and installs nothing before all of it is
+//! `restore`: builds a node's tables from a snapshot, and installs nothing before all of it is
 //! verified.
+//!
+//! `crate::recovery` does the work. `args` has the options that `bootstrap` shares, and `report`
+//! has the result of both commands.
 
 mod args;
 mod report;
@@ -76,12 +79,14 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
-    let (expect, trust) = (args.expect, &args.trust);
+    let RestoreArgs { expect, trust, .. } = args;
     trust.require_certificate(args.recovery.list_certificate())?;
     warn_of_origin(args, out);
-    let claim = trust.proof().zip(trust.claim(out)?.map(Box::new));
-    let origin = Origin::Files(&args.snapshot, claim);
-    let mut request = (args.recovery).request(
+
+    // The claim is the blob ID that the snapshot must have; the proof is where that ID comes from.
+    let claim = trust.claim(out)?.map(Box::new);
+    let origin = Origin::Files(&args.snapshot, trust.proof().zip(claim));
+    let mut request = args.recovery.request(
         &args.db,
         origin,
         expect.expect_invalid_blobs,
@@ -90,16 +95,19 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     request.options.expect_content = expect.expect_content;
     request.options.expect_digest = expect.expect_digest;
     request.options.expect_epoch = expect.expect_epoch;
-    let mut outcome = out.reporting(|reporter| recovery::run(&request, reporter))?;
+
+    let outcome = out.reporting(|reporter| recovery::run(&request, reporter))?;
     if let Some(result) = RestoreResult::new(&request, &outcome, out) {
         out.result(&result)?;
     }
-    outcome
-        .obstacles
-        .take()
-        .map_or(Ok(()), |(_, error)| Err(error))
+    // After printing its plan, a dry run fails with the error that the real run would have.
+    if let Some((_findings, error)) = outcome.obstacles {
+        return Err(error);
+    }
+    Ok(())
 }
 
+/// Warns if no option protects against a forged snapshot.
 fn warn_of_origin(args: &RestoreArgs, out: &mut Output) {
     if args.trust.proof().is_some() || args.expect.expect_content.is_some() {
         return;

@@ -1,4 +1,7 @@
-//! The result of a recovery, and of its dry run.
+//! The result of a recovery, and of its dry run, as JSON and as text.
+//!
+//! The text has four forms: the plan of a dry run, a restored database, a snapshot that failed the
+//! consistency check, and a database that already has the snapshot's tables.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -15,7 +18,7 @@ pub(crate) struct RestoreResult {
     #[serde(flatten)]
     snapshot: SnapshotReport,
     db: String,
-    action: &'static str,
+    action: Change,
     dry_run: bool,
     /// Where the previous database is kept, or would be; `null` if it is not.
     previous_db: Option<String>,
@@ -23,19 +26,20 @@ pub(crate) struct RestoreResult {
     needed_bytes: u64,
     free_bytes: Option<u64>,
     proven_by: &'static str,
+    /// The reasons why the snapshot is not installed, or would not be.
     findings: Vec<String>,
     /// `null` if nothing was done.
     restored: Option<Restored>,
     seconds: Times,
-    /// The action in words, as they follow "would", or the reason why there is none.
+    /// The sentence that says how the snapshot was verified.
     #[serde(skip)]
-    would: &'static str,
-    /// On whose word the snapshot is taken.
+    proof: String,
+    /// Whether the operator should compare the content digest with other nodes.
     #[serde(skip)]
-    pub(crate) proof: String,
-    /// What the operator must do before starting the node.
+    needs_comparison: bool,
+    /// The steps that the operator must take before starting the node.
     #[serde(skip)]
-    actions: Vec<String>,
+    next_steps: Vec<String>,
     #[serde(skip)]
     has_cursor: bool,
     #[serde(skip)]
@@ -43,6 +47,31 @@ pub(crate) struct RestoreResult {
     /// The number of warnings that were printed.
     #[serde(skip)]
     warnings: usize,
+}
+
+/// The change that a recovery makes to the database, or would make.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Change {
+    Create,
+    Replace,
+    /// The tables differ, but `--replace-tables` was not given.
+    #[serde(rename = "nothing")]
+    NotAllowed,
+    /// The database already has these tables.
+    #[serde(rename = "nothing")]
+    NotNeeded,
+}
+
+impl Change {
+    const fn new(action: Action, replace_tables: bool) -> Self {
+        match action {
+            Action::Create => Self::Create,
+            Action::Replace if replace_tables => Self::Replace,
+            Action::Replace => Self::NotAllowed,
+            _ => Self::NotNeeded,
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -87,7 +116,9 @@ pub(crate) fn describe_wal(wal: Wal, keep_old: bool) -> Option<String> {
     ))
 }
 
-/// What shows that a snapshot is the right one: a word for `--json`, and a sentence.
+/// Says how a snapshot was verified: a word for `--json`, and a sentence.
+///
+/// [`RestoreResult::name_peers`] completes the sentence about peers.
 const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str, &'static str) {
     match (proof, framing) {
         (Some(Proof::ExpectedBlobId), _) => (
@@ -126,47 +157,48 @@ const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str
     }
 }
 
+/// The reasons why the snapshot is not installed: failed preflight checks, or inconsistent rows.
+fn findings(outcome: &Outcome) -> Vec<String> {
+    if let Some((findings, _error)) = &outcome.obstacles {
+        return findings.clone();
+    }
+    match outcome.check {
+        Some(check) if check.violations > 0 => vec![format!(
+            "check failed: the snapshot has {}, so nothing was installed",
+            counted(check.violations, "violation")
+        )],
+        _ => Vec::new(),
+    }
+}
+
 impl RestoreResult {
     /// The result of `request`; `None` if the snapshot was not read.
     pub(crate) fn new(request: &Request<'_>, outcome: &Outcome, out: &mut Output) -> Option<Self> {
-        let (report, options) = (outcome.report.as_ref()?, &request.options);
-        let is_forbidden = outcome.action == Action::Replace && !options.replace_tables;
-        let (word, would) = match outcome.action {
-            Action::Create => ("create", "create the database"),
-            _ if is_forbidden => (
-                "nothing",
-                "it already has a database, and --replace-tables was not given",
-            ),
-            Action::Replace => ("replace", "replace the blob info tables of"),
-            _ => ("nothing", "it already has these tables"),
-        };
+        let report = outcome.report.as_ref()?;
+        let options = &request.options;
         let snapshot = &Versioned::new(report.snapshot, report.version, report.marks);
-        let (proven_by, mut described) = describe_proof(outcome.proof, snapshot.header.framing());
-        if outcome.proof.is_none()
-            && (options.expect_digest.is_some() || options.expect_content.is_some())
-        {
-            described = "the snapshot does not have the expected digest";
+
+        let (proven_by, mut proof) = describe_proof(outcome.proof, snapshot.header.framing());
+        let expects_digest = options.expect_digest.is_some() || options.expect_content.is_some();
+        if expects_digest && outcome.proof.is_none() {
+            proof = "the snapshot does not have the expected digest";
         }
-        let findings = match (&outcome.obstacles, outcome.check) {
-            (Some((findings, _)), _) => findings.clone(),
-            (_, Some(check)) if check.violations > 0 => vec![format!(
-                "check failed: the snapshot has {}, so nothing was installed",
-                counted(check.violations, "violation")
-            )],
-            _ => Vec::new(),
-        };
+
+        let findings = findings(outcome);
         if !request.dry_run && findings.is_empty() {
             out.completed("the tables are in the database; only the summary could not be printed");
         }
+
         let kept = restore::kept(&report.target);
         // After an interrupted run replaced the tables, this one only finds the database that was
         // kept.
         let is_kept = options.keep_old && (outcome.action == Action::Replace || kept.exists());
         let is_restored = !request.dry_run && outcome.action != Action::Nothing;
+
         Some(Self {
             snapshot: snapshot.into(),
             db: report.target.display().to_string(),
-            action: word,
+            action: Change::new(outcome.action, options.replace_tables),
             dry_run: request.dry_run,
             previous_db: is_kept.then(|| kept.display().to_string()),
             needed_bytes: outcome.needed,
@@ -184,56 +216,83 @@ impl RestoreResult {
                 contradictory_objects: report.contradictory_objects,
             }),
             seconds: outcome.seconds,
-            would,
-            proof: described.to_owned(),
-            actions: outcome.actions.clone(),
+            proof: proof.to_owned(),
+            // A checksum and a file digest do not detect forgery.
+            needs_comparison: matches!(outcome.proof, None | Some(Proof::ExpectedDigest)),
+            next_steps: outcome.actions.clone(),
             has_cursor: report.next_event_index.is_some(),
             wal_cost: describe_wal(outcome.wal, options.keep_old),
             warnings: out.warning_count(),
         })
     }
 
+    /// Appends the `peers` that list the snapshot to the sentence about its proof.
+    #[cfg(feature = "transport")]
+    pub(crate) fn name_peers(&mut self, peers: &str) {
+        self.proof = format!("{} {peers}", self.proof);
+    }
+
     fn write_snapshot(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n{}", self.snapshot.one_line(), self.proof)?;
-        let marks = self.snapshot.counts.invalid_blobs;
-        marks.map_or(Ok(()), |it| {
-            writeln!(f, "the snapshot records {}", counted(it, "invalid blob"))
-        })
+        if let Some(marks) = self.snapshot.counts.invalid_blobs {
+            writeln!(f, "the snapshot records {}", counted(marks, "invalid blob"))?;
+        }
+        Ok(())
     }
 
     fn write_plan(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.write_snapshot(f)?;
-        let (db, needed) = (Escaped(&self.db), bytes(self.needed_bytes));
-        let free = self.free_bytes.map_or_else(|| "unknown".to_owned(), bytes);
-        let would = self.would;
-        if self.action == "nothing" {
-            writeln!(f, "would change nothing in {db}: {would}")?;
-        } else {
-            writeln!(f, "would {would} {db}: about {needed} needed, {free} free")?;
-            if let Some(wal_cost) = &self.wal_cost {
-                writeln!(f, "{wal_cost}")?;
-            }
+
+        match self.action {
+            Change::Create => self.write_would("create the database", f)?,
+            Change::Replace => self.write_would("replace the blob info tables of", f)?,
+            Change::NotAllowed => self.write_would_not(
+                "it already has a database, and --replace-tables was not given",
+                f,
+            )?,
+            Change::NotNeeded => self.write_would_not("it already has these tables", f)?,
         }
         if let Some(kept) = &self.previous_db {
             let kept = Escaped(kept);
             writeln!(f, "the previous database would be kept as {kept}")?;
-        } else if self.action == "replace" {
+        } else if self.action == Change::Replace {
             writeln!(
                 f,
                 "its previous tables would be removed when the node starts; --keep-old keeps the \
                  previous database"
             )?;
         }
-        let passed = preflight_passed(self.warnings);
-        match (self.findings.is_empty(), self.has_cursor) {
-            (true, true) => f.write_str(&passed),
-            (true, false) => write!(f, "{passed}, but no node can resume from the result"),
-            (false, _) => f.write_str("preflight failed"),
+
+        if !self.findings.is_empty() {
+            return f.write_str("preflight failed");
         }
+        f.write_str(&preflight_passed(self.warnings))?;
+        if !self.has_cursor {
+            f.write_str(", but no node can resume from the result")?;
+        }
+        Ok(())
+    }
+
+    /// Writes that a real run would make this `change`, and the space and time that it needs.
+    fn write_would(&self, change: &str, f: &mut Formatter<'_>) -> fmt::Result {
+        let db = Escaped(&self.db);
+        let needed = bytes(self.needed_bytes);
+        let free = self.free_bytes.map_or_else(|| "unknown".to_owned(), bytes);
+        writeln!(f, "would {change} {db}: about {needed} needed, {free} free")?;
+
+        if let Some(wal_cost) = &self.wal_cost {
+            writeln!(f, "{wal_cost}")?;
+        }
+        Ok(())
+    }
+
+    fn write_would_not(&self, reason: &str, f: &mut Formatter<'_>) -> fmt::Result {
+        writeln!(f, "would change nothing in {}: {reason}", Escaped(&self.db))
     }
 
     fn write_restored(&self, restored: &Restored, f: &mut Formatter<'_>) -> fmt::Result {
-        let (snapshot, times) = (&self.snapshot, &self.seconds);
+        let snapshot = &self.snapshot;
+        let times = &self.seconds;
         let total = times.preflight + times.build + times.aggregate + times.install;
         writeln!(
             f,
@@ -245,13 +304,14 @@ impl RestoreResult {
             counted(snapshot.rows, "row"),
             counted(restored.blobs.invalid, "invalid blob"),
         )?;
+
         writeln!(f, "{}", self.proof)?;
-        // Without a proof, the operator compares this digest with other nodes.
-        if let ("nothing" | "checksum" | "digest", Some(content)) =
-            (self.proven_by, snapshot.content)
+        if self.needs_comparison
+            && let Some(content) = snapshot.content
         {
             writeln!(f, "content digest {content}")?;
         }
+
         if let Some(next) = restored.next_event_index {
             let blobs = counted(restored.blobs.certified, "certified blob");
             writeln!(
@@ -270,10 +330,33 @@ impl RestoreResult {
         self.write_next(f)
     }
 
+    /// Writes that the database already has the snapshot's tables.
+    fn write_unchanged(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.write_snapshot(f)?;
+        if let Some(kept) = &self.previous_db {
+            let kept = Escaped(kept);
+            writeln!(
+                f,
+                "{kept} existed before this run: check what it contains before you go back to it"
+            )?;
+        }
+        writeln!(
+            f,
+            "{} already has exactly these tables; nothing was changed",
+            Escaped(&self.db)
+        )?;
+
+        // An earlier run may have installed the tables, and died before it printed these steps.
+        if !self.next_steps.is_empty() {
+            self.write_next(f)?;
+        }
+        Ok(())
+    }
+
     fn write_next(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str("next: ")?;
-        for action in &self.actions {
-            write!(f, "{action}; then ")?;
+        for step in &self.next_steps {
+            write!(f, "{step}; then ")?;
         }
         f.write_str(if self.has_cursor {
             "start the node, wait until its status is Active (`nodeStatus` in \
@@ -288,36 +371,18 @@ impl RestoreResult {
 
 impl Display for RestoreResult {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match (&self.restored, self.findings.first()) {
-            _ if self.dry_run => self.write_plan(f),
-            (Some(restored), _) => self.write_restored(restored, f),
-            (None, Some(failure)) => write!(
+        if self.dry_run {
+            self.write_plan(f)
+        } else if let Some(restored) = &self.restored {
+            self.write_restored(restored, f)
+        } else if let Some(failure) = self.findings.first() {
+            write!(
                 f,
                 "{failure}\nnext: choose another snapshot with --epoch or another blob ID, or \
                  install this one anyway with `fetch` and `restore`"
-            ),
-            (None, None) => {
-                self.write_snapshot(f)?;
-                if let Some(kept) = &self.previous_db {
-                    let kept = Escaped(kept);
-                    writeln!(
-                        f,
-                        "{kept} existed before this run: check what it contains before you go back \
-                         to it"
-                    )?;
-                }
-                writeln!(
-                    f,
-                    "{} already has exactly these tables; nothing was changed",
-                    Escaped(&self.db)
-                )?;
-                // A run that was killed after its switch has not printed what remains to be done.
-                if self.actions.is_empty() {
-                    Ok(())
-                } else {
-                    self.write_next(f)
-                }
-            }
+            )
+        } else {
+            self.write_unchanged(f)
         }
     }
 }
