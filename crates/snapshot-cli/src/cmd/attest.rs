@@ -1,6 +1,9 @@
 //! `attest`: signs a statement about a snapshot with a storage node's key.
+//!
+//! The result is an *attestation*; `certify` combines the attestations of several nodes. The input
+//! can also be a list of invalid blobs, for which the result is a certificate with one signature.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::Read as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -20,7 +23,7 @@ use zeroize::Zeroizing;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::input::{
-    Blob, ExpectArgs, Source, note_unproven, read_if_list, require_whole, shards, unusable,
+    Blob, ExpectArgs, Source, Summary, note_unproven, read_if_list, require_whole, shards, unusable,
 };
 use crate::output::{DocumentArgs, Output, quoted};
 
@@ -66,6 +69,7 @@ pub(crate) struct AttestArgs {
 pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     let inputs = [args.file.clone(), Source::of(args.key.clone())];
     args.output.prepare(&inputs, out)?;
+
     // The key is read first: verifying the snapshot takes long, and would be in vain if the key
     // cannot be used.
     let key = read_key(&args.key, out)?;
@@ -73,12 +77,33 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     if let Some(list) = read_if_list(&args.file)? {
         return attest_list(args, &name, &list, &key, out);
     }
+
     let mut blob = Blob::open(&args.file, args.n_shards, out.meter())?;
     let summary = blob.verify(out.meter())?;
     require_whole(&summary.header, &name)?;
     out.require_expected(args.expect.differences(&name, &summary))?;
+    warn_if_unsuitable(args, &summary, out);
+
+    let metadata = blob.encode(args.n_shards, out.meter())?;
+    let statement = statement_versioned(args.network, &summary, &metadata);
+    let Ok(attestation) = Attestation::sign(statement, &key);
+    drop(key);
+
+    let text = format!(
+        "signed the {} snapshot of epoch {}, blob ID {}, as {}",
+        summary.header.framing(),
+        statement.epoch,
+        statement.blob_id(),
+        attestation.public_key
+    );
+    args.output
+        .write_and_print(&attestation.to_json(), &attestation, text, out)
+}
+
+/// Points out signs that the snapshot may not be the file that the node wrote.
+fn warn_if_unsuitable(args: &AttestArgs, summary: &Summary, out: &mut Output) {
     let framing = summary.header.framing();
-    if args.expect.proof(&summary).is_none() {
+    if args.expect.proof(summary).is_none() {
         note_unproven(&args.file, framing, out);
     }
     if framing == Framing::Sealed {
@@ -93,18 +118,6 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
              that your node wrote",
         );
     }
-    let metadata = blob.encode(args.n_shards, out.meter())?;
-    let statement = statement_versioned(args.network, &summary, &metadata);
-    let Ok(attestation) = Attestation::sign(statement, &key);
-    drop(key);
-    let text = format!(
-        "signed the {framing} snapshot of epoch {}, blob ID {}, as {}",
-        statement.epoch,
-        statement.blob_id(),
-        attestation.public_key
-    );
-    args.output
-        .write_and_print(&attestation.to_json(), &attestation, text, out)
 }
 
 #[derive(Serialize)]
@@ -124,62 +137,81 @@ fn attest_list(
     out.require_expected(args.expect.list_differences(name, list))?;
     let statement = InvalidBlobsStatement::of(args.network, list);
     let Ok(certificate) = InvalidBlobsCertificate::sign(statement, key);
+
     let text = format!(
         "signed the invalid blobs of epoch {}, digest {}, as {}",
         statement.epoch,
         statement.invalid_blobs,
         key.public_key()
     );
-    let document = certificate.to_json();
-    let certificate = &certificate;
+    let report = SignedListReport {
+        certificate: &certificate,
+    };
     args.output
-        .write_and_print(&document, &SignedListReport { certificate }, text, out)
+        .write_and_print(&certificate.to_json(), &report, text, out)
 }
 
-/// The mode that `walrus-node` gives to a key, whose file it calls `protocol.key`.
-const NODE_MODE: u32 = 0o644;
-
-/// Reads a key. A file that others than its owner can access is refused, unless it is as
-/// `walrus-node` writes it, or its mode cannot be changed here. The text of the file is erased from
-/// memory.
+/// Reads a secret key. The text of the file is erased from memory afterwards.
 fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
     let file = File::open(path).map_err(|error| unusable(path, error))?;
     // This comes first, so that `chmod` is never advised for a file that is not a key.
     if let Some(wrong) = WrongKind::new(path, FileKind::of(path), FileKind::Key) {
         return Err(unusable(path, "").or_wrong_kind(Some(wrong)));
     }
-    let metadata = file.metadata().map_err(|error| unusable(path, error))?;
-    if metadata.mode() & 0o077 != 0 && !metadata.file_type().is_char_device() {
-        let is_of_node = path.extension().is_some_and(|extension| extension == "key")
-            && metadata.mode() & 0o777 & !NODE_MODE == 0;
-        let path = path.display().to_string();
-        let risk = format!("other users can access the secret key in {path}");
-        let remedy = format!("run `chmod 600 {}`", quoted(&path));
-        let is_read_only =
-            fstatvfs(&file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
-        let user = geteuid();
-        if is_read_only {
-            out.warn(format_args!(
-                "{risk}, which is mounted read-only: restrict its mode at the source of the mount"
-            ));
-        } else if !user.is_root() && user.as_raw() != metadata.uid() {
-            out.warn(format_args!("{risk}: sign as its owner, and {remedy}"));
-        } else if is_of_node {
-            out.warn(format_args!(
-                "{risk} (walrus-node creates it with mode 0644): {remedy}"
-            ));
-        } else {
-            return Err(CliError::new("trust", format!("{risk}: {remedy}")));
-        }
-    }
+    require_private(&file, path, out)?;
+
     // More room than the key can fill: a vector that grows would leave a copy of the key in memory.
     let mut contents = Zeroizing::new(Vec::with_capacity(2 * MAX_KEY_FILE));
-    let mut file = file.take(MAX_KEY_FILE as u64 + 1);
-    (file.read_to_end(&mut contents)).map_err(|error| unusable(path, error))?;
+    file.take(MAX_KEY_FILE as u64 + 1)
+        .read_to_end(&mut contents)
+        .map_err(|error| unusable(path, error))?;
     if contents.len() > MAX_KEY_FILE {
         let cause =
             format!("it is larger than the limit of {MAX_KEY_FILE} bytes; a key has 44 characters");
         return Err(unusable(path, cause));
     }
     SecretKey::from_key_file(&contents).map_err(|error| unusable(path, error))
+}
+
+/// Rejects a key file that other users can access.
+///
+/// This is only a warning if the user cannot change the mode, or if `walrus-node` chose it.
+fn require_private(file: &File, path: &Path, out: &mut Output) -> Result<()> {
+    let metadata = file.metadata().map_err(|error| unusable(path, error))?;
+    let is_private = metadata.mode() & 0o077 == 0;
+    // A character device, such as a terminal, does not store the key.
+    if is_private || metadata.file_type().is_char_device() {
+        return Ok(());
+    }
+
+    let name = path.display().to_string();
+    let risk = format!("other users can access the secret key in {name}");
+    let remedy = format!("run `chmod 600 {}`", quoted(&name));
+    let is_read_only =
+        fstatvfs(file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
+    let user = geteuid();
+    let may_chmod = user.is_root() || user.as_raw() == metadata.uid();
+
+    if is_read_only {
+        out.warn(format_args!(
+            "{risk}, which is mounted read-only: restrict its mode at the source of the mount"
+        ));
+    } else if !may_chmod {
+        out.warn(format_args!("{risk}: sign as its owner, and {remedy}"));
+    } else if is_as_node_writes_it(path, &metadata) {
+        out.warn(format_args!(
+            "{risk} (walrus-node creates it with mode 0644): {remedy}"
+        ));
+    } else {
+        return Err(CliError::new("trust", format!("{risk}: {remedy}")));
+    }
+    Ok(())
+}
+
+/// Whether the file has the extension of `walrus-node`'s `protocol.key`, and no more permissions.
+fn is_as_node_writes_it(path: &Path, metadata: &Metadata) -> bool {
+    const NODE_MODE: u32 = 0o644;
+
+    let extra_permissions = metadata.mode() & 0o777 & !NODE_MODE;
+    path.extension().is_some_and(|extension| extension == "key") && extra_permissions == 0
 }

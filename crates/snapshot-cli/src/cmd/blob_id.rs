@@ -66,6 +66,7 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
         }
         output.prepare(Content::Metadata, &args.files, out)?;
     }
+
     let mut files = Vec::new();
     for source in &args.files {
         let path = source.name();
@@ -89,14 +90,16 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
             },
         });
     }
+
     let n_shards = args.n_shards.get();
     out.json_result(&json!({ "n_shards": n_shards, "files": files }))
 }
 
 fn encode(args: &BlobIdArgs, source: &Source, out: &mut Output) -> Result<BlobMetadata> {
-    let bytes = match args.as_is {
-        true => Bytes::AsIs,
-        false => Bytes::Decompressed,
+    let bytes = if args.as_is {
+        Bytes::AsIs
+    } else {
+        Bytes::Decompressed
     };
     let blob = Blob::open_as(source, bytes, args.n_shards, out.meter())?;
     if blob.is_decompressed {
@@ -106,6 +109,7 @@ fn encode(args: &BlobIdArgs, source: &Source, out: &mut Output) -> Result<BlobMe
             Escaped(source.name())
         ));
     }
+
     let metadata = blob.encode(args.n_shards, out.meter())?;
     if let Some(output) = &args.metadata {
         output.write_whole(&metadata.to_bytes(), args.force, out)?;

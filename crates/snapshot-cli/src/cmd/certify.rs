@@ -1,14 +1,17 @@
 //! `certify`: merges the statements of several nodes into a certificate, if enough nodes signed the
 //! same.
+//!
+//! The statements are about a snapshot or about a list of invalid blobs; the first file decides.
+//! A signer's *weight* is its number of shards.
 
 use std::path::PathBuf;
 use std::slice;
 
 use clap::{Args, ValueHint};
-use serde_json::json;
-use snapshot_trust::{JudgeError, Member};
+use serde_json::{Value, json};
+use snapshot_trust::{JudgeError, Member, Support};
 
-use crate::error::{Result, with_exit_codes};
+use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
     Source, is_about_list, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold,
 };
@@ -45,10 +48,16 @@ pub(crate) struct CertifyArgs {
     output: DocumentArgs,
 }
 
-fn certified(what: &str, weight: u16, signed: &[Member]) -> String {
-    let signer = |member: &Member| format!("{} ({})", Escaped(&member.name), member.weight);
-    let signers = joined(signed.iter().map(signer), ", ");
-    format!("certified: {what}\nsigned by {weight} shards: {signers}")
+pub(crate) fn run(args: &CertifyArgs, out: &mut Output) -> Result<()> {
+    let paths = args.files.iter().chain([&args.committee]);
+    let inputs: Vec<Source> = paths.cloned().map(Source::of).collect();
+    args.output.prepare(&inputs, out)?;
+
+    if args.files.first().is_some_and(|path| is_about_list(path)) {
+        certify_list(args, out)
+    } else {
+        certify_snapshot(args, out)
+    }
 }
 
 fn certify_list(args: &CertifyArgs, out: &mut Output) -> Result<()> {
@@ -56,9 +65,12 @@ fn certify_list(args: &CertifyArgs, out: &mut Output) -> Result<()> {
     out.warn_all(unknown_keys(&tally.unknown));
     warn_of_low_threshold(tally.needed, tally.total, out);
     let certificate = tally.certificate().expect("it was judged to be proven");
-    let (epoch, digest) = (tally.statement.epoch, tally.statement.invalid_blobs);
-    let what = format!("the invalid blobs of epoch {epoch}, digest {digest}");
-    let text = certified(&what, tally.weight, &tally.signed);
+
+    let subject = format!(
+        "the invalid blobs of epoch {}, digest {}",
+        tally.statement.epoch, tally.statement.invalid_blobs
+    );
+    let text = success_text(&subject, tally.weight, &tally.signed);
     let report = json!({
         "type": "invalid-blobs",
         "certified": true,
@@ -71,56 +83,74 @@ fn certify_list(args: &CertifyArgs, out: &mut Output) -> Result<()> {
         .write_and_print(&certificate.to_json(), &report, text, out)
 }
 
-pub(crate) fn run(args: &CertifyArgs, out: &mut Output) -> Result<()> {
-    let paths = args.files.iter().chain([&args.committee]);
-    let inputs: Vec<Source> = paths.cloned().map(Source::of).collect();
-    args.output.prepare(&inputs, out)?;
-    if args.files.first().is_some_and(|path| is_about_list(path)) {
-        return certify_list(args, out);
-    }
-    let judged = judge_snapshot(&args.files, &args.committee, args.threshold);
-    let (sides, missing) = match &judged {
-        Ok(tally) => (slice::from_ref(&tally.support), tally.missing.as_slice()),
-        Err(error) => match error.cause() {
-            Some(JudgeError::NoQuorum(tally) | JudgeError::BadSignatures(tally)) => {
-                (slice::from_ref(&tally.support), tally.missing.as_slice())
-            }
-            Some(JudgeError::Alarm(alarm)) => (alarm.sides.as_slice(), [].as_slice()),
-            _ => ([].as_slice(), [].as_slice()),
-        },
-    };
-    for side in sides {
-        out.warn_all(unknown_keys(&side.unknown));
-    }
-    // There is a single statement, unless nodes signed contradicting ones.
-    let statements = Vec::from_iter(sides.iter().map(|support| {
-        json!({
-            "statement": support.statement,
-            "weight": support.weight,
-            "signed": support.signed,
-            "wrong": Vec::from_iter(support.bad.iter().map(|bad| &bad.member)),
-            "unknown": support.unknown,
-        })
-    }));
-    let report =
-        json!({ "certified": judged.is_ok(), "statements": statements, "missing": missing });
-    let tally = match judged {
+fn certify_snapshot(args: &CertifyArgs, out: &mut Output) -> Result<()> {
+    let tally = match judge_snapshot(&args.files, &args.committee, args.threshold) {
         Ok(tally) => tally,
-        Err(error) if statements.is_empty() => return Err(error),
-        Err(error) => {
-            out.failed(&error);
-            return out.json_result(&DocumentReport {
-                content: &report,
-                output: None,
-            });
-        }
+        Err(error) => return report_failure(error, out),
     };
+    let support = &tally.support;
+    out.warn_all(unknown_keys(&support.unknown));
     warn_of_low_threshold(tally.needed, tally.total, out);
     let certificate = tally.certificate().expect("it was judged to be proven");
-    let (support, statement) = (&tally.support, &tally.support.statement);
-    let (framing, epoch, blob_id) = (statement.framing, statement.epoch, statement.blob_id());
-    let what = format!("the {framing} snapshot of epoch {epoch}, blob ID {blob_id}");
-    let text = certified(&what, support.weight, &support.signed);
+
+    let statement = &support.statement;
+    let subject = format!(
+        "the {} snapshot of epoch {}, blob ID {}",
+        statement.framing,
+        statement.epoch,
+        statement.blob_id()
+    );
+    let text = success_text(&subject, support.weight, &support.signed);
+    let report = json!({
+        "certified": true,
+        "statements": [statement_report(support)],
+        "missing": tally.missing,
+    });
     args.output
         .write_and_print(&certificate.to_json(), &report, text, out)
+}
+
+/// Reports why a snapshot is not certified. If the signatures were counted, the JSON result still
+/// shows who signed what.
+fn report_failure(error: CliError, out: &mut Output) -> Result<()> {
+    let (supports, missing): (&[Support], &[Member]) = match error.cause() {
+        Some(JudgeError::NoQuorum(tally) | JudgeError::BadSignatures(tally)) => {
+            (slice::from_ref(&tally.support), &tally.missing)
+        }
+        // The nodes signed statements that contradict each other.
+        Some(JudgeError::Alarm(alarm)) => (&alarm.sides, &[]),
+        _ => (&[], &[]),
+    };
+    if supports.is_empty() {
+        return Err(error);
+    }
+
+    for support in supports {
+        out.warn_all(unknown_keys(&support.unknown));
+    }
+    out.failed(&error);
+
+    let statements: Vec<Value> = supports.iter().map(statement_report).collect();
+    out.json_result(&DocumentReport {
+        content: &json!({ "certified": false, "statements": statements, "missing": missing }),
+        output: None,
+    })
+}
+
+/// One statement and its signers, as JSON.
+fn statement_report(support: &Support) -> Value {
+    let wrong: Vec<_> = support.bad.iter().map(|bad| &bad.member).collect();
+    json!({
+        "statement": support.statement,
+        "weight": support.weight,
+        "signed": support.signed,
+        "wrong": wrong,
+        "unknown": support.unknown,
+    })
+}
+
+fn success_text(subject: &str, weight: u16, signed: &[Member]) -> String {
+    let signer = |member: &Member| format!("{} ({})", Escaped(&member.name), member.weight);
+    let signers = joined(signed.iter().map(signer), ", ");
+    format!("certified: {subject}\nsigned by {weight} shards: {signers}")
 }

@@ -9,9 +9,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use snapshot_file::Unit;
 use snapshot_format::{Epoch, FormatVersion};
-use snapshot_store::Replay;
-use snapshot_store::check::{CheckOptions, CheckReport, Problem, check_versioned};
+use snapshot_store::check::{CheckOptions, CheckReport, Problem, Violation, check_versioned};
 use snapshot_store::restore::unfinished_wipe;
+use snapshot_store::{Database, Replay};
 
 use crate::args::{DatabaseArg, OpenArgs, format_version};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
@@ -74,85 +74,81 @@ struct TablesReport {
     listed: Vec<Value>,
 }
 
-/// Violations that the JSON object lists: it is held in memory. Lines of text have no limit.
+/// The maximum number of violations in the JSON result, which is held in memory. The text has no
+/// limit.
 const MAX_LISTED: usize = 10_000;
 
+/// The violations that the check has found so far.
+#[derive(Default)]
+struct Violations {
+    /// The first violations, as JSON.
+    listed: Vec<Value>,
+    /// Whether a violation is anything other than an object whose storage pool is missing.
+    has_other_than_missing_pool: bool,
+}
+
+impl Violations {
+    fn add(&mut self, violation: &Violation) {
+        if !matches!(violation.problem, Problem::NoPool { .. }) {
+            self.has_other_than_missing_pool = true;
+        }
+        if self.listed.len() < MAX_LISTED {
+            self.listed.push(json!({
+                "table": violation.family.name(),
+                "key": violation.family.key_text(&violation.key),
+                "problem": violation.problem.to_string(),
+            }));
+        }
+    }
+}
+
 pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
-    let path = args.db.path();
     if args.files {
-        return check_files(path, out);
+        check_files(args.db.path(), out)
+    } else {
+        check_tables(args, out)
     }
-    if let Some(dir) = &args.scratch_dir {
-        require_outside(dir, dir, "--scratch-dir")?;
-    }
-    // This comes first, because a partly wiped database may not open.
-    if let Some(finding) = unfinished_wipe(path) {
-        return Err(CliError::new("database", finding).exiting(Exit::CheckFailed));
-    }
-    let database = open_families(path, &ColumnFamily::ALL, Replay::Wal, &args.open, out)?;
+}
+
+/// Checks every row. Prints each violation as it is found, and then a summary.
+fn check_tables(args: &CheckArgs, out: &mut Output) -> Result<()> {
+    let path = args.db.path();
+    let database = open(args, out)?;
     let options = CheckOptions {
         epoch: args.epoch,
-        scratch: match &args.scratch_dir {
-            Some(dir) => dir.clone(),
-            None => temporary_file()?.1,
-        },
+        scratch: scratch_dir(args)?,
     };
-    let version = args.format_version.or_else(|| recorded_version(path));
-    let version = version.unwrap_or_default();
-    let (mut listed, mut only_pools) = (Vec::new(), true);
+    let version = args
+        .format_version
+        .or_else(|| recorded_version(path))
+        .unwrap_or_default();
+
+    let mut violations = Violations::default();
+    // The callback cannot fail, so the first error of printing is returned after the check.
     let mut printed = Ok(());
     let checked = out.meter().during("checking", Unit::Rows, |progress| {
         check_versioned(&database, &options, version, progress, |violation| {
             if printed.is_ok() {
                 printed = out.line(Escaped(violation));
             }
-            only_pools &= matches!(violation.problem, Problem::NoPool { .. });
-            if listed.len() < MAX_LISTED {
-                listed.push(json!({
-                    "table": violation.family.name(),
-                    "key": violation.family.key_text(&violation.key),
-                    "problem": violation.problem.to_string(),
-                }));
-            }
+            violations.add(violation);
         })
     })?;
     printed?;
+
     let ok = checked.violations == 0;
-    let (db, rows) = (path.display().to_string(), &checked.rows);
-    if let Some(content) = checked.content {
-        let covered = if version.has_marks() {
-            let rows = counted(rows.total() + checked.invalid_rows, "row");
-            format!("{rows}, format version {version}")
-        } else {
-            counted(rows.total(), "row")
-        };
-        out.line(format_args!("content digest {content} ({covered})"))?;
-        if args.format_version.is_none() && epoch_of_checkpoint(path).is_none() {
-            out.note(ASSUMED_VERSION);
-        }
-    }
-    let objects = rows.per_object_blob_info + rows.per_object_pooled_blob_info;
-    out.line(format_args!(
-        "{}: {}, {}, {}, {} ({} invalid, {} pending garbage collection)",
-        Escaped(&db),
-        match checked.violations {
-            0 => "ok".to_owned(),
-            violations => counted(violations, "violation"),
-        },
-        counted(objects, "object"),
-        counted(rows.storage_pool_info, "storage pool"),
-        counted(checked.aggregate_rows, "aggregate row"),
-        checked.invalid_rows,
-        checked.awaiting_collection,
-    ))?;
+    let db = path.display().to_string();
+    print_content_digest(args, &checked, version, out)?;
+    out.line(summary_line(&db, &checked))?;
     out.json_result(&TablesReport {
         ok,
         db,
         epoch: args.epoch,
         version: version.has_marks().then_some(version),
         checked,
-        listed,
+        listed: violations.listed,
     })?;
+
     if checked.next_event_index.is_none() {
         out.note(
             "event_cursor is empty, so a node cannot resume from these tables: restore a snapshot \
@@ -160,7 +156,8 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
         );
     }
     // Garbage collection removes storage pools before their objects.
-    if !ok && only_pools && database.node_state().is_collecting().unwrap_or(false) {
+    let only_pools_are_missing = !ok && !violations.has_other_than_missing_pool;
+    if only_pools_are_missing && database.node_state().is_collecting().unwrap_or(false) {
         out.note(
             "the node was stopped during garbage collection, and completes it at its next start: \
              check again afterwards",
@@ -170,10 +167,76 @@ pub(crate) fn run(args: &CheckArgs, out: &mut Output) -> Result<()> {
     Ok(())
 }
 
+fn open(args: &CheckArgs, out: &mut Output) -> Result<Database> {
+    if let Some(dir) = &args.scratch_dir {
+        require_outside(dir, dir, "--scratch-dir")?;
+    }
+
+    // This comes first, because a partly wiped database may not open.
+    let path = args.db.path();
+    if let Some(finding) = unfinished_wipe(path) {
+        return Err(CliError::new("database", finding).exiting(Exit::CheckFailed));
+    }
+    open_families(path, &ColumnFamily::ALL, Replay::Wal, &args.open, out)
+}
+
+/// The directory for temporary files: as given, or the first in which a file can be created.
+fn scratch_dir(args: &CheckArgs) -> Result<PathBuf> {
+    if let Some(dir) = &args.scratch_dir {
+        return Ok(dir.clone());
+    }
+    let (_file, dir) = temporary_file()?;
+    Ok(dir)
+}
+
+/// Prints the content digest. There is none if a row is too corrupt for a snapshot.
+fn print_content_digest(
+    args: &CheckArgs,
+    checked: &CheckReport,
+    version: FormatVersion,
+    out: &mut Output,
+) -> Result<()> {
+    let Some(content) = checked.content else {
+        return Ok(());
+    };
+
+    let covered = if version.has_marks() {
+        let rows = counted(checked.rows.total() + checked.invalid_rows, "row");
+        format!("{rows}, format version {version}")
+    } else {
+        counted(checked.rows.total(), "row")
+    };
+    out.line(format_args!("content digest {content} ({covered})"))?;
+
+    if args.format_version.is_none() && epoch_of_checkpoint(args.db.path()).is_none() {
+        out.note(ASSUMED_VERSION);
+    }
+    Ok(())
+}
+
+fn summary_line(db: &str, checked: &CheckReport) -> String {
+    let verdict = match checked.violations {
+        0 => "ok".to_owned(),
+        violations => counted(violations, "violation"),
+    };
+    let rows = &checked.rows;
+    let objects = rows.per_object_blob_info + rows.per_object_pooled_blob_info;
+    format!(
+        "{}: {verdict}, {}, {}, {} ({} invalid, {} pending garbage collection)",
+        Escaped(db),
+        counted(objects, "object"),
+        counted(rows.storage_pool_info, "storage pool"),
+        counted(checked.aggregate_rows, "aggregate row"),
+        checked.invalid_rows,
+        checked.awaiting_collection,
+    )
+}
+
 /// Tells whether a node can start on the database `db`, without opening it.
 fn check_files(db: &Path, out: &mut Output) -> Result<()> {
     let files = input::check_files(db, out.meter())?;
     out.warn_all(&files.warnings);
+
     let ok = files.condition == input::FilesCondition::Complete;
     let db = db.display().to_string();
     out.line(format_args!("{}: {}", Escaped(&db), Escaped(&files.text)))?;

@@ -1,14 +1,17 @@
 //! `convert`: writes the same content in the other framing, with a more complete header, or in
 //! format version 1.
+//!
+//! The *sealed* framing has a checksum; the *counted* framing, which nodes write, has none. The
+//! input is read once to verify it, and again to write the output.
 
 use std::slice;
 
 use clap::Args;
-use snapshot_format::{BlobId, Framing, Header};
+use snapshot_format::{BlobId, FormatVersion, Framing, Header};
 use snapshot_tools::header::Origin;
 
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{ExpectArgs, InputArgs, Source, require_whole};
+use crate::input::{ExpectArgs, Input, InputArgs, Source, Summary, require_whole};
 use crate::output::{Content, Escaped, Output, OutputArgs, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -63,60 +66,88 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     args.output
         .output
         .prepare(Content::Snapshot, slice::from_ref(source), out)?;
+
+    let name = source.name();
     let mut input = read.open_like(source, None, out)?;
     let summary = input.read_keeping_copy(out, |_| {})?;
-    require_whole(&summary.header, &source.name())?;
-    out.require_expected(args.expect.differences(&source.name(), &summary))?;
+    require_whole(&summary.header, &name)?;
+    out.require_expected(args.expect.differences(&name, &summary))?;
+
     let mut options = read.header;
     let version = options.format_version.unwrap_or(summary.version);
     if version != summary.version {
-        if version.has_marks() {
-            return Err(CliError::usage(format!(
-                "cannot convert {} to format version {version}: a version 1 file does not have the \
-                 marks of invalid blobs; run `blob-snapshot create --format-version \
-                 {version}` on a checkpoint of that epoch",
-                source.name()
-            )));
-        }
+        require_downgrade(&name, &summary, version, out)?;
+        // Without --framing, only the version changes.
         options.framing.get_or_insert(input.framing);
-        out.warn(format_args!(
-            "dropping {} of invalid blobs from {}: format version {version} cannot hold marks; to \
-             restore the output, you will need a list of invalid blobs",
-            counted(summary.marks, "mark"),
-            Escaped(source.name())
-        ));
     }
-    // The output would get a checksum of content that has none, and that no expected file digest
-    // proves.
-    let has_no_checksum = input.origin() == Origin::Found && input.framing == Framing::Counted;
-    let is_unproven = has_no_checksum && args.expect.expect_digest.is_none();
-    if is_unproven && options.framing != Some(Framing::Counted) {
-        let remark = if args.expect.expect_content.is_some() {
-            "its rows have the expected digest, but corruption of its epoch or event cursor would \
-             go unnoticed"
-        } else {
-            "existing corruption would go unnoticed; pass --expect-content or --expect-digest to \
-             verify it"
-        };
-        let name = Escaped(source.name());
-        out.warn(format_args!("{name} has no checksum: {remark}"));
+    if options.framing != Some(Framing::Counted) {
+        warn_if_unverified(&input, &args.expect, out);
     }
+
     let header = match source {
-        // The header was made of the options already.
+        // A database's header was already built from the options.
         Source::Database(_) => summary.header,
         _ => options.converted(&summary.header)?,
     };
-    if let (Header::Sealed(from), Header::Counted(_)) = (&summary.header, &header)
+    warn_if_previous_id_is_dropped(&name, &summary.header, &header, out);
+
+    args.output.write_and_print(out, |sink, progress| {
+        input.write_as(&header, version, &summary, sink, progress)
+    })
+}
+
+/// Rejects a change to format version 2. A change to version 1 drops the marks, with a warning.
+fn require_downgrade(
+    name: &str,
+    summary: &Summary,
+    version: FormatVersion,
+    out: &mut Output,
+) -> Result<()> {
+    if version.has_marks() {
+        return Err(CliError::usage(format!(
+            "cannot convert {name} to format version {version}: a version 1 file does not have the \
+             marks of invalid blobs; run `blob-snapshot create --format-version {version}` on a \
+             checkpoint of that epoch"
+        )));
+    }
+
+    out.warn(format_args!(
+        "dropping {} of invalid blobs from {}: format version {version} cannot hold marks; to \
+         restore the output, you will need a list of invalid blobs",
+        counted(summary.marks, "mark"),
+        Escaped(name)
+    ));
+    Ok(())
+}
+
+/// Warns if `input` is a counted file that no expected file digest verifies. Sealing it gives a
+/// valid checksum to content that may be corrupt.
+fn warn_if_unverified(input: &Input, expect: &ExpectArgs, out: &mut Output) {
+    let is_counted_file = input.origin() == Origin::Found && input.framing == Framing::Counted;
+    if !is_counted_file || expect.expect_digest.is_some() {
+        return;
+    }
+
+    let remark = if expect.expect_content.is_some() {
+        "its rows have the expected digest, but corruption of its epoch or event cursor would go \
+         unnoticed"
+    } else {
+        "existing corruption would go unnoticed; pass --expect-content or --expect-digest to \
+         verify it"
+    };
+    let name = Escaped(input.source.name());
+    out.warn(format_args!("{name} has no checksum: {remark}"));
+}
+
+fn warn_if_previous_id_is_dropped(name: &str, from: &Header, to: &Header, out: &mut Output) {
+    if let (Header::Sealed(from), Header::Counted(_)) = (from, to)
         && from.prev_snapshot_blob_id != BlobId::ZERO
     {
         out.warn(format_args!(
             "a counted file cannot store the previous snapshot's blob ID; it is dropped from {}: \
              {}",
-            Escaped(source.name()),
+            Escaped(name),
             from.prev_snapshot_blob_id
         ));
     }
-    args.output.write_and_print(out, |sink, progress| {
-        input.write_as(&header, version, &summary, sink, progress)
-    })
 }

@@ -1,9 +1,11 @@
 //! `create`: writes a snapshot of a database to a file, and reads the file back to verify it.
+//!
+//! With `--max-chunk-size`, `split` writes the files and prints the result.
 
 use std::fs::File;
 use std::io::Write;
 use std::slice;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde::Serialize;
@@ -11,7 +13,7 @@ use snapshot_file::chunks::chunks_beside;
 use snapshot_file::filesystem::parent;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::{BoundaryRecord, Hashing, Progress, Unit};
-use snapshot_format::Framing;
+use snapshot_format::{Epoch, Framing, Header};
 
 use crate::args::{ByteSize, DatabaseArg, OpenArgs};
 use crate::cmd::split::{ChunkOutput, not_sealed, warn_of_chunks};
@@ -79,24 +81,57 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     let db = args.db.path();
     args.header.check()?;
     let header = args.header.resolve(db, out)?;
-    let output = (args.output.clone()).unwrap_or_else(|| {
-        let name = ArtifactName::finished(ArtifactKind::Snapshot, header.epoch());
-        Destination::of(name.to_string().into())
-    });
+    let output = args
+        .output
+        .clone()
+        .unwrap_or_else(|| default_output(header.epoch()));
+    // Temporary files go next to the output if no other directory takes them.
     OUTPUT_DISK.get_or_init(|| parent(&output.path).to_path_buf());
+
     let source = Source::Database(db.to_path_buf());
     let chunks = args.max_chunk_size.map(|limit| ChunkOutput {
         limit,
         output: &output.path,
         write: args.write,
     });
-    match &chunks {
-        Some(_) if header.framing() == Framing::Counted => return Err(not_sealed(&source.name())),
-        Some(chunks) => chunks.prepare(&source, out)?,
-        None => output.prepare(Content::Snapshot, slice::from_ref(&source), out)?,
+    if let Some(chunks) = &chunks {
+        if header.framing() == Framing::Counted {
+            return Err(not_sealed(&source.name()));
+        }
+        chunks.prepare(&source, out)?;
+    } else {
+        output.prepare(Content::Snapshot, slice::from_ref(&source), out)?;
     }
+
     let start = Instant::now();
     let database = open_database(db, args.header.version(db, None), &args.open, out)?;
+    note_event_cursor(args, &header, out);
+    if let Some(chunks) = chunks {
+        let mut input = Input::database(source, database, header);
+        return chunks.write(&mut input, out);
+    }
+
+    let write = |sink: &mut dyn Write, file: Option<&File>, progress: &Progress| {
+        // Moving the database into the closure closes it before the file is read back.
+        let database = database;
+        database.write(&header, sink, file, Hashing::FileAndContent, progress)
+    };
+    let written = output.write(args.write, Unit::Rows, out, write)?;
+    if let Some(path) = output.file() {
+        // An earlier run may have split a snapshot of the same name.
+        warn_of_chunks(path, &chunks_beside(path, 1), out);
+    }
+    print_result(written, start.elapsed(), out)
+}
+
+/// `snapshot_epoch_N.bin` in the current directory.
+fn default_output(epoch: Epoch) -> Destination {
+    let name = ArtifactName::finished(ArtifactKind::Snapshot, epoch);
+    Destination::of(name.to_string().into())
+}
+
+/// Says where the event cursor comes from, unless the options give it.
+fn note_event_cursor(args: &CreateArgs, header: &Header, out: &Output) {
     if header.event_cursor().event_id.is_none() {
         out.note(
             "a node cannot resume from this snapshot, because its event cursor is unknown; you can \
@@ -105,33 +140,27 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     } else if !args.header.cursor.is_given() {
         out.note(format_args!(
             "using the event cursor that the node recorded in {}",
-            Escaped(db.join(BoundaryRecord::FILE).display())
+            Escaped(args.db.path().join(BoundaryRecord::FILE).display())
         ));
     }
-    if let Some(chunks) = chunks {
-        let mut input = Input::database(source, database, header);
-        return chunks.write(&mut input, out);
-    }
-    // The closure owns the database, so that it is closed before the file is read back.
-    let write = |sink: &mut dyn Write, file: Option<&File>, progress: &Progress| {
-        let database = database;
-        database.write(&header, sink, file, Hashing::FileAndContent, progress)
-    };
-    let written = output.write(args.write, Unit::Rows, out, write)?;
-    if let Some(path) = output.file() {
-        warn_of_chunks(path, &chunks_beside(path, 1), out);
-    }
+}
+
+/// Prints the result. `elapsed` includes the time to read the file back.
+fn print_result(written: WrittenReport, elapsed: Duration, out: &mut Output) -> Result<()> {
     let verify_time = written.read_back;
-    let create_time = (start.elapsed()).saturating_sub(verify_time.unwrap_or_default());
+    let create_time = elapsed.saturating_sub(verify_time.unwrap_or_default());
     let create_seconds = create_time.as_secs_f64();
     let verify_seconds = verify_time.map(|time| time.as_secs_f64());
-    let (snapshot, output, proof) = (&written.snapshot, written.output(), written.proof());
-    out.line(format_args!(
-        "{snapshot}\n{}{output} in {}; {proof}{}",
-        snapshot.rows_by_table(),
-        seconds(create_seconds),
-        verify_seconds.map_or_else(String::new, |time| format!(" in {}", seconds(time)))
-    ))?;
+
+    let snapshot = &written.snapshot;
+    let tables = snapshot.rows_by_table();
+    let wrote = format!("{} in {}", written.output(), seconds(create_seconds));
+    let verified = match verify_seconds {
+        Some(time) => format!("{} in {}", written.proof(), seconds(time)),
+        None => written.proof().to_owned(),
+    };
+    out.line(format_args!("{snapshot}\n{tables}{wrote}; {verified}"))?;
+
     out.json_result(&CreateReport {
         written,
         create_seconds,

@@ -1,11 +1,14 @@
 //! `diff`: prints each row that differs between two snapshots, then a summary with likely causes.
+//!
+//! `diff_rows` reads both inputs at the same time. It passes their headers, and then each differing
+//! row, to a [`Printer`], so the rows are never collected in memory.
 
 use std::fmt::{self, Display, Formatter};
 
 use clap::{Args, ValueHint};
 use serde::{Serialize, Serializer};
-use snapshot_format::ParseIdError;
-use snapshot_tools::diff::{Difference, TableSummary};
+use snapshot_format::{Header, ParseIdError};
+use snapshot_tools::diff::{Collector, Difference, TableSummary};
 use snapshot_tools::fields::{FieldChange, FieldValue};
 use snapshot_tools::header::HeaderDifference;
 use snapshot_tools::row::Row;
@@ -122,79 +125,124 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
     let [a, b] = &mut inputs[..] else {
         unreachable!("each source is opened as one input");
     };
-    let sources = Sides {
-        a: &args.a,
-        b: &args.b,
-    };
-    note_unproven(sources.a, a.framing, out);
-    note_unproven(sources.b, b.framing, out);
-    let limit = args.limit.unwrap_or(if out.is_json {
-        u64::MAX
-    } else {
-        DEFAULT_TEXT_LIMIT
-    });
-    let (mut printed, mut left_out) = (0, 0);
-    let stage = a.stage();
-    let inputs = Sides { a, b };
-    let compared = out.meter().stage(stage, |progress| {
-        diff_rows(inputs, progress, |event| match event {
-            DiffEvent::Headers(headers, collector) => {
-                out.line(format_args!("--- A: {}", Escaped(sources.a.name())))?;
-                out.line(format_args!("+++ B: {}", Escaped(sources.b.name())))?;
-                for (side, fields) in collector.unsaid().iter() {
-                    let name = sources[side].name();
-                    if !args.chunk {
-                        require_whole(&headers[side], &name)?;
-                    }
-                    let version = collector.versions()[side];
-                    require_tables(args.table.as_slice(), version, sources[side])?;
-                    note_not_compared(&name, fields, out);
-                }
-                let Sides { a, b } = collector.versions();
-                if a != b {
-                    out.line(format_args!(
-                        "header: format version {a} -> {b}; the marks are not compared"
-                    ))?;
-                }
-                for HeaderDifference { field, a, b } in &collector.header_differences() {
-                    out.line(format_args!("header: {field} {a} -> {b}"))?;
-                }
-                Ok(())
-            }
-            DiffEvent::Row(row) if args.table.is_some_and(|table| table != row.table) => Ok(()),
-            DiffEvent::Row(_) if printed >= limit => {
-                left_out += 1;
-                Ok(())
-            }
-            DiffEvent::Row(row) => {
-                printed += 1;
-                let row = RowReport::new(row);
-                out.record(&row, &row)
-            }
+    note_unproven(&args.a, a.framing, out);
+    note_unproven(&args.b, b.framing, out);
+
+    let mut printer = Printer::new(args, out.is_json);
+    let compared = out.meter().stage(a.stage(), |progress| {
+        diff_rows(Sides { a, b }, progress, |event| match event {
+            DiffEvent::Headers(headers, collector) => printer.headers(headers, collector, out),
+            DiffEvent::Row(row) => printer.row(row, out),
             DiffEvent::Unreadable(error) => {
                 out.error(error);
                 Ok(())
             }
         })
     })?;
-    let side = |side: Side| SideReport {
-        path: sources[side].name(),
-        kind: sources[side].kind(),
+
+    let side_report = |side: Side| SideReport {
+        path: args.source(side).name(),
+        kind: args.source(side).kind(),
         snapshot: (&compared.snapshots[side]).into(),
     };
     let differences = &compared.differences;
     out.check(differences.is_same());
     out.result(&SummaryReport {
         same: differences.is_same(),
-        a: side(Side::A),
-        b: side(Side::B),
+        a: side_report(Side::A),
+        b: side_report(Side::B),
         differences: differences.differences(),
-        printed,
-        left_out,
+        printed: printer.printed,
+        left_out: printer.left_out,
         tables: differences.tables(),
         causes: compared.causes(&Sides { a: "A", b: "B" }, Others::Unknown),
         header: compared.differences.base.header,
     })
+}
+
+impl DiffArgs {
+    const fn source(&self, side: Side) -> &Source {
+        match side {
+            Side::A => &self.a,
+            Side::B => &self.b,
+        }
+    }
+}
+
+/// Prints the differences while the inputs are read.
+struct Printer<'a> {
+    args: &'a DiffArgs,
+    /// The maximum number of rows to print.
+    limit: u64,
+    printed: u64,
+    /// The number of rows beyond the limit.
+    left_out: u64,
+}
+
+impl<'a> Printer<'a> {
+    fn new(args: &'a DiffArgs, is_json: bool) -> Self {
+        let default_limit = if is_json {
+            u64::MAX
+        } else {
+            DEFAULT_TEXT_LIMIT
+        };
+        Self {
+            args,
+            limit: args.limit.unwrap_or(default_limit),
+            printed: 0,
+            left_out: 0,
+        }
+    }
+
+    /// Names the inputs, rejects an input that the options do not allow, and prints the header
+    /// fields that differ.
+    fn headers(
+        &self,
+        headers: &Sides<Header>,
+        collector: &Collector,
+        out: &mut Output,
+    ) -> Result<()> {
+        let args = self.args;
+        out.line(format_args!("--- A: {}", Escaped(args.a.name())))?;
+        out.line(format_args!("+++ B: {}", Escaped(args.b.name())))?;
+
+        let versions = collector.versions();
+        for (side, missing_fields) in collector.unsaid().iter() {
+            let source = args.source(side);
+            let name = source.name();
+            if !args.chunk {
+                require_whole(&headers[side], &name)?;
+            }
+            require_tables(args.table.as_slice(), versions[side], source)?;
+            note_not_compared(&name, missing_fields, out);
+        }
+
+        if versions.a != versions.b {
+            out.line(format_args!(
+                "header: format version {} -> {}; the marks are not compared",
+                versions.a, versions.b
+            ))?;
+        }
+        for HeaderDifference { field, a, b } in &collector.header_differences() {
+            out.line(format_args!("header: {field} {a} -> {b}"))?;
+        }
+        Ok(())
+    }
+
+    /// Prints a differing row, unless `--table` or `--limit` excludes it.
+    fn row(&mut self, row: &Difference, out: &mut Output) -> Result<()> {
+        if self.args.table.is_some_and(|table| table != row.table) {
+            return Ok(());
+        }
+        if self.printed >= self.limit {
+            self.left_out += 1;
+            return Ok(());
+        }
+
+        self.printed += 1;
+        let report = RowReport::new(row);
+        out.record(&report, &report)
+    }
 }
 
 impl Display for SummaryReport {
@@ -206,6 +254,7 @@ impl Display for SummaryReport {
         if self.printed + self.left_out > 0 {
             writeln!(f)?;
         }
+
         writeln!(f, "A: {}", self.a.snapshot.one_line())?;
         writeln!(f, "B: {}", self.b.snapshot.one_line())?;
         if self.same {
@@ -218,32 +267,62 @@ impl Display for SummaryReport {
                 "same: {rows}, and so do the header fields that both have"
             );
         }
+
+        self.write_tables(f)?;
+        writeln!(f)?;
+        self.write_causes(f)
+    }
+}
+
+impl SummaryReport {
+    /// Writes the numbers of rows of each table, and how often each field differs.
+    fn write_tables(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let head = ["rows in A", "rows in B", "only in A", "only in B", "differ"];
         writeln!(f, "\n{:27}{}", "table", cells(10, head))?;
+
         for (table, summary) in self.tables.iter() {
-            let (rows, only) = (summary.rows, summary.only);
-            let numbers = [rows.a, rows.b, only.a, only.b, summary.differ];
+            let numbers = [
+                summary.rows.a,
+                summary.rows.b,
+                summary.only.a,
+                summary.only.b,
+                summary.differ,
+            ];
             writeln!(f, "{:27}{}", table.name(), cells(10, numbers))?;
             for (field, rows) in &summary.fields {
                 writeln!(f, "  {field:25}{rows:>55}")?;
             }
         }
-        writeln!(f)?;
-        let (causes, unexplained) = (&self.causes.causes, self.causes.unexplained);
+        Ok(())
+    }
+
+    /// Writes the likely causes, and the number of differences that none of them explains.
+    fn write_causes(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let causes = &self.causes.causes;
         for CauseReport { cause, text } in causes {
             match cause.rows() {
                 0 => writeln!(f, "likely cause: {text}")?,
                 rows => writeln!(f, "likely cause of {}: {text}", differences(rows))?,
             }
         }
-        match (unexplained, causes.iter().any(|it| it.cause.rows() > 0)) {
-            (0, _) => Ok(()),
-            (rows, true) => write!(f, "unexplained: {}", counted(rows, "other difference")),
-            (rows, false) => write!(
+
+        let unexplained = self.causes.unexplained;
+        if unexplained == 0 {
+            return Ok(());
+        }
+        let some_are_explained = causes.iter().any(|report| report.cause.rows() > 0);
+        if some_are_explained {
+            write!(
+                f,
+                "unexplained: {}",
+                counted(unexplained, "other difference")
+            )
+        } else {
+            write!(
                 f,
                 "unexplained: {}; compare with a third node to find out which side is correct",
-                differences(rows)
-            ),
+                differences(unexplained)
+            )
         }
     }
 }

@@ -1,4 +1,6 @@
 //! `dump`: exports rows as JSON Lines, CSV or Parquet.
+//!
+//! Each row is written as soon as it is read, so memory does not grow with the input.
 
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
@@ -80,24 +82,39 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
     };
     args.output.prepare(content, slice::from_ref(source), out)?;
     let mut input = args.filter.open(source, &args.open, out)?;
-    if args.output.file().is_none() {
-        let is_broken_pipe = |error: &CliError| {
-            error.cause().map(io::Error::kind) == Some(io::ErrorKind::BrokenPipe)
-        };
-        return match write(args, &mut input, format, open_stdout()?, out) {
-            // The reader of text may close the pipe early, as `head` does: not an error.
-            Err(error) if content == Content::Text && is_broken_pipe(&error) => Ok(()),
-            written => written.map(drop),
-        };
+
+    if args.output.file().is_some() {
+        return dump_to_file(args, &mut input, format, out);
     }
+    match write(args, &mut input, format, open_stdout()?, out) {
+        Ok(_) => Ok(()),
+        // The reader of text may close the pipe early, as `head` does: not an error.
+        Err(error) if content == Content::Text && is_broken_pipe(&error) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn is_broken_pipe(error: &CliError) -> bool {
+    error.cause().map(io::Error::kind) == Some(io::ErrorKind::BrokenPipe)
+}
+
+/// Writes the output file atomically, and prints a summary.
+fn dump_to_file(
+    args: &DumpArgs,
+    input: &mut Input,
+    format: Format,
+    out: &mut Output,
+) -> Result<()> {
     let file = if input.is_stream() {
-        // Reading a stream may block, so signals keep their default action.
+        // Unlike `begin`, this installs no signal handler: reading a stream may block, and a signal
+        // must still end the process.
         OutputFile::create(&args.output.path, args.force.replace)?
     } else {
         args.output.begin(args.force)?
     };
-    let (file, rows) = write(args, &mut input, format, file, out)?;
+    let (file, rows) = write(args, input, format, file, out)?;
     file.commit()?;
+
     let output = args.output.path.display().to_string();
     let written = counted(rows, "row");
     out.line(format_args!("wrote {}: {written}", Escaped(&output)))?;
@@ -106,7 +123,7 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
 
 const BUFFER: usize = 64 * 1024;
 
-/// Writes the selected rows, and returns the sink and the number of rows.
+/// Writes the selected rows in `format`, and returns the sink and the number of rows.
 fn write<W: Write + Send>(
     args: &DumpArgs,
     input: &mut Input,
@@ -114,50 +131,26 @@ fn write<W: Write + Send>(
     sink: W,
     out: &mut Output,
 ) -> Result<(W, u64)> {
-    let admits = args.filter.filter(&args.pools);
-    let failed = |error: io::Error| match error.get_ref() {
-        // The error of an output file names the file already.
-        Some(cause) if cause.is::<PublishError>() => error.into(),
-        _ => {
-            let output = args.output.path.display();
-            CliError::new("output", error).context(format_args!("cannot write rows to {output}"))
-        }
-    };
-    // One row is written at a time, so that memory does not grow with rows.
-    let mut export = |write_row: &mut dyn FnMut(&Row) -> io::Result<()>| -> Result<u64> {
-        let mut written = 0;
-        let mut rows = FallibleCallback::of_items(|item| match Row::of(&item) {
-            Some(row) if admits(&row) => {
-                written += 1;
-                write_row(&row)
-            }
-            _ => Ok(()),
-        });
-        // The input is read to its end even if the output fails: an invalid input is the more
-        // important error.
-        let summary = input.scan(Hashing::File, out, |item| rows.item(item))?;
-        require_tables(&args.filter.tables, summary.version, &args.source)?;
-        rows.finish().map_err(failed)?;
-        if !args.chunk {
-            warn_of_chunk(&summary.header, &args.source.name(), out);
-        }
-        Ok(written)
-    };
+    let failed = |error| write_error(&args.output.path, error);
     match format {
         Format::Jsonl | Format::Csv => {
             let mut sink = BufWriter::with_capacity(BUFFER, sink);
             if format == Format::Csv {
                 writeln!(sink, "{}", NAMES.map(|(name, _)| name).join(",")).map_err(failed)?;
             }
-            let written = export(&mut |row| write_line(&mut sink, format, row))?;
-            let sink = sink.into_inner().map_err(|it| failed(it.into_error()))?;
-            Ok((sink, written))
+            let rows = export_rows(args, input, out, &mut |row| {
+                write_line(&mut sink, format, row)
+            })?;
+            let sink = sink
+                .into_inner()
+                .map_err(|error| failed(error.into_error()))?;
+            Ok((sink, rows))
         }
         #[cfg(feature = "parquet")]
         Format::Parquet => {
             let mut writer = ParquetWriter::new(sink).map_err(failed)?;
-            let written = export(&mut |row| writer.row(row))?;
-            Ok((writer.finish().map_err(failed)?, written))
+            let rows = export_rows(args, input, out, &mut |row| writer.row(row))?;
+            Ok((writer.finish().map_err(failed)?, rows))
         }
         #[cfg(not(feature = "parquet"))]
         Format::Parquet => Err(failed(io::Error::other(
@@ -167,10 +160,52 @@ fn write<W: Write + Send>(
     }
 }
 
+/// Passes each row that the filters select to `write_row`, and returns their number.
+fn export_rows(
+    args: &DumpArgs,
+    input: &mut Input,
+    out: &mut Output,
+    write_row: &mut dyn FnMut(&Row) -> io::Result<()>,
+) -> Result<u64> {
+    let is_selected = args.filter.filter(&args.pools);
+    let mut count = 0;
+    let mut writing = FallibleCallback::of_items(|item| match Row::of(&item) {
+        Some(row) if is_selected(&row) => {
+            count += 1;
+            write_row(&row)
+        }
+        _ => Ok(()),
+    });
+
+    // The input is read to its end even if the output fails: an invalid input is the more
+    // important error.
+    let summary = input.scan(Hashing::File, out, |item| writing.item(item))?;
+    require_tables(&args.filter.tables, summary.version, &args.source)?;
+    writing
+        .finish()
+        .map_err(|error| write_error(&args.output.path, error))?;
+
+    if !args.chunk {
+        warn_of_chunk(&summary.header, &args.source.name(), out);
+    }
+    Ok(count)
+}
+
+fn write_error(output: &Path, error: io::Error) -> CliError {
+    // A `PublishError` names the file already.
+    if let Some(cause) = error.get_ref()
+        && cause.is::<PublishError>()
+    {
+        return error.into();
+    }
+    let output = output.display();
+    CliError::new("output", error).context(format_args!("cannot write rows to {output}"))
+}
+
 fn write_line(sink: &mut impl Write, format: Format, row: &Row) -> io::Result<()> {
     if format == Format::Csv {
         // No value needs quotes: names, hex, base64, base58, numbers. A blob ID that begins with a
-        // hyphen would be a formula in a spreadsheet; an apostrophe has it stay text.
+        // hyphen would be a formula in a spreadsheet; an apostrophe keeps it as text.
         sink.write_all(row.table().name().as_bytes())?;
         for cell in row.cells() {
             let cell = cell.to_string();
@@ -193,43 +228,53 @@ enum Format {
     Parquet,
 }
 
-/// Extensions of formats that are not written.
-const FOREIGN: [&str; 10] = [
+/// Extensions of well-known formats that `dump` cannot write.
+const UNSUPPORTED: [&str; 10] = [
     "arrow", "avro", "db", "duckdb", "feather", "orc", "sqlite", "tsv", "xlsx", "xml",
 ];
 
 impl Format {
-    /// The format of the extension, which the option `asked` must not contradict, or else of the
-    /// option, or JSON Lines.
+    /// Chooses the format from the extension of `path` and the option `--format`, which must agree.
+    /// Without either, the format is JSON Lines.
     fn of(path: &Path, asked: Option<Self>) -> Result<Self> {
-        let is_compressed = is_named_compressed(path);
-        let end = extension(path);
-        let named = match end.as_str() {
+        let extension = extension(path);
+        let implied = Self::of_extension(&extension);
+        let shown = path.display();
+
+        if let (Some(implied), Some(asked)) = (implied, asked)
+            && implied != asked
+        {
+            return Err(CliError::usage(format!(
+                "the extension of {shown} implies {}, but --format is {}: change the name or the \
+                 option",
+                implied.name(),
+                asked.name()
+            )));
+        }
+
+        let format = implied.or(asked);
+        if format == Some(Self::Parquet) && is_named_compressed(path) {
+            return Err(CliError::usage(format!(
+                "cannot write {shown}: Parquet has built-in compression, and its readers do not \
+                 support .zst; use the extension .parquet"
+            )));
+        }
+        if format.is_none() && UNSUPPORTED.contains(&extension.as_str()) {
+            return Err(CliError::usage(format!(
+                "cannot write {shown}: unsupported format {extension}; use .jsonl, .csv or \
+                 .parquet, or set --format"
+            )));
+        }
+        Ok(format.unwrap_or(Self::Jsonl))
+    }
+
+    fn of_extension(extension: &str) -> Option<Self> {
+        match extension {
             "csv" => Some(Self::Csv),
             "parquet" => Some(Self::Parquet),
             "jsonl" | "ndjson" | "json" => Some(Self::Jsonl),
             _ => None,
-        };
-        let path = path.display();
-        let message = match (named.or(asked), asked) {
-            (Some(named), Some(asked)) if named != asked => format!(
-                "the extension of {path} implies {}, but --format is {}: change the name or the \
-                 option",
-                named.name(),
-                asked.name()
-            ),
-            (Some(Self::Parquet), _) if is_compressed => format!(
-                "cannot write {path}: Parquet has built-in compression, and its readers do not \
-                 support .zst; use the extension .parquet"
-            ),
-            (Some(format), _) => return Ok(format),
-            (None, _) if FOREIGN.contains(&end.as_str()) => format!(
-                "cannot write {path}: unsupported format {end}; use .jsonl, .csv or .parquet, or \
-                 set --format"
-            ),
-            (None, _) => return Ok(Self::Jsonl),
-        };
-        Err(CliError::usage(message))
+        }
     }
 
     const fn name(self) -> &'static str {

@@ -67,6 +67,7 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
     read.check(slice::from_ref(source), out)?;
     let prefix = args.prefix.unwrap_or(Prefix::EMPTY);
     let focus = args.table.map(|table| (table, prefix));
+
     let mut input = read.open_like(source, version_for(args.table.as_slice()), out)?;
     note_unproven(source, input.framing, out);
     let (mut fingerprint, summary) = fingerprint_of(&mut input, focus, out)?;
@@ -74,22 +75,35 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
     if !args.chunk {
         require_whole(&summary.header, &source.name())?;
     }
-    let other = out.meter().during("reframing", Unit::Bytes, |progress| {
-        input.summarize_as(reframed(&summary.header), &summary, progress)
+
+    fingerprint.digests = file_digests(&mut input, &summary, out)?;
+    out.document(&fingerprint)
+}
+
+/// The file digest in each framing. The input is read again to compute it for the other framing.
+fn file_digests(input: &mut Input, summary: &Summary, out: &Output) -> Result<Digests> {
+    let converted = out.meter().during("reframing", Unit::Bytes, |progress| {
+        input.summarize_as(reframed(&summary.header), summary, progress)
     })?;
-    let (own, other) = (Some(summary.digest), other.map(|other| other.digest));
-    let (sealed, counted) = match summary.header.framing() {
-        Framing::Sealed => (own, other),
-        Framing::Counted => (other, own),
-    };
-    fingerprint.digests = Digests { sealed, counted };
     if input.is_stream() {
         out.note(
             "the file digest of the other framing is omitted, because a stream cannot be read \
              twice; use a file to include it",
         );
     }
-    out.document(&fingerprint)
+
+    let own = Some(summary.digest);
+    let other = converted.map(|converted| converted.digest);
+    Ok(match summary.header.framing() {
+        Framing::Sealed => Digests {
+            sealed: own,
+            counted: other,
+        },
+        Framing::Counted => Digests {
+            sealed: other,
+            counted: own,
+        },
+    })
 }
 
 /// Takes the fingerprint of `input`. It lacks the file digests, which `compare` does not use.
@@ -105,7 +119,7 @@ pub(crate) fn fingerprint_of(
         Source::File(_) | Source::Special(_) => InputKind::File,
         Source::Database(_) => InputKind::Database,
     };
-    let (header, rows) = (summary.header, fingerprinter.finish());
-    let fingerprint = VersionedFingerprint::new(input.source.name(), kind, header, rows);
+    let rows = fingerprinter.finish();
+    let fingerprint = VersionedFingerprint::new(input.source.name(), kind, summary.header, rows);
     Ok((fingerprint, summary))
 }

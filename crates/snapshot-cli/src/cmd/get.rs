@@ -1,10 +1,12 @@
-//! `get`: rows by object ID, blob ID or storage pool ID.
+//! `get`: prints the rows that have an object ID, blob ID or storage pool ID.
+//!
+//! Keys are looked up directly in a database. Every other search reads the entire input.
 
 use std::collections::BTreeSet;
 
 use clap::{Args, ValueHint};
 use snapshot_file::{Hashing, Progress};
-use snapshot_format::{BlobId, FallibleCallback, ObjectId, Table};
+use snapshot_format::{BlobId, FallibleCallback, Header, ObjectId, Table};
 use snapshot_tools::filter::pool_id;
 use snapshot_tools::row::Row;
 use snapshot_tools::table::AnyTable;
@@ -12,7 +14,7 @@ use snapshot_tools::table::AnyTable;
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
-use crate::input::{Source, parse_blob_id, warn_of_chunk};
+use crate::input::{Input, Source, parse_blob_id, warn_of_chunk};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -68,50 +70,84 @@ struct Ids {
 pub(crate) fn run(args: &GetArgs, out: &mut Output) -> Result<()> {
     let source = &args.source;
     let mut input = args.filter.open(source, &args.open, out)?;
-    let (ids, admits) = (&args.ids, args.filter.filter(&[]));
+
+    let is_selected = args.filter.filter(&[]);
     // The names of the IDs that matched a printed row.
     let mut found = BTreeSet::new();
     // Each row is printed as soon as it matches: collecting the blobs of a large pool would take
     // much memory.
-    let mut search = |row: Row| {
-        let matches = ids.matching(&row);
-        if matches.is_empty() || !admits(&row) {
+    let print_if_matching = |row: Row| {
+        let matches = args.ids.matching(&row);
+        if matches.is_empty() || !is_selected(&row) {
             return Ok(());
         }
         found.extend(matches);
         out.record(&row, format_args!("{} {} {row}", row.table(), row.id()))
     };
-    let has_only_keys =
-        ids.pools.is_empty() && (ids.blobs.is_empty() || args.filter.tables == [AnyTable::Marks]);
-    if has_only_keys && matches!(source, Source::Database(_)) {
-        for table in Table::ALL {
-            for key in &ids.objects {
-                if let Some(record) = input.row(table, key)? {
-                    search(Row::Object(*key, record))?;
-                }
-            }
-        }
-        for blob_id in BTreeSet::from_iter(&ids.blobs) {
-            if let Some(mark) = input.mark(blob_id)? {
-                search(Row::Mark(mark))?;
-            }
-        }
+
+    if can_look_up(args) {
+        look_up(&input, &args.ids, print_if_matching)?;
     } else {
-        let mut rows =
-            FallibleCallback::of_items(|item| Row::of(&item).map_or(Ok(()), &mut search));
-        let summary = input.read(Hashing::File, &Progress::new(), |item| rows.item(item));
-        rows.finish()?;
-        let header = summary?.header;
+        let header = scan(&mut input, print_if_matching)?;
         if !args.chunk {
             warn_of_chunk(&header, &source.name(), out);
         }
     }
+
     require_tables(&args.filter.tables, input.version, source)?;
-    let mut missing = names(&ids.objects, &ids.blobs, &ids.pools);
+    report_missing(args, &found, out)
+}
+
+/// Whether the input is a database, and every ID is a key of the tables that are searched.
+fn can_look_up(args: &GetArgs) -> bool {
+    // A blob ID is the key of a mark. In the other tables, blob and pool IDs are in the values.
+    let only_marks = args.filter.tables == [AnyTable::Marks];
+    let all_ids_are_keys = args.ids.pools.is_empty() && (args.ids.blobs.is_empty() || only_marks);
+    all_ids_are_keys && matches!(args.source, Source::Database(_))
+}
+
+/// Passes the rows whose keys are among `ids` to `on_row`.
+fn look_up(database: &Input, ids: &Ids, mut on_row: impl FnMut(Row) -> Result<()>) -> Result<()> {
+    for table in Table::ALL {
+        for key in &ids.objects {
+            if let Some(record) = database.row(table, key)? {
+                on_row(Row::Object(*key, record))?;
+            }
+        }
+    }
+
+    let blob_ids: BTreeSet<&BlobId> = ids.blobs.iter().collect();
+    for blob_id in blob_ids {
+        if let Some(mark) = database.mark(blob_id)? {
+            on_row(Row::Mark(mark))?;
+        }
+    }
+    Ok(())
+}
+
+/// Passes every row to `on_row`, and returns the header of the input.
+fn scan(input: &mut Input, mut on_row: impl FnMut(Row) -> Result<()>) -> Result<Header> {
+    let mut rows = FallibleCallback::of_items(|item| match Row::of(&item) {
+        Some(row) => on_row(row),
+        None => Ok(()),
+    });
+    let summary = input.read(Hashing::File, &Progress::new(), |item| rows.item(item));
+    // An error of `on_row` happened before any error of the input, so it is reported first.
+    rows.finish()?;
+    Ok(summary?.header)
+}
+
+/// Names the IDs that matched no row. That is an error only if no ID was `found`.
+fn report_missing(args: &GetArgs, found: &BTreeSet<String>, out: &Output) -> Result<()> {
+    let mut missing = names(&args.ids.objects, &args.ids.blobs, &args.ids.pools);
     missing.retain(|name| !found.contains(name));
+
     if found.is_empty() {
-        let (name, missing) = (source.name(), missing.join(", "));
-        let message = format!("{name} has no row with {missing}");
+        let message = format!(
+            "{} has no row with {}",
+            args.source.name(),
+            missing.join(", ")
+        );
         return Err(CliError::unexpected(message));
     }
     for name in missing {
@@ -134,6 +170,7 @@ impl Ids {
     }
 }
 
+/// The IDs as messages name them, such as "blob ID ...".
 fn names<'a>(
     objects: impl IntoIterator<Item = &'a ObjectId>,
     blobs: impl IntoIterator<Item = &'a BlobId>,

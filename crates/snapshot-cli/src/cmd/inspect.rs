@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::Hashing;
-use snapshot_format::{BlobId, InvalidBlobs, Item};
+use snapshot_format::{BlobId, Epoch, InvalidBlobs, Item};
 use snapshot_tools::statistics::{EpochRange, Statistics, TableStatistics};
 use snapshot_tools::table::Tables;
 use snapshot_trust::ShardCount;
@@ -77,6 +77,7 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
         }
         return print_list(&source.name(), &list, out);
     }
+
     read.check(slice::from_ref(source), out)?;
     let mut statistics = Statistics::default();
     let mut input = read.open_like(source, None, out)?;
@@ -88,20 +89,11 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
         (input.scan(Hashing::FileAndContent, out, on_item)?, None)
     };
     let tables = statistics.finish_versioned();
+
     let framing = summary.header.framing();
     note_unproven(source, framing, out);
-    for (table, statistics) in tables.iter() {
-        let (expired, deleted) = (statistics.expired, statistics.deleted);
-        for (kind, rows) in [("expired row", expired), ("deleted row", deleted)] {
-            if let Some(rows @ 1..) = rows {
-                let epoch = summary.header.epoch();
-                out.warn(format_args!(
-                    "{table} has {}: garbage collection had not run for epoch {epoch}",
-                    counted(rows, kind)
-                ));
-            }
-        }
-    }
+    warn_of_garbage(&tables, summary.header.epoch(), out);
+
     let in_rows: u64 = tables.iter().map(|(_, table)| table.bytes).sum();
     out.result(&InspectReport {
         path: source.name(),
@@ -114,17 +106,39 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     })
 }
 
+/// Warns of rows that garbage collection should have removed before the snapshot was taken.
+fn warn_of_garbage(tables: &Tables<TableStatistics>, epoch: Epoch, out: &mut Output) {
+    for (table, statistics) in tables.iter() {
+        let garbage = [
+            ("expired row", statistics.expired),
+            ("deleted row", statistics.deleted),
+        ];
+        for (kind, rows) in garbage {
+            if let Some(rows @ 1..) = rows {
+                out.warn(format_args!(
+                    "{table} has {}: garbage collection had not run for epoch {epoch}",
+                    counted(rows, kind)
+                ));
+            }
+        }
+    }
+}
+
 fn print_list(path: &str, list: &InvalidBlobs, out: &mut Output) -> Result<()> {
-    let (digest, epoch, blobs) = (list.digest(), list.epoch(), list.blobs());
+    let digest = list.digest();
+    let epoch = list.epoch();
+    let blobs = list.blobs();
+
     let name = Escaped(path);
     out.line(format_args!("{LIST_DIGEST} {digest}\n\ninput  {name}"))?;
     out.line(format_args!("epoch  {epoch}\nblobs  {}", blobs.len()))?;
     for blob in blobs {
-        let (id, epoch, event) = (blob.blob_id, blob.epoch, blob.event_id);
         out.line(format_args!(
-            "{id}  found invalid in epoch {epoch}, event {event}"
+            "{}  found invalid in epoch {}, event {}",
+            blob.blob_id, blob.epoch, blob.event_id
         ))?;
     }
+
     out.json_result(&json!({
         "type": "invalid-blobs",
         "path": path,
@@ -156,8 +170,14 @@ impl InspectReport {
             chunk if chunk.is_whole() => "complete snapshot".to_owned(),
             chunk => format!("{chunk} (counting from 0), not a complete snapshot"),
         };
-        let (framing, version, size) = (snapshot.framing, snapshot.version, snapshot.size);
+        let SnapshotReport {
+            framing,
+            version,
+            size,
+            ..
+        } = *snapshot;
         let [event, next, previous] = snapshot.resume_fields();
+
         let fields = [
             ("input", input),
             ("framing", format!("{framing}, version {version}")),
@@ -184,14 +204,15 @@ impl InspectReport {
             ("deletable", |of| of.deletable),
             ("deleted", |of| of.deleted),
         ];
+
         let head = cells(11, kinds.map(|(kind, _)| kind));
-        let (table, rows, bytes) = ("table", "rows", "bytes");
-        writeln!(f, "{table:27} {rows:>10} {bytes:>12}{head}")?;
-        for (table, of) in self.tables.iter() {
-            let (table, rows, bytes) = (table.name(), of.rows, of.bytes);
-            let counts = cells(11, kinds.map(|(_, number)| or_dash(number(of))));
-            writeln!(f, "{table:27} {rows:>10} {bytes:>12}{counts}")?;
+        writeln!(f, "{:27} {:>10} {:>12}{head}", "table", "rows", "bytes")?;
+        for (table, statistics) in self.tables.iter() {
+            let TableStatistics { rows, bytes, .. } = statistics;
+            let counts = cells(11, kinds.map(|(_, count)| or_dash(count(statistics))));
+            writeln!(f, "{:27} {rows:>10} {bytes:>12}{counts}", table.name())?;
         }
+
         let overhead = self.overhead;
         writeln!(f, "{:38} {overhead:>12}", "header, frames, trailer")?;
         let SnapshotReport { rows, size, .. } = self.snapshot;

@@ -100,6 +100,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     out.json_result(&DocumentReport { content, output })
 }
 
+/// The number of blobs that [`is_foreign`] takes from a snapshot.
 const SAMPLE: usize = 1000;
 
 /// Whether the database `view` has none of the first blobs of `snapshot`.

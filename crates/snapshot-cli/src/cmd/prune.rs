@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 
 use clap::Args;
 use serde_json::json;
-use snapshot_transport::{Location, prune_all_possible};
+use snapshot_transport::{Catalog, Location, Pruned, prune_all_possible};
 
 use crate::args::positive;
 use crate::error::{CliError, Result, with_exit_codes};
@@ -46,7 +46,29 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
         let pruned = prune_all_possible(store, args.keep, args.dry_run)?;
         Ok((pruned, store.catalog()?))
     })?;
-    let location = Escaped(&args.location);
+
+    warn_of_kept_epochs(&args.location, &pruned, &catalog, out);
+    print_epochs(args, &pruned, !errors.is_empty(), out)?;
+    for error in errors {
+        out.failed(&CliError::store(&args.location, error));
+    }
+
+    let removed: Vec<_> = pruned
+        .removed
+        .iter()
+        .map(|(epoch, files)| json!({ "epoch": epoch, "files": files }))
+        .collect();
+    out.json_result(&json!({
+        "location": args.location.to_string(),
+        "dry_run": args.dry_run,
+        "removed": removed,
+        "kept": pruned.kept,
+    }))
+}
+
+/// Warns of epochs that are incomplete, corrupt or out of order.
+fn warn_of_kept_epochs(location: &Location, pruned: &Pruned, catalog: &Catalog, out: &mut Output) {
+    let location = Escaped(location);
     for epoch in &pruned.incomplete {
         out.warn(format_args!(
             "epoch {epoch} in {location} is incomplete: publish it again"
@@ -58,7 +80,10 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
              publish it again"
         ));
     }
-    let out_of_order = catalog.out_of_order().filter(|it| pruned.kept.contains(it));
+
+    let out_of_order = catalog
+        .out_of_order()
+        .filter(|epoch| pruned.kept.contains(epoch));
     let out_of_order = joined(out_of_order, ", ");
     if !out_of_order.is_empty() {
         out.warn(format_args!(
@@ -66,17 +91,28 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
              reset, publish to a new, empty store"
         ));
     }
-    let would = if args.dry_run {
+}
+
+/// Prints the removed epochs, and then the kept epochs.
+fn print_epochs(
+    args: &PruneArgs,
+    pruned: &Pruned,
+    has_errors: bool,
+    out: &mut Output,
+) -> Result<()> {
+    let location = Escaped(&args.location);
+    let verb = if args.dry_run {
         "would remove"
     } else {
         "removed"
     };
     for (epoch, files) in &pruned.removed {
-        out.line(format_args!("{would} epoch {epoch}: {}", files.join(", ")))?;
+        out.line(format_args!("{verb} epoch {epoch}: {}", files.join(", ")))?;
     }
-    if pruned.removed.is_empty() && errors.is_empty() {
+    if pruned.removed.is_empty() && !has_errors {
         out.line(format_args!("{location}: nothing to remove"))?;
     }
+
     if pruned.kept.is_empty() {
         out.line(format_args!("{location} has no snapshots"))?;
     } else {
@@ -84,14 +120,5 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
         let plural = if pruned.kept.len() == 1 { "" } else { "s" };
         out.line(format_args!("{location} keeps epoch{plural} {kept}"))?;
     }
-    for error in errors {
-        out.failed(&CliError::store(&args.location, error));
-    }
-    let removed = |(epoch, files)| json!({ "epoch": epoch, "files": files });
-    out.json_result(&json!({
-        "location": args.location.to_string(),
-        "dry_run": args.dry_run,
-        "removed": Vec::from_iter(pruned.removed.into_iter().map(removed)),
-        "kept": pruned.kept,
-    }))
+    Ok(())
 }

@@ -1,4 +1,8 @@
 //! `split`: splits a snapshot into chunk files of limited size.
+//!
+//! Each chunk's name and header contain the number of chunks, so the input is read twice: first to
+//! verify it and count the chunks, then to write them. `create --max-chunk-size` also uses
+//! [`ChunkOutput`].
 
 use std::path::{Path, PathBuf};
 use std::slice;
@@ -6,13 +10,13 @@ use std::slice;
 use clap::Args;
 use serde::Serialize;
 use snapshot_file::Hashing;
-use snapshot_file::chunks::{ChunkOptions, ChunkWriter, chunks_beside};
+use snapshot_file::chunks::{ChunkFile, ChunkOptions, ChunkWriter, chunks_beside};
 use snapshot_file::filesystem::is_same_file;
 use snapshot_file::naming::chunk_path;
 use snapshot_file::publish::{Destination as Kind, FileSet, Replace};
 use snapshot_format::{
     ChunkError, ChunkPlan, ChunkPosition, Event, FallibleCallback, Header, InvalidBlob, Item,
-    SealedHeader,
+    SealedHeader, Versioned,
 };
 
 use crate::args::ByteSize;
@@ -51,11 +55,20 @@ pub(crate) struct SplitArgs {
     input: InputArgs,
 }
 
+/// Where and how chunks are written.
 pub(crate) struct ChunkOutput<'a> {
     pub(crate) limit: ByteSize,
     /// The name for a snapshot that fits in one file; chunk names are derived from it.
     pub(crate) output: &'a Path,
     pub(crate) write: WriteArgs,
+}
+
+/// The result of the first pass over the input.
+struct Plan {
+    summary: Summary,
+    header: SealedHeader,
+    /// The number of chunks.
+    count: u32,
 }
 
 #[derive(Debug, Serialize)]
@@ -87,6 +100,7 @@ pub(crate) fn run(args: &SplitArgs, out: &mut Output) -> Result<()> {
     chunks.write(&mut input, out)
 }
 
+/// Warns that `others`, the chunks of an earlier run, stay next to `output`.
 pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output) {
     if let Some(first) = others.first() {
         out.warn(format_args!(
@@ -107,16 +121,19 @@ impl ChunkOutput<'_> {
             Source::Database(_) => slice::from_ref(source),
             _ => &[],
         };
-        match check_output(self.output, Content::Snapshot, inputs)? {
-            Kind::Stdout => Err(CliError::usage(
+        let kind = check_output(self.output, Content::Snapshot, inputs)?;
+        if kind == Kind::Stdout {
+            return Err(CliError::usage(
                 "chunks cannot be written to standard output: pass a file name to --output",
-            )),
-            Kind::Special => Err(CliError::usage(format!(
+            ));
+        }
+        if kind == Kind::Special {
+            return Err(CliError::usage(format!(
                 "chunks cannot be written to {}, a device or pipe: pass a file name to --output",
                 self.output.display()
-            ))),
-            _ => Ok(()),
-        }?;
+            )));
+        }
+
         if FileSet::recover(self.output)? {
             out.note(format_args!(
                 "restored the chunks of {} that an interrupted run had moved aside",
@@ -128,75 +145,63 @@ impl ChunkOutput<'_> {
 
     /// Splits `input`: writes the chunks, reads them back, and prints the result.
     pub(crate) fn write(&self, input: &mut Input, out: &mut Output) -> Result<()> {
-        let (summary, header, count) = self.plan(input, out)?;
-        self.check_files(&input.source, count, out)?;
-        let verified = !self.write.no_verify;
-        let options = ChunkOptions {
-            limit: self.limit.0,
-            replace: self.write.force.replace,
-            read_back: verified,
+        let plan = self.plan(input, out)?;
+        self.check_files(&input.source, plan.count, out)?;
+        let written = self.write_chunks(input, &plan, out)?;
+        print_result(&plan.summary, &written, !self.write.no_verify, out)
+    }
+
+    /// The first pass: verifies the input, and counts the chunks.
+    fn plan(&self, input: &mut Input, out: &Output) -> Result<Plan> {
+        let version = input.version;
+        // A sealed header starts the count. It stays `None` for a counted file.
+        let mut counter: Option<ChunkPlan> = None;
+        let mut counting = FallibleCallback::of_items(|item| -> Result<(), ChunkError> {
+            match (item, &mut counter) {
+                (Item::Event(Event::Header(Header::Sealed(header))), None) => {
+                    counter = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
+                }
+                (Item::Event(Event::Entry(entry)), Some(counter)) => {
+                    counter.admit(entry.value.len())?;
+                }
+                (Item::Mark(_), Some(counter)) => {
+                    counter.admit(InvalidBlob::VALUE_LEN)?;
+                }
+                _ => {}
+            }
+            Ok(())
+        });
+        let summary = input.read_keeping_copy(out, |item| counting.item(item))?;
+
+        let name = input.source.name();
+        require_whole(&summary.header, &name)?;
+        counting
+            .finish()
+            .map_err(|error| CliError::usage(error).context("--max-chunk-size"))?;
+        let (Header::Sealed(header), Some(counter)) = (summary.header, counter) else {
+            return Err(not_sealed(&name));
         };
-        interrupt::clean_up_on_signals();
-        let unit = input.stage().unit;
-        let (written, warnings) = out.meter().during("writing", unit, |progress| {
-            let mut writer =
-                ChunkWriter::new_versioned(&header, summary.version, count, self.output, options)?;
-            let mut writing = FallibleCallback::of_items(|item| match item {
-                Item::Event(Event::Entry(entry)) => Ok(writer.entry(&entry)?),
-                Item::Mark(mark) => Ok(writer.mark(&mark)?),
-                _ => Ok::<_, CliError>(()),
-            });
-            let again = input.read(Hashing::File, progress, |item| writing.item(item))?;
-            writing.finish()?;
-            input.require_same(&summary, &again)?;
-            Ok::<_, CliError>(writer.finish_versioned()?)
-        })?;
-        warn_of(&warnings, out);
-        let snapshot = SnapshotReport::from(&summary);
-        out.line(snapshot)?;
-        let mut chunks = Vec::new();
-        for chunk in &written {
-            let output = chunk.path.display().to_string();
-            let snapshot =
-                SnapshotReport::from(&Summary::new(chunk.summary, chunk.version, chunk.marks));
-            let size = written_size(chunk.written, snapshot.size);
-            let (rows, digest) = (counted(snapshot.rows, "row"), snapshot.digest);
-            let name = Escaped(&output);
-            out.line(format_args!(
-                "wrote {name}: {size}, {rows}, file digest {digest}"
-            ))?;
-            chunks.push(ChunkReport {
-                output,
-                written_bytes: chunk.written,
-                snapshot,
-            });
-        }
-        let proof = if verified {
-            "all chunks were read back and verified"
-        } else {
-            "the chunks were not read back"
-        };
-        out.line(format_args!(
-            "compare the content digest with other nodes: it covers the complete snapshot; {proof}"
-        ))?;
-        out.json_result(&SplitReport {
-            snapshot,
-            chunks,
-            verified,
+        Ok(Plan {
+            summary,
+            header,
+            count: counter.chunks(),
         })
     }
 
-    /// Rejects outputs that would overwrite the input, and warns of files that stay: only chunks
-    /// replace other chunks.
+    /// Rejects outputs that would overwrite the input, and warns of existing files that stay.
     fn check_files(&self, source: &Source, count: u32, out: &mut Output) -> Result<()> {
-        let others = chunks_beside(self.output, count);
-        let chunk = |index| chunk_path(self.output, ChunkPosition { index, count });
-        let mut files = (0..count).map(chunk).chain(others.iter().cloned());
+        let new_chunks =
+            (0..count).map(|index| chunk_path(self.output, ChunkPosition { index, count }));
+        let old_chunks = chunks_beside(self.output, count);
+        let mut files = new_chunks.chain(old_chunks.iter().cloned());
         if files.any(|file| is_overwritten(source, &file)) {
             return Err(would_overwrite(&source.name()));
         }
+
+        // With --force, new chunks replace old chunks. A single file never replaces chunks, and
+        // chunks never replace a single file.
         if self.write.force.replace == Replace::Refuse || count == 1 {
-            warn_of_chunks(self.output, &others, out);
+            warn_of_chunks(self.output, &old_chunks, out);
         }
         let whole = self.output;
         if count > 1 && whole.exists() && !is_same_file(whole, source.path()) {
@@ -208,30 +213,97 @@ impl ChunkOutput<'_> {
         Ok(())
     }
 
-    /// Reads the input once, to verify it and to count the chunks.
-    fn plan(&self, input: &mut Input, out: &Output) -> Result<(Summary, SealedHeader, u32)> {
-        let mut plan: Option<ChunkPlan> = None;
-        let version = input.version;
-        let mut planning = FallibleCallback::of_items(|item| {
-            match (item, &mut plan) {
-                (Item::Event(Event::Header(Header::Sealed(header))), None) => {
-                    plan = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
-                }
-                (Item::Mark(_), Some(plan)) => _ = plan.admit(InvalidBlob::VALUE_LEN)?,
-                (Item::Event(Event::Entry(it)), Some(plan)) => _ = plan.admit(it.value.len())?,
-                _ => {}
-            }
-            Ok(())
-        });
-        let summary = input.read_keeping_copy(out, |item| planning.item(item))?;
-        let name = input.source.name();
-        require_whole(&summary.header, &name)?;
-        (planning.finish())
-            .map_err(|error: ChunkError| CliError::usage(error).context("--max-chunk-size"))?;
-        match (summary.header, plan) {
-            (Header::Sealed(header), Some(plan)) => Ok((summary, header, plan.chunks())),
-            _ => Err(not_sealed(&name)),
+    /// The second pass: writes the chunks, and renames them into place if the input is unchanged.
+    fn write_chunks(
+        &self,
+        input: &mut Input,
+        plan: &Plan,
+        out: &mut Output,
+    ) -> Result<Vec<Versioned<ChunkFile>>> {
+        let options = ChunkOptions {
+            limit: self.limit.0,
+            replace: self.write.force.replace,
+            read_back: !self.write.no_verify,
+        };
+        interrupt::clean_up_on_signals();
+
+        let unit = input.stage().unit;
+        let (written, warnings) = out
+            .meter()
+            .during("writing", unit, |progress| -> Result<_> {
+                let version = plan.summary.version;
+                let mut writer = ChunkWriter::new_versioned(
+                    &plan.header,
+                    version,
+                    plan.count,
+                    self.output,
+                    options,
+                )?;
+                let mut writing = FallibleCallback::of_items(|item| -> Result<()> {
+                    match item {
+                        Item::Event(Event::Entry(entry)) => writer.entry(&entry)?,
+                        Item::Mark(mark) => writer.mark(&mark)?,
+                        _ => {}
+                    }
+                    Ok(())
+                });
+                let again = input.read(Hashing::File, progress, |item| writing.item(item))?;
+                writing.finish()?;
+
+                input.require_same(&plan.summary, &again)?;
+                Ok(writer.finish_versioned()?)
+            })?;
+        warn_of(&warnings, out);
+        Ok(written)
+    }
+}
+
+/// Prints the complete snapshot, and a line for each chunk.
+fn print_result(
+    summary: &Summary,
+    written: &[Versioned<ChunkFile>],
+    verified: bool,
+    out: &mut Output,
+) -> Result<()> {
+    let snapshot = SnapshotReport::from(summary);
+    out.line(snapshot)?;
+
+    let chunks: Vec<ChunkReport> = written.iter().map(ChunkReport::new).collect();
+    for chunk in &chunks {
+        out.line(chunk.line())?;
+    }
+
+    let proof = if verified {
+        "all chunks were read back and verified"
+    } else {
+        "the chunks were not read back"
+    };
+    out.line(format_args!(
+        "compare the content digest with other nodes: it covers the complete snapshot; {proof}"
+    ))?;
+    out.json_result(&SplitReport {
+        snapshot,
+        chunks,
+        verified,
+    })
+}
+
+impl ChunkReport {
+    fn new(chunk: &Versioned<ChunkFile>) -> Self {
+        let summary = Summary::new(chunk.summary, chunk.version, chunk.marks);
+        Self {
+            output: chunk.path.display().to_string(),
+            written_bytes: chunk.written,
+            snapshot: SnapshotReport::from(&summary),
         }
+    }
+
+    fn line(&self) -> String {
+        let name = Escaped(&self.output);
+        let size = written_size(self.written_bytes, self.snapshot.size);
+        let rows = counted(self.snapshot.rows, "row");
+        let digest = self.snapshot.digest;
+        format!("wrote {name}: {size}, {rows}, file digest {digest}")
     }
 }
 

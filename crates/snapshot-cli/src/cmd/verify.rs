@@ -1,4 +1,13 @@
 //! `verify`: checks that snapshot files are valid, and match the expected digest.
+//!
+//! A file is a snapshot or a list of invalid blobs. Each is checked in three ways:
+//!
+//! 1. It must be valid: it follows the format, and matches its checksum.
+//! 2. It must match the *claim*, if there is one: a blob ID from an option, a certificate or the
+//!    chain. Only a claim detects forgery.
+//! 3. It must match the `--expect-*` options.
+//!
+//! The result names the strongest *proof* that the file passed.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -99,30 +108,51 @@ impl Display for FileReport {
 }
 
 pub(crate) fn run(args: &VerifyArgs, out: &mut Output) -> Result<()> {
-    let mut files = Vec::new();
     Source::require_distinct(&args.files)?;
     args.trust.require_certificate(None)?;
     let claim = args.trust.claim(out)?;
+
+    let mut files = Vec::new();
     for source in &args.files {
-        let checked = args.check(source, claim.as_ref(), out);
-        let report = checked.unwrap_or_else(|mut error| {
-            if error.is_unsound {
-                error.exit = Exit::CheckFailed;
-            }
-            FileReport {
-                path: source.name(),
-                sound: error.is_unsound.then_some(false),
-                problems: vec![out.failed(&error)],
-                ..FileReport::default()
-            }
-        });
+        let report = match args.check(source, claim.as_ref(), out) {
+            Ok(report) => report,
+            Err(error) => report_failure(source, error, out),
+        };
         if report.ok {
             out.line(&report)?;
         }
         files.push(report);
     }
+
     let ok = out.exit == Exit::Ok;
     out.json_result(&json!({ "ok": ok, "files": files }))
+}
+
+/// Prints why a file is invalid or cannot be read, and returns its report.
+fn report_failure(source: &Source, mut error: CliError, out: &mut Output) -> FileReport {
+    let mut sound = None;
+    // Other commands cannot use an invalid file. Here, finding one is a failed check.
+    if error.is_unsound {
+        error.exit = Exit::CheckFailed;
+        sound = Some(false);
+    }
+    FileReport {
+        path: source.name(),
+        sound,
+        problems: vec![out.failed(&error)],
+        ..FileReport::default()
+    }
+}
+
+/// Reads a snapshot file to its end, which validates it.
+fn read_snapshot(source: &Source, out: &mut Output) -> Result<Summary> {
+    let mut input = match source {
+        // Only files are verified. Reading a directory as a file fails with the right error.
+        Source::Database(path) => Input::file(path),
+        // The version and the options matter only for a database.
+        _ => Input::open(source, FormatVersion::V1, &OpenArgs::default(), None, out)?,
+    };
+    input.summarize(Hashing::FileAndContent, out)
 }
 
 impl VerifyArgs {
@@ -142,6 +172,7 @@ impl VerifyArgs {
             Some(list) => self.check_list(&list, claim, &mut report),
             None => self.check_snapshot(source, claim, &mut report, out)?,
         };
+
         out.unexpected(&differences);
         let problems = differences.iter().map(ToString::to_string);
         report.problems.extend(problems);
@@ -149,6 +180,7 @@ impl VerifyArgs {
         Ok(report)
     }
 
+    /// Fills in `report`, and returns how the snapshot differs from the claim and the options.
     fn check_snapshot(
         &self,
         source: &Source,
@@ -156,34 +188,30 @@ impl VerifyArgs {
         report: &mut FileReport,
         out: &mut Output,
     ) -> Result<Vec<CliError>> {
-        let (summary, mut differences) = match claim {
-            // The metadata of the blob is computed only for a claim, which can be about the blob
-            // ID.
-            Some(claim) => {
-                let mut blob = Blob::open(source, claim.shards, out.meter())?;
-                let summary = blob.verify(out.meter())?;
-                let metadata = blob.encode(claim.shards, out.meter())?;
-                report.blob_id = Some(metadata.blob_id());
-                let differences = claim.differences(&report.path, &summary, &metadata);
-                (summary, differences)
-            }
-            None => {
-                let mut input = match source {
-                    // Reading a directory as a file fails: only files are verified.
-                    Source::Database(path) => Input::file(path),
-                    _ => Input::open(source, FormatVersion::V1, &OpenArgs::default(), None, out)?,
-                };
-                (input.summarize(Hashing::FileAndContent, out)?, Vec::new())
-            }
+        let mut differences = Vec::new();
+        // Computing the blob ID is slow, so it is done only for a claim.
+        let summary = if let Some(claim) = claim {
+            let mut blob = Blob::open(source, claim.shards, out.meter())?;
+            let summary = blob.verify(out.meter())?;
+            let metadata = blob.encode(claim.shards, out.meter())?;
+            report.blob_id = Some(metadata.blob_id());
+            differences = claim.differences(&report.path, &summary, &metadata);
+            summary
+        } else {
+            read_snapshot(source, out)?
         };
         report.snapshot = Some((&summary).into());
+
+        let matches_claim = differences.is_empty();
         report.proof = match self.trust.proof() {
-            Some(proof) if differences.is_empty() => Some(proof),
-            _ => self.proof(source, &summary, out),
+            Some(proof) if matches_claim => Some(proof),
+            _ => self.proof_without_claim(source, &summary, out),
         };
+
         if let Source::File(path) = source {
+            // This warns if the expected digest belongs to the same rows without an event cursor.
+            // The file still fails the check below.
             let mut again = Input::file(path);
-            // Only for its warning: the file has another digest all the same.
             self.expect
                 .match_without_cursor(&mut again, &summary, out)?;
         }
@@ -193,15 +221,22 @@ impl VerifyArgs {
             let problem = out.failed(&error.exiting(Exit::CheckFailed));
             report.problems.push(problem);
         }
-        let (name, framing) = (&report.path, summary.header.framing());
+
+        let name = &report.path;
+        let framing = summary.header.framing();
         differences.extend(self.expect.differences(name, &summary));
         differences.extend(mismatch(name, "framing", self.expect_framing, framing));
         Ok(differences)
     }
 
-    /// The proof of a snapshot without a certificate or an expected blob ID. A note names what
-    /// stays unproven.
-    fn proof(&self, source: &Source, summary: &Summary, out: &Output) -> Option<Proof> {
+    /// The proof of a snapshot that matches no claim: an expected digest, or else its checksum. A
+    /// note says what remains unverified.
+    fn proof_without_claim(
+        &self,
+        source: &Source,
+        summary: &Summary,
+        out: &Output,
+    ) -> Option<Proof> {
         let framing = summary.header.framing();
         let proof = self.expect.proof(summary);
         if proof.is_none() {
@@ -218,6 +253,7 @@ impl VerifyArgs {
         proof
     }
 
+    /// Fills in `report`, and returns how the list differs from the options and the claim.
     fn check_list(
         &self,
         list: &InvalidBlobs,
@@ -225,16 +261,22 @@ impl VerifyArgs {
         report: &mut FileReport,
     ) -> Vec<CliError> {
         let mut differences = self.expect.list_differences(&report.path, list);
-        differences.extend(claim.and_then(|claim| claim.list_difference(&report.path, list)));
-        let is_expected = differences.is_empty();
+        if let Some(claim) = claim {
+            differences.extend(claim.list_difference(&report.path, list));
+        }
+
+        // The file contains the digest of the list, so it always has at least a checksum.
+        let mut proof = Proof::Checksum;
+        if differences.is_empty() {
+            if let Some(claimed) = self.trust.proof() {
+                proof = claimed;
+            } else if self.expect.expect_invalid_blobs.is_some() {
+                proof = Proof::ExpectedDigest;
+            }
+        }
+
         report.invalid_blobs = Some(list.into());
-        report.proof = Some(match self.trust.proof() {
-            Some(proof) if is_expected => proof,
-            _ if is_expected && self.expect.expect_invalid_blobs.is_some() => Proof::ExpectedDigest,
-            // The file holds the digest of the list, so it is free of corruption even if nothing
-            // was expected.
-            _ => Proof::Checksum,
-        });
+        report.proof = Some(proof);
         differences
     }
 }
