@@ -38,7 +38,6 @@ pub mod load;
 mod marks;
 pub mod merge;
 pub mod node;
-mod node_state;
 mod objects;
 pub mod options;
 mod plan;
@@ -69,6 +68,9 @@ pub mod open {
 #[expect(deprecated, reason = "earlier programs use these names")]
 pub use compat::*;
 pub use create_error::CreateError;
+#[doc(hidden)]
+pub use database::node_state::NodeState;
+pub use database::node_state::{collection_epoch, is_collecting, next_event_index, node_status};
 pub use database::{
     Database, OpenError, OpenOptions, OpenWarning, OptionsFileError, WalRecovery, require_finished,
     retry_while_running,
@@ -78,9 +80,6 @@ pub use database::{OpenStep, Opener, Replay};
 pub use invalid_blobs::{all_invalid_blobs, invalid_blobs, invalid_blobs_of_snapshot};
 pub use limits::LimitError;
 pub use marks::{InvalidBlobsScanError, for_each_mark, mark};
-#[doc(hidden)]
-pub use node_state::NodeState;
-pub use node_state::{collection_epoch, is_collecting, next_event_index, node_status};
 pub use plan::{Extent, KeyRange};
 pub use restore::{RestoreError, RestoreOptions, RestoreReport, restore};
 pub use rocks::{Db, NodeDatabase};

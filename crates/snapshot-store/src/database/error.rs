@@ -1,6 +1,4 @@
-//! What the opener of a database is told: errors and warnings, and their messages.
-//!
-//! What leads to them is in the parent module.
+//! The errors and warnings of opening a database, with their messages.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

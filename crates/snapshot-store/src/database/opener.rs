@@ -9,19 +9,26 @@ use std::{fs, io};
 use node_tables::ColumnFamily;
 use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode};
 use rocksdb_logs::{Keep, Manifest};
-use snapshot_file::Progress;
 use snapshot_file::lock::{self, LockState};
+use snapshot_file::{Progress, Stage, Unit};
 
+use super::directory::{require_database, require_finished};
 use super::error::{OpenError, OpenWarning, unreadable};
-use super::examine::{Damage, require_families, require_family_files_in};
+use super::examine::{Damage, OpenOptions, examine};
+use super::explain::explain;
+use super::handle::{Database, descriptors};
+use super::node_state;
 use super::read_only::{Logs, ReadOnlyDb};
-use super::{
-    Database, OpenOptions, REPLAYING_WAL, descriptors, examine, explain, require_database,
-    require_finished,
-};
+use super::table_files::{require_families, require_family_files_in};
+use crate::limits;
 use crate::merge::MergeFailures;
 use crate::rocks::Db;
-use crate::{limits, node_state};
+
+/// RocksDB does not report how far it is, so this stage has no total.
+pub(crate) const REPLAYING_WAL: Stage = Stage {
+    name: "replaying the WAL",
+    unit: Unit::Bytes,
+};
 
 /// How far the opening of a database is.
 #[doc(hidden)]

@@ -11,27 +11,19 @@ use rocksdb_logs::{Fault, HeldFiles, WalError, WalSummary};
 use rustix::io::Errno;
 use snapshot_file::Progress;
 use snapshot_file::lock::{self, LockState};
-use tempfile::TempDir;
 
-use super::examine::{Damage, require_own_logs, scan_wal};
+use super::directory::{require_database, require_finished, require_own_logs};
+use super::error::OpenError;
+use super::examine::{Damage, OpenOptions, WalRecovery, scan_wal};
+use super::explain::too_many_files;
+use super::handle::{Database, Held};
 use super::opener::{OpenStep, Opener, Replay};
 use super::read_only::{Logs, temporary_dir};
-use super::{
-    Database, OpenError, OpenOptions, WalRecovery, require_database, require_finished,
-    too_many_files,
-};
 use crate::limits;
 
 /// The number of attempts. Most fail before they read the WAL, because a file came and went while
 /// the directory was listed.
 const ATTEMPTS: usize = 20;
-
-/// The files of a running node, and the directory of symlinks to them that RocksDB has open.
-#[derive(Debug)]
-pub(super) struct Held {
-    links: TempDir,
-    files: HeldFiles,
-}
 
 /// Why an attempt failed.
 enum Failure {

@@ -7,9 +7,9 @@ use snapshot_file::Progress;
 
 use super::error::{RestoreError, cannot};
 use super::{legacy, staging, target};
+use crate::database::node_state::{self, CURSOR_FAMILIES, NodeState};
 use crate::database::{self, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 use crate::files::exists;
-use crate::node_state::{self, CURSOR_FAMILIES, NodeState};
 
 /// The condition of a database before a node starts on it.
 #[derive(Debug)]

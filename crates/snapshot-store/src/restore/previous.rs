@@ -20,8 +20,8 @@ use snapshot_format::{BlobId, Epoch, InvalidBlob};
 use super::missing_marks::lacks_marks;
 use super::report::RestoreWarning;
 use super::state::{self, StateRow, is_shard_status, replaced};
+use crate::database::node_state::{next_index, open_as_node, started_epoch};
 use crate::database::{self, Logs, OpenError, ReadOnlyDb, UNFINISHED_FAMILY};
-use crate::node_state::{next_index, open_as_node, started_epoch};
 use crate::objects::Known;
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();

@@ -13,7 +13,10 @@ use node_tables::{
 use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, Options};
 use snapshot_format::Epoch;
 
-use crate::database::{Damage, Logs, OpenError, ReadOnlyDb, explain};
+use super::error::OpenError;
+use super::examine::Damage;
+use super::explain::explain;
+use super::read_only::{Logs, ReadOnlyDb};
 use crate::merge;
 use crate::rocks::{Db, limit_open_files};
 
