@@ -14,7 +14,7 @@ use node_tables::ColumnFamily;
 use snapshot_file::{RestoreRecord, filesystem};
 
 use super::error::{RestoreError, cannot};
-use super::stale::DIRECTORY;
+use super::renames::DIRECTORY;
 use crate::database::OpenError;
 use crate::files::if_exists;
 

@@ -28,6 +28,7 @@ mod options;
 mod preflight;
 mod previous;
 mod read_back;
+mod renames;
 mod report;
 mod sample;
 mod source;
@@ -472,7 +473,7 @@ impl Verified {
     fn record(&self) -> Option<RestoreRecord> {
         let preflight = &self.run.preflight;
         let epoch = self.snapshot.header.epoch();
-        let keeps_snapshot = stale::keeps_snapshot(&preflight.target, epoch, &preflight.warnings);
+        let keeps_snapshot = renames::keeps_snapshot(&preflight.target, epoch, &preflight.warnings);
 
         let mut record = RestoreRecord::now(epoch, self.snapshot.content?, self.run.chain_epoch);
         record.lacks_marks = self.run.lacks_marks;
@@ -696,8 +697,8 @@ impl Built {
             Work::Unneeded => {
                 let is_approved = approve(verified, None)?;
                 if is_approved && target.may_change(action) {
-                    stale::record(&target.path, warnings, verified.record())?;
-                    stale::rename(&target.path, warnings)?;
+                    renames::record(&target.path, warnings, verified.record())?;
+                    renames::rename(&target.path, warnings)?;
                     verified.note_missing_marks()?;
                 } else if is_approved && verified.run.lacks_marks && lacks_marks(&target.path) {
                     // The restore that created this database may have ended before its last step.

@@ -15,9 +15,8 @@ use std::path::{Path, PathBuf};
 use rocksdb_logs::{Manifest, TableFiles};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
-use super::report::KEEPING;
-use super::report::RestoreWarning;
-use super::stale;
+use super::renames;
+use super::report::{KEEPING, RestoreWarning};
 use super::state::is_replaced;
 use crate::database::OpenError;
 use crate::database::WORKING as NAME;
@@ -246,12 +245,12 @@ impl Staging {
 
         // Stale files go first, so that a node never finds them next to the new tables. The journal
         // lets `clear` undo this if the switch does not happen.
-        let journal = stale::journal(warnings);
+        let journal = renames::journal(warnings);
         if !journal.is_empty() {
             let path = self.path.join(RestoreRecord::RENAMES);
             write(&path, journal.as_bytes()).map_err(cannot("write", &path))?;
         }
-        stale::rename(&self.target, warnings)?;
+        renames::rename(&self.target, warnings)?;
 
         fs::rename(&next, &current).map_err(cannot("replace", &current))?;
         self.is_switched = true;
@@ -321,7 +320,7 @@ pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
     if !is_left(target).map_err(&read)? {
         return Ok(());
     }
-    stale::undo_renames(target)?;
+    renames::undo_renames(target)?;
     let marker = if_exists(fs::read_to_string(path.join(MARKER))).map_err(&read)?;
     let marker = marker.unwrap_or_default();
     // Without `CURRENT` there is no database, so no file is needed.
