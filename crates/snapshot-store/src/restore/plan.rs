@@ -1,0 +1,265 @@
+//! The first stages of a restore: [`Destination`] examines the target, and [`Plan`] adds the
+//! snapshot and reads it.
+
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use snapshot_file::{Hashing, Progress};
+use snapshot_format::{Epoch, Framing, InvalidBlob, InvalidBlobs, marks_size};
+
+use super::aggregate::Rebuilt;
+use super::build::{self, Scope, Written};
+use super::error::{Finding, RestoreError};
+use super::legacy;
+use super::options::RestoreOptions;
+use super::preflight::Preflight;
+use super::previous::{KeptMarks, Previous};
+use super::report::{Action, READING, RestoreReport};
+use super::sample::BlobSample;
+use super::source::{Counts, Row, Source};
+use super::staging::{self, OLD, Staging};
+use super::tables::{Built, Tables, Work};
+use super::target::{self, Target};
+use super::verified::{Run, Verified};
+
+/// A target that is locked and examined, before the snapshot is known.
+#[derive(Debug)]
+pub struct Destination(Run);
+
+impl Destination {
+    /// Locks and examines `target`. Nothing is written.
+    ///
+    /// # Errors
+    ///
+    /// If something cannot be examined. Obstacles are no errors yet.
+    pub fn examine(target: &Path, options: &RestoreOptions) -> Result<Self, RestoreError> {
+        Self::examine_with(target, options, &Progress::new())
+    }
+
+    /// As [`Self::examine`]. `progress` advances in bytes of the target's WAL.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::examine`].
+    pub fn examine_with(
+        target: &Path,
+        options: &RestoreOptions,
+        progress: &Progress,
+    ) -> Result<Self, RestoreError> {
+        let mut preflight = Preflight::new(target::resolve(target)?);
+        preflight
+            .findings
+            .extend(legacy::obstacle(&preflight.target)?);
+        Ok(Self(Run {
+            target: Target::examine(options, &mut preflight, progress)?,
+            list: None,
+            chain_epoch: None,
+            lacks_marks: false,
+            preflight,
+        }))
+    }
+
+    /// Fails if an obstacle prevents the restore of any snapshot.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`].
+    pub fn require_clear(&mut self) -> Result<(), RestoreError> {
+        let Run {
+            target, preflight, ..
+        } = &mut self.0;
+        if !(target.previous.as_ref()).is_some_and(Previous::is_catching_up) {
+            preflight.findings.append(&mut preflight.work_findings);
+        }
+        preflight.require_clear()
+    }
+
+    /// Examines the header of `source`. `chain_epoch` is the network's current epoch, for the
+    /// [`RestoreRecord`](snapshot_file::RestoreRecord).
+    #[must_use]
+    pub fn plan(self, source: Source, chain_epoch: Option<Epoch>) -> Plan {
+        let mut run = Run {
+            chain_epoch,
+            ..self.0
+        };
+        let (target, preflight) = (&mut run.target, &mut run.preflight);
+        let (epoch, length) = (source.header().epoch(), source.length().unwrap_or_default());
+        preflight.check_header(&source, &target.options);
+        preflight.check_size(0, length);
+        preflight.check_work(&target.options, length);
+        // Without the state that a restore writes, the database cannot have these tables already.
+        if target.restored_at(preflight.resume).is_none() {
+            preflight.findings.append(&mut preflight.work_findings);
+        }
+        run.lacks_marks = !source.version().has_marks();
+        if let Some(previous) = &target.previous {
+            run.lacks_marks &= !previous.has_all_marks(preflight.resume);
+            target.sample = BlobSample::of(previous, epoch);
+            preflight.warnings.extend(previous.goes_back(epoch));
+        }
+        Plan { source, run }
+    }
+}
+
+/// The restore of a snapshot to a target. Only the header of the snapshot was read yet.
+#[derive(Debug)]
+pub struct Plan {
+    source: Source,
+    run: Run,
+}
+
+impl Plan {
+    /// Examines the header and the target. Nothing is written.
+    ///
+    /// # Errors
+    ///
+    /// If something cannot be examined. Obstacles are no errors yet: see [`Preflight::findings`].
+    pub fn new(
+        source: Source,
+        target: &Path,
+        options: &RestoreOptions,
+    ) -> Result<Self, RestoreError> {
+        Ok(Destination::examine(target, options)?.plan(source, None))
+    }
+
+    /// The marks of invalid blobs that the target keeps if the snapshot has version 1. This may
+    /// scan `aggregate_blob_info`.
+    #[must_use]
+    pub fn kept_marks(&self) -> KeptMarks {
+        let previous = self.run.target.previous.as_ref();
+        previous.map_or(KeptMarks::None, |it| {
+            it.kept_marks(self.run.preflight.resume)
+        })
+    }
+
+    /// The marks that the target has now, as far as they can be read, ordered by blob ID. This
+    /// scans `aggregate_blob_info`.
+    #[must_use]
+    pub fn previous_marks(&self) -> Vec<InvalidBlob> {
+        let previous = self.run.target.previous.as_ref();
+        previous.map(Previous::marks).unwrap_or_default()
+    }
+
+    /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps
+    /// requesting the slivers of invalid blobs, and may not become active as long as such blobs
+    /// exist. Without a [complete](InvalidBlobs::is_complete) list, its version 2 snapshots will
+    /// differ from other nodes' snapshots.
+    ///
+    /// A snapshot of version 2 has all marks itself, so the list is ignored.
+    #[must_use]
+    pub fn with_invalid_blobs(mut self, blobs: InvalidBlobs) -> Self {
+        if self.source.version().has_marks() {
+            return self;
+        }
+        if blobs.is_complete() {
+            let size = marks_size(Framing::Counted, blobs.blobs().len() as u64);
+            self.run.preflight.check_size(0, size);
+            self.run.lacks_marks = false;
+        }
+        let (list, snapshot) = (blobs.epoch(), self.source.header().epoch());
+        if list != snapshot {
+            let finding = Finding::InvalidBlobsEpoch { list, snapshot };
+            self.run.preflight.findings.push(finding);
+        }
+        self.run.list = Some(blobs);
+        self
+    }
+
+    /// The obstacles, and what will be done.
+    #[must_use]
+    pub const fn preflight(&self) -> &Preflight {
+        &self.run.preflight
+    }
+
+    /// Fails if there are obstacles.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`].
+    pub fn require_clear(&mut self) -> Result<(), RestoreError> {
+        self.run.preflight.require_clear()
+    }
+
+    /// Reads and verifies the snapshot, and writes nothing. This shows what a restore would do.
+    /// `progress` advances in bytes of the snapshot's files.
+    ///
+    /// # Errors
+    ///
+    /// If the snapshot cannot be read, or is damaged.
+    pub fn verify(self, progress: &Progress) -> Result<Verified, RestoreError> {
+        let Self { source, mut run } = self;
+        let epoch = source.header().epoch();
+        let length = source.length().unwrap_or_default();
+        let mut counts = Counts::default();
+        progress.enter(READING, length);
+        let snapshot = source.read(Hashing::FileAndContent, progress, |row| {
+            if let Row::Entry(entry) = row
+                && let Some((blob_id, _)) = counts.row(epoch, entry)
+            {
+                run.target.sample.mark_found(&blob_id);
+            }
+            ControlFlow::Continue(())
+        })?;
+        // A compressed file or a stream has more bytes than its length shows.
+        run.preflight.check_size(length, snapshot.size);
+        run.decide(snapshot, counts, progress)
+    }
+
+    /// Reads and verifies the snapshot, and meanwhile builds its three tables as SST files beside
+    /// the target, and sorts the objects. `progress` advances in bytes of the snapshot's files.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`] if there is an obstacle, or another error if the snapshot cannot
+    /// be read or is damaged, or something cannot be written. The target is not changed.
+    pub fn build(self, progress: &Progress) -> Result<Tables, RestoreError> {
+        self.build_scope(Scope::AllTables, progress)
+    }
+
+    fn build_scope(mut self, scope: Scope, progress: &Progress) -> Result<Tables, RestoreError> {
+        self.require_clear()?;
+        if !self.run.preflight.work_findings.is_empty() {
+            // No table can be written, which is an error unless the target has these tables
+            // already.
+            let mut verified = self.verify(progress)?;
+            verified.require_clear()?;
+            return Ok(Tables {
+                verified,
+                work: Work::Unneeded,
+            });
+        }
+        let Self { source, mut run } = self;
+        let target = &mut run.target;
+        let staging = Staging::make(&target.path, target.lock.take())?;
+        if target.options.keep_old {
+            staging::keep(&target.path, &staging.path.join(OLD), progress)?;
+        }
+        let (snapshot, written) =
+            build::write_tables(source, scope, target, &staging.path, progress)?;
+        let mut verified = run.decide(snapshot, written.counts, progress)?;
+        verified.require_clear()?;
+        let work = match verified.preflight().action {
+            Action::Nothing => Work::Unneeded,
+            _ => Work::Staged(staging, written),
+        };
+        Ok(Tables { verified, work })
+    }
+
+    /// Builds and installs only the rows of the snapshot.
+    pub(crate) fn load(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
+        let scope = Scope::SnapshotTablesOnly;
+        let Tables { verified, work } = self.build_scope(scope, progress)?;
+        let work = work.then(|_, Written { files, .. }| {
+            Ok(Rebuilt {
+                files,
+                ..Rebuilt::default()
+            })
+        })?;
+        Built {
+            verified,
+            work,
+            scope,
+        }
+        .install(progress)
+    }
+}

@@ -1,0 +1,221 @@
+//! The last stages of a restore: [`Tables`] adds the derived tables to the snapshot's, and
+//! [`Built`] installs all of them.
+
+use std::path::Path;
+
+use snapshot_file::{Progress, SnapshotSummary};
+use snapshot_format::Versioned;
+
+use super::aggregate::{BlobCounts, Rebuilt};
+use super::build::{self, Scope, Written};
+use super::error::RestoreError;
+use super::install::WorkingCopy;
+use super::missing_marks::lacks_marks;
+use super::report::{self, CHECKING, INSTALLING, RestoreReport};
+use super::staging::Staging;
+use super::verified::{Run, Verified, marks};
+use super::{legacy, read_back, renames};
+use crate::check::{CheckOptions, CheckReport, Violation, check_versioned};
+use crate::database::{Database, REPLAYING_WAL};
+
+/// The files that a stage has written into the working directory.
+#[derive(Debug)]
+pub(super) enum Work<T> {
+    /// The target has these tables already.
+    Unneeded,
+    Staged(Staging, T),
+}
+
+impl<T> Work<T> {
+    /// Runs the next stage in the working directory, if there is work.
+    pub(super) fn then<U>(
+        self,
+        stage: impl FnOnce(&Path, T) -> Result<U, RestoreError>,
+    ) -> Result<Work<U>, RestoreError> {
+        let Self::Staged(staging, files) = self else {
+            return Ok(Work::Unneeded);
+        };
+        let files = stage(&staging.path, files)?;
+        Ok(Work::Staged(staging, files))
+    }
+}
+
+/// A verified snapshot whose three tables are SST files, and whose objects are sorted. Dropping
+/// this removes the files.
+#[derive(Debug)]
+pub struct Tables {
+    pub(super) verified: Verified,
+    pub(super) work: Work<Written>,
+}
+
+impl Tables {
+    /// The snapshot with its format version and number of marks.
+    #[must_use]
+    pub const fn snapshot_versioned(&self) -> &Versioned<SnapshotSummary> {
+        &self.verified.snapshot
+    }
+
+    /// The report of this restore as far as it is known before anything is installed.
+    #[must_use]
+    pub fn report(&self) -> RestoreReport {
+        self.verified.report()
+    }
+
+    /// Rebuilds `aggregate_blob_info` from the sorted objects, and writes the state with which a
+    /// node resumes. `progress` advances in objects.
+    ///
+    /// # Errors
+    ///
+    /// If something cannot be written. The target is not changed.
+    pub fn build_aggregate(self, progress: &Progress) -> Result<Built, RestoreError> {
+        let Self { mut verified, work } = self;
+        let Run {
+            target,
+            list,
+            preflight,
+            ..
+        } = &mut verified.run;
+        let marks = marks(&verified.snapshot, list.as_ref());
+        let work = work.then(|dir, written| {
+            build::write_derived_tables(written, marks, target, preflight, dir, progress)
+        })?;
+        Ok(Built {
+            verified,
+            work,
+            scope: Scope::AllTables,
+        })
+    }
+}
+
+/// All tables as SST files beside the target. Dropping this removes the files.
+#[derive(Debug)]
+pub struct Built {
+    pub(super) verified: Verified,
+    pub(super) work: Work<Rebuilt>,
+    pub(super) scope: Scope,
+}
+
+impl Built {
+    /// Numbers of blobs: those whose data a node will fetch, and those whose data it will delete.
+    #[must_use]
+    pub const fn blobs(&self) -> BlobCounts {
+        match &self.work {
+            Work::Unneeded => BlobCounts::NONE,
+            Work::Staged(_, rebuilt) => rebuilt.blobs,
+        }
+    }
+
+    /// Installs the tables, and checks what was installed. `progress` advances in rows.
+    ///
+    /// # Errors
+    ///
+    /// If something cannot be written, or the installed tables are not those of the snapshot. A new
+    /// database then does not appear, and an existing one is as it was. After
+    /// [`RestoreError::NotDurable`] and [`RestoreError::Unfinished`] the tables are there.
+    pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
+        self.install_if(progress, |_, _| Ok(true))
+    }
+
+    /// As [`Self::install`], but first checks the tables as [`check_versioned`] does for the
+    /// snapshot's epoch, at a fraction of the cost. If there are violations, they are passed to
+    /// `on_violation`, and nothing is installed.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::install`]. Violations are not errors.
+    pub fn install_checked(
+        self,
+        progress: &Progress,
+        mut on_violation: impl FnMut(&Violation),
+    ) -> Result<(RestoreReport, CheckReport), RestoreError> {
+        let mut checked = CheckReport::default();
+        let report = self.install_if(progress, |verified, staged| {
+            let snapshot = &verified.snapshot;
+            let options = CheckOptions {
+                epoch: Some(snapshot.header.epoch()),
+                scratch: verified.run.target.path.clone(),
+            };
+            checked = if let Some((database, rebuilt)) = staged {
+                let written = (&verified.counts, rebuilt);
+                read_back::check(
+                    database,
+                    snapshot,
+                    written,
+                    &options,
+                    progress,
+                    &mut on_violation,
+                )?
+            } else {
+                progress.enter(CHECKING, 0);
+                let database = verified.run.target.open_restored()?;
+                check_versioned(
+                    &database,
+                    &options,
+                    snapshot.version,
+                    progress,
+                    on_violation,
+                )?
+            };
+            Ok(checked.violations == 0)
+        })?;
+        Ok((report, checked))
+    }
+
+    /// Reads the new tables back, and installs them if `approve` returns `true`. `approve` gets the
+    /// open working copy, unless the target already has these tables.
+    fn install_if<F>(self, progress: &Progress, approve: F) -> Result<RestoreReport, RestoreError>
+    where
+        F: FnOnce(&Verified, Option<(&Database, &Rebuilt)>) -> Result<bool, RestoreError>,
+    {
+        let verified = &self.verified;
+        let target = &verified.run.target;
+        let action = verified.preflight().action;
+        let warnings = &verified.preflight().warnings;
+        let report = match self.work {
+            Work::Unneeded => {
+                let is_approved = approve(verified, None)?;
+                if is_approved && target.may_change(action) {
+                    renames::record(&target.path, warnings, verified.record())?;
+                    renames::rename(&target.path, warnings)?;
+                    verified.note_missing_marks()?;
+                } else if is_approved && verified.run.lacks_marks && lacks_marks(&target.path) {
+                    // The restore that created this database may have ended before its last step.
+                    verified.note_missing_marks()?;
+                }
+                verified.report()
+            }
+            Work::Staged(staging, rebuilt) => {
+                progress.enter(INSTALLING, 0);
+                let copy = WorkingCopy::ingest(target, action, &staging, &rebuilt.files, progress)?;
+                if self.scope == Scope::AllTables {
+                    progress.enter(REPLAYING_WAL, 0);
+                    let database = copy.open()?;
+                    let threads = target.options.threads();
+                    progress.enter(INSTALLING, 0);
+                    read_back::require_written(
+                        &database,
+                        &verified.snapshot,
+                        rebuilt.checksum,
+                        threads,
+                        progress,
+                    )?;
+                    if !approve(verified, Some((&database, &rebuilt)))? {
+                        return Ok(verified.report());
+                    }
+                }
+                let has_owner = copy.switch(staging, verified.record(), warnings, progress)?;
+                if self.scope == Scope::AllTables {
+                    verified.note_missing_marks()?;
+                }
+                RestoreReport {
+                    families: report::families(&rebuilt.files),
+                    aggregate: rebuilt.summary,
+                    ..verified.report_of(action, has_owner)
+                }
+            }
+        };
+        // Also without work: an earlier run may have been killed between its switch and this step.
+        legacy::remove_markers(&target.path)?;
+        Ok(report)
+    }
+}
