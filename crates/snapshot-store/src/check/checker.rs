@@ -1,0 +1,119 @@
+//! The state of a running check, and its last step, which checks the event cursors.
+
+use std::io;
+
+use node_tables::{
+    ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVENT_INDEX_KEY, StoredEventCursor,
+};
+use snapshot_file::Progress;
+use snapshot_format::{ContentHasher, FormatVersion};
+
+use super::report::{CheckError, CheckOptions, CheckReport, Problem, Violation};
+use crate::database::Database;
+use crate::plan::KeyRange;
+use crate::scan::{RangeScan, RowCursor as _, ScanError};
+
+/// Why a check ended early. The [`CheckError`] names the path as well.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Cause {
+    #[error(transparent)]
+    Scan(#[from] ScanError),
+    #[error(transparent)]
+    Sort(#[from] io::Error),
+}
+
+pub(super) struct Checker<'a> {
+    pub(super) database: &'a Database,
+    pub(super) options: &'a CheckOptions,
+    pub(super) progress: &'a Progress,
+    pub(super) version: FormatVersion,
+    /// `None` after a row that a snapshot cannot hold.
+    pub(super) content: Option<ContentHasher>,
+    pub(super) report: CheckReport,
+    pub(super) on_violation: &'a mut dyn FnMut(&Violation),
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(
+        database: &'a Database,
+        options: &'a CheckOptions,
+        progress: &'a Progress,
+        on_violation: &'a mut dyn FnMut(&Violation),
+    ) -> Self {
+        Self {
+            database,
+            options,
+            progress,
+            version: FormatVersion::V1,
+            content: None,
+            report: CheckReport::default(),
+            on_violation,
+        }
+    }
+
+    /// Calls `check_tables`, checks the event cursors, and returns the result.
+    pub(super) fn finish(
+        mut self,
+        check_tables: impl FnOnce(&mut Self) -> Result<(), Cause>,
+    ) -> Result<CheckReport, CheckError> {
+        match check_tables(&mut self).and_then(|()| self.cursors()) {
+            Ok(()) => Ok(CheckReport {
+                content: self.content.map(ContentHasher::finish),
+                ..self.report
+            }),
+            Err(Cause::Scan(source)) => {
+                let path = self.database.path().to_path_buf();
+                Err(CheckError::Scan { path, source })
+            }
+            Err(Cause::Sort(source)) => {
+                let dir = self.options.scratch.clone();
+                Err(CheckError::Spill { dir, source })
+            }
+        }
+    }
+
+    pub(super) fn found(&mut self, family: ColumnFamily, key: &[u8], problem: Problem) {
+        self.report.violations += 1;
+        (self.on_violation)(&Violation {
+            family,
+            key: key.to_vec(),
+            problem,
+        });
+    }
+
+    /// Checks the two tables that have a single row.
+    fn cursors(&mut self) -> Result<(), Cause> {
+        let (family, key) = (ColumnFamily::EventCursor, EVENT_CURSOR_KEY);
+        if let Some(value) = self.single(family, key)? {
+            match StoredEventCursor::decode(&value) {
+                Ok(cursor) => self.report.next_event_index = Some(cursor.next_event_index()),
+                Err(error) => self.found(family, key, Problem::Value(error)),
+            }
+        }
+        let family = ColumnFamily::LatestHandledEventIndex;
+        let key = LATEST_HANDLED_EVENT_INDEX_KEY;
+        if let Some(value) = self.single(family, key)? {
+            match value.as_slice().try_into().map(u64::from_le_bytes) {
+                Ok(index) => self.report.latest_handled_event_index = Some(index),
+                Err(_) => self.found(family, key, Problem::IndexLength { got: value.len() }),
+            }
+        }
+        // The two indexes are not compared. Either may be ahead: the cursor moves over events in
+        // order, and waits for each blob that is still being fetched.
+        Ok(())
+    }
+
+    /// The value of `key`, the only one that the table should have.
+    fn single(&mut self, family: ColumnFamily, key: &[u8]) -> Result<Option<Vec<u8>>, Cause> {
+        let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
+        let mut value = None;
+        while let Some((found, row)) = scan.next()? {
+            if found == key {
+                value = Some(row.to_vec());
+            } else {
+                self.found(family, found, Problem::UnknownKey);
+            }
+        }
+        Ok(value)
+    }
+}

@@ -1,0 +1,109 @@
+//! Checks whether the tables of a database agree with each other (`docs/tables.md`).
+//!
+//! First each row is checked by itself. Then the objects of each blob ID are counted and compared
+//! with its row of `aggregate_blob_info`. Objects are sorted on disk, so memory is bounded. Nothing
+//! is written into the database.
+
+mod aggregate;
+mod checker;
+mod report;
+mod rows;
+
+use snapshot_file::Progress;
+use snapshot_format::{ContentHasher, FormatVersion, Table};
+
+use self::checker::Checker;
+pub use self::report::{CheckError, CheckOptions, CheckReport, Problem, Violation};
+pub(crate) use self::rows::check_owned;
+use crate::database::{self, Database, OpenError, OpenWarning};
+use crate::objects::{Item, SORT_BUDGET, Sorter};
+use crate::scan::TableView as _;
+
+/// As [`check_versioned`], for format version 1 only.
+///
+/// # Errors
+///
+/// As [`check_versioned`].
+#[deprecated = "use `check_versioned`, which supports every format version"]
+pub fn check(
+    database: &Database,
+    options: &CheckOptions,
+    progress: &Progress,
+    on_violation: impl FnMut(&Violation),
+) -> Result<CheckReport, CheckError> {
+    check_versioned(database, options, FormatVersion::V1, progress, on_violation)
+}
+
+/// Checks the tables of `database`, which was opened with all of
+/// [`ColumnFamily::ALL`](node_tables::ColumnFamily::ALL), and hands each violation to
+/// `on_violation` when it is found. The content digest is for a snapshot of `version`. `progress`
+/// advances in rows.
+///
+/// # Errors
+///
+/// If a file of any column family is missing or truncated, a table cannot be read, or objects
+/// cannot be sorted. Violations are not errors.
+pub fn check_versioned(
+    database: &Database,
+    options: &CheckOptions,
+    version: FormatVersion,
+    progress: &Progress,
+    mut on_violation: impl FnMut(&Violation),
+) -> Result<CheckReport, CheckError> {
+    require_files(database)?;
+    check_rows(database, options, version, progress, &mut on_violation)
+}
+
+/// As [`check_versioned`], without checking the files of other column families.
+pub(crate) fn check_rows(
+    database: &Database,
+    options: &CheckOptions,
+    version: FormatVersion,
+    progress: &Progress,
+    on_violation: &mut dyn FnMut(&Violation),
+) -> Result<CheckReport, CheckError> {
+    progress.begin(database.estimated_counts().total());
+    let mut content = ContentHasher::new();
+    content.item(&snapshot_format::Item::Version(version));
+    let run = Checker {
+        version,
+        content: Some(content),
+        ..Checker::new(database, options, progress, on_violation)
+    };
+    run.finish(|run| {
+        let mut sorter = Sorter::new(&options.scratch, SORT_BUDGET);
+        run.objects(&Table::ALL, |id, object| {
+            sorter.push(&id, &Item::counted(object))
+        })?;
+        run.aggregate(&sorter.finish()?)
+    })
+}
+
+/// Checks only the storage pools, their objects and the event cursors. A restore cannot check these
+/// rows while it writes them, because they depend on each other.
+pub(crate) fn check_pools_and_cursors(
+    database: &Database,
+    options: &CheckOptions,
+    progress: &Progress,
+) -> Result<CheckReport, CheckError> {
+    let tables = [Table::PerObjectPooledBlobInfo, Table::StoragePoolInfo];
+    Checker::new(database, options, progress, &mut |_| {})
+        .finish(|run| run.objects(&tables, |_, _| Ok(())))
+}
+
+/// Refuses a database that lacks a file of any column family, as no node can start on it. The
+/// database of a running node is not checked, since its files come and go.
+fn require_files(database: &Database) -> Result<(), OpenError> {
+    if let [OpenWarning::Live { .. }, ..] = database.warnings() {
+        return Ok(());
+    }
+    let manifest = rocksdb_logs::read_manifest(database.path())?;
+    for family in manifest.families.values() {
+        match database::require_family_files(database.path(), family) {
+            // Slivers may be in another directory. The tables that were opened are in this one.
+            Err(OpenError::OtherPath { .. }) => {}
+            found => drop(found?),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,165 @@
+//! Checks each row of the three tables of a snapshot: its encoding, its epochs, and its storage
+//! pool.
+
+use std::collections::HashMap;
+use std::io;
+
+use node_tables::{BlobObject, ColumnFamily};
+use snapshot_format::{
+    BlobId, Epoch, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record, StoragePoolInfo,
+    Table,
+};
+
+use super::checker::{Cause, Checker};
+use super::report::Problem;
+use crate::database::Database;
+use crate::plan::KeyRange;
+use crate::scan::{self, RangeScan, RowCursor as _, ScanError};
+
+/// The size at which [`Pools`] is emptied, so that its memory is bounded.
+const REMEMBERED_POOLS: usize = 1 << 16;
+
+/// The end epochs of the storage pools that were looked up; `None` for a pool that does not exist.
+type Pools = HashMap<ObjectId, Option<Epoch>>;
+
+impl Checker<'_> {
+    /// Checks each row of `tables`, and passes the objects that count in `aggregate_blob_info` to
+    /// `on_object`.
+    pub(super) fn objects(
+        &mut self,
+        tables: &[Table],
+        mut on_object: impl FnMut(BlobId, BlobObject) -> io::Result<()>,
+    ) -> Result<(), Cause> {
+        let epoch = self.options.epoch;
+        let mut pools = self.first_pools()?;
+        for &table in tables {
+            let family = ColumnFamily::from(table);
+            let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
+            while let Some((key, value)) = scan.next()? {
+                self.progress.check()?;
+                self.report.rows[table] += 1;
+                self.progress.advance(1);
+                let (id, record) = match decode(table, key, value) {
+                    Ok(row) => row,
+                    Err(problem) => {
+                        self.found(family, key, problem);
+                        self.content = None;
+                        continue;
+                    }
+                };
+                if let Some(content) = &mut self.content {
+                    content.row(table, &id, value);
+                }
+                let database = self.database;
+                let mut found = |problem| self.found(family, key, problem);
+                let object = match record {
+                    Record::PerObjectBlobInfo(row) => {
+                        check_owned(&row, epoch, found);
+                        BlobObject::owned(id, &row)
+                    }
+                    Record::PerObjectPooledBlobInfo(row) => {
+                        let PerObjectPooledBlobInfo::V1(v1) = &row;
+                        check_certification(v1.registered_epoch, v1.certified_epoch, &mut found);
+                        let pool = v1.storage_pool_id;
+                        match end_of_pool(database, pool, &mut pools)? {
+                            Some(end) => check_ended(end, epoch, found),
+                            None => found(Problem::NoPool { pool }),
+                        }
+                        Some(BlobObject::pooled(&row))
+                    }
+                    Record::StoragePoolInfo(StoragePoolInfo::V1(pool)) => {
+                        check_lifetime(pool.start_epoch, pool.end_epoch, epoch, found);
+                        None
+                    }
+                };
+                if let Some((blob_id, object)) = object {
+                    on_object(blob_id, object)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the first pools by one scan. Without a block cache, each lookup would read a whole
+    /// block.
+    fn first_pools(&self) -> Result<Pools, ScanError> {
+        let family = ColumnFamily::StoragePoolInfo;
+        let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
+        let mut pools = Pools::new();
+        while pools.len() < REMEMBERED_POOLS / 2
+            && let Some((key, value)) = scan.next()?
+        {
+            if let Ok(id) = key.try_into() {
+                pools.insert(ObjectId::new(id), Some(end_epoch(value)));
+            }
+        }
+        Ok(pools)
+    }
+}
+
+/// Passes the problems of a row of `per_object_blob_info` to `found`. `epoch` is
+/// [`CheckOptions::epoch`](super::CheckOptions::epoch).
+pub(crate) fn check_owned(
+    row: &PerObjectBlobInfo,
+    epoch: Option<Epoch>,
+    mut found: impl FnMut(Problem),
+) {
+    let PerObjectBlobInfo::V1(row) = row;
+    check_lifetime(row.registered_epoch, row.end_epoch, epoch, &mut found);
+    check_certification(row.registered_epoch, row.certified_epoch, &mut found);
+    if let (true, Some(epoch)) = (row.deleted, epoch) {
+        found(Problem::Deleted { epoch });
+    }
+}
+
+fn check_lifetime(begin: Epoch, end: Epoch, epoch: Option<Epoch>, mut found: impl FnMut(Problem)) {
+    if end <= begin {
+        found(Problem::EndsBeforeItBegins { begin, end });
+    }
+    check_ended(end, epoch, found);
+}
+
+fn check_ended(end: Epoch, epoch: Option<Epoch>, found: impl FnOnce(Problem)) {
+    if let Some(epoch) = epoch.filter(|epoch| end <= *epoch) {
+        found(Problem::Ended { end, epoch });
+    }
+}
+
+fn check_certification(registered: Epoch, certified: Option<Epoch>, found: impl FnOnce(Problem)) {
+    if let Some(certified) = certified.filter(|certified| *certified < registered) {
+        found(Problem::CertifiedBeforeRegistered {
+            certified,
+            registered,
+        });
+    }
+}
+
+/// The end epoch of a pool, if it exists.
+fn end_of_pool(
+    database: &Database,
+    pool: ObjectId,
+    pools: &mut Pools,
+) -> Result<Option<Epoch>, ScanError> {
+    if let Some(known) = pools.get(&pool) {
+        return Ok(*known);
+    }
+    let row = scan::get(database, ColumnFamily::StoragePoolInfo, pool.as_bytes())?;
+    let end = row.as_deref().map(end_epoch);
+    if pools.len() >= REMEMBERED_POOLS {
+        pools.clear();
+    }
+    pools.insert(pool, end);
+    Ok(end)
+}
+
+/// The end epoch in a row of `storage_pool_info`. An invalid row is reported once, and not with
+/// each of its objects.
+fn end_epoch(row: &[u8]) -> Epoch {
+    StoragePoolInfo::decode(row).map_or(Epoch(u32::MAX), |StoragePoolInfo::V1(pool)| pool.end_epoch)
+}
+
+fn decode(table: Table, key: &[u8], value: &[u8]) -> Result<(ObjectId, Record), Problem> {
+    let id = <[u8; 32]>::try_from(key).map_err(|_| Problem::KeyLength { got: key.len() })?;
+    let record = Record::decode(table, value).map_err(Problem::Value)?;
+    Ok((ObjectId::new(id), record))
+}
