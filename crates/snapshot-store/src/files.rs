@@ -39,21 +39,32 @@ pub(crate) fn largest_number(target: &Path) -> io::Result<u64> {
 /// The files in `dir` whose names RocksDB numbers, in the order of these numbers. A directory that
 /// is missing has none.
 pub(crate) fn numbered_files(dir: &Path) -> io::Result<Vec<(u64, OsString)>> {
+    let Some(entries) = if_exists(fs::read_dir(dir))? else {
+        return Ok(Vec::new());
+    };
+
     let mut files = Vec::new();
-    for entry in if_exists(fs::read_dir(dir))?.into_iter().flatten() {
+    for entry in entries {
         let name = entry?.file_name();
-        files.extend(number(&name).map(|number| (number, name)));
+        if let Some(number) = number(&name) {
+            files.push((number, name));
+        }
     }
     files.sort_unstable();
     Ok(files)
 }
 
-/// The number in a name that RocksDB gives a file.
+/// The number in a name that RocksDB gives a file, such as `000012.sst`, `MANIFEST-000012` or
+/// `OPTIONS-000012.dbtmp`.
 pub(crate) fn number(name: &OsStr) -> Option<u64> {
     let name = name.to_str()?;
-    let kinds = ["MANIFEST-", "OPTIONS-"].iter();
-    match kinds.filter_map(|kind| name.strip_prefix(kind)).next() {
-        Some(rest) => rest.split('.').next()?.parse().ok(),
-        None => name.split_once('.')?.0.parse().ok(),
+    for prefix in ["MANIFEST-", "OPTIONS-"] {
+        if let Some(rest) = name.strip_prefix(prefix) {
+            let digits = rest.split('.').next()?;
+            return digits.parse().ok();
+        }
     }
+
+    let (digits, _extension) = name.split_once('.')?;
+    digits.parse().ok()
 }

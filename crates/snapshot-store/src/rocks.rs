@@ -85,8 +85,11 @@ macro_rules! node_database {
                 self.property_int_value_cf(family, name).ok().flatten().unwrap_or(0)
             }
 
-            fn flush(&self, family: &Self::Family<'_>, options: &FlushOptions) -> Result<(),
-            Error> {
+            fn flush(
+                &self,
+                family: &Self::Family<'_>,
+                options: &FlushOptions,
+            ) -> Result<(), Error> {
                 self.flush_cf_opt(family, options)
             }
 
@@ -108,10 +111,13 @@ node_database! {
 /// 11.8.
 pub(crate) fn missing_compression(error: &Error) -> Option<String> {
     let text = error.to_string();
-    let old = text.split_once("Unsupported compression method for this build: ");
-    let new = text.split_once(" not supported in this build");
-    let new = new.and_then(|(before, _)| before.split(' ').next_back());
-    old.map(|(_, method)| method).or(new).map(str::to_owned)
+    if let Some((_, method)) = text.split_once("Unsupported compression method for this build: ") {
+        return Some(method.to_owned());
+    }
+
+    // In the newer message, the method is the word before this text.
+    let (before, _) = text.split_once(" not supported in this build")?;
+    before.split(' ').next_back().map(str::to_owned)
 }
 
 /// The part of a message that says what [`missing_compression`] found.
@@ -133,7 +139,11 @@ pub(crate) fn options_with(option: &str, dir: &Path) -> io::Result<Options> {
          {option}\n[CFOptions \"default\"]\n"
     );
     fs::write(dir.join("OPTIONS-000001"), text)?;
-    let load = |env| Options::load_latest(dir, env, true, Cache::new_lru_cache(0));
-    let loaded = Env::new().and_then(load);
-    loaded.map(|(options, _)| options).map_err(io::Error::other)
+
+    let env = Env::new().map_err(io::Error::other)?;
+    let ignore_unknown = true;
+    let (options, _families) =
+        Options::load_latest(dir, env, ignore_unknown, Cache::new_lru_cache(0))
+            .map_err(io::Error::other)?;
+    Ok(options)
 }

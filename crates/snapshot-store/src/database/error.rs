@@ -262,7 +262,8 @@ fn listed(files: &[PathBuf]) -> String {
     const NAMES: usize = 3;
 
     let names = files.iter().take(NAMES).filter_map(|file| file.file_name());
-    let mut text = Vec::from_iter(names.map(|name| name.to_string_lossy())).join(", ");
+    let names: Vec<_> = names.map(|name| name.to_string_lossy()).collect();
+    let mut text = names.join(", ");
     if files.len() > NAMES {
         text.push_str(&format!(" and {} more", files.len() - NAMES));
     }

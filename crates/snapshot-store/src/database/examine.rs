@@ -41,9 +41,9 @@ pub enum WalRecovery {
     PointInTime,
 }
 
-/// The modes for logs that end in harmless bytes. Each accepts some logs that the other refuses:
-/// the first refuses checksums that do not match and zeroes behind an incomplete record, the second
-/// tables that have later rows.
+/// The modes for logs that end in harmless bytes. Each accepts some logs that the other rejects.
+/// The first rejects a wrong checksum, and zeroes after an incomplete record. The second rejects a
+/// database whose tables have rows from after the damage.
 const LENIENT: &[DBRecoveryMode] = &[
     DBRecoveryMode::TolerateCorruptedTailRecords,
     DBRecoveryMode::PointInTime,
@@ -84,18 +84,29 @@ impl Damage {
 
     /// The damage that `error` reports, if `recovery` tolerates it.
     fn tolerated(error: &WalError, recovery: WalRecovery) -> Option<Self> {
-        let modes: &[DBRecoveryMode] = match (recovery, error) {
-            (WalRecovery::Absolute, _) | (WalRecovery::PointInTime, WalError::Io { .. }) => {
-                return None;
+        let is_torn_tail = matches!(error, WalError::TornTail { .. });
+        let modes: &[DBRecoveryMode] = match recovery {
+            WalRecovery::Absolute => return None,
+            WalRecovery::TolerateTornTail => {
+                if !is_torn_tail {
+                    return None;
+                }
+                if has_bytes_after_torn_record(error) {
+                    LENIENT_REVERSED
+                } else {
+                    LENIENT
+                }
             }
-            (WalRecovery::PointInTime, _) => &[DBRecoveryMode::PointInTime],
-            _ if has_bytes_after_torn_record(error) => LENIENT_REVERSED,
-            (_, WalError::TornTail { .. }) => LENIENT,
-            _ => return None,
+            WalRecovery::PointInTime => {
+                if matches!(error, WalError::Io { .. }) {
+                    return None;
+                }
+                &[DBRecoveryMode::PointInTime]
+            }
         };
         Some(Self {
             modes,
-            is_torn_tail: matches!(error, WalError::TornTail { .. }),
+            is_torn_tail,
         })
     }
 }
@@ -138,23 +149,26 @@ pub(crate) fn examine(
     warnings: &mut Vec<OpenWarning>,
 ) -> Result<Examined, OpenError> {
     require_database(path)?;
+
+    let mut is_live = false;
     if let LockState::Held { pid } = lock::holder(path)? {
         if !options.allow_live {
             let path = path.to_path_buf();
             return Err(OpenError::InUse { path, pid });
         }
         warnings.push(OpenWarning::Live { pid });
+        is_live = true;
     }
+
     require_own_logs(path)?;
-    let live = !warnings.is_empty();
-    let unreferenced = verify_manifest(path, live)?;
+    let unreferenced = verify_manifest(path, is_live)?;
     let examined = verify_logs(path, options.wal_recovery, wanted, progress, warnings)?;
     warnings.extend(unreferenced);
     Ok(examined)
 }
 
 /// Checks the manifest. Returns a warning if there are table files that it does not know.
-fn verify_manifest(path: &Path, live: bool) -> Result<Option<OpenWarning>, OpenError> {
+fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, OpenError> {
     rocksdb_logs::verify_manifest(path)?;
     let (manifest, files) = match rocksdb_logs::compare_table_files(path)? {
         TableFiles::Compared {
@@ -173,7 +187,7 @@ fn verify_manifest(path: &Path, live: bool) -> Result<Option<OpenWarning>, OpenE
 
     // A checkpoint has only files that it needs. In other databases, a process that was killed
     // while it wrote table files leaves unknown ones, which RocksDB ignores.
-    if !live && rocksdb_logs::opened_for_writing(path).is_none() {
+    if !is_live && rocksdb_logs::opened_for_writing(path).is_none() {
         return Err(OpenError::UnreferencedFiles { manifest, files });
     }
     Ok(Some(OpenWarning::UnreferencedFiles { manifest, files }))
@@ -208,6 +222,7 @@ fn verify_logs(
         }
         (Err(error), _) => return Err(error.into()),
     };
+
     let scan = scan_wal(&wal, &manifest, wanted, progress)?;
     let damage = match (missing_log, scan.verified) {
         (Some(damage), _) => damage,

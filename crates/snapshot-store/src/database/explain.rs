@@ -17,10 +17,10 @@ pub(crate) const OTHER_FILES: u64 = 40;
 
 /// Fails if the process may not open `needed` files to work on the database in `path`.
 pub(crate) fn require_open_files(path: &Path, needed: u64) -> Result<(), OpenError> {
-    match open_files_limit() {
-        limit if limit < needed => Err(too_many_files(path, needed)),
-        _ => Ok(()),
+    if open_files_limit() < needed {
+        return Err(too_many_files(path, needed));
     }
+    Ok(())
 }
 
 fn open_files_limit() -> u64 {
@@ -49,11 +49,13 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
     let text = source.to_string();
     let manifest = rocksdb_logs::read_manifest(&path).unwrap_or_default();
     let families = manifest.families.values();
+
     if text.contains("Too many open files") {
         let opened = families.filter(|family| ColumnFamily::from_name(&family.name).is_some());
         let tables: usize = opened.map(|family| family.tables.len()).sum();
         return too_many_files(&path, tables as u64 + OTHER_FILES);
     }
+
     // These are the messages of RocksDB 8.10 and 11.8 (`DBImpl::RecoverLogFiles`).
     if text.contains("ahead of WALs") || text.contains("beyond the point of corruption") {
         return OpenError::AheadOfLogs {
@@ -62,10 +64,18 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
             source,
         };
     }
+
     if let Some(method) = missing_compression(&source) {
         return OpenError::Compression { path, method };
     }
-    let mut formats = families.filter_map(|family| require_family_files(&path, family).ok());
-    let newer = formats.find_map(|format| require_known_format(&path, format).err());
-    newer.unwrap_or(OpenError::RocksDb { path, source })
+
+    // The table files may have a format that this RocksDB does not know.
+    for family in families {
+        if let Ok(format) = require_family_files(&path, family)
+            && let Err(newer_format) = require_known_format(&path, format)
+        {
+            return newer_format;
+        }
+    }
+    OpenError::RocksDb { path, source }
 }

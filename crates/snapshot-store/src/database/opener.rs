@@ -155,12 +155,10 @@ impl Opener<'_> {
     /// RocksDB would end the process, or report a corrupt manifest. `dir` has the files.
     pub(super) fn require_files(&self, dir: &Path, manifest: &Manifest) -> Result<(), OpenError> {
         require_families(self.path, manifest, self.column_families)?;
-        for family in self
-            .opened()
-            .iter()
-            .filter_map(|name| manifest.family(name))
-        {
-            require_family_files_in(self.path, dir, family)?;
+        for name in self.opened() {
+            if let Some(family) = manifest.family(name) {
+                require_family_files_in(self.path, dir, family)?;
+            }
         }
         Ok(())
     }
@@ -187,20 +185,35 @@ impl Opener<'_> {
             options.set_paranoid_checks(true);
             // This opens all files at once, so that a missing one is reported now and not half-way.
             options.set_max_open_files(-1);
-            let mut open = |mode: &DBRecoveryMode| {
-                options.set_wal_recovery_mode(*mode);
+            let opened = try_modes(damage.modes, |mode| {
+                options.set_wal_recovery_mode(mode);
                 Db::open_cf_descriptors_read_only(&options, dir, families(), false)
-            };
-            // If no mode that tolerates the damage works, the error of the first one counts.
-            let mut modes = damage.modes.iter();
-            let mut opened = open(modes.next().unwrap_or(&DBRecoveryMode::AbsoluteConsistency));
-            for mode in modes {
-                opened = opened.or_else(|error| open(mode).map_err(|_| error));
-            }
+            });
             opened.map_err(|source| explain(self.path, damage, source))
         })?;
         Ok(Database::new(db, self.path, failures))
     }
+}
+
+/// Calls `open` with each of `modes` until it succeeds. If all fail, returns the first error.
+fn try_modes(
+    modes: &[DBRecoveryMode],
+    mut open: impl FnMut(DBRecoveryMode) -> Result<Db, rocksdb::Error>,
+) -> Result<Db, rocksdb::Error> {
+    let Some((first, others)) = modes.split_first() else {
+        return open(DBRecoveryMode::AbsoluteConsistency);
+    };
+    let first_error = match open(*first) {
+        Ok(db) => return Ok(db),
+        Err(error) => error,
+    };
+
+    for mode in others {
+        if let Ok(db) = open(*mode) {
+            return Ok(db);
+        }
+    }
+    Err(first_error)
 }
 
 /// Refuses a database on which a node has started since `stamp` was taken. RocksDB now has all logs
@@ -212,17 +225,23 @@ fn require_unchanged(
     options: &OpenOptions,
     warnings: &mut Vec<OpenWarning>,
 ) -> Result<(), OpenError> {
-    if matches!(warnings.first(), Some(OpenWarning::Live { .. })) {
+    let is_known_to_be_live = matches!(warnings.first(), Some(OpenWarning::Live { .. }));
+    if is_known_to_be_live {
         return Ok(());
     }
+
     // The files are compared before the lock is checked. In the other order, a node could start
     // unseen in between.
     let is_unchanged = Stamp::take(path).is_ok_and(|now| now == *stamp);
-    let pid = match lock::holder(path)? {
-        LockState::Held { pid } => pid,
-        _ if is_unchanged => return Ok(()),
-        _ => None,
+    let pid = if let LockState::Held { pid } = lock::holder(path)? {
+        pid
+    } else if is_unchanged {
+        return Ok(());
+    } else {
+        // A node has started, and stopped again.
+        None
     };
+
     if !options.allow_live {
         return Err(OpenError::Changed { path: path.into() });
     }

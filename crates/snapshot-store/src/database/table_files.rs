@@ -17,8 +17,10 @@ use crate::rocks::Db;
 /// another directory. RocksDB checks only the column families that it opens.
 pub(crate) fn require_all_files(path: &Path) -> Result<(), OpenError> {
     let manifest = rocksdb_logs::read_manifest(path)?;
-    let mut families = manifest.families.values();
-    families.try_for_each(|family| require_family_files(path, family).map(drop))
+    for family in manifest.families.values() {
+        require_family_files(path, family)?;
+    }
+    Ok(())
 }
 
 /// As [`require_all_files`], for the column families that are opened. They must exist, too.
@@ -28,12 +30,17 @@ pub(crate) fn require_files(
 ) -> Result<(), OpenError> {
     let manifest = rocksdb_logs::read_manifest(path)?;
     require_families(path, &manifest, column_families)?;
+
     let names = column_families.iter().map(|family| family.name());
-    let opened = names.chain(["default"]);
-    let mut families = opened.filter_map(|name| manifest.family(name));
-    families.try_for_each(|family| require_family_files(path, family).map(drop))
+    for name in names.chain(["default"]) {
+        if let Some(family) = manifest.family(name) {
+            require_family_files(path, family)?;
+        }
+    }
+    Ok(())
 }
 
+/// Rejects a database that does not have all of `column_families`.
 pub(super) fn require_families(
     path: &Path,
     manifest: &Manifest,
@@ -68,46 +75,65 @@ pub(super) fn require_family_files_in(
     dir: &Path,
     family: &Family,
 ) -> Result<u32, OpenError> {
+    // Number 0 is the database's own directory.
     let path_ids = family.tables.values().map(|file| file.path_id);
-    if let Some(path_id) = path_ids.max().filter(|path_id| *path_id > 0) {
+    let path_id = path_ids.max().unwrap_or(0);
+    if path_id > 0 {
         return Err(OpenError::OtherPath {
             path: path.to_path_buf(),
             family: family.name.clone(),
             path_id,
         });
     }
-    let tables = family.tables.iter();
-    let tables = tables.map(|(number, table)| (format!("{number:06}.sst"), table.size));
-    let blobs = family.blob_sizes();
-    let blobs = blobs.map(|(number, size)| (format!("{number:06}.blob"), size));
-    let mut newest = 0;
-    for (name, expected) in tables.chain(blobs) {
-        let file = path.join(&name);
+
+    let mut newest_format = 0;
+    for (number, table) in &family.tables {
+        let name = format!("{number:06}.sst");
         let source = dir.join(&name);
-        let family = family.name.clone();
-        let got = match fs::metadata(&source) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(OpenError::MissingFile { file, family });
-            }
-            metadata => metadata.map_err(unreadable(&file))?.len(),
+        let file = path.join(&name);
+        require_size(&source, &file, family, table.size)?;
+
+        // A file system that lost a page in a power failure has zeroes in its place.
+        let Some(format) = format_of(&source, table.size).map_err(unreadable(&file))? else {
+            let family = family.name.clone();
+            return Err(OpenError::CutTable { file, family });
         };
-        if got != expected {
-            return Err(OpenError::WrongSize {
-                file,
-                family,
-                expected,
-                got,
+        newest_format = newest_format.max(format);
+    }
+
+    for (number, size) in family.blob_sizes() {
+        let name = format!("{number:06}.blob");
+        require_size(&dir.join(&name), &path.join(&name), family, size)?;
+    }
+    Ok(newest_format)
+}
+
+/// Fails unless `source`, a file of `family`, has `expected` bytes. Errors call it `file`.
+fn require_size(
+    source: &Path,
+    file: &Path,
+    family: &Family,
+    expected: u64,
+) -> Result<(), OpenError> {
+    let got = match fs::metadata(source) {
+        Ok(metadata) => metadata.len(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Err(OpenError::MissingFile {
+                file: file.to_path_buf(),
+                family: family.name.clone(),
             });
         }
-        if name.ends_with(".sst") {
-            // A file system that lost a page in a power failure has zeroes in its place.
-            let Some(format) = format_of(&source, got).map_err(unreadable(&file))? else {
-                return Err(OpenError::CutTable { file, family });
-            };
-            newest = newest.max(format);
-        }
+        Err(error) => return Err(unreadable(file)(error)),
+    };
+    if got != expected {
+        return Err(OpenError::WrongSize {
+            file: file.to_path_buf(),
+            family: family.name.clone(),
+            expected,
+            got,
+        });
     }
-    Ok(newest)
+    Ok(())
 }
 
 /// The newest table format of RocksDB 8.10 (`kLatestFormatVersion`). This program's RocksDB, which
@@ -136,7 +162,8 @@ fn format_of(file: &Path, length: u64) -> io::Result<Option<u32>> {
     File::open(file)?.read_exact_at(&mut end, length.saturating_sub(12))?;
     let [f0, f1, f2, f3, magic @ ..] = end;
     let format = u32::from_le_bytes([f0, f1, f2, f3]);
-    Ok((magic == MAGIC && (1..=PLAUSIBLE).contains(&format)).then_some(format))
+    let is_valid = magic == MAGIC && (1..=PLAUSIBLE).contains(&format);
+    Ok(is_valid.then_some(format))
 }
 
 /// Whether this program's RocksDB knows a format. It has no function for that, but refuses options
