@@ -8,7 +8,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::{mem, thread, vec};
+use std::thread::{self, ScopedJoinHandle};
+use std::{mem, vec};
 
 use snapshot_format::{EntryBlock, Framing, PerTable, Table};
 
@@ -73,6 +74,7 @@ struct Shared<'a> {
     rows: &'a Rows<'a>,
     framing: Framing,
     queue: Mutex<Queue>,
+    /// Consumed blocks, whose memory is used again.
     spare: Mutex<Vec<EntryBlock>>,
 }
 
@@ -99,32 +101,21 @@ impl<'a> Rows<'a> {
         &self,
         framing: Framing,
         other_scan: impl FnOnce(&AtomicBool) -> Result<T, CreateError> + Send,
-        mut consume: impl FnMut(&EntryBlock) -> Result<(), CreateError>,
+        consume: impl FnMut(&EntryBlock) -> Result<(), CreateError>,
     ) -> Result<T, CreateError> {
-        let jobs = framing.tables().into_iter().flat_map(|table| {
-            let ranges = self.ranges[table].iter().cloned();
-            ranges.map(move |range| (table, range))
-        });
         // The consumer has one more channel, which it empties.
         let (sender, channels) = mpsc::sync_channel(self.threads * RANGES_PER_THREAD - 1);
         let shared = Shared {
             rows: self,
             framing,
             queue: Mutex::new(Queue {
-                jobs: jobs.collect::<Vec<_>>().into_iter(),
+                jobs: self.jobs(framing).into_iter(),
                 channels: Some(sender),
             }),
             spare: Mutex::new(Vec::new()),
         };
-        // The call drops all channels when it returns, so that every thread ends.
-        let mut consume_all = |channels: Receiver<Blocks>| {
-            for block in channels.into_iter().flatten() {
-                let block = block?;
-                consume(&block)?;
-                lock(&shared.spare).push(block);
-            }
-            Ok(())
-        };
+
+        // The first thread that locks the other scan takes it, and returns its result.
         let has_failed = AtomicBool::new(false);
         let other_scan = Mutex::new(Some(AssertUnwindSafe(|| other_scan(&has_failed))));
         let work = || {
@@ -135,25 +126,72 @@ impl<'a> Rows<'a> {
             let scan = lock(&other_scan).take();
             // After a panic, this thread must still take ranges, or the consumer could wait
             // forever.
-            let scanned = scan.and_then(|scan| catch_unwind(scan).ok());
+            let other_result = scan.and_then(|scan| catch_unwind(scan).ok());
             shared.work();
-            scanned
+            other_result
         };
+
         thread::scope(|scope| {
             let workers = limits::spawn_up_to(scope, self.threads, work)?;
-            let consumed: Result<(), CreateError> = consume_all(channels);
+            let consumed = shared.consume_all(channels, consume);
             has_failed.store(consumed.is_err(), Ordering::Relaxed);
-            let ended = Vec::from_iter(workers.into_iter().map(thread::ScopedJoinHandle::join));
+            let other_result = join_all(workers);
+            // The consumer's error comes first, because it may have stopped the other scan.
             consumed?;
-            // A thread that panicked left out rows of its range.
-            let ended: Result<Vec<_>, _> = ended.into_iter().collect();
-            let scanned = ended.ok().and_then(|it| it.into_iter().flatten().next());
-            scanned.unwrap_or(Err(CreateError::Thread))
+            other_result
         })
+    }
+
+    /// All ranges, in the order in which `framing` has their rows.
+    fn jobs(&self, framing: Framing) -> Vec<ScanJob> {
+        let mut jobs = Vec::new();
+        for table in framing.tables() {
+            for range in &self.ranges[table] {
+                jobs.push((table, range.clone()));
+            }
+        }
+        jobs
     }
 }
 
+/// Waits for all `workers`, and returns the result of the other scan, which one of them has.
+fn join_all<T>(
+    workers: Vec<ScopedJoinHandle<'_, Option<Result<T, CreateError>>>>,
+) -> Result<T, CreateError> {
+    let mut other_result = None;
+    let mut has_panicked = false;
+    for worker in workers {
+        match worker.join() {
+            Ok(Some(result)) => other_result = Some(result),
+            Ok(None) => {}
+            Err(_) => has_panicked = true,
+        }
+    }
+
+    // A thread that panicked left out rows of its range.
+    if has_panicked {
+        return Err(CreateError::Thread);
+    }
+    // The result is missing if the other scan panicked.
+    other_result.unwrap_or(Err(CreateError::Thread))
+}
+
 impl Shared<'_> {
+    /// Passes the blocks of each range to `consume`. All channels are dropped when this returns, so
+    /// that every thread ends.
+    fn consume_all(
+        &self,
+        channels: Receiver<Blocks>,
+        mut consume: impl FnMut(&EntryBlock) -> Result<(), CreateError>,
+    ) -> Result<(), CreateError> {
+        for block in channels.into_iter().flatten() {
+            let block = block?;
+            consume(&block)?;
+            lock(&self.spare).push(block);
+        }
+        Ok(())
+    }
+
     /// Scans ranges until there are no more, or the consumer has ended.
     fn work(&self) {
         while let Some((job, channel)) = self.take_job() {
@@ -186,13 +224,17 @@ impl Shared<'_> {
         let view = self.rows.view;
         let scan_error = |source| CreateError::scan(view, source);
         let mut scan = view.scan(table, &range).map_err(scan_error)?;
-        let (mut block, mut last_sent) = (self.empty_block(table), None);
+
+        let mut block = self.empty_block(table);
+        // An error names the last key that was read, which may be in the previous block.
+        let mut last_sent = None;
         while let Some((key, value)) = scan
             .next()
             .map_err(|error| scan_error(error.after(block.last_key().or(last_sent))))?
         {
             let pushed = block.push(key, value);
             pushed.map_err(|source| CreateError::entry(view, source))?;
+
             if block.as_bytes().len() >= BLOCK_BYTES {
                 last_sent = block.last_key();
                 let full = mem::replace(&mut block, self.empty_block(table));
@@ -201,6 +243,7 @@ impl Shared<'_> {
                 }
             }
         }
+
         if !block.is_empty() {
             let _ = channel.send(Ok(block));
         }

@@ -4,9 +4,9 @@
 use std::fs;
 use std::path::Path;
 
-use snapshot_format::PerTable;
+use snapshot_format::{PerTable, Table};
 
-use crate::restore::{FamilySummary, Obstacle, Plan, RestoreError, RestoreOptions, Source};
+use crate::restore::{Obstacle, Plan, RestoreError, RestoreOptions, Source};
 use snapshot_file::{Progress, SnapshotSummary};
 
 /// What was loaded.
@@ -38,17 +38,17 @@ pub fn bulk_load(
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(Obstacle::NotEmpty.at(dir).into());
     }
+
     let source = Source::open(&[snapshot.to_path_buf()])?;
     let report = Plan::new(source, dir, &RestoreOptions::default())?.load(progress)?;
-    let of = |value: fn(&FamilySummary) -> u64| {
-        PerTable::from_fn(|table| {
-            let families = report.families.iter().filter(|it| it.name == table.name());
-            families.map(value).sum()
-        })
+
+    let family_of = |table: Table| {
+        let mut families = report.families.iter();
+        families.find(|family| family.name == table.name())
     };
     Ok(LoadSummary {
         snapshot: report.snapshot,
-        files: of(|family| family.files),
-        bytes: of(|family| family.bytes),
+        files: PerTable::from_fn(|table| family_of(table).map_or(0, |family| family.files)),
+        bytes: PerTable::from_fn(|table| family_of(table).map_or(0, |family| family.bytes)),
     })
 }

@@ -177,7 +177,8 @@ impl fmt::Display for SkippedOperand {
 /// snapshot of this row then fails and names it. Without this call, the snapshot would have a wrong
 /// row.
 pub fn note_skipped(key: &[u8], cause: impl fmt::Display) {
-    let (key, cause) = (key.to_vec(), cause.to_string());
+    let key = key.to_vec();
+    let cause = cause.to_string();
     SKIPPED.set(Some(Box::new(SkippedOperand { key, cause })));
 }
 

@@ -249,8 +249,8 @@ pub fn latest_handled_event_index<D: NodeDatabase>(
     let table = ColumnFamily::LatestHandledEventIndex;
     let family = database.family(table.name());
     let family = family.ok_or_else(|| not_open(READ_INDEX, table))?;
-    let (key, options) = (LATEST_HANDLED_EVENT_INDEX_KEY, ReadOptions::default());
-    event_index(database.get_cf_opt(&family, key, &options))
+    let options = ReadOptions::default();
+    event_index(database.get_cf_opt(&family, LATEST_HANDLED_EVENT_INDEX_KEY, &options))
 }
 
 /// [`NodeStore::with_view`] for a database inside the node's own wrapper type.
@@ -298,8 +298,10 @@ fn open_families_of_checkpoint(
     let database = Database::open_column_families(path, families, &options)?;
     for warning in database.warnings() {
         if let OpenWarning::UnreferencedFiles { manifest, files } = warning {
-            let (manifest, files) = (manifest.clone(), files.clone());
-            return Err(OpenError::UnreferencedFiles { manifest, files });
+            return Err(OpenError::UnreferencedFiles {
+                manifest: manifest.clone(),
+                files: files.clone(),
+            });
         }
     }
     Ok(database)
@@ -336,13 +338,14 @@ fn event_index<E>(value: Result<Option<Vec<u8>>, E>) -> Result<Option<u64>, Stor
 where
     E: Into<Box<dyn Error + Send + Sync>>,
 {
-    let value = value.map_err(|source| StoreError::new(READ_INDEX, source))?;
-    let index = value.map(<[u8; 8]>::try_from).transpose();
-    let index = index.map_err(|value| {
+    let Some(value) = value.map_err(|source| StoreError::new(READ_INDEX, source))? else {
+        return Ok(None);
+    };
+    let Ok(bytes) = <[u8; 8]>::try_from(value.as_slice()) else {
         let cause = format!("its value has {} bytes, expected 8", value.len());
-        StoreError::new(READ_INDEX, cause)
-    })?;
-    Ok(index.map(u64::from_le_bytes))
+        return Err(StoreError::new(READ_INDEX, cause));
+    };
+    Ok(Some(u64::from_le_bytes(bytes)))
 }
 
 /// Checks that a checkpoint at `path` can consist of hard links, by making and removing one.
@@ -356,7 +359,8 @@ fn make_link(database: &Path, path: &Path) -> io::Result<()> {
 }
 
 fn no_links(database: &impl NodeDatabase, path: &Path, error: &io::Error) -> StoreError {
-    let (database, dir) = (database.directory(), filesystem::parent(path));
+    let database = database.directory();
+    let dir = filesystem::parent(path);
     let cause = format!(
         "hard links to the database's files cannot be created in {} ({error}), so all files would \
          be copied: the database {} is on the mount {}, and the directory is on the mount {}; use \

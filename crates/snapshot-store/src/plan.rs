@@ -2,8 +2,6 @@
 //!
 //! Where a table is cut affects only the speed: any cut gives the same rows in the same order.
 
-use std::iter;
-
 /// A range of keys: from `lower` on, up to but without `upper`; an absent bound is the table's end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyRange {
@@ -57,34 +55,56 @@ pub(crate) fn cut(extents: &[Extent], target: u64) -> Vec<KeyRange> {
     const ROUNDING: f64 = 1.0 + 1e-9;
 
     let total: f64 = extents.iter().map(|extent| extent.rows).sum();
-    let ranges = (total / target.max(1) as f64 / ROUNDING).ceil();
-    let each = total / ranges * ROUNDING;
-    // Between two neighbours of these keys, rows are taken to be evenly spread.
-    let ends = extents
+    let range_count = (total / target.max(1) as f64 / ROUNDING).ceil();
+    let rows_per_range = total / range_count * ROUNDING;
+
+    let mut ranges = Vec::new();
+    let mut lower = None;
+    for key in split_keys(extents, rows_per_range) {
+        let upper = Some(key.to_be_bytes());
+        ranges.push(KeyRange { lower, upper });
+        lower = upper;
+    }
+    ranges.push(KeyRange { lower, upper: None });
+    ranges
+}
+
+/// Walks through the key space, and returns a key after each `rows_per_range` estimated rows.
+fn split_keys(extents: &[Extent], rows_per_range: f64) -> Vec<u128> {
+    // The density of rows changes only where an extent starts or ends.
+    let mut edges: Vec<u128> = extents
         .iter()
-        .flat_map(|it| [it.first, it.last.saturating_add(1)]);
-    let mut ends: Vec<u128> = ends.collect();
-    ends.sort_unstable();
-    // `missing` is the number of rows that the last range still needs.
-    let (mut cuts, mut missing) = (vec![None], each);
-    for (mut from, to) in ends.iter().copied().zip(ends.iter().copied().skip(1)) {
-        let around = extents
-            .iter()
-            .filter(|it| it.first <= from && from <= it.last);
-        let density: f64 = around.map(Extent::density).sum();
+        .flat_map(|extent| [extent.first, extent.last.saturating_add(1)])
+        .collect();
+    edges.sort_unstable();
+
+    let mut keys = Vec::new();
+    // The number of rows that the current range still needs.
+    let mut missing = rows_per_range;
+    for pair in edges.windows(2) {
+        let mut from = pair[0];
+        let to = pair[1];
+        let density = density_at(extents, from);
+
+        // Split as long as more rows are left before `to` than the current range needs.
         while density * (to - from) as f64 > missing {
-            let keys = (missing / density).ceil().max(1.0);
-            from = from.saturating_add(keys as u128).min(to);
-            cuts.push(Some(from.to_be_bytes()));
-            missing = each;
+            let step = (missing / density).ceil().max(1.0);
+            from = from.saturating_add(step as u128).min(to);
+            keys.push(from);
+            missing = rows_per_range;
         }
         missing -= density * (to - from) as f64;
     }
-    let uppers = cuts.iter().copied().skip(1).chain(iter::once(None));
-    let ranges = cuts.iter().copied().zip(uppers);
-    ranges
-        .map(|(lower, upper)| KeyRange { lower, upper })
-        .collect()
+    keys
+}
+
+/// The summed density of all extents that contain `key`.
+fn density_at(extents: &[Extent], key: u128) -> f64 {
+    extents
+        .iter()
+        .filter(|extent| extent.first <= key && key <= extent.last)
+        .map(Extent::density)
+        .sum()
 }
 
 #[cfg(test)]

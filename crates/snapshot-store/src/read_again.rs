@@ -38,33 +38,44 @@ impl WrittenPart<'_> {
 
     /// As [`read`](Self::read), but another thread calls `on_bytes` while this one reads the next
     /// bytes.
+    ///
+    /// A fixed number of pieces goes round: this thread fills a piece and sends it to the other
+    /// thread, which sends it back after the call.
     pub(crate) fn read_ahead(&self, on_bytes: &mut (dyn FnMut(&[u8]) + Send)) -> io::Result<()> {
         let mut memory = vec![0; PIECES * PIECE + PAGE];
         let start = memory.as_ptr().align_offset(PAGE).min(PAGE);
-        let mut unused = memory[start..].chunks_exact_mut(PIECE);
-        let read = thread::scope(|scope| {
-            let (filled, to_pass_on) = mpsc::channel::<&mut [u8]>();
-            let (passed_on, to_fill) = mpsc::channel();
+        let unused_pieces = memory[start..].chunks_exact_mut(PIECE);
+
+        let has_thread = thread::scope(|scope| -> io::Result<bool> {
+            let (send_filled, filled_pieces) = mpsc::channel::<&mut [u8]>();
+            let (send_back, returned_pieces) = mpsc::channel();
             let on_bytes = &mut *on_bytes;
             let pass_on = move || {
-                for piece in to_pass_on {
+                for piece in filled_pieces {
                     on_bytes(piece);
                     // Sending fails after the last piece was read, when no more memory is needed.
-                    let _ = passed_on.send(piece);
+                    let _ = send_back.send(piece);
                 }
             };
-            thread::Builder::new().spawn_scoped(scope, pass_on).ok()?;
+            if thread::Builder::new().spawn_scoped(scope, pass_on).is_err() {
+                return Ok(false);
+            }
+
             // The channels close early only if the other thread has panicked, and the scope passes
             // that panic on.
-            let pieces = unused.by_ref().chain(to_fill);
-            let mut offsets = (0..self.length).step_by(PIECE).zip(pieces);
-            Some(offsets.try_for_each(|(offset, piece)| {
-                let _ = filled.send(self.read_piece(piece, offset)?);
-                Ok(())
-            }))
-        });
-        // If the system grants no thread, this one does all the work.
-        read.unwrap_or_else(|| self.read(on_bytes))
+            let offsets = (0..self.length).step_by(PIECE);
+            for (offset, piece) in offsets.zip(unused_pieces.chain(returned_pieces)) {
+                let filled = self.read_piece(piece, offset)?;
+                let _ = send_filled.send(filled);
+            }
+            Ok(true)
+        })?;
+
+        // If no thread can be spawned, this one does all the work.
+        if !has_thread {
+            return self.read(on_bytes);
+        }
+        Ok(())
     }
 
     /// Reads the bytes at `offset` into `piece`, and returns them. Only the last piece is not

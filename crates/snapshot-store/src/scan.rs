@@ -162,20 +162,24 @@ impl<D: DBAccess> RowCursor for RangeScan<'_, D> {
             self.started = true;
             self.iterator.seek_to_first();
         }
+
+        // A node's own merge operator does not fail. It skips an operand, and leaves a note.
         let table = self.table;
-        if self.failures.is_none()
-            && let Some(mut operand) = take_skipped()
-        {
+        let has_node_operators = self.failures.is_none();
+        if has_node_operators && let Some(mut operand) = take_skipped() {
             if operand.key.is_empty() {
                 operand.key = self.iterator.key().unwrap_or_default().to_vec();
             }
             return Err(ScanError::Skipped { table, operand });
         }
+
         if let Some(row) = self.iterator.item() {
             return Ok(Some(row));
         }
-        let failed = |source| unreadable(self.failures, table, source);
-        self.iterator.status().map(|()| None).map_err(failed)
+        match self.iterator.status() {
+            Ok(()) => Ok(None),
+            Err(source) => Err(unreadable(self.failures, table, source)),
+        }
     }
 }
 
@@ -291,7 +295,8 @@ impl<'a, D: NodeDatabase> LiveView<'a, D> {
         table: ColumnFamily,
         range: &KeyRange,
     ) -> Result<Box<dyn RowCursor + 's>, ScanError> {
-        let (family, options) = (family(self.database, table)?, range.read_options());
+        let family = family(self.database, table)?;
+        let options = range.read_options();
         let iterator = self.snapshot.raw_iterator_cf_opt(&family, options);
         Ok(Box::new(RangeScan::over(iterator, table, None)))
     }
@@ -344,6 +349,8 @@ fn property<D: NodeDatabase>(database: &D, name: &str) -> PerTable<u64> {
 fn extents<D: NodeDatabase>(database: &D) -> Result<PerTable<Vec<Extent>>, ScanError> {
     let unreadable = |source| ScanError::from_rocksdb(Table::PerObjectBlobInfo.into(), source);
     let files = database.table_files().map_err(unreadable)?;
+
+    // RocksDB reports the range of keys for each table file, but not for memtables.
     let active = property(database, "rocksdb.num-entries-active-mem-table");
     let immutable = property(database, "rocksdb.num-entries-imm-mem-tables");
     let mut extents =

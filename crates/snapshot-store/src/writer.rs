@@ -1,7 +1,9 @@
 //! Creates a snapshot from the tables of a database.
 //!
-//! [`blocks`](crate::blocks) scans the tables, and the calling thread passes the blocks to the
-//! encoder.
+//! [`create_versioned`] does the work, and the other `create` functions wrap it. It chooses an
+//! encoder for the header's framing. Then [`blocks`](crate::blocks) scans the tables on several
+//! threads, and the calling thread passes the blocks to the encoder. In format version 2, the
+//! *marks* of invalid blobs follow the rows.
 
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
@@ -42,10 +44,11 @@ pub const MAX_THREADS: usize = 4;
 
 impl CreateOptions {
     fn threads(&self) -> usize {
-        self.threads.map_or_else(
-            || std::thread::available_parallelism().map_or(1, |n| n.get().min(MAX_THREADS)),
-            NonZeroUsize::get,
-        )
+        if let Some(threads) = self.threads {
+            return threads.get();
+        }
+        let processors = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        processors.min(MAX_THREADS)
     }
 }
 
@@ -60,12 +63,15 @@ pub fn row(
     key: &ObjectId,
 ) -> Result<Option<Record>, CreateError> {
     let value = get(database, table.into(), key.as_bytes());
-    let value = value.map_err(|source| CreateError::scan(database, source))?;
-    let record = value.map(|value| Record::decode(table, &value)).transpose();
-    record.map_err(|source| {
+    let Some(value) = value.map_err(|source| CreateError::scan(database, source))? else {
+        return Ok(None);
+    };
+
+    let record = Record::decode(table, &value).map_err(|source| {
         let key = *key;
         CreateError::entry(database, EntryError::InvalidValue { table, key, source })
-    })
+    })?;
+    Ok(Some(record))
 }
 
 /// As [`create_versioned`], for format version 1 and without a file.
@@ -99,8 +105,8 @@ pub fn create_in(
     options: &CreateOptions,
     progress: &Progress,
 ) -> Result<SnapshotSummary, CreateError> {
-    let (version, file) = (FormatVersion::V1, Some(file));
-    Ok(create_versioned(view, header, version, out, file, options, progress)?.base)
+    let version = FormatVersion::V1;
+    Ok(create_versioned(view, header, version, out, Some(file), options, progress)?.base)
 }
 
 /// Writes a snapshot of `version` with the rows in `view` to `out`. For version 2, `view` must
@@ -128,6 +134,7 @@ pub fn create_versioned(
     let rows = Rows::of(view, options.threads())?;
     let estimate = view.estimated_counts().total();
     progress.begin(estimate);
+
     let out = Output::new(out, options.content, file, progress);
     let scan_marks = |stop: &AtomicBool| {
         if version.has_marks() {
@@ -136,12 +143,14 @@ pub fn create_versioned(
             Ok(Marks::default())
         }
     };
+
     let encoder = match header {
         Header::Sealed(sealed) => Encoder::sealed_versioned(out, sealed, version),
         Header::Counted(counted) if file.is_some() => {
             Encoder::counted_later_versioned(out, counted, version)
         }
         Header::Counted(counted) => {
+            // The counts cannot be filled in later, so a first pass counts the rows and marks.
             progress.begin(estimate * 2);
             let mut counts = PerTable::default();
             let marks = rows.blocks(Framing::Counted, scan_marks, |block| {
@@ -187,6 +196,7 @@ fn encode<W: Write>(
 ) -> Result<Versioned<SnapshotSummary>, CreateError> {
     let failed = |error| CreateError::encode(rows.view, error);
     let mut encoder = encoder.map_err(failed)?;
+
     let marks = rows.blocks(encoder.framing(), scan_marks, |block| {
         encoder.append(block).map_err(failed)?;
         advance(progress, block)
@@ -194,14 +204,18 @@ fn encode<W: Write>(
     marks.for_each(rows.view, progress, |mark| {
         encoder.mark(&mark).map_err(failed)
     })?;
+
     let mut encoded = encoder.finish_versioned().map_err(failed)?;
     encoded.base.sink.out.flush().map_err(write_error)?;
-    Ok(encoded.map(|encoded| SnapshotSummary {
-        header: *header,
-        content: encoded.sink.out.finish().1,
-        digest: encoded.digest,
-        size: encoded.size,
-        counts: encoded.counts,
+    Ok(encoded.map(|encoded| {
+        let (_out, content) = encoded.sink.out.finish();
+        SnapshotSummary {
+            header: *header,
+            content,
+            digest: encoded.digest,
+            size: encoded.size,
+            counts: encoded.counts,
+        }
     }))
 }
 
@@ -245,8 +259,10 @@ pub fn create_file_versioned(
     progress: &Progress,
 ) -> Result<Versioned<SnapshotSummary>, CreateError> {
     let mut out = OutputFile::create(path, options.replace).map_err(OutputError::from)?;
+    // A compressed output has no file in which counts could be filled in later.
     let file = out.uncompressed().map_err(OutputError::from)?;
     let file = file.as_ref().map(|file| file as &dyn FileExt);
+
     let summary = create_versioned(view, header, version, &mut out, file, options, progress)?;
     out.commit().map_err(OutputError::from)?;
     Ok(summary)
