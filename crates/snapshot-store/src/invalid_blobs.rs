@@ -1,11 +1,14 @@
 //! Makes the list of invalid blobs that belongs to a snapshot from a node's tables
 //! (`docs/format.md`, "The list of invalid blobs").
 //!
-//! All nodes make the same list. A row of `aggregate_blob_info` has the epoch in which the blob was
-//! found invalid. The contract accepts such a finding only in the epoch that it names, and it
-//! begins an epoch in the transaction whose event the snapshot is taken at. So the findings before
-//! the snapshot are exactly those of earlier epochs. A node that went on still has them: no event
-//! and no garbage collection changes or removes them.
+//! A *complete* list has every blob that was found invalid before the snapshot. A *partial* list
+//! has only the invalid blobs with a certified object in the snapshot.
+//!
+//! All nodes build the same list. A row of `aggregate_blob_info` has the epoch in which the blob
+//! was reported invalid. The contract accepts a report only in the epoch that it names, and the
+//! snapshot is taken at the event that starts an epoch. So the reports before the snapshot are
+//! exactly the reports of earlier epochs. A node that has continued still has them: no event and no
+//! garbage collection changes or removes them.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -16,7 +19,7 @@ use snapshot_format::{
     PerObjectPooledBlobInfo, Table, ValueError,
 };
 
-use crate::marks::{FAMILY, InvalidBlobsScanError, for_each_mark, invalid, row_error, scan_error};
+use crate::marks::{InvalidBlobsScanError, decode_mark, for_each_mark, row_error, scan_error};
 use crate::plan::KeyRange;
 use crate::scan::TableView;
 
@@ -41,7 +44,9 @@ pub fn all_invalid_blobs(
     progress.enter(INVALID, 0);
     let mut blobs = Vec::new();
     for_each_mark(view, progress, |mark| {
-        blobs.extend((mark.epoch < epoch).then_some(mark));
+        if mark.epoch < epoch {
+            blobs.push(mark);
+        }
         Ok::<_, InvalidBlobsScanError>(())
     })?;
     Ok(InvalidBlobs::complete(epoch, blobs)?)
@@ -62,24 +67,41 @@ pub fn invalid_blobs(
     epoch: Epoch,
     progress: &Progress,
 ) -> Result<InvalidBlobs, InvalidBlobsScanError> {
-    find(view, epoch, progress, |found| {
-        if found.is_empty() {
-            return Ok(());
-        }
-        progress.enter(OBJECTS, view.estimated_counts().total());
-        for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
-            let rows = view.scan(table, &KeyRange::default());
-            let mut rows = rows.map_err(scan_error(view))?;
-            while let Some((key, value)) = rows.next().map_err(scan_error(view))? {
-                progress.check()?;
-                progress.advance(1);
-                let object = certified(table, value).map_err(row_error(view, table, key))?;
-                // Later certifications are not in the snapshot.
-                mark(found, object.filter(|(_, certified)| *certified < epoch));
+    partial_list(view, epoch, progress, |candidates| {
+        find_objects_in_view(view, epoch, candidates, progress)
+    })
+}
+
+/// Notes which `candidates` have an object in `view` that was certified before `epoch`.
+fn find_objects_in_view(
+    view: &dyn TableView,
+    epoch: Epoch,
+    candidates: &mut [Candidate],
+    progress: &Progress,
+) -> Result<(), InvalidBlobsScanError> {
+    if candidates.is_empty() {
+        return Ok(());
+    }
+
+    progress.enter(OBJECTS, view.estimated_counts().total());
+    for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
+        let rows = view.scan(table, &KeyRange::default());
+        let mut rows = rows.map_err(scan_error(view))?;
+        while let Some((key, value)) = rows.next().map_err(scan_error(view))? {
+            progress.check()?;
+            progress.advance(1);
+
+            let object = certified_object(table, value)
+                .map_err(|cause| row_error(view, table.into(), key, Some(cause)))?;
+            // Later certifications are not in the snapshot.
+            if let Some(object) = object
+                && object.certified_epoch < epoch
+            {
+                note_object(candidates, &object.blob_id);
             }
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 /// Makes the partial list for the snapshot in the file `snapshot`, from the rows of
@@ -100,18 +122,23 @@ pub fn invalid_blobs_of_snapshot(
         let path = snapshot.to_path_buf();
         return Err(InvalidBlobsScanError::Chunk { path, source });
     }
-    let mut first = Some(reader);
-    find(view, header.epoch(), progress, |found| {
+
+    // The first pass uses the open reader. Any further pass opens the file again.
+    let mut first_reader = Some(reader);
+    partial_list(view, header.epoch(), progress, |candidates| {
         // The snapshot is read even if no blob is invalid, because only a valid snapshot gets a
         // list.
-        let reader = first.take();
-        let reader = reader.map_or_else(|| SnapshotReader::open(snapshot), Ok)?;
+        let reader = match first_reader.take() {
+            Some(reader) => reader,
+            None => SnapshotReader::open(snapshot)?,
+        };
         progress.enter(SNAPSHOT, reader.length().unwrap_or_default());
         reader.decode_versioned(Hashing::File, progress, |item| {
-            if let Item::Event(Event::Entry(entry)) = item {
-                // The decoder has validated the value.
-                let object = certified(entry.table, entry.value).unwrap_or_default();
-                mark(found, object);
+            // The decoder has validated the value, so decoding it again cannot fail.
+            if let Item::Event(Event::Entry(entry)) = item
+                && let Ok(Some(object)) = certified_object(entry.table, entry.value)
+            {
+                note_object(candidates, &object.blob_id);
             }
             ControlFlow::Continue(())
         })?;
@@ -137,7 +164,7 @@ struct Candidate {
 /// Lists the invalid blobs that have a certified object. `find_objects` sets `has_object` of each
 /// blob that has one. It is called at least once, with at most [`BLOBS_PER_PASS`] blobs, ordered by
 /// ID.
-fn find(
+fn partial_list(
     view: &dyn TableView,
     epoch: Epoch,
     progress: &Progress,
@@ -147,44 +174,60 @@ fn find(
     let mut listed = Vec::new();
     loop {
         progress.enter(INVALID, 0);
-        let mut found = Vec::new();
-        while found.len() < BLOBS_PER_PASS
+        let mut candidates = Vec::new();
+        while candidates.len() < BLOBS_PER_PASS
             && let Some((key, value)) = rows.next().map_err(scan_error(view))?
         {
             progress.check()?;
             progress.advance(1);
-            let blob = invalid(key, value).map_err(row_error(view, FAMILY, key))?;
-            let blob = blob.filter(|blob| blob.epoch < epoch);
-            let has_object = false;
-            found.extend(blob.map(|blob| Candidate { blob, has_object }));
+            if let Some(blob) = decode_mark(view, key, value)?
+                && blob.epoch < epoch
+            {
+                candidates.push(Candidate {
+                    blob,
+                    has_object: false,
+                });
+            }
         }
-        find_objects(&mut found)?;
-        let is_last = found.len() < BLOBS_PER_PASS;
-        let found = found.into_iter().filter(|found| found.has_object);
-        listed.extend(found.map(|found| found.blob));
-        if is_last {
+        let is_last_pass = candidates.len() < BLOBS_PER_PASS;
+
+        find_objects(&mut candidates)?;
+        for candidate in candidates {
+            if candidate.has_object {
+                listed.push(candidate.blob);
+            }
+        }
+
+        if is_last_pass {
             return Ok(InvalidBlobs::new(epoch, listed)?);
         }
     }
 }
 
-/// Marks the blob of a certified object, if the blob is invalid.
-fn mark(found: &mut [Candidate], object: Option<(BlobId, Epoch)>) {
-    if let Some((blob_id, _)) = object
-        && let Ok(at) = found.binary_search_by_key(&blob_id, |found| found.blob.blob_id)
-    {
-        found[at].has_object = true;
+/// Notes that `blob_id` has a certified object, if it is one of the `candidates`.
+fn note_object(candidates: &mut [Candidate], blob_id: &BlobId) {
+    let found = candidates.binary_search_by_key(blob_id, |candidate| candidate.blob.blob_id);
+    if let Ok(index) = found {
+        candidates[index].has_object = true;
     }
 }
 
-/// The blob ID and the epoch of certification of the object in a row of a snapshot's table; `None`
-/// if the object is not certified, or the row is a storage pool.
-fn certified(table: Table, value: &[u8]) -> Result<Option<(BlobId, Epoch)>, ValueError> {
-    let (blob_id, epoch) = match table {
+struct CertifiedObject {
+    blob_id: BlobId,
+    certified_epoch: Epoch,
+}
+
+/// The object in a row of a snapshot's table; `None` if the object is deleted or not certified, or
+/// the row is a storage pool.
+fn certified_object(table: Table, value: &[u8]) -> Result<Option<CertifiedObject>, ValueError> {
+    let (blob_id, certified_epoch) = match table {
         Table::PerObjectBlobInfo => {
             let PerObjectBlobInfo::V1(row) = PerObjectBlobInfo::decode(value)?;
             // A deleted object keeps its row until the next garbage collection.
-            (row.blob_id, row.certified_epoch.filter(|_| !row.deleted))
+            if row.deleted {
+                return Ok(None);
+            }
+            (row.blob_id, row.certified_epoch)
         }
         Table::PerObjectPooledBlobInfo => {
             let PerObjectPooledBlobInfo::V1(row) = PerObjectPooledBlobInfo::decode(value)?;
@@ -192,5 +235,8 @@ fn certified(table: Table, value: &[u8]) -> Result<Option<(BlobId, Epoch)>, Valu
         }
         Table::StoragePoolInfo => return Ok(None),
     };
-    Ok(epoch.map(|epoch| (blob_id, epoch)))
+    Ok(certified_epoch.map(|certified_epoch| CertifiedObject {
+        blob_id,
+        certified_epoch,
+    }))
 }

@@ -1,4 +1,5 @@
-//! Reads the marks of invalid blobs, which are rows of `aggregate_blob_info`.
+//! Reads the marks of invalid blobs. A *mark* is a row of `aggregate_blob_info` that records that
+//! its blob is invalid, with the epoch and the event of that report.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use snapshot_format::{BlobId, InvalidBlob, InvalidBlobsError, NotWhole, ValueErr
 use crate::database::Database;
 use crate::scan::{ScanError, TableView, get};
 
-pub(crate) const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;
+const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;
 
 /// Why the invalid blobs of a database cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +56,7 @@ pub fn for_each_mark<E: From<InvalidBlobsScanError>>(
     scan(view, |_, _| progress.check(), on_mark)
 }
 
+/// Calls `on_row` for every row of `aggregate_blob_info`, and then `on_mark` if the row is a mark.
 fn scan<E: From<InvalidBlobsScanError>>(
     view: &dyn TableView,
     mut on_row: impl FnMut(&[u8], &[u8]) -> io::Result<()>,
@@ -63,7 +65,7 @@ fn scan<E: From<InvalidBlobsScanError>>(
     let mut rows = view.scan_aggregate().map_err(scan_error(view))?;
     while let Some((key, value)) = rows.next().map_err(scan_error(view))? {
         on_row(key, value).map_err(InvalidBlobsScanError::from)?;
-        if let Some(mark) = invalid(key, value).map_err(row_error(view, FAMILY, key))? {
+        if let Some(mark) = decode_mark(view, key, value)? {
             on_mark(mark)?;
         }
     }
@@ -132,16 +134,25 @@ pub fn mark(
     blob_id: &BlobId,
 ) -> Result<Option<InvalidBlob>, InvalidBlobsScanError> {
     let key = blob_id.as_bytes();
-    let value = get(database, FAMILY, key).map_err(scan_error(database))?;
-    value
-        .map_or(Ok(None), |value| invalid(key, &value))
-        .map_err(row_error(database, FAMILY, key))
+    let Some(value) = get(database, FAMILY, key).map_err(scan_error(database))? else {
+        return Ok(None);
+    };
+    decode_mark(database, key, &value)
 }
 
-/// The blob of a row of `aggregate_blob_info`, if it is invalid.
-pub(crate) fn invalid(key: &[u8], value: &[u8]) -> Result<Option<InvalidBlob>, Option<ValueError>> {
-    let blob_id = BlobId::new(key.try_into().map_err(|_| None)?);
-    Ok(match BlobInfo::decode(value)? {
+/// Decodes a row of `aggregate_blob_info` in `view`; `None` if its blob is valid.
+pub(crate) fn decode_mark(
+    view: &dyn TableView,
+    key: &[u8],
+    value: &[u8],
+) -> Result<Option<InvalidBlob>, InvalidBlobsScanError> {
+    let Ok(blob_id) = key.try_into().map(BlobId::new) else {
+        return Err(row_error(view, FAMILY, key, None));
+    };
+    let info =
+        BlobInfo::decode(value).map_err(|cause| row_error(view, FAMILY, key, Some(cause)))?;
+
+    Ok(match info {
         BlobInfo::V1(BlobInfoV1::Invalid { epoch, event })
         | BlobInfo::V2(BlobInfoV2::Invalid { epoch, event }) => Some(InvalidBlob {
             blob_id,
@@ -159,16 +170,17 @@ pub(crate) fn scan_error(view: &dyn TableView) -> impl Fn(ScanError) -> InvalidB
     }
 }
 
-pub(crate) fn row_error<E: Into<Option<ValueError>>>(
+/// The error for a row that cannot be decoded. `source` is `None` if the key is invalid.
+pub(crate) fn row_error(
     view: &dyn TableView,
-    family: impl Into<ColumnFamily>,
+    family: ColumnFamily,
     key: &[u8],
-) -> impl FnOnce(E) -> InvalidBlobsScanError {
-    let family = family.into();
-    move |source| InvalidBlobsScanError::Row {
+    source: Option<ValueError>,
+) -> InvalidBlobsScanError {
+    InvalidBlobsScanError::Row {
         path: view.path().to_path_buf(),
         family,
         key: key.to_vec(),
-        source: source.into(),
+        source,
     }
 }
