@@ -1,5 +1,15 @@
-//! The items that are sorted by blob ID, and their bytes in a temporary file. The bytes begin with
-//! the blob ID.
+//! The items that are sorted by blob ID, and their bytes in a temporary file. Each item has the
+//! blob ID, a *tag* byte with the kind and flags, and then these fields:
+//!
+//! | kind | fields | total bytes |
+//! |---|---|---|
+//! | [`POOLED`] | certified epoch | 37 |
+//! | [`DELETABLE`], [`COUNTED`] | certified epoch, end epoch | 41 |
+//! | [`PERMANENT`] | certified epoch, end epoch, registered epoch, object ID, event | 117 |
+//! | [`KNOWN`] | none | 33 |
+//! | [`KNOWN`] with [`INVALID`] | epoch, event | 77 |
+//!
+//! The certified epoch is always present, but only valid with the flag [`CERTIFIED`].
 
 use std::io;
 
@@ -17,26 +27,26 @@ const POOLED: u8 = 2;
 const KNOWN: u8 = 3;
 const COUNTED: u8 = 4;
 
-/// A flag in the first byte: the object is certified, or the known blob is invalid.
+/// A flag in the tag: the object is certified, or the known blob is invalid.
 const CERTIFIED: u8 = 0x80;
 const INVALID: u8 = CERTIFIED;
 
-/// A flag in the first byte: the node stores the metadata of the known blob.
+/// A flag in the tag: the node stores the metadata of the known blob.
 const STORED: u8 = 0x40;
 
-/// The length of an item by the byte after its blob ID. A table spares the processor a guess for
-/// each item.
+/// The length of an item by its tag. A lookup table avoids a mispredicted branch for each item.
 const LENGTHS: [u8; 256] = {
-    let (mut lengths, mut byte) = ([0; 256], 0);
-    while byte < lengths.len() {
-        lengths[byte] = match byte as u8 & !(CERTIFIED | STORED) {
+    let mut lengths = [0; 256];
+    let mut tag = 0;
+    while tag < lengths.len() {
+        lengths[tag] = match tag as u8 & !(CERTIFIED | STORED) {
             PERMANENT => LONGEST as u8,
             POOLED => 37,
-            KNOWN if byte as u8 & INVALID == 0 => SHORTEST as u8,
+            KNOWN if tag as u8 & INVALID == 0 => SHORTEST as u8,
             KNOWN => 77,
             _ => 41,
         };
-        byte += 1;
+        tag += 1;
     }
     lengths
 };
@@ -92,32 +102,27 @@ pub(super) const fn stand_in(certified_epoch: Option<Epoch>, end_epoch: Epoch) -
 /// Appends the bytes of a blob ID and its item to `out`.
 pub(super) fn write(blob_id: &BlobId, item: &Item, out: &mut Vec<u8>) {
     out.extend_from_slice(blob_id.as_bytes());
-    let object = match item {
-        Item::Object(object) => object,
+    match item {
+        Item::Object(object) => write_object(object, out),
         Item::Counted {
             certified_epoch,
             end_epoch,
         } => {
-            write_kind(COUNTED, *certified_epoch, out);
-            return write_epoch(*end_epoch, out);
+            write_object_start(COUNTED, *certified_epoch, out);
+            write_epoch(*end_epoch, out);
         }
-        Item::Known(known) => {
-            let invalid = known.invalid.map_or(0, |_| INVALID);
-            let stored = if known.has_metadata { STORED } else { 0 };
-            out.push(KNOWN | invalid | stored);
-            if let Some((epoch, event)) = &known.invalid {
-                write_epoch(*epoch, out);
-                write_event(event, out);
-            }
-            return;
-        }
-    };
+        Item::Known(known) => write_known(known, out),
+    }
+}
+
+fn write_object(object: &BlobObject, out: &mut Vec<u8>) {
     let kind = match object {
         BlobObject::Deletable { .. } => DELETABLE,
         BlobObject::Permanent(_) => PERMANENT,
         BlobObject::Pooled { .. } => POOLED,
     };
-    write_kind(kind, object.certified_epoch(), out);
+    write_object_start(kind, object.certified_epoch(), out);
+
     match object {
         BlobObject::Pooled { .. } => {}
         BlobObject::Deletable { end_epoch, .. } => write_epoch(*end_epoch, out),
@@ -130,9 +135,22 @@ pub(super) fn write(blob_id: &BlobId, item: &Item, out: &mut Vec<u8>) {
     }
 }
 
-fn write_kind(kind: u8, certified: Option<Epoch>, out: &mut Vec<u8>) {
-    out.push(kind | certified.map_or(0, |_| CERTIFIED));
+/// Writes the tag and the certified epoch of an object.
+fn write_object_start(kind: u8, certified: Option<Epoch>, out: &mut Vec<u8>) {
+    let flag = if certified.is_some() { CERTIFIED } else { 0 };
+    out.push(kind | flag);
     write_epoch(certified.unwrap_or_default(), out);
+}
+
+fn write_known(known: &Known, out: &mut Vec<u8>) {
+    let invalid = if known.invalid.is_some() { INVALID } else { 0 };
+    let stored = if known.has_metadata { STORED } else { 0 };
+    out.push(KNOWN | invalid | stored);
+
+    if let Some((epoch, event)) = &known.invalid {
+        write_epoch(*epoch, out);
+        write_event(event, out);
+    }
 }
 
 fn write_epoch(epoch: Epoch, out: &mut Vec<u8>) {
@@ -148,7 +166,8 @@ fn write_event(event: &EventId, out: &mut Vec<u8>) {
 #[inline]
 pub(super) fn peek(bytes: &[u8]) -> Option<(BlobId, usize)> {
     let (blob_id, rest) = bytes.split_first_chunk()?;
-    let length = usize::from(LENGTHS[usize::from(*rest.first()?)]);
+    let tag = *rest.first()?;
+    let length = usize::from(LENGTHS[usize::from(tag)]);
     (length <= bytes.len()).then_some((BlobId::new(*blob_id), length))
 }
 
@@ -156,22 +175,25 @@ pub(super) fn peek(bytes: &[u8]) -> Option<(BlobId, usize)> {
 #[inline]
 pub(super) fn read(from: &mut &[u8]) -> io::Result<(BlobId, Item)> {
     let blob_id = BlobId::new(take(from)?);
-    let [kind] = take(from)?;
-    let has = |flag: u8| kind & flag != 0;
-    if kind & !(INVALID | STORED) == KNOWN {
-        let invalid = match has(INVALID) {
-            true => Some((epoch(from)?, event(from)?)),
-            false => None,
+    let [tag] = take(from)?;
+    let has = |flag: u8| tag & flag != 0;
+
+    if tag & !(INVALID | STORED) == KNOWN {
+        let invalid = if has(INVALID) {
+            Some((epoch(from)?, event(from)?))
+        } else {
+            None
         };
-        let has_metadata = has(STORED);
         let known = Known {
             invalid,
-            has_metadata,
+            has_metadata: has(STORED),
         };
         return Ok((blob_id, Item::Known(known)));
     }
-    let certified_epoch = Some(epoch(from)?).filter(|_| has(CERTIFIED));
-    let object = match kind & !CERTIFIED {
+
+    let stored_epoch = epoch(from)?;
+    let certified_epoch = has(CERTIFIED).then_some(stored_epoch);
+    let object = match tag & !CERTIFIED {
         DELETABLE => BlobObject::Deletable {
             certified_epoch,
             end_epoch: epoch(from)?,

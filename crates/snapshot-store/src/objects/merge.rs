@@ -1,8 +1,12 @@
 //! Merges sorted runs into the order of blob IDs.
 //!
-//! The number of runs grows with the rows, and the cost of an item hardly may. A heap of runs would
-//! turn to another run for each item, and wait for memory each time once there are hundreds. So the
-//! merge goes in rounds: it takes from each run all items up to a common blob ID, and sorts these.
+//! The number of runs grows with the rows, but the cost per item should stay constant. A heap of
+//! runs would switch to another run for each item, which is a cache miss once there are hundreds.
+//! So the merge works in *rounds*:
+//!
+//! 1. Refill the buffer of each run.
+//! 2. Choose the *bound*: the smallest blob ID at which a buffer ends.
+//! 3. Take the items up to the bound from all buffers, and sort them.
 
 use std::fs::File;
 use std::ops::Range;
@@ -38,6 +42,7 @@ pub(super) fn merge<E>(
     let mut batch = [[0; LONGEST]; BATCH];
     while round.advance().map_err(&error)? {
         for places in round.places.chunks(BATCH) {
+            // A copy of a constant length is faster, so it may include bytes after the item.
             for (copy, place) in batch.iter_mut().zip(places) {
                 copy.copy_from_slice(&round.bytes[place.range().start..][..LONGEST]);
             }
@@ -49,13 +54,15 @@ pub(super) fn merge<E>(
             }
         }
     }
+
     let mut written = Checksum::default();
-    let sums = &sorted.sums[part.clone()];
-    sums.iter().for_each(|sum| written.join(*sum));
-    match read == written {
-        true => Ok(()),
-        false => Err(error(changed())),
+    for sum in &sorted.sums[part.clone()] {
+        written.join(*sum);
     }
+    if read != written {
+        return Err(error(changed()));
+    }
+    Ok(())
 }
 
 /// The items that come next of all runs.
@@ -75,11 +82,19 @@ impl<'a> Round<'a> {
         let section = |run: &Run| run.starts[part.start]..run.starts[part.end];
         let total: u64 = sorted.runs.iter().map(|run| length(&section(run))).sum();
         let share = budget as f64 / total as f64;
-        let (mut runs, mut end) = (Vec::new(), 0);
-        for run in sorted.runs.iter().filter(|run| !section(run).is_empty()) {
-            let (start, unread) = (end, section(run));
+
+        let mut runs = Vec::new();
+        let mut end = 0;
+        for run in &sorted.runs {
+            let unread = section(run);
+            if unread.is_empty() {
+                continue;
+            }
+
             let wanted = (length(&unread) as f64 * share) as u64;
-            end += wanted.clamp(MIN_BUFFER, MAX_BUFFER).min(length(&unread)) as usize;
+            let size = wanted.clamp(MIN_BUFFER, MAX_BUFFER).min(length(&unread));
+            let start = end;
+            end += size as usize;
             runs.push(RunReader {
                 file: &run.file,
                 unread,
@@ -101,9 +116,11 @@ impl<'a> Round<'a> {
         for run in &mut self.runs {
             run.fill(&mut self.bytes)?;
         }
+
         // No run has an unread item before this blob ID.
         let bound = self.runs.iter().filter_map(|run| run.last).min();
         let bound = bound.unwrap_or(BlobId::new([u8::MAX; 32]));
+
         self.places.clear();
         for run in &mut self.runs {
             let places = iter::from_fn(|| run.take(&self.bytes, &bound));
@@ -135,6 +152,7 @@ impl RunReader<'_> {
     #[inline]
     fn take(&mut self, bytes: &[u8], bound: &BlobId) -> Option<Place> {
         let (blob_id, length) = item::peek(&bytes[self.rest.clone()])?;
+        // Comparing the prefixes is faster, and decides for nearly all items.
         if prefix(&blob_id) >= prefix(bound) && blob_id > *bound {
             return None;
         }
@@ -150,6 +168,8 @@ impl RunReader<'_> {
         if self.unread.is_empty() || free < self.buffer.len() / 4 {
             return Ok(());
         }
+
+        // Move the remaining items to the front, and read more bytes after them.
         let more = length(&self.unread).min(free as u64);
         let kept_end = self.buffer.start + self.rest.len();
         bytes.copy_within(self.rest.clone(), self.buffer.start);
@@ -160,13 +180,23 @@ impl RunReader<'_> {
             read => read?,
         }
         self.unread.start += more;
-        self.last = None;
-        if !self.unread.is_empty() {
-            let mut rest = &bytes[self.rest.clone()];
-            while let Some((blob_id, length)) = item::peek(rest) {
-                (self.last, rest) = (Some(blob_id), &rest[length..]);
-            }
-        }
+
+        // A run that was read to its end does not limit the round.
+        self.last = if self.unread.is_empty() {
+            None
+        } else {
+            last_blob_id(&bytes[self.rest.clone()])
+        };
         Ok(())
     }
+}
+
+/// The blob ID of the last complete item in `items`.
+fn last_blob_id(mut items: &[u8]) -> Option<BlobId> {
+    let mut last = None;
+    while let Some((blob_id, length)) = item::peek(items) {
+        last = Some(blob_id);
+        items = &items[length..];
+    }
+    last
 }

@@ -1,10 +1,13 @@
 //! Sorts blob objects, and what else is known of blobs, by blob ID in bounded memory, so that the
 //! objects of each blob can be counted. Nothing here touches a database.
 //!
-//! A [`Sorter`] sorts items in memory and writes them as runs into a file without a name.
-//! [`groups`] merges the runs. Each run knows where the blob IDs of each first byte begin, so that
-//! threads can merge parts of the runs side by side. The parts are equally large, because blob IDs
-//! are hashes; only speed depends on that.
+//! This is an external merge sort. A [`Sorter`] collects [items](Item) in memory. Whenever its
+//! budget is used up, it sorts them and appends them to an anonymous temporary file, as a *run*.
+//! [`groups`] merges the runs.
+//!
+//! A *part* is a range of first bytes of blob IDs. Each run knows where the items of each first
+//! byte start, so that threads can merge different parts concurrently. The parts are equally large,
+//! because blob IDs are hashes; only speed depends on that.
 
 mod item;
 mod merge;
@@ -22,7 +25,7 @@ use snapshot_format::BlobId;
 
 pub(crate) use item::{Item, Known};
 use merge::merge;
-pub(crate) use sorted::{Checksum, Sorted};
+pub(crate) use sorted::{Checksum, Sorted, prefix};
 use sorted::{FIRST_BYTES, Place, Run, first_byte, sort};
 
 /// Bytes of memory in which all threads together sort objects, and later merge runs.
@@ -64,15 +67,18 @@ impl<'a> Sorter<'a> {
             let shortest = item::SHORTEST + size_of::<Place>();
             self.places.reserve_exact(self.budget / shortest + 1);
         }
+
         let start = self.bytes.len();
         item::write(blob_id, item, &mut self.bytes);
         let place = Place::new(blob_id, start..self.bytes.len());
         self.sorted.sums[first_byte(place.prefix)].add(&self.bytes[start..]);
         self.places.push(place);
-        match self.bytes.len() + size_of_val(self.places.as_slice()) < self.budget {
-            true => Ok(()),
-            false => self.write_run(),
+
+        let used = self.bytes.len() + size_of_val(self.places.as_slice());
+        if used >= self.budget {
+            self.write_run()?;
         }
+        Ok(())
     }
 
     /// Writes the last run, and returns all of them.
@@ -89,19 +95,22 @@ impl<'a> Sorter<'a> {
             Some(file) => Arc::clone(file),
             None => Arc::new(publish::unnamed_file(self.scratch)?),
         };
+        sort(&mut self.places, &self.bytes);
+
         let mut out = io::BufWriter::with_capacity(WRITE_BUFFER, &*file);
         let mut starts = Vec::with_capacity(FIRST_BYTES + 1);
-        sort(&mut self.places, &self.bytes);
         for place in &self.places {
+            // If the item has a new first byte, that byte and all skipped ones start here.
             starts.resize(first_byte(place.prefix) + 1, self.length);
             out.write_all(&self.bytes[place.range()])?;
             self.length += place.range().len() as u64;
         }
+        starts.resize(FIRST_BYTES + 1, self.length);
         self.bytes.clear();
         self.places.clear();
         out.flush()?;
         drop(out);
-        starts.resize(FIRST_BYTES + 1, self.length);
+
         self.file = Some(Arc::clone(&file));
         self.sorted.runs.push(Run { file, starts });
         Ok(())
@@ -117,13 +126,21 @@ pub(crate) fn groups<E>(
     error: impl Fn(io::Error) -> E,
     mut on_group: impl FnMut(&BlobId, &Tally, &Known) -> Result<(), E>,
 ) -> Result<(), E> {
-    let (mut tally, mut known) = (Tally::default(), Known::default());
-    let mut group = None;
+    // The blob ID whose items are being collected, and what they have shown so far.
+    let mut current: Option<BlobId> = None;
+    let mut tally = Tally::default();
+    let mut known = Known::default();
+
     merge(sorted, part, budget, error, |blob_id, item| {
-        if let Some(before) = group.replace(*blob_id).filter(|before| before != blob_id) {
-            on_group(&before, &tally, &known)?;
-            (tally, known) = Default::default();
+        if let Some(finished) = &current
+            && finished != blob_id
+        {
+            on_group(finished, &tally, &known)?;
+            tally = Tally::default();
+            known = Known::default();
         }
+        current = Some(*blob_id);
+
         match *item {
             Item::Object(object) => tally.add(&object),
             Item::Counted {
@@ -137,7 +154,11 @@ pub(crate) fn groups<E>(
         }
         Ok(())
     })?;
-    group.map_or(Ok(()), |last| on_group(&last, &tally, &known))
+
+    if let Some(last) = current {
+        on_group(&last, &tally, &known)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

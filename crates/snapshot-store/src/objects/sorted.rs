@@ -40,6 +40,7 @@ impl Checksum {
     }
 }
 
+/// Items that are ordered by blob ID, in a section of a temporary file.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) file: Arc<File>,
@@ -47,6 +48,7 @@ pub(super) struct Run {
     pub(super) starts: Vec<u64>,
 }
 
+/// The output of one or more sorters: runs that have yet to be merged.
 #[derive(Debug)]
 pub(crate) struct Sorted {
     pub(super) runs: Vec<Run>,
@@ -56,8 +58,10 @@ pub(crate) struct Sorted {
 
 impl Default for Sorted {
     fn default() -> Self {
-        let (runs, sums) = (Vec::new(), [Checksum::default(); FIRST_BYTES]);
-        Self { runs, sums }
+        Self {
+            runs: Vec::new(),
+            sums: [Checksum::default(); FIRST_BYTES],
+        }
     }
 }
 
@@ -91,7 +95,8 @@ pub(super) fn divided(wanted: u64) -> Vec<Range<usize>> {
 
 /// The first eight bytes of a blob ID as a number. Blob IDs are hashes, so it nearly always decides
 /// their order.
-pub(super) fn prefix(blob_id: &BlobId) -> u64 {
+#[inline]
+pub(crate) fn prefix(blob_id: &BlobId) -> u64 {
     let (words, _) = blob_id.as_bytes().as_chunks();
     u64::from_be_bytes(words[0])
 }

@@ -10,6 +10,7 @@ use snapshot_format::{
 
 use super::previous::Previous;
 use super::report::RestoreWarning;
+use crate::objects::prefix;
 
 /// The number of rows that are read from each table. Keys are hashes, so the first rows are as good
 /// as any.
@@ -62,13 +63,9 @@ impl BlobSample {
     #[inline]
     pub(super) fn mark_found(&self, blob_id: &BlobId) {
         // Comparing integers is faster than comparing 32 bytes, and almost always decides.
-        let start = |id: &BlobId| {
-            id.as_bytes()
-                .first_chunk()
-                .map(|it| u64::from_be_bytes(*it))
-        };
         let order = |blob: &SampledBlob| {
-            (start(&blob.id).cmp(&start(blob_id))).then_with(|| blob.id.cmp(blob_id))
+            let by_prefix = prefix(&blob.id).cmp(&prefix(blob_id));
+            by_prefix.then_with(|| blob.id.cmp(blob_id))
         };
         if let Ok(index) = self.0.binary_search_by(order) {
             self.0[index].is_found.store(true, Ordering::Relaxed);
