@@ -2,7 +2,9 @@
 //!
 //! The rows and the sorted objects are both ordered by blob ID, so one pass over both pairs them.
 
-use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily, Exact, PermanentBlobInfo, Tally};
+use node_tables::{
+    BlobInfo, BlobInfoV2, ColumnFamily, Exact, PermanentBlobInfo, Tally, ValidBlobInfoV2,
+};
 use snapshot_format::{BlobId, InvalidBlob};
 
 use super::checker::{Cause, Checker};
@@ -14,19 +16,22 @@ use crate::scan::{RangeScan, RowCursor as _};
 const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;
 
 impl Checker<'_> {
-    pub(super) fn aggregate(&mut self, sorted: &Sorted) -> Result<(), Cause> {
+    /// Compares all rows of `aggregate_blob_info` with the `sorted` objects.
+    pub(super) fn check_aggregate(&mut self, sorted: &Sorted) -> Result<(), Cause> {
         let mut rows = AggregateRows {
             scan: RangeScan::new(self.database, FAMILY, &KeyRange::default())?,
             next: None,
         };
         rows.advance(self)?;
+
         let failed = Cause::Sort;
         for part in sorted.parts() {
             groups(sorted, &part, SORT_BUDGET, failed, |blob_id, tally, _| {
                 self.progress.check()?;
                 rows.compare_before(Some(blob_id), self)?;
-                if let Some((same, info)) = &rows.next
-                    && same == blob_id
+
+                if let Some((row_id, info)) = &rows.next
+                    && row_id == blob_id
                 {
                     self.compare(blob_id, info, tally);
                     return rows.advance(self);
@@ -45,39 +50,34 @@ impl Checker<'_> {
             BlobInfo::V1(row) => row.into(),
             BlobInfo::V2(row) => row,
         };
-        let row = match info {
-            BlobInfoV2::Valid(row) => row,
-            BlobInfoV2::Invalid { epoch, event } => {
-                self.report.invalid_rows += 1;
-                if let Some(content) = &mut self.content
-                    && self.version.has_marks()
-                {
-                    let mark = InvalidBlob {
-                        blob_id: *blob_id,
-                        epoch,
-                        event_id: event,
-                    };
-                    content.item(&snapshot_format::Item::Mark(mark));
-                }
-                return;
-            }
-        };
-        let counts = [
-            row.count_deletable_total,
-            row.count_deletable_certified,
-            row.count_pooled_refs_total,
-            row.count_pooled_refs_certified,
-        ];
-        let permanent = [row.permanent_total, row.permanent_certified];
-        let count_and_end = |it: PermanentBlobInfo| (it.count.get().into(), it.end_epoch);
-        let found = Exact {
-            counts: counts.map(u64::from),
-            permanent: permanent.map(|it| it.map(count_and_end)),
-        };
-        let objects = tally.exact();
+        match info {
+            BlobInfoV2::Valid(row) => self.compare_valid(blob_id, &row, tally),
+            // The row of an invalid blob counts no objects.
+            BlobInfoV2::Invalid { epoch, event } => self.count_mark(InvalidBlob {
+                blob_id: *blob_id,
+                epoch,
+                event_id: event,
+            }),
+        }
+    }
+
+    fn count_mark(&mut self, mark: InvalidBlob) {
+        self.report.invalid_rows += 1;
+        if let Some(content) = &mut self.content
+            && self.version.has_marks()
+        {
+            content.item(&snapshot_format::Item::Mark(mark));
+        }
+    }
+
+    fn compare_valid(&mut self, blob_id: &BlobId, row: &ValidBlobInfoV2, tally: &Tally) {
         let key = blob_id.as_bytes();
-        let counts = Exact::COUNTS.into_iter().zip(objects.counts);
-        for ((field, expected), got) in counts.zip(found.counts) {
+        let in_row = numbers_of(row);
+        let from_objects = tally.exact();
+
+        for (index, field) in Exact::COUNTS.into_iter().enumerate() {
+            let expected = from_objects.counts[index];
+            let got = in_row.counts[index];
             if expected != got {
                 let problem = Problem::Count {
                     field,
@@ -87,8 +87,10 @@ impl Checker<'_> {
                 self.found(FAMILY, key, problem);
             }
         }
-        let permanent = Exact::PERMANENT.into_iter().zip(objects.permanent);
-        for ((field, expected), got) in permanent.zip(found.permanent) {
+
+        for (index, field) in Exact::PERMANENT.into_iter().enumerate() {
+            let expected = from_objects.permanent[index];
+            let got = in_row.permanent[index];
             if expected != got {
                 let problem = Problem::Permanent {
                     field,
@@ -98,13 +100,35 @@ impl Checker<'_> {
                 self.found(FAMILY, key, problem);
             }
         }
-        let (since, certified) = (row.initial_certified_epoch, found.any_certified());
+
+        let since = row.initial_certified_epoch;
+        let certified = in_row.any_certified();
         if since.is_some() != certified {
             self.found(FAMILY, key, Problem::CertifiedSince { since, certified });
         }
-        if found == Tally::default().exact() {
+
+        let counts_nothing = in_row == Tally::default().exact();
+        if counts_nothing {
             self.report.awaiting_collection += 1;
         }
+    }
+}
+
+/// The fields of `row` that the blob's objects determine exactly.
+fn numbers_of(row: &ValidBlobInfoV2) -> Exact {
+    let counts = [
+        row.count_deletable_total,
+        row.count_deletable_certified,
+        row.count_pooled_refs_total,
+        row.count_pooled_refs_certified,
+    ];
+    let count_and_end = |info: PermanentBlobInfo| (u64::from(info.count.get()), info.end_epoch);
+    Exact {
+        counts: counts.map(u64::from),
+        permanent: [
+            row.permanent_total.map(count_and_end),
+            row.permanent_certified.map(count_and_end),
+        ],
     }
 }
 
@@ -116,10 +140,10 @@ struct AggregateRows<'a> {
 
 impl AggregateRows<'_> {
     /// Moves on to the next row that decodes, and reports those that do not.
-    fn advance(&mut self, run: &mut Checker<'_>) -> Result<(), Cause> {
+    fn advance(&mut self, checker: &mut Checker<'_>) -> Result<(), Cause> {
         self.next = None;
         while let Some((key, value)) = self.scan.next()? {
-            run.report.aggregate_rows += 1;
+            checker.report.aggregate_rows += 1;
             let problem = match (<[u8; 32]>::try_from(key), BlobInfo::decode(value)) {
                 (Ok(id), Ok(info)) => {
                     self.next = Some((BlobId::new(id), info));
@@ -128,8 +152,11 @@ impl AggregateRows<'_> {
                 (Err(_), _) => Problem::KeyLength { got: key.len() },
                 (Ok(_), Err(error)) => Problem::Value(error),
             };
-            run.found(FAMILY, key, problem);
-            run.content.take_if(|_| run.version.has_marks());
+            checker.found(FAMILY, key, problem);
+            // The row may be a mark, so a digest that covers the marks is unknown.
+            if checker.version.has_marks() {
+                checker.content = None;
+            }
         }
         Ok(())
     }
@@ -138,13 +165,13 @@ impl AggregateRows<'_> {
     fn compare_before(
         &mut self,
         blob_id: Option<&BlobId>,
-        run: &mut Checker<'_>,
+        checker: &mut Checker<'_>,
     ) -> Result<(), Cause> {
         while let Some((id, info)) = &self.next
             && blob_id.is_none_or(|blob_id| id < blob_id)
         {
-            run.compare(id, info, &Tally::default());
-            self.advance(run)?;
+            checker.compare(id, info, &Tally::default());
+            self.advance(checker)?;
         }
         Ok(())
     }

@@ -27,7 +27,8 @@ pub(super) struct Checker<'a> {
     pub(super) options: &'a CheckOptions,
     pub(super) progress: &'a Progress,
     pub(super) version: FormatVersion,
-    /// `None` after a row that a snapshot cannot hold.
+    /// Computes the content digest. `None` if no digest is wanted, or after a row that a snapshot
+    /// cannot hold.
     pub(super) content: Option<ContentHasher>,
     pub(super) report: CheckReport,
     pub(super) on_violation: &'a mut dyn FnMut(&Violation),
@@ -51,12 +52,9 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Calls `check_tables`, checks the event cursors, and returns the result.
-    pub(super) fn finish(
-        mut self,
-        check_tables: impl FnOnce(&mut Self) -> Result<(), Cause>,
-    ) -> Result<CheckReport, CheckError> {
-        match check_tables(&mut self).and_then(|()| self.cursors()) {
+    /// Returns the report, or the error with which the steps of the check have ended.
+    pub(super) fn finish(self, checked: Result<(), Cause>) -> Result<CheckReport, CheckError> {
+        match checked {
             Ok(()) => Ok(CheckReport {
                 content: self.content.map(ContentHasher::finish),
                 ..self.report
@@ -72,6 +70,7 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Counts a violation, and passes it to the caller.
     pub(super) fn found(&mut self, family: ColumnFamily, key: &[u8], problem: Problem) {
         self.report.violations += 1;
         (self.on_violation)(&Violation {
@@ -82,14 +81,16 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the two tables that have a single row.
-    fn cursors(&mut self) -> Result<(), Cause> {
-        let (family, key) = (ColumnFamily::EventCursor, EVENT_CURSOR_KEY);
+    pub(super) fn check_cursors(&mut self) -> Result<(), Cause> {
+        let family = ColumnFamily::EventCursor;
+        let key = EVENT_CURSOR_KEY;
         if let Some(value) = self.single(family, key)? {
             match StoredEventCursor::decode(&value) {
                 Ok(cursor) => self.report.next_event_index = Some(cursor.next_event_index()),
                 Err(error) => self.found(family, key, Problem::Value(error)),
             }
         }
+
         let family = ColumnFamily::LatestHandledEventIndex;
         let key = LATEST_HANDLED_EVENT_INDEX_KEY;
         if let Some(value) = self.single(family, key)? {
@@ -98,6 +99,7 @@ impl<'a> Checker<'a> {
                 Err(_) => self.found(family, key, Problem::IndexLength { got: value.len() }),
             }
         }
+
         // The two indexes are not compared. Either may be ahead: the cursor moves over events in
         // order, and waits for each blob that is still being fetched.
         Ok(())

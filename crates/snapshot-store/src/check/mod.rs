@@ -1,8 +1,11 @@
 //! Checks whether the tables of a database agree with each other (`docs/tables.md`).
 //!
-//! First each row is checked by itself. Then the objects of each blob ID are counted and compared
-//! with its row of `aggregate_blob_info`. Objects are sorted on disk, so memory is bounded. Nothing
-//! is written into the database.
+//! 1. `rows` checks each row of the snapshot's tables, and passes the objects to a sorter.
+//! 2. `aggregate` counts the objects of each blob ID, and compares them with the blob's row of
+//!    `aggregate_blob_info`.
+//! 3. `checker` checks the event cursors.
+//!
+//! Objects are sorted on disk, so memory is bounded. Nothing is written into the database.
 
 mod aggregate;
 mod checker;
@@ -12,7 +15,7 @@ mod rows;
 use snapshot_file::Progress;
 use snapshot_format::{ContentHasher, FormatVersion, Table};
 
-use self::checker::Checker;
+use self::checker::{Cause, Checker};
 pub use self::report::{CheckError, CheckOptions, CheckReport, Problem, Violation};
 pub(crate) use self::rows::check_owned;
 use crate::database::{self, Database, OpenError, OpenWarning};
@@ -65,18 +68,23 @@ pub(crate) fn check_rows(
     progress.begin(database.estimated_counts().total());
     let mut content = ContentHasher::new();
     content.item(&snapshot_format::Item::Version(version));
-    let run = Checker {
+    let mut checker = Checker {
         version,
         content: Some(content),
         ..Checker::new(database, options, progress, on_violation)
     };
-    run.finish(|run| {
-        let mut sorter = Sorter::new(&options.scratch, SORT_BUDGET);
-        run.objects(&Table::ALL, |id, object| {
-            sorter.push(&id, &Item::counted(object))
-        })?;
-        run.aggregate(&sorter.finish()?)
-    })
+
+    let checked = check_all_tables(&mut checker);
+    checker.finish(checked)
+}
+
+fn check_all_tables(checker: &mut Checker<'_>) -> Result<(), Cause> {
+    let mut sorter = Sorter::new(&checker.options.scratch, SORT_BUDGET);
+    checker.check_tables(&Table::ALL, |blob_id, object| {
+        sorter.push(&blob_id, &Item::counted(object))
+    })?;
+    checker.check_aggregate(&sorter.finish()?)?;
+    checker.check_cursors()
 }
 
 /// Checks only the storage pools, their objects and the event cursors. A restore cannot check these
@@ -87,8 +95,13 @@ pub(crate) fn check_pools_and_cursors(
     progress: &Progress,
 ) -> Result<CheckReport, CheckError> {
     let tables = [Table::PerObjectPooledBlobInfo, Table::StoragePoolInfo];
-    Checker::new(database, options, progress, &mut |_| {})
-        .finish(|run| run.objects(&tables, |_, _| Ok(())))
+    let mut only_count = |_: &Violation| {};
+    let mut checker = Checker::new(database, options, progress, &mut only_count);
+
+    let checked = checker
+        .check_tables(&tables, |_, _| Ok(()))
+        .and_then(|()| checker.check_cursors());
+    checker.finish(checked)
 }
 
 /// Refuses a database that lacks a file of any column family, as no node can start on it. The
@@ -101,8 +114,8 @@ fn require_files(database: &Database) -> Result<(), OpenError> {
     for family in manifest.families.values() {
         match database::require_family_files(database.path(), family) {
             // Slivers may be in another directory. The tables that were opened are in this one.
-            Err(OpenError::OtherPath { .. }) => {}
-            found => drop(found?),
+            Ok(_) | Err(OpenError::OtherPath { .. }) => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(())

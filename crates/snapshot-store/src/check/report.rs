@@ -66,7 +66,8 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (family, problem) = (self.family, &self.problem);
+        let family = self.family;
+        let problem = &self.problem;
         write!(f, "{family} {}: {problem}", family.key_text(&self.key))
     }
 }

@@ -25,12 +25,11 @@ type Pools = HashMap<ObjectId, Option<Epoch>>;
 impl Checker<'_> {
     /// Checks each row of `tables`, and passes the objects that count in `aggregate_blob_info` to
     /// `on_object`.
-    pub(super) fn objects(
+    pub(super) fn check_tables(
         &mut self,
         tables: &[Table],
         mut on_object: impl FnMut(BlobId, BlobObject) -> io::Result<()>,
     ) -> Result<(), Cause> {
-        let epoch = self.options.epoch;
         let mut pools = self.first_pools()?;
         for &table in tables {
             let family = ColumnFamily::from(table);
@@ -39,45 +38,62 @@ impl Checker<'_> {
                 self.progress.check()?;
                 self.report.rows[table] += 1;
                 self.progress.advance(1);
-                let (id, record) = match decode(table, key, value) {
-                    Ok(row) => row,
-                    Err(problem) => {
-                        self.found(family, key, problem);
-                        self.content = None;
-                        continue;
-                    }
-                };
-                if let Some(content) = &mut self.content {
-                    content.row(table, &id, value);
-                }
-                let database = self.database;
-                let mut found = |problem| self.found(family, key, problem);
-                let object = match record {
-                    Record::PerObjectBlobInfo(row) => {
-                        check_owned(&row, epoch, found);
-                        BlobObject::owned(id, &row)
-                    }
-                    Record::PerObjectPooledBlobInfo(row) => {
-                        let PerObjectPooledBlobInfo::V1(v1) = &row;
-                        check_certification(v1.registered_epoch, v1.certified_epoch, &mut found);
-                        let pool = v1.storage_pool_id;
-                        match end_of_pool(database, pool, &mut pools)? {
-                            Some(end) => check_ended(end, epoch, found),
-                            None => found(Problem::NoPool { pool }),
-                        }
-                        Some(BlobObject::pooled(&row))
-                    }
-                    Record::StoragePoolInfo(StoragePoolInfo::V1(pool)) => {
-                        check_lifetime(pool.start_epoch, pool.end_epoch, epoch, found);
-                        None
-                    }
-                };
-                if let Some((blob_id, object)) = object {
+
+                if let Some((blob_id, object)) = self.check_row(table, key, value, &mut pools)? {
                     on_object(blob_id, object)?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Checks one row, and adds it to the content digest. Returns the row's object with its blob
+    /// ID, if the object counts in `aggregate_blob_info`.
+    #[inline]
+    fn check_row(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: &[u8],
+        pools: &mut Pools,
+    ) -> Result<Option<(BlobId, BlobObject)>, ScanError> {
+        let family = ColumnFamily::from(table);
+        let (id, record) = match decode(table, key, value) {
+            Ok(row) => row,
+            Err(problem) => {
+                self.found(family, key, problem);
+                self.content = None;
+                return Ok(None);
+            }
+        };
+        if let Some(content) = &mut self.content {
+            content.row(table, &id, value);
+        }
+
+        let epoch = self.options.epoch;
+        let database = self.database;
+        let mut found = |problem| self.found(family, key, problem);
+        match record {
+            Record::PerObjectBlobInfo(row) => {
+                check_owned(&row, epoch, found);
+                Ok(BlobObject::owned(id, &row))
+            }
+            Record::PerObjectPooledBlobInfo(row) => {
+                let PerObjectPooledBlobInfo::V1(v1) = &row;
+                check_certification(v1.registered_epoch, v1.certified_epoch, &mut found);
+                // A pooled object ends with its pool.
+                let pool = v1.storage_pool_id;
+                match end_of_pool(database, pool, pools)? {
+                    Some(end) => check_ended(end, epoch, found),
+                    None => found(Problem::NoPool { pool }),
+                }
+                Ok(Some(BlobObject::pooled(&row)))
+            }
+            Record::StoragePoolInfo(StoragePoolInfo::V1(pool)) => {
+                check_lifetime(pool.start_epoch, pool.end_epoch, epoch, found);
+                Ok(None)
+            }
+        }
     }
 
     /// Reads the first pools by one scan. Without a block cache, each lookup would read a whole
@@ -107,7 +123,9 @@ pub(crate) fn check_owned(
     let PerObjectBlobInfo::V1(row) = row;
     check_lifetime(row.registered_epoch, row.end_epoch, epoch, &mut found);
     check_certification(row.registered_epoch, row.certified_epoch, &mut found);
-    if let (true, Some(epoch)) = (row.deleted, epoch) {
+    if row.deleted
+        && let Some(epoch) = epoch
+    {
         found(Problem::Deleted { epoch });
     }
 }
@@ -120,13 +138,17 @@ fn check_lifetime(begin: Epoch, end: Epoch, epoch: Option<Epoch>, mut found: imp
 }
 
 fn check_ended(end: Epoch, epoch: Option<Epoch>, found: impl FnOnce(Problem)) {
-    if let Some(epoch) = epoch.filter(|epoch| end <= *epoch) {
+    if let Some(epoch) = epoch
+        && end <= epoch
+    {
         found(Problem::Ended { end, epoch });
     }
 }
 
 fn check_certification(registered: Epoch, certified: Option<Epoch>, found: impl FnOnce(Problem)) {
-    if let Some(certified) = certified.filter(|certified| *certified < registered) {
+    if let Some(certified) = certified
+        && certified < registered
+    {
         found(Problem::CertifiedBeforeRegistered {
             certified,
             registered,
@@ -152,10 +174,13 @@ fn end_of_pool(
     Ok(end)
 }
 
-/// The end epoch in a row of `storage_pool_info`. An invalid row is reported once, and not with
-/// each of its objects.
+/// The end epoch in a row of `storage_pool_info`.
 fn end_epoch(row: &[u8]) -> Epoch {
-    StoragePoolInfo::decode(row).map_or(Epoch(u32::MAX), |StoragePoolInfo::V1(pool)| pool.end_epoch)
+    match StoragePoolInfo::decode(row) {
+        Ok(StoragePoolInfo::V1(pool)) => pool.end_epoch,
+        // An invalid pool never ends, so that it is reported once and not with each of its objects.
+        Err(_) => Epoch(u32::MAX),
+    }
 }
 
 fn decode(table: Table, key: &[u8], value: &[u8]) -> Result<(ObjectId, Record), Problem> {
