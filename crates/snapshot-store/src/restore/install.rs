@@ -1,9 +1,12 @@
 //! Installs finished SST files as the tables of a new database, or of one whose other column
 //! families stay.
 //!
-//! RocksDB takes over the files in a working copy of the database, which begins with the manifest
-//! alone. The files of the copy are then moved into the database's directory, and one rename of
-//! `CURRENT` switches to them (ADR 0008).
+//! 1. [`WorkingCopy::ingest`] creates a *working copy* of the database, which starts with the
+//!    manifest alone. RocksDB ingests the SST files there, into new column families. The old ones
+//!    are dropped from the copy's manifest.
+//! 2. [`WorkingCopy::open`] lets the caller read the new tables back.
+//! 3. [`WorkingCopy::switch`] moves the copy's files into the database's directory, and one rename
+//!    of `CURRENT` switches to them (ADR 0008).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -52,6 +55,8 @@ impl<'a> WorkingCopy<'a> {
         let loss = target.loss.as_ref();
         let target = target.path.as_path();
         let copy = staging.path.join("db");
+
+        // `before` and `after` are the manifests of the database and of the finished copy.
         let before = match action {
             Action::Replace => Some(rocksdb_logs::read_manifest(target).map_err(OpenError::from)?),
             _ => None,
@@ -59,6 +64,7 @@ impl<'a> WorkingCopy<'a> {
         let copied = copy_manifest(before.as_ref(), &copy, staging.first);
         copied.map_err(cannot("write into", &copy))?;
         replace_families(target, before.as_ref(), &copy, files, options, progress)?;
+
         let after = rocksdb_logs::read_manifest(&copy).map_err(OpenError::from)?;
         if let Some(before) = &before {
             require_same_others(&copy, before, &after)?;
@@ -150,58 +156,81 @@ fn replace_families(
     restore: &RestoreOptions,
     progress: &Progress,
 ) -> Result<(), RestoreError> {
+    let options = copy_options(copy, before.is_none())?;
+    let old_names = before.map(old_names).unwrap_or_default();
+
+    // All existing column families must be opened, the replaced ones under their temporary names.
+    let mut descriptors = Vec::new();
+    let mut new_families: Vec<&str> = state::replaced().collect();
+    if let Some(before) = before {
+        for (id, family) in &before.families {
+            let name = old_names.get(id).unwrap_or(&family.name);
+            let options = existing_family_options(family, restore);
+            descriptors.push(ColumnFamilyDescriptor::new(name, options));
+            if state::is_shard_status(&family.name) {
+                new_families.push(&family.name);
+            }
+        }
+    }
+    // These options only ingest files. A block cache would keep the first and the last block of
+    // each.
+    for name in &new_families {
+        descriptors.push(ColumnFamilyDescriptor::new(*name, scan_options()));
+    }
+    let db = Db::open_cf_descriptors(&options, copy, descriptors)
+        .map_err(|source| explain(target, Damage::NONE, source))?;
+
+    let mut ingest = IngestExternalFileOptions::default();
+    ingest.set_move_files(true);
+    for name in new_families {
+        progress.check().map_err(cannot("create", copy))?;
+        let files = files.iter().filter(|file| file.family == name);
+        let paths: Vec<&PathBuf> = files.map(|file| &file.path).collect();
+        if !paths.is_empty()
+            && let Some(handle) = db.cf_handle(name)
+        {
+            db.ingest_external_file_cf_opts(handle, &ingest, paths)
+                .map_err(cannot("ingest SST files into", copy))?;
+        }
+    }
+    drop(db);
+
+    rocksdb_logs::drop_column_families(copy, old_names.into_keys())
+        .map_err(cannot("drop the previous tables of", copy))
+}
+
+/// The options to open the working copy `copy` for writing. `is_new` if it has no manifest yet.
+fn copy_options(copy: &Path, is_new: bool) -> Result<Options, RestoreError> {
     // The copy lacks the table files of the other column families, so RocksDB must not look for
     // them.
     let options_dir = copy.with_file_name("options");
     let options = fs::create_dir(&options_dir)
         .and_then(|()| options_with("skip_checking_sst_file_sizes_on_db_open=true", &options_dir));
     let mut options = options.map_err(cannot("make", &options_dir))?;
+
     options.set_paranoid_checks(false);
-    options.create_if_missing(before.is_none());
+    options.create_if_missing(is_new);
     options.set_skip_stats_update_on_db_open(true);
     limit_open_files(&mut options);
     options.set_max_file_opening_threads(1);
     options.create_missing_column_families(true);
-    let old_names = before.map(old_names).unwrap_or_default();
-    let present = before.iter().flat_map(|before| &before.families);
-    let old = present.clone().map(|(id, family)| {
-        let mut options = (restore.other_families.of(&family.name))
-            .unwrap_or_else(|| placeholder_options(family));
-        options.set_disable_auto_compactions(true);
-        ColumnFamilyDescriptor::new(old_names.get(id).unwrap_or(&family.name), options)
-    });
-    let shards = present.map(|(_, family)| family.name.as_str());
-    let shards = shards.filter(|name| state::is_shard_status(name));
-    let names: Vec<&str> = state::replaced().chain(shards).collect();
-    // These options only ingest files. A block cache would keep the first and the last block of
-    // each.
-    let new = names
-        .iter()
-        .map(|name| ColumnFamilyDescriptor::new(*name, scan_options()));
-    let db = Db::open_cf_descriptors(&options, copy, old.chain(new))
-        .map_err(|source| explain(target, Damage::NONE, source))?;
-    let mut ingest = IngestExternalFileOptions::default();
-    ingest.set_move_files(true);
-    for name in names {
-        progress.check().map_err(cannot("create", copy))?;
-        let files = files.iter().filter(|file| file.family == name);
-        let paths: Vec<&PathBuf> = files.map(|file| &file.path).collect();
-        if let (false, Some(handle)) = (paths.is_empty(), db.cf_handle(name)) {
-            db.ingest_external_file_cf_opts(handle, &ingest, paths)
-                .map_err(cannot("ingest SST files into", copy))?;
-        }
-    }
-    drop(db);
-    rocksdb_logs::drop_column_families(copy, old_names.into_keys())
-        .map_err(cannot("drop the previous tables of", copy))
+    Ok(options)
+}
+
+/// The caller's options for an existing column family, or placeholders. It is never compacted.
+fn existing_family_options(family: &Family, restore: &RestoreOptions) -> Options {
+    let given = restore.other_families.of(&family.name);
+    let mut options = given.unwrap_or_else(|| placeholder_options(family));
+    options.set_disable_auto_compactions(true);
+    options
 }
 
 /// Options for a column family that is opened, but neither read nor written.
 fn placeholder_options(family: &Family) -> Options {
     let mut options = Options::default();
     options.set_level_compaction_dynamic_level_bytes(false);
-    // This is RocksDB's own reverse order. Of any other comparator only the name is right, but no
-    // key is compared here.
+    // RocksDB checks only the comparator's name, and no key is compared here. The function is right
+    // for RocksDB's own reverse order.
     if ![BYTEWISE, ""].contains(&&*family.comparator) {
         options.set_comparator(&*family.comparator, Box::new(|a, b| b.cmp(a)));
     }
@@ -218,23 +247,34 @@ fn require_same_others(
     before: &Manifest,
     after: &Manifest,
 ) -> Result<(), RestoreError> {
-    let is_same = |was: &Family, is: &Family| {
-        (&was.name, &was.comparator) == (&is.name, &is.comparator)
-            && (was.log_number, &was.tables) == (is.log_number, &is.tables)
-            // A new manifest lacks the blob files that hold no value any more.
-            && was.blob_files().eq(is.blob_files())
-    };
-    let differs = |(id, was): &(&u32, &Family)| match after.families.get(id) {
-        Some(is) => state::is_replaced(&was.name) || !is_same(was, is),
-        None => !state::is_replaced(&was.name),
-    };
-    let differing = before.families.iter().filter(differs);
-    let families: Vec<_> = differing.map(|(_, was)| was.name.clone()).collect();
+    let mut families = Vec::new();
+    for (id, was) in &before.families {
+        let is = after.families.get(id);
+        let is_as_expected = if state::is_replaced(&was.name) {
+            // The new column family of this name has another ID.
+            is.is_none()
+        } else {
+            is.is_some_and(|is| is_same_family(was, is))
+        };
+        if !is_as_expected {
+            families.push(was.name.clone());
+        }
+    }
+
     if families.is_empty() && before.min_log_number == after.min_log_number {
         return Ok(());
     }
     let path = copy.to_path_buf();
     Err(RestoreError::Differs { path, families })
+}
+
+fn is_same_family(was: &Family, is: &Family) -> bool {
+    was.name == is.name
+        && was.comparator == is.comparator
+        && was.log_number == is.log_number
+        && was.tables == is.tables
+        // A new manifest lacks the blob files that hold no value any more.
+        && was.blob_files().eq(is.blob_files())
 }
 
 /// Links the files of the default column family into the working copy, because RocksDB always opens

@@ -1,12 +1,13 @@
-//! Finishes restores that released versions began and that were interrupted. Restores of this
-//! version leave nothing of the kind.
+//! Finishes interrupted restores of older releases of this tool. The current release leaves none of
+//! these files.
 //!
-//! - The first version replaced tables in place. Until they were complete, the database had the
+//! - The first release replaced tables in place. Until they were complete, the database had the
 //!   file [`UNFINISHED_FILE`] and the directory [`WORKING`].
-//! - Later versions changed a clone in a directory beside the database. The clone then took the
-//!   place of the database by one rename or by two; a run that was killed between two left the only
-//!   database in that directory. The marker in the directory is empty until the clone is complete.
-//!   It then ends with a word that says whether the old database is kept.
+//! - Later releases changed a clone, `<database>.restore.tmp/db`. The clone then replaced the
+//!   database by one rename or by two. A run that was killed between two renames left no database
+//!   in the target, and the original in `<database>.restore.tmp/old`. The *marker* is the file
+//!   [`UNFINISHED_FILE`] in that working directory. It is empty until the clone is complete, and
+//!   then has one line, which ends in ` keep` if the old database is to be kept.
 
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
@@ -27,7 +28,8 @@ const WORKING: &str = "restore.tmp";
 /// complete now, and syncs the directory. The working directory was removed last, so it can be
 /// there without the other marker.
 pub(super) fn remove_markers(target: &Path) -> Result<(), RestoreError> {
-    let (file, dir) = (target.join(UNFINISHED_FILE), target.join(WORKING));
+    let file = target.join(UNFINISHED_FILE);
+    let dir = target.join(WORKING);
     if exists(&dir.join(UNFINISHED_FILE)).map_err(cannot("read", &dir))? {
         filesystem::remove_tree(&dir).map_err(cannot("remove", &dir))?;
     }
@@ -62,37 +64,56 @@ fn find_leftover(target: &Path, keep_old: bool) -> io::Result<Leftover> {
     let Some(marker) = if_exists(fs::read_to_string(dir.join(UNFINISHED_FILE)))? else {
         return Ok(Leftover::Nothing);
     };
-    let is_database = |path: &Path| exists(&path.join("CURRENT"));
-    let (new, old) = (dir.join("db"), dir.join("old"));
     let Some(marker) = marker.strip_suffix('\n') else {
         // The clone was not complete, so the database was not touched yet.
         return Ok(Leftover::Waste);
     };
+
+    let old = dir.join("old");
+    let new = dir.join("db");
     let found = match (is_database(&old)?, is_database(&new)?) {
         (true, _) => old,
         (false, true) => new.clone(),
         (false, false) => return Ok(Leftover::Waste),
     };
+
     if is_database(target)? {
-        let is_related = identity(target).is_some_and(|it| identity(&found) == Some(it));
-        let numbers = (manifest_number(&found), manifest_number(target));
-        return Ok(match numbers {
-            (Some(found_number), Some(number)) if is_related => {
-                let is_kept = keep_old || marker.ends_with(" keep");
-                // A clone has a manifest with a higher number than its original.
-                match found_number < number && is_kept {
-                    true => Leftover::Old(found),
-                    false => Leftover::Waste,
-                }
-            }
-            _ => Leftover::Unknown(found),
-        });
+        let is_kept = keep_old || marker.ends_with(" keep");
+        return Ok(compare_with_target(found, target, is_kept));
     }
     if exists(target)? {
         return Ok(Leftover::Unknown(found));
     }
+
+    // The run was killed between its two renames. The clone is preferred: it has the new tables.
     let is_clone = is_database(&new)? && identity(&new) == identity(&found);
     Ok(Leftover::Unnamed(if is_clone { new } else { found }))
+}
+
+/// Classifies the database `found` in the working directory, if `target` has a database too.
+/// `is_kept` says whether the old database is to be kept.
+fn compare_with_target(found: PathBuf, target: &Path, is_kept: bool) -> Leftover {
+    let is_related = identity(target).is_some_and(|id| identity(&found) == Some(id));
+    let found_number = manifest_number(&found);
+    let target_number = manifest_number(target);
+    let (Some(found_number), Some(target_number)) = (found_number, target_number) else {
+        return Leftover::Unknown(found);
+    };
+    if !is_related {
+        return Leftover::Unknown(found);
+    }
+
+    // A clone has a manifest with a higher number than its original.
+    let is_original = found_number < target_number;
+    if is_original && is_kept {
+        Leftover::Old(found)
+    } else {
+        Leftover::Waste
+    }
+}
+
+fn is_database(dir: &Path) -> io::Result<bool> {
+    exists(&dir.join("CURRENT"))
 }
 
 /// The ID that RocksDB gave the database in `dir`. Its copies have the same.
@@ -127,8 +148,9 @@ pub(super) fn is_unnamed(target: &Path) -> Result<bool, RestoreError> {
 /// if the run still works.
 pub(super) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> {
     let dir = working_dir(target);
-    // NFS locks only files that are open for writing.
     let read = cannot("read", &dir);
+
+    // NFS locks only files that are open for writing.
     let marker = if_exists(File::options().write(true).open(dir.join(UNFINISHED_FILE)));
     let Some(marker) = marker.map_err(&read)? else {
         // A run that was killed before it made the marker left an empty directory. Only such a one
@@ -140,9 +162,12 @@ pub(super) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> 
         TryLockError::WouldBlock => Obstacle::Busy.at(&dir).into(),
         TryLockError::Error(source) => cannot("lock", &dir)(source),
     })?;
+
     if let Leftover::Unnamed(database) = find_leftover(target, keep_old).map_err(&read)? {
         publish::publish_dir(&database, target)?;
     }
+
+    // The rename above changes what is left.
     match find_leftover(target, keep_old).map_err(&read)? {
         Leftover::Old(old) => staging::name_old(&old, target)?,
         Leftover::Waste => {}

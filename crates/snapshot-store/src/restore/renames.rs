@@ -87,7 +87,9 @@ pub(super) fn record(
     let path = target.join(RestoreRecord::FILE);
     let has_stale = renames(warnings).next().is_some();
     let old = RestoreRecord::read(target).unwrap_or_default();
-    if let Some(record) = record.filter(|_| has_stale || old.is_none_or(|it| it.lacks_marks)) {
+    let needs_record = has_stale || old.is_none_or(|old| old.lacks_marks);
+
+    if needs_record && let Some(record) = record {
         let mut file = AtomicFile::create(&path, Replace::Allow)?;
         file.append(&record.encode().map_err(cannot("write", &path))?)?;
         file.commit()?;

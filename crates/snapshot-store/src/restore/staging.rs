@@ -5,10 +5,16 @@
 //! RocksDB finds the files of a database through `CURRENT` alone, and ignores this directory. The
 //! files that a restore moves into the database have higher numbers than all others there, so the
 //! next run recognises and removes those of a killed one.
+//!
+//! 1. [`Staging::make`] creates the directory with its [`MARKER`].
+//! 2. [`keep`] links or copies the old database into it, if that is to be kept.
+//! 3. [`Staging::switch`] renames `CURRENT`. From then on, the database has the new tables.
+//! 4. [`clear`] removes the directory: after the switch, after a failure, or in the next run if
+//!    this one is killed. So it learns from the files alone whether the switch has happened.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -18,8 +24,7 @@ use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::renames;
 use super::report::{KEEPING, RestoreWarning};
 use super::state::is_replaced;
-use crate::database::OpenError;
-use crate::database::WORKING as NAME;
+use crate::database::{OpenError, WORKING};
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
 use snapshot_file::filesystem::{Owner, is_immutable};
 use snapshot_file::lock::HeldLock;
@@ -58,16 +63,20 @@ pub(super) struct Staging {
 /// The owner of new files in `target`: that of the database there, or of the directory in which a
 /// new one appears.
 fn owner(target: &Path) -> io::Result<Owner> {
-    let current = fs::metadata(target.join("CURRENT")).map(|it| Owner::of(&it));
-    current.or_else(|_| Ok(Owner::of_parent(&fs::metadata(first_dir(target))?, false)))
+    if let Ok(current) = fs::metadata(target.join("CURRENT")) {
+        return Ok(Owner::of(&current));
+    }
+    let dir = fs::metadata(first_dir(target))?;
+    Ok(Owner::of_parent(&dir, false))
 }
 
 /// The directory in which a restore makes its first file or directory: `target` if that exists,
 /// otherwise its parent.
 fn first_dir(target: &Path) -> &Path {
-    match target.is_dir() {
-        true => target,
-        false => filesystem::parent(target),
+    if target.is_dir() {
+        target
+    } else {
+        filesystem::parent(target)
     }
 }
 
@@ -82,7 +91,7 @@ pub(super) fn may_give_owner(target: &Path) -> bool {
 /// Whether `file` is in the working directory of a restore to `target`, which will be removed.
 pub(super) fn contains(target: &Path, file: &Path) -> bool {
     file.canonicalize()
-        .is_ok_and(|file| file.starts_with(target.join(NAME)))
+        .is_ok_and(|file| file.starts_with(target.join(WORKING)))
 }
 
 /// Where [`RestoreOptions::keep_old`](super::RestoreOptions::keep_old) puts the old database of
@@ -94,7 +103,8 @@ pub fn kept(target: &Path) -> PathBuf {
     let parent = filesystem::parent(target);
     let can_leave = !filesystem::is_mount_point(target).unwrap_or(true)
         && filesystem::require_writable_dir(parent).is_ok();
-    if can_leave { parent } else { target }.join(name)
+    let dir = if can_leave { parent } else { target };
+    dir.join(name)
 }
 
 /// Renames `old`, the old database of `target`, to the path at which it is kept.
@@ -108,62 +118,81 @@ pub(super) fn name_old(old: &Path, target: &Path) -> Result<(), RestoreError> {
 
 /// Whether a restore to `target` is running.
 pub(super) fn is_held(target: &Path) -> Result<bool, RestoreError> {
-    let marker = target.join(NAME).join(MARKER);
-    let locked = if_exists(File::open(&marker)).and_then(|marker| {
-        let locked = marker.map(|marker| marker.try_lock_shared());
-        Ok(locked.transpose()?)
-    });
-    match locked {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(true),
-        locked => locked.map(|_| false).map_err(cannot("read", &marker)),
+    let marker = target.join(WORKING).join(MARKER);
+    let read = cannot("read", &marker);
+    let file = match if_exists(File::open(&marker)) {
+        Ok(Some(file)) => file,
+        Ok(None) => return Ok(false),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(true),
+        Err(error) => return Err(read(error)),
+    };
+
+    match file.try_lock_shared() {
+        Ok(()) => Ok(false),
+        Err(TryLockError::WouldBlock) => Ok(true),
+        Err(TryLockError::Error(error)) => Err(read(error)),
     }
 }
 
 /// Whether a killed restore has left its working directory in `target`.
 pub(super) fn is_left(target: &Path) -> io::Result<bool> {
-    exists(&target.join(NAME))
+    exists(&target.join(WORKING))
 }
 
 /// The obstacle if this user may not remove the working directory that another user's killed
 /// restore left in `target`.
 pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
-    let path = target.join(NAME);
+    let path = target.join(WORKING);
     let error = filesystem::require_writable_dir(&path).err()?;
     let is_empty = fs::read_dir(&path).is_ok_and(|mut files| files.next().is_none());
-    (error.kind() == io::ErrorKind::PermissionDenied && !is_empty)
-        .then(|| Obstacle::NoPermission.at(&path))
+    if error.kind() != io::ErrorKind::PermissionDenied || is_empty {
+        return None;
+    }
+    Some(Obstacle::NoPermission.at(&path))
 }
 
 /// Finds an obstacle to a new database in `target`, which has no `CURRENT`. That is a file of
 /// another database, unless a killed restore left it, or any other file: the directory is then used
 /// for something else. Hidden files do not count, nor do other files in the root of a file system.
 pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
-    let marker = fs::read_to_string(target.join(NAME).join(MARKER)).unwrap_or_default();
+    let marker = fs::read_to_string(target.join(WORKING).join(MARKER)).unwrap_or_default();
     let first = first_number(&marker).unwrap_or(u64::MAX);
-    let mut other = None;
-    for entry in if_exists(fs::read_dir(target))?.into_iter().flatten() {
+    let Some(entries) = if_exists(fs::read_dir(target))? else {
+        return Ok(None);
+    };
+
+    let mut has_other_files = false;
+    for entry in entries {
         let entry = entry?;
         let name = entry.file_name();
-        match number(&name) {
-            Some(number) if number < first => {
+        if let Some(number) = number(&name) {
+            // A killed restore has created the files from `first` on.
+            if number < first {
                 return Ok(Some(Obstacle::NoCurrent.at(&entry.path())));
             }
-            Some(_) => {}
-            None if name == "LOCK" || name.as_encoded_bytes().starts_with(b".") => {}
-            None if entry.file_type()?.is_dir() => {}
-            None => other = Some(Obstacle::NotEmpty.at(target)),
+            continue;
+        }
+
+        let is_hidden = name.as_encoded_bytes().starts_with(b".");
+        if name != "LOCK" && !is_hidden && !entry.file_type()?.is_dir() {
+            has_other_files = true;
         }
     }
-    Ok(other.filter(|_| !filesystem::is_mount_point(target).unwrap_or(false)))
+
+    if has_other_files && !filesystem::is_mount_point(target).unwrap_or(false) {
+        return Ok(Some(Obstacle::NotEmpty.at(target)));
+    }
+    Ok(None)
 }
 
 impl Staging {
     /// Removes what a killed run left in `target`, and makes the working directory. `lock` is the
     /// lock of the database there; `None` begins a new database.
     pub(super) fn make(target: &Path, lock: Option<HeldLock>) -> Result<Self, RestoreError> {
-        let path = target.join(NAME);
+        let path = target.join(WORKING);
         let made_target = !exists(target).map_err(cannot("read", target))?;
         let owner = owner(target).map_err(cannot("read", target))?;
+
         let lock = match lock {
             Some(lock) => lock,
             None => {
@@ -176,8 +205,11 @@ impl Staging {
                 held
             }
         };
+
         clear(target)?;
         let first = 1 + largest_number(target).map_err(cannot("read", target))?;
+
+        // The value exists before the directory does, so that a failure below cleans up.
         let mut staging = Self {
             marker: None,
             path,
@@ -201,13 +233,16 @@ impl Staging {
         fs::create_dir(&self.path)?;
         let mut marker = File::create_new(self.path.join(MARKER))?;
         marker.try_lock()?;
+
         writeln!(marker, "{}", self.first)?;
         // If the manifest cannot be read, the restore fails later.
-        let families = rocksdb_logs::read_manifest(&self.target).map(|it| it.families);
-        let mut families = families.into_iter().flatten();
-        if let Some((id, family)) = families.find(|(_, family)| is_replaced(&family.name)) {
-            writeln!(marker, "{id} {}", family.name)?;
+        if let Ok(manifest) = rocksdb_logs::read_manifest(&self.target) {
+            let mut families = manifest.families.iter();
+            if let Some((id, family)) = families.find(|(_, family)| is_replaced(&family.name)) {
+                writeln!(marker, "{id} {}", family.name)?;
+            }
         }
+
         marker.sync_all()?;
         filesystem::sync_dir(&self.path)?;
         filesystem::sync_dir(&self.target)?;
@@ -227,6 +262,7 @@ impl Staging {
             return Err(Obstacle::Started.at(&self.target).into());
         }
         self.obsolete = obsolete_tables(&self.target).unwrap_or_default();
+
         let current = self.target.join("CURRENT");
         let next = self.path.join("CURRENT");
         let write = |path: &Path, content: &[u8]| -> io::Result<()> {
@@ -305,9 +341,9 @@ fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
         Err(error) => return Err(error),
     }
     match File::create_new(target.join("LOCK")) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         Ok(file) => owner.give_if_permitted(&file).map(drop),
-        Err(_) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(error) => Err(error),
     }
 }
 
@@ -315,18 +351,47 @@ fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
 /// was to keep the old one, the old one is renamed first, as is the record of the restore. The
 /// caller holds the lock of the database.
 pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
-    let path = target.join(NAME);
+    let path = target.join(WORKING);
     let read = cannot("read", target);
     if !is_left(target).map_err(&read)? {
         return Ok(());
     }
     renames::undo_renames(target)?;
+
     let marker = if_exists(fs::read_to_string(path.join(MARKER))).map_err(&read)?;
     let marker = marker.unwrap_or_default();
     // Without `CURRENT` there is no database, so no file is needed.
     let has_current = exists(&target.join("CURRENT")).map_err(&read)?;
-    let manifest = has_current.then(|| rocksdb_logs::read_manifest(target));
-    let manifest = manifest.transpose().map_err(OpenError::from)?;
+    let manifest = if has_current {
+        rocksdb_logs::read_manifest(target).map_err(OpenError::from)?
+    } else {
+        Manifest::default()
+    };
+
+    move_or_remove_record(target, has_current)?;
+
+    let old = path.join(OLD);
+    if has_current && has_switched(&marker, &manifest) && exists(&old).map_err(&read)? {
+        name_old(&old, target)?;
+    }
+
+    // A manifest with a higher number is the new one of that run, or of a node that has removed all
+    // other files.
+    if let Some(first) = first_number(&marker)
+        && manifest.number < first
+    {
+        remove_added_files(target, &manifest, first)?;
+    }
+
+    filesystem::remove_tree(&path).map_err(cannot("remove", &path))?;
+    filesystem::sync_dir(target).map_err(cannot("sync", target))
+}
+
+/// Moves the [`RestoreRecord`] from the working directory into the database if the switch has made
+/// it valid, and otherwise removes it.
+fn move_or_remove_record(target: &Path, has_current: bool) -> Result<(), RestoreError> {
+    let path = target.join(WORKING);
+    let read = cannot("read", target);
     let record = path.join(RestoreRecord::FILE);
     if has_current && RestoreRecord::unmoved(target).map_err(&read)?.is_some() {
         fs::rename(&record, target.join(RestoreRecord::FILE)).map_err(cannot("rename", &record))?;
@@ -336,34 +401,37 @@ pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
         fs::remove_file(&record).map_err(cannot("remove", &record))?;
         filesystem::sync_dir(&path).map_err(cannot("sync", &path))?;
     }
-    let old = path.join(OLD);
-    if let (Some((id, name)), Some(manifest)) = (replaced_family(&marker), &manifest)
-        && manifest.families.get(&id).is_none_or(|it| it.name != name)
-        && exists(&old).map_err(&read)?
-    {
-        name_old(&old, target)?;
-    }
-    // A manifest with a higher number is the new one of that run, or of a node that has removed all
-    // other files.
-    let manifest = manifest.unwrap_or_default();
-    if let Some(first) = first_number(&marker).filter(|first| manifest.number < *first) {
-        let live = live_tables(&manifest);
-        for (number, name) in numbered_files(target).map_err(&read)? {
-            let file = target.join(&name);
-            let is_leftover = match file.extension().and_then(OsStr::to_str) {
-                Some("sst") => !live.contains(&number),
-                // Only a node writes anything into a log.
-                Some("log") => fs::metadata(&file).is_ok_and(|log| log.len() == 0),
-                Some("dbtmp") => true,
-                _ => name.as_encoded_bytes().starts_with(b"MANIFEST-"),
-            };
-            if number >= first && is_leftover {
-                fs::remove_file(&file).map_err(cannot("remove", &file))?;
-            }
+    Ok(())
+}
+
+/// Whether the run that wrote `marker` has replaced the tables: the old column family that it names
+/// is gone from the database's `manifest`.
+fn has_switched(marker: &str, manifest: &Manifest) -> bool {
+    let Some((id, name)) = replaced_family(marker) else {
+        return false;
+    };
+    let family = manifest.families.get(&id);
+    family.is_none_or(|family| family.name != name)
+}
+
+/// Removes the files that a run added to `target` before a switch that did not happen. Their
+/// numbers start at `first`. A node may have run since, and its files stay.
+fn remove_added_files(target: &Path, manifest: &Manifest, first: u64) -> Result<(), RestoreError> {
+    let live = live_tables(manifest);
+    for (number, name) in numbered_files(target).map_err(cannot("read", target))? {
+        let file = target.join(&name);
+        let is_leftover = match file.extension().and_then(OsStr::to_str) {
+            Some("sst") => !live.contains(&number),
+            // Only a node writes anything into a log.
+            Some("log") => fs::metadata(&file).is_ok_and(|log| log.len() == 0),
+            Some("dbtmp") => true,
+            _ => name.as_encoded_bytes().starts_with(b"MANIFEST-"),
+        };
+        if number >= first && is_leftover {
+            fs::remove_file(&file).map_err(cannot("remove", &file))?;
         }
     }
-    filesystem::remove_tree(&path).map_err(cannot("remove", &path))?;
-    filesystem::sync_dir(target).map_err(cannot("sync", target))
+    Ok(())
 }
 
 /// The table files in `target` that its manifest knows as deleted, or as those of a dropped column
@@ -375,10 +443,16 @@ fn obsolete_tables(target: &Path) -> Option<Vec<PathBuf>> {
     let TableFiles::Compared { unreferenced, .. } = compared else {
         return None;
     };
-    let mut tables = numbered_files(target).ok()?;
-    tables.retain(|(number, name)| !live.contains(number) && **name == *format!("{number:06}.sst"));
-    let tables = tables.into_iter().map(|(_, name)| target.join(name));
-    Some(tables.filter(|file| !unreferenced.contains(file)).collect())
+
+    let mut obsolete = Vec::new();
+    for (number, name) in numbered_files(target).ok()? {
+        let is_table = *name == *format!("{number:06}.sst");
+        let file = target.join(name);
+        if is_table && !live.contains(&number) && !unreferenced.contains(&file) {
+            obsolete.push(file);
+        }
+    }
+    Some(obsolete)
 }
 
 fn live_tables(manifest: &Manifest) -> BTreeSet<u64> {
@@ -443,6 +517,7 @@ pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(),
             copy(&file, &to).map_err(cannot("copy", &file))?;
         }
     }
+
     let given = File::open(old).and_then(|old| Owner::of(&like).give_if_permitted(&old));
     let synced = given.and_then(|_| filesystem::sync_dir(old));
     synced.map_err(cannot("sync", old))
