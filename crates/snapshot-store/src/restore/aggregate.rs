@@ -3,6 +3,7 @@
 //! [`objects`](crate::objects) groups the objects by blob ID. [`node_tables`] has the rules for the
 //! row of each group.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{mem, thread};
@@ -86,30 +87,20 @@ impl Rebuilt {
         let threads = threads.min(parts.len());
         let budget = SORT_BUDGET / threads;
         let next_part = AtomicUsize::new(0);
-        let write = || -> Result<Self, RestoreError> {
+
+        // Each thread takes parts until none is left.
+        let work = || -> Result<Self, RestoreError> {
             let mut rebuilt = Self::default();
-            let failed = sort_error(dir.path);
             while let Some(part) = parts.get(next_part.fetch_add(1, Ordering::Relaxed)) {
-                let mut writer = SstWriter::new(dir);
-                let (mut unreported, mut row) = (0, Vec::new());
-                groups(sorted, part, budget, &failed, |blob_id, tally, known| {
-                    progress.check().map_err(&failed)?;
-                    row.clear();
-                    rebuilt.row(*blob_id, tally, known)?.encode_into(&mut row);
-                    rebuilt.checksum.add_row(blob_id.as_bytes(), &row);
-                    unreported += tally.objects();
-                    if unreported >= PROGRESS_STEP {
-                        progress.advance(mem::take(&mut unreported));
-                    }
-                    writer.put(FAMILY, blob_id.as_bytes(), &row)
-                })?;
-                progress.advance(unreported);
-                rebuilt.files.extend(writer.finish()?);
+                if let Err(error) = rebuilt.write_part(sorted, part, budget, dir, progress) {
+                    // The other threads take no further part.
+                    next_part.store(parts.len(), Ordering::Relaxed);
+                    return Err(error);
+                }
             }
             Ok(rebuilt)
         };
-        // If a thread fails, the others take no further part.
-        let work = || write().inspect_err(|_| next_part.store(parts.len(), Ordering::Relaxed));
+
         thread::scope(|scope| {
             let mut rebuilt = Self::default();
             for worker in limits::spawn_up_to(scope, threads, work).map_err(OpenError::from)? {
@@ -119,6 +110,39 @@ impl Rebuilt {
         })
     }
 
+    /// Writes the rows of one `part` of `sorted`, which is merged in `budget` bytes of memory.
+    fn write_part(
+        &mut self,
+        sorted: &Sorted,
+        part: &Range<usize>,
+        budget: usize,
+        dir: &SstDir<'_>,
+        progress: &Progress,
+    ) -> Result<(), RestoreError> {
+        let failed = sort_error(dir.path);
+        let mut writer = SstWriter::new(dir);
+        let mut row = Vec::new();
+        let mut unreported = 0;
+
+        groups(sorted, part, budget, &failed, |blob_id, tally, known| {
+            progress.check().map_err(&failed)?;
+            row.clear();
+            self.row(*blob_id, tally, known)?.encode_into(&mut row);
+            self.checksum.add_row(blob_id.as_bytes(), &row);
+
+            unreported += tally.objects();
+            if unreported >= PROGRESS_STEP {
+                progress.advance(mem::take(&mut unreported));
+            }
+            writer.put(FAMILY, blob_id.as_bytes(), &row)
+        })?;
+
+        progress.advance(unreported);
+        self.files.extend(writer.finish()?);
+        Ok(())
+    }
+
+    /// Builds the row of a blob, and counts it in the summary.
     fn row(
         &mut self,
         blob_id: BlobId,
@@ -127,10 +151,13 @@ impl Rebuilt {
     ) -> Result<BlobInfo, RestoreError> {
         let row = tally.row_of_known(known.invalid);
         let mut row = row.map_err(|source| RestoreError::TooManyObjects { blob_id, source })?;
-        let (has_objects, is_valid) = (tally.objects() > 0, !row.is_invalid());
+        let has_objects = tally.objects() > 0;
+        let is_valid = !row.is_invalid();
         row.set_metadata_stored(known.has_metadata);
+
         if has_objects {
-            let (summary, doubts) = (&mut self.summary, tally.doubts());
+            let summary = &mut self.summary;
+            let doubts = tally.doubts();
             summary.rows += 1;
             summary.pooled_rows += u64::from(matches!(row, BlobInfo::V2(_)));
             summary.objects += tally.objects();
@@ -138,6 +165,7 @@ impl Rebuilt {
             summary.permanent_certified_event_in_doubt +=
                 u64::from(doubts.permanent_certified_event);
         }
+
         self.blobs.invalid += u64::from(!is_valid);
         self.blobs.certified += u64::from(is_valid && tally.exact().any_certified());
         self.blobs.without_objects += u64::from(is_valid && !has_objects);
@@ -147,12 +175,15 @@ impl Rebuilt {
     fn join(&mut self, other: Self) {
         self.files.extend(other.files);
         self.checksum.join(other.checksum);
-        let (summary, more) = (&mut self.summary, other.summary);
+
+        let summary = &mut self.summary;
+        let more = other.summary;
         summary.rows += more.rows;
         summary.pooled_rows += more.pooled_rows;
         summary.objects += more.objects;
         summary.permanent_total_event_in_doubt += more.permanent_total_event_in_doubt;
         summary.permanent_certified_event_in_doubt += more.permanent_certified_event_in_doubt;
+
         self.blobs.certified += other.blobs.certified;
         self.blobs.invalid += other.blobs.invalid;
         self.blobs.without_objects += other.blobs.without_objects;

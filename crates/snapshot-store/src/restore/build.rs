@@ -1,8 +1,10 @@
 //! Writes the tables of a snapshot as SST files while it verifies the snapshot, and then the tables
 //! that follow from them. The target is not changed.
 //!
-//! One thread reads the snapshot and cuts it into parts. Others take the parts in order, and write
-//! each as a file.
+//! In [`write_tables`], the calling thread reads the snapshot, and its [`Feed`] splits the rows
+//! into [parts](Part). Each [`SstWorker`] thread takes the next part, writes it as an SST file, and
+//! sorts its objects by blob ID. [`write_derived_tables`] then builds `aggregate_blob_info` from
+//! the sorted objects.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -12,7 +14,9 @@ use std::{io, iter, mem, thread};
 
 use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily};
 use snapshot_file::{Hashing, Progress, SnapshotSummary};
-use snapshot_format::{BlobId, Entry, Epoch, InvalidBlob, ObjectId, Table, Versioned};
+use snapshot_format::{
+    BlobId, Entry, Epoch, InvalidBlob, InvalidBlobs, ObjectId, Table, Versioned,
+};
 
 use super::aggregate::{Rebuilt, sort_error};
 use super::error::{RestoreError, cannot};
@@ -47,14 +51,24 @@ pub(super) enum Scope {
 
 /// Where the marks of invalid blobs come from.
 #[derive(Clone, Copy)]
-pub(super) enum Marks<'a> {
+pub(super) enum MarkSource<'a> {
     /// The snapshot has all marks. One more would make every later snapshot of the node differ.
     Snapshot,
     /// The marks are those in this list, and any others in the previous database.
     ListAndPrevious(&'a [InvalidBlob]),
 }
 
-impl<'a> Marks<'a> {
+impl<'a> MarkSource<'a> {
+    pub(super) fn of(
+        snapshot: &Versioned<SnapshotSummary>,
+        list: Option<&'a InvalidBlobs>,
+    ) -> Self {
+        if snapshot.version.has_marks() {
+            return Self::Snapshot;
+        }
+        Self::ListAndPrevious(list.map(InvalidBlobs::blobs).unwrap_or_default())
+    }
+
     pub(super) const fn listed(self) -> &'a [InvalidBlob] {
         match self {
             Self::Snapshot => &[],
@@ -65,11 +79,12 @@ impl<'a> Marks<'a> {
     /// Whether a mark in the previous database stays. The list is the same on all nodes, so it
     /// takes precedence.
     fn keeps_old(self, blob_id: &BlobId) -> bool {
-        matches!(
-            self,
-            Self::ListAndPrevious(listed)
-                if listed.binary_search_by_key(blob_id, |it| it.blob_id).is_err()
-        )
+        match self {
+            Self::Snapshot => false,
+            Self::ListAndPrevious(listed) => listed
+                .binary_search_by_key(blob_id, |mark| mark.blob_id)
+                .is_err(),
+        }
     }
 }
 
@@ -93,6 +108,7 @@ pub(super) fn write_tables(
         Scope::AllTables => Hashing::FileAndContent,
         Scope::SnapshotTablesOnly => Hashing::File,
     };
+
     // With a capacity of 0, sending a part waits until a thread takes it.
     let (parts, next_parts) = mpsc::sync_channel(0);
     let (reuse, emptied) = mpsc::channel();
@@ -110,31 +126,27 @@ pub(super) fn write_tables(
         emptied,
         part: Part::new(None, 0, Vec::new()),
     };
+
     progress.enter(BUILDING, source.length().unwrap_or_default());
     thread::scope(|threads| {
-        let work = move || {
-            // Dropping the receiver ends the reader and the other threads.
-            let give_up = |_: &RestoreError| drop(job.parts().take());
-            job.write().inspect_err(give_up)
-        };
-        let workers = limits::spawn_up_to(threads, target.options.threads(), work);
+        let workers = limits::spawn_up_to(threads, target.options.threads(), move || job.run());
         let workers = workers.map_err(OpenError::from)?;
+
         let read = source.read(hashing, progress, |row| match row {
             Row::Entry(entry) => feed.push(Some(entry.table), &entry.key, entry.value),
             Row::Mark(mark) => feed.push(None, &mark.key(), &mark.value()),
         });
-        // Sends the last rows. The part that this begins stays empty, so its table does not matter.
-        feed.hand_over(None);
-        drop(feed);
-        let mut written = Written::default();
+        feed.finish();
+
         // The error of a thread comes first: the reader has ended because of it.
+        let mut written = Written::default();
         for worker in workers {
             let more = worker.join().unwrap_or(Err(RestoreError::Thread))?;
             written.files.extend(more.files);
             written.sorted.join(more.sorted);
             written.counts.join(more.counts);
         }
-        read.map(|snapshot| (snapshot, written))
+        Ok((read?, written))
     })
 }
 
@@ -162,16 +174,29 @@ impl SstWorker<'_> {
         self.parts().as_ref()?.recv().ok()
     }
 
+    /// Writes parts until there are no more. After an error, all other threads stop too.
+    fn run(&self) -> Result<Written, RestoreError> {
+        let written = self.write();
+        if written.is_err() {
+            // Dropping the receiver ends the reader and the other threads.
+            *self.parts() = None;
+        }
+        written
+    }
+
     fn write(&self) -> Result<Written, RestoreError> {
         let path = self.dir.path;
         let target = self.target;
         let mut writer = SstWriter::new(self.dir);
         let mut sorter = Sorter::new(path, SORT_BUDGET / target.options.threads());
         let mut counts = Counts::default();
+
         while let Some(mut part) = self.next_part() {
+            // The length of a stream was not known in advance, so the space is checked as it grows.
             if let Some(finding) = too_little_space(&target.path, yet_needed(part.before)) {
                 return Err(finding.into());
             }
+
             for (key, value) in part.rows() {
                 let Some(table) = part.table else {
                     self.write_mark(&key, value, &mut writer, &mut sorter)?;
@@ -186,6 +211,7 @@ impl SstWorker<'_> {
                     sorted.map_err(sort_error(path))?;
                 }
             }
+
             let cancelled = self.progress.check();
             cancelled.map_err(cannot("write into", path))?;
             // The next part need not follow this one: other threads take the parts in between.
@@ -194,6 +220,7 @@ impl SstWorker<'_> {
             // Sending fails once the reader has ended, which needs no more memory.
             let _ = self.reuse.send(part.rows);
         }
+
         Ok(Written {
             files: writer.finish()?,
             sorted: sorter.finish().map_err(sort_error(path))?,
@@ -299,6 +326,12 @@ impl Feed {
         ControlFlow::Continue(())
     }
 
+    /// Sends the last rows, and closes the channel, so that the threads end.
+    fn finish(mut self) {
+        // The next part stays empty, so its table does not matter.
+        self.hand_over(None);
+    }
+
     /// Sends the rows so far, and begins a part of `table`. Returns whether a thread took the rows.
     fn hand_over(&mut self, table: Option<Table>) -> bool {
         let before = self.part.before + self.part.rows.len() as u64;
@@ -314,7 +347,7 @@ impl Feed {
 /// while it is changed.
 pub(super) fn write_derived_tables(
     mut written: Written,
-    marks: Marks<'_>,
+    marks: MarkSource<'_>,
     target: &mut Target,
     preflight: &mut Preflight,
     path: &Path,
@@ -325,14 +358,19 @@ pub(super) fn write_derived_tables(
     let warnings = &mut preflight.warnings;
     let known = sort_known_blobs(marks, previous.as_ref(), warnings, path, progress);
     written.sorted.join(known.map_err(sort_error(path))?);
+
     let dir = SstDir::new(path);
     let mut rebuilt = Rebuilt::make(&written.sorted, &dir, target.options.threads(), progress)?;
+
     let mut writer = SstWriter::new(&dir);
     let mut rows = state::rows(preflight.resume);
-    rows.extend(previous.iter().flat_map(Previous::progress_rows));
+    if let Some(previous) = &previous {
+        rows.extend(previous.progress_rows());
+    }
     for row in rows {
         writer.put(&row.family, row.key, &row.value)?;
     }
+
     rebuilt.files.extend(written.files);
     rebuilt.files.extend(writer.finish()?);
     Ok(rebuilt)
@@ -340,7 +378,7 @@ pub(super) fn write_derived_tables(
 
 /// Sorts what the list of invalid blobs and the previous database record about blobs.
 fn sort_known_blobs(
-    marks: Marks<'_>,
+    marks: MarkSource<'_>,
     previous: Option<&Previous>,
     warnings: &mut Vec<RestoreWarning>,
     dir: &Path,

@@ -221,8 +221,8 @@ obstacles! {
 impl Obstacle {
     /// The finding that this is wrong with `path`.
     pub(crate) fn at(self, path: &Path) -> Finding {
-        let (path, what) = (path.to_path_buf(), self);
-        Finding::Path { path, what }
+        let path = path.to_path_buf();
+        Finding::Path { path, what: self }
     }
 }
 

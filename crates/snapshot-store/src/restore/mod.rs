@@ -13,6 +13,11 @@
 //! 5. [`Built::install`] reads the tables back and switches the database to them. Only this stage
 //!    changes the target.
 //!
+//! The *target* is the database's directory. An *obstacle*, or [`Finding`], is a failed
+//! precondition; they are collected, so that the user sees all at once. A *mark* records that a
+//! blob is invalid. A snapshot of format version 1 has no marks, so they come from a list or from
+//! the replaced database.
+//!
 //! A node that links this crate calls [`condition`] before it opens its database, and passes the
 //! options of column families with a custom comparator as [`RestoreOptions::other_families`].
 
@@ -113,6 +118,7 @@ pub fn recover(
         return Ok(());
     }
     legacy::finish(&target, options.keep_old)?;
+
     // The preflight reports a database that cannot be locked.
     if staging::is_left(&target).map_err(cannot("read", &target))?
         && !staging::is_held(&target)?

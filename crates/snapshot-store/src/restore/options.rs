@@ -114,12 +114,15 @@ impl ToldCursor {
         let is_known = own.event_id.is_some() || own.element_index > 0;
         let event_id = agree(own.event_id, self.event_id)?;
         let next = agree(is_known.then_some(own.element_index), self.next_event_index)?;
+
         match (event_id, next) {
+            // The node replays the event that began the epoch, so it resumes one event earlier.
             (Some(event_id), Some(next)) => Ok(Some(StoredEventCursor::V1 {
                 event_id,
                 next_event_index: next.saturating_sub(1),
             })),
             (Some(_), None) => Err(CursorError::NoIndex),
+            // An index without an event is a mistake only if the caller gave it.
             (None, Some(_)) if self.next_event_index.is_some() => Err(CursorError::NoEvent),
             (None, _) => Ok(None),
         }

@@ -1,5 +1,9 @@
 //! The first stages of a restore: [`Destination`] examines the target, and [`Plan`] adds the
 //! snapshot and reads it.
+//!
+//! A repeated restore may find its tables in the target already, and then writes none. Some
+//! obstacles only prevent writing. They wait in `Preflight::work_findings` until it is certain that
+//! the target does not have the tables.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -8,7 +12,7 @@ use snapshot_file::{Hashing, Progress};
 use snapshot_format::{Epoch, Framing, InvalidBlob, InvalidBlobs, marks_size};
 
 use super::aggregate::Rebuilt;
-use super::build::{self, Scope, Written};
+use super::build::{self, Scope};
 use super::error::{Finding, RestoreError};
 use super::legacy;
 use super::options::RestoreOptions;
@@ -47,11 +51,13 @@ impl Destination {
         progress: &Progress,
     ) -> Result<Self, RestoreError> {
         let mut preflight = Preflight::new(target::resolve(target)?);
-        preflight
-            .findings
-            .extend(legacy::obstacle(&preflight.target)?);
+        if let Some(finding) = legacy::obstacle(&preflight.target)? {
+            preflight.findings.push(finding);
+        }
+
+        let target = Target::examine(options, &mut preflight, progress)?;
         Ok(Self(Run {
-            target: Target::examine(options, &mut preflight, progress)?,
+            target,
             list: None,
             chain_epoch: None,
             lacks_marks: false,
@@ -65,13 +71,11 @@ impl Destination {
     ///
     /// [`RestoreError::Refused`].
     pub fn require_clear(&mut self) -> Result<(), RestoreError> {
-        let Run {
-            target, preflight, ..
-        } = &mut self.0;
-        if !(target.previous.as_ref()).is_some_and(Previous::is_catching_up) {
-            preflight.findings.append(&mut preflight.work_findings);
+        let run = &mut self.0;
+        if !run.target.may_be_restored() {
+            run.preflight.add_work_findings();
         }
-        preflight.require_clear()
+        run.preflight.require_clear()
     }
 
     /// Examines the header of `source`. `chain_epoch` is the network's current epoch, for the
@@ -82,18 +86,24 @@ impl Destination {
             chain_epoch,
             ..self.0
         };
-        let (target, preflight) = (&mut run.target, &mut run.preflight);
-        let (epoch, length) = (source.header().epoch(), source.length().unwrap_or_default());
+        let target = &mut run.target;
+        let preflight = &mut run.preflight;
+        let epoch = source.header().epoch();
+        let length = source.length().unwrap_or_default();
+
         preflight.check_header(&source, &target.options);
         preflight.check_size(0, length);
         preflight.check_work(&target.options, length);
         // Without the state that a restore writes, the database cannot have these tables already.
         if target.restored_at(preflight.resume).is_none() {
-            preflight.findings.append(&mut preflight.work_findings);
+            preflight.add_work_findings();
         }
+
         run.lacks_marks = !source.version().has_marks();
         if let Some(previous) = &target.previous {
-            run.lacks_marks &= !previous.has_all_marks(preflight.resume);
+            if previous.has_all_marks(preflight.resume) {
+                run.lacks_marks = false;
+            }
             target.sample = BlobSample::of(previous, epoch);
             preflight.warnings.extend(previous.goes_back(epoch));
         }
@@ -126,10 +136,10 @@ impl Plan {
     /// scan `aggregate_blob_info`.
     #[must_use]
     pub fn kept_marks(&self) -> KeptMarks {
-        let previous = self.run.target.previous.as_ref();
-        previous.map_or(KeptMarks::None, |it| {
-            it.kept_marks(self.run.preflight.resume)
-        })
+        match &self.run.target.previous {
+            Some(previous) => previous.kept_marks(self.run.preflight.resume),
+            None => KeptMarks::None,
+        }
     }
 
     /// The marks that the target has now, as far as they can be read, ordered by blob ID. This
@@ -151,12 +161,15 @@ impl Plan {
         if self.source.version().has_marks() {
             return self;
         }
+
         if blobs.is_complete() {
             let size = marks_size(Framing::Counted, blobs.blobs().len() as u64);
             self.run.preflight.check_size(0, size);
             self.run.lacks_marks = false;
         }
-        let (list, snapshot) = (blobs.epoch(), self.source.header().epoch());
+
+        let list = blobs.epoch();
+        let snapshot = self.source.header().epoch();
         if list != snapshot {
             let finding = Finding::InvalidBlobsEpoch { list, snapshot };
             self.run.preflight.findings.push(finding);
@@ -190,6 +203,7 @@ impl Plan {
         let Self { source, mut run } = self;
         let epoch = source.header().epoch();
         let length = source.length().unwrap_or_default();
+
         let mut counts = Counts::default();
         progress.enter(READING, length);
         let snapshot = source.read(Hashing::FileAndContent, progress, |row| {
@@ -200,6 +214,7 @@ impl Plan {
             }
             ControlFlow::Continue(())
         })?;
+
         // A compressed file or a stream has more bytes than its length shows.
         run.preflight.check_size(length, snapshot.size);
         run.decide(snapshot, counts, progress)
@@ -228,6 +243,7 @@ impl Plan {
                 work: Work::Unneeded,
             });
         }
+
         let Self { source, mut run } = self;
         let target = &mut run.target;
         let staging = Staging::make(&target.path, target.lock.take())?;
@@ -236,6 +252,7 @@ impl Plan {
         }
         let (snapshot, written) =
             build::write_tables(source, scope, target, &staging.path, progress)?;
+
         let mut verified = run.decide(snapshot, written.counts, progress)?;
         verified.require_clear()?;
         let work = match verified.preflight().action {
@@ -249,17 +266,19 @@ impl Plan {
     pub(crate) fn load(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
         let scope = Scope::SnapshotTablesOnly;
         let Tables { verified, work } = self.build_scope(scope, progress)?;
-        let work = work.then(|_, Written { files, .. }| {
+
+        // No derived tables are added.
+        let work = work.then(|_dir, written| {
             Ok(Rebuilt {
-                files,
+                files: written.files,
                 ..Rebuilt::default()
             })
         })?;
-        Built {
+        let built = Built {
             verified,
             work,
             scope,
-        }
-        .install(progress)
+        };
+        built.install(progress)
     }
 }

@@ -70,15 +70,28 @@ impl Preflight {
     }
 
     pub(super) fn require_clear(&mut self) -> Result<(), RestoreError> {
-        match mem::take(&mut self.findings) {
-            findings if findings.is_empty() => Ok(()),
-            findings => Err(RestoreError::Refused { findings }),
+        if self.findings.is_empty() {
+            return Ok(());
         }
+        let findings = mem::take(&mut self.findings);
+        Err(RestoreError::Refused { findings })
     }
 
-    /// Adds an error to the findings, so that the user learns of all obstacles at once.
-    pub(super) fn note<T, E: Into<Finding>>(&mut self, found: Result<T, E>) -> Option<T> {
-        found.map_err(|error| self.findings.push(error.into())).ok()
+    /// Turns the `work_findings` into obstacles, once it is certain that tables must be written.
+    pub(super) fn add_work_findings(&mut self) {
+        self.findings.append(&mut self.work_findings);
+    }
+
+    /// Returns the value of `result`. An error is added to the findings instead, so that the user
+    /// learns of all obstacles at once.
+    pub(super) fn note<T, E: Into<Finding>>(&mut self, result: Result<T, E>) -> Option<T> {
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.findings.push(error.into());
+                None
+            }
+        }
     }
 
     /// Adds a finding if `what` of the snapshot is not the `expected` one.
@@ -88,13 +101,15 @@ impl Preflight {
         expected: Option<T>,
         got: &T,
     ) {
-        let expected = expected.filter(|expected| expected != got);
-        let wrong = expected.map(|expected| Finding::Unexpected {
-            what,
-            expected: expected.to_string(),
-            got: got.to_string(),
-        });
-        self.findings.extend(wrong);
+        if let Some(expected) = expected
+            && expected != *got
+        {
+            self.findings.push(Finding::Unexpected {
+                what,
+                expected: expected.to_string(),
+                got: got.to_string(),
+            });
+        }
     }
 
     /// Checks that the header is the expected one, and that a node can resume from it.
@@ -102,17 +117,22 @@ impl Preflight {
         // These findings come before the findings about the target.
         let earlier = mem::take(&mut self.findings);
         self.compare("epoch", options.expect_epoch, &source.header().epoch());
+
         let resume = options.cursor.resume(source.header());
         self.resume = self.note(resume).flatten();
         if let Some(next) = self.resume.map(|cursor| cursor.next_event_index())
-            && let Some(first) = options.first_available_event.filter(|it| *it > next)
+            && let Some(first) = options.first_available_event
+            && first > next
         {
             self.findings.push(Finding::EventsGone { first, next });
         }
-        let files = source.files.iter();
-        let inside = files.filter(|file| staging::contains(&self.target, file));
-        self.findings
-            .extend(inside.map(|file| Obstacle::Temporary.at(file)));
+
+        for file in &source.files {
+            if staging::contains(&self.target, file) {
+                self.findings.push(Obstacle::Temporary.at(file));
+            }
+        }
+
         self.findings.extend(earlier);
     }
 
@@ -127,10 +147,13 @@ impl Preflight {
         self.findings.extend(earlier);
     }
 
+    /// Checks that `needed` bytes are free. The result replaces any earlier one.
     pub(super) fn check_space(&mut self) {
-        self.findings.retain(|it| !matches!(it, Finding::Space(_)));
         self.findings
-            .extend(too_little_space(&self.target, self.needed));
+            .retain(|finding| !matches!(finding, Finding::Space(_)));
+        if let Some(finding) = too_little_space(&self.target, self.needed) {
+            self.findings.push(finding);
+        }
     }
 
     /// Checks the free space again if `actual` bytes of rows are restored, and only `estimated`
@@ -146,27 +169,32 @@ impl Preflight {
     /// Finds the obstacles that do not matter if the target already has the tables of this snapshot
     /// of `length` bytes.
     pub(super) fn check_work(&mut self, options: &RestoreOptions, length: u64) {
-        if self.action == Action::Replace
-            && options.replace_tables
-            && self.resume.is_none()
-            && !options.without_cursor
-            && !(self.findings.iter()).any(|it| matches!(it, Finding::Cursor(_)))
-        {
+        let replaces_tables = self.action == Action::Replace && options.replace_tables;
+        let loses_cursor = replaces_tables && self.resume.is_none();
+        let has_cursor_finding = self
+            .findings
+            .iter()
+            .any(|finding| matches!(finding, Finding::Cursor(_)));
+        if loses_cursor && !options.without_cursor && !has_cursor_finding {
             self.work_findings.push(CursorError::Unknown.into());
         }
+
         // The largest file holds the sorted objects. For a small snapshot, it is one of the
         // database's own.
-        let largest = sorted(length).saturating_add(1 << 20);
-        let limited = limits::require_for_writing(largest).map_err(OpenError::from);
-        self.work_findings.extend(limited.err().map(Finding::from));
+        let largest_file = sorted(length).saturating_add(1 << 20);
+        if let Err(error) = limits::require_for_writing(largest_file) {
+            self.work_findings.push(OpenError::from(error).into());
+        }
     }
 }
 
 /// The obstacle if fewer than `needed` bytes are free. There is none if the file system does not
 /// report its free space.
 pub(super) fn too_little_space(target: &Path, needed: u64) -> Option<Finding> {
-    let error = space::require(target, needed).err()?;
-    matches!(error, SpaceError::TooLittle { .. }).then_some(Finding::Space(error))
+    match space::require(target, needed) {
+        Err(error @ SpaceError::TooLittle { .. }) => Some(Finding::Space(error)),
+        _ => None,
+    }
 }
 
 /// An upper estimate of the number of objects in a snapshot of `length` bytes: all have the

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::atomic::AtomicBool;
 
 use snapshot_file::{OutputError, Progress, SnapshotSummary};
-use snapshot_format::Versioned;
+use snapshot_format::{Digest, Versioned};
 
 use super::aggregate::Rebuilt;
 use super::error::{RestoreError, cannot};
@@ -27,47 +27,57 @@ pub(super) fn require_written(
     threads: usize,
     progress: &Progress,
 ) -> Result<(), RestoreError> {
-    let (header, version) = (&snapshot.header, snapshot.version);
+    // One scan of `aggregate_blob_info` yields both its checksum and the marks.
     let mut read = Checksum::default();
     let scan_marks = |stop: &AtomicBool| {
         let marks = Marks::scan(database, progress, stop, |key, value| {
             read.add_row(key, value);
         })?;
-        Ok(if version.has_marks() {
-            marks
+        if snapshot.version.has_marks() {
+            Ok(marks)
         } else {
-            Marks::default()
-        })
+            Ok(Marks::default())
+        }
     };
     let digest = match digest_like(database, snapshot, threads, scan_marks, progress) {
         // The number of rows differs. The error names the digest, which takes another pass.
         Err(CreateError::Output(OutputError::Encode(_))) => {
-            let options = CreateOptions::default();
-            create_versioned(
-                database,
-                header,
-                version,
-                io::sink(),
-                None,
-                &options,
-                progress,
-            )
-            .map(|it| it.digest)
+            digest_with_own_counts(database, snapshot, progress)
         }
         digest => digest,
     };
-    let (expected, got) = (snapshot.digest, digest.map_err(RestoreError::ReadBack)?);
+
+    let expected = snapshot.digest;
+    let got = digest.map_err(RestoreError::ReadBack)?;
     if got != expected {
         return Err(RestoreError::InstalledDiffers { expected, got });
     }
+
     if read != aggregate {
+        let failed = cannot("verify aggregate_blob_info in", database.path());
         let cause =
             "the rows differ from the rows that were written; the disk or memory may be faulty";
-        return Err(cannot("verify aggregate_blob_info in", database.path())(
-            cause,
-        ));
+        return Err(failed(cause));
     }
     Ok(())
+}
+
+/// The file digest of the rows in `database` under the header of `snapshot`, however many they are.
+fn digest_with_own_counts(
+    database: &Database,
+    snapshot: &Versioned<SnapshotSummary>,
+    progress: &Progress,
+) -> Result<Digest, CreateError> {
+    let created = create_versioned(
+        database,
+        &snapshot.header,
+        snapshot.version,
+        io::sink(),
+        None,
+        &CreateOptions::default(),
+        progress,
+    )?;
+    Ok(created.digest)
 }
 
 /// The result of a full check of `database`, which has passed [`require_written`], without sorting
@@ -80,7 +90,8 @@ pub(super) fn require_written(
 pub(super) fn check(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
-    (counts, rebuilt): (&Counts, &Rebuilt),
+    counts: &Counts,
+    rebuilt: &Rebuilt,
     options: &CheckOptions,
     progress: &Progress,
     on_violation: &mut dyn FnMut(&Violation),
@@ -88,14 +99,10 @@ pub(super) fn check(
     progress.enter(CHECKING, 0);
     let rest = check_pools_and_cursors(database, options, progress)?;
     if counts.violations + rest.violations > 0 {
-        return Ok(check_rows(
-            database,
-            options,
-            snapshot.version,
-            progress,
-            on_violation,
-        )?);
+        let checked = check_rows(database, options, snapshot.version, progress, on_violation)?;
+        return Ok(checked);
     }
+
     Ok(CheckReport {
         rows: snapshot.counts,
         content: snapshot.content,

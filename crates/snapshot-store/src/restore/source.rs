@@ -38,6 +38,7 @@ impl Source {
         if let [file] = files {
             return Self::whole(SnapshotReader::open(file)?, file, files);
         }
+
         let mut length = 0;
         for file in files {
             // A file that cannot be examined cannot be opened either, which is reported below.
@@ -46,6 +47,7 @@ impl Source {
             }
             length += fs::metadata(file).map_or(0, |metadata| metadata.len());
         }
+
         let header = chunks::header(files).map_err(Box::new)?;
         // Joining the chunks checks that all have the same version.
         let version = SnapshotReader::open(&files[0])?.version();
@@ -96,12 +98,16 @@ impl Source {
 
     fn whole(reader: SnapshotReader, path: &Path, files: &[PathBuf]) -> Result<Self, RestoreError> {
         let header = *reader.header();
-        let missing = |NotWhole { chunk }| {
-            let (expected, got) = (chunk.count, 1);
-            let (path, source) = (path.to_path_buf(), ChunkError::Missing { expected, got });
-            Box::new(ChunkFileError::Chunk { path, source })
-        };
-        header.require_whole().map_err(missing)?;
+        if let Err(NotWhole { chunk }) = header.require_whole() {
+            // The file is a single chunk, so the other chunks are missing.
+            let path = path.to_path_buf();
+            let source = ChunkError::Missing {
+                expected: chunk.count,
+                got: 1,
+            };
+            return Err(Box::new(ChunkFileError::Chunk { path, source }).into());
+        }
+
         Ok(Self {
             header,
             version: reader.version(),
@@ -145,6 +151,9 @@ impl Source {
         if let Some(whole) = self.whole {
             return Ok(whole.decode_versioned(hashing, progress, |item| on_item(&item))?);
         }
+
+        // Joining the chunks checks that they belong together, and computes the digests of the
+        // entire snapshot. Its bytes are not needed.
         let read = |path: &Path, joining: &mut dyn FnMut(Item<'_>)| {
             SnapshotReader::open(path)?.decode_versioned(Hashing::File, progress, |item| {
                 let flow = on_item(&item);
@@ -199,9 +208,11 @@ impl Counts {
             }
             Table::StoragePoolInfo => return None,
         };
-        let is_later = certified.unwrap_or(registered).max(registered) >= epoch;
-        self.later += u64::from(is_later && epoch != Epoch(0));
-        self.contradictory += u64::from(certified.is_some_and(|it| it < registered));
+
+        let last_change = certified.unwrap_or(registered).max(registered);
+        let is_epoch_known = epoch != Epoch(0);
+        self.later += u64::from(is_epoch_known && last_change >= epoch);
+        self.contradictory += u64::from(certified.is_some_and(|certified| certified < registered));
         object
     }
 

@@ -65,8 +65,11 @@ pub(super) struct SstWriter<'a> {
 
 impl<'a> SstWriter<'a> {
     pub(super) fn new(dir: &'a SstDir<'a>) -> Self {
-        let (open, files) = (None, Vec::new());
-        Self { dir, open, files }
+        Self {
+            dir,
+            open: None,
+            files: Vec::new(),
+        }
     }
 
     /// Appends a row. Keys must increase as long as the family stays the same.
@@ -77,14 +80,16 @@ impl<'a> SstWriter<'a> {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), RestoreError> {
-        let fits = |(_, file): &mut (_, SstFile)| file.family == family && file.bytes < FILE_BYTES;
-        if !self.open.as_mut().is_some_and(fits) {
+        if let Some((_, file)) = &self.open
+            && (file.family != family || file.bytes >= FILE_BYTES)
+        {
             self.close()?;
         }
         let (writer, file) = match &mut self.open {
             Some(open) => open,
             None => self.open.insert(self.dir.begin(family)?),
         };
+
         let written = writer.put(key, value);
         written.map_err(cannot("write", &file.path))?;
         file.bytes += (key.len() + value.len()) as u64;

@@ -8,6 +8,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use node_tables::StoredEventCursor;
 use snapshot_file::naming::{ArtifactKind, ArtifactName, invalid_blobs_path};
 use snapshot_file::{Hashing, Progress, SnapshotSummary, decode_file_versioned, filesystem};
 use snapshot_format::{Epoch, InvalidBlobs, Versioned};
@@ -32,41 +33,26 @@ pub(super) fn find(
     let unreadable = cannot("read", &dir);
     let epoch = snapshot.header.epoch();
     let own = dir.join(ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string());
-    // The restored file may be this one, or have its rows in the other framing. The size differs if
-    // it is compressed.
-    let is_correct = fs::metadata(&own).is_ok_and(|file| {
-        progress.enter(COMPARING_FILE, file.len());
-        file.is_file()
-            && decode_file_versioned(&own, Hashing::FileAndContent, progress, |_| {}).is_ok_and(
-                |found| {
-                    (found.header.epoch(), found.content, found.size)
-                        == (epoch, snapshot.content, file.len())
-                        && target.options.cursor.resume(&found.header) == Ok(preflight.resume)
-                },
-            )
-    });
-    let is_given_list = |path: &Path| {
-        *path == invalid_blobs_path(&own)
-            && path.is_file()
-            && list.is_some_and(|list| fs::read(path).is_ok_and(|it| it == list.encode()))
+    let own_is_correct = is_same_snapshot(&own, snapshot, target, preflight.resume, progress);
+
+    let Some(entries) = if_exists(fs::read_dir(&dir)).map_err(&unreadable)? else {
+        return Ok(());
     };
     let mut stale = Vec::new();
-    for entry in if_exists(fs::read_dir(&dir))
-        .map_err(&unreadable)?
-        .into_iter()
-        .flatten()
-    {
+    for entry in entries {
         let path = entry.map_err(&unreadable)?.path();
-        if let Some((kind, boundary)) = artifact(&path)
-            && boundary >= epoch
-            // Nothing shows which tables a checkpoint has. The small files belong to their
-            // snapshot.
-            && !(boundary == epoch && is_correct && kind != ArtifactKind::Checkpoint)
-            && !is_given_list(&path)
-        {
+        let Some((kind, boundary)) = artifact(&path) else {
+            continue;
+        };
+
+        let is_replayed = boundary >= epoch;
+        // Nothing shows which tables a checkpoint has. The small files belong to their snapshot.
+        let is_correct = boundary == epoch && own_is_correct && kind != ArtifactKind::Checkpoint;
+        if is_replayed && !is_correct && !is_given_list(&path, &own, list) {
             stale.push(path);
         }
     }
+
     if !stale.is_empty() && filesystem::require_writable_dir(&dir).is_err() {
         preflight.findings.push(Obstacle::NoPermission.at(&dir));
     }
@@ -78,6 +64,41 @@ pub(super) fn find(
             .push(RestoreWarning::StaleArtifact { path, renamed });
     }
     Ok(())
+}
+
+/// Whether the node's `own` file has the epoch and the rows of the restored `snapshot`, in either
+/// framing, and leads to the same position `resume`.
+fn is_same_snapshot(
+    own: &Path,
+    snapshot: &Versioned<SnapshotSummary>,
+    target: &Target,
+    resume: Option<StoredEventCursor>,
+    progress: &Progress,
+) -> bool {
+    let Ok(metadata) = fs::metadata(own) else {
+        return false;
+    };
+    progress.enter(COMPARING_FILE, metadata.len());
+    if !metadata.is_file() {
+        return false;
+    }
+    let Ok(found) = decode_file_versioned(own, Hashing::FileAndContent, progress, |_| {}) else {
+        return false;
+    };
+
+    let is_uncompressed = found.size == metadata.len();
+    is_uncompressed
+        && found.header.epoch() == snapshot.header.epoch()
+        && found.content == snapshot.content
+        && target.options.cursor.resume(&found.header) == Ok(resume)
+}
+
+/// Whether `path` is the list of invalid blobs for the node's `own` snapshot, and equals `list`.
+fn is_given_list(path: &Path, own: &Path, list: Option<&InvalidBlobs>) -> bool {
+    if *path != invalid_blobs_path(own) || !path.is_file() {
+        return false;
+    }
+    list.is_some_and(|list| fs::read(path).is_ok_and(|bytes| bytes == list.encode()))
 }
 
 /// The kind and epoch of a finished artifact. A list of invalid blobs counts as its snapshot.

@@ -7,13 +7,13 @@ use snapshot_file::{Progress, SnapshotSummary};
 use snapshot_format::Versioned;
 
 use super::aggregate::{BlobCounts, Rebuilt};
-use super::build::{self, Scope, Written};
+use super::build::{self, MarkSource, Scope, Written};
 use super::error::RestoreError;
 use super::install::WorkingCopy;
 use super::missing_marks::lacks_marks;
 use super::report::{self, CHECKING, INSTALLING, RestoreReport};
 use super::staging::Staging;
-use super::verified::{Run, Verified, marks};
+use super::verified::{Run, Verified};
 use super::{legacy, read_back, renames};
 use crate::check::{CheckOptions, CheckReport, Violation, check_versioned};
 use crate::database::{Database, REPLAYING_WAL};
@@ -75,7 +75,7 @@ impl Tables {
             preflight,
             ..
         } = &mut verified.run;
-        let marks = marks(&verified.snapshot, list.as_ref());
+        let marks = MarkSource::of(&verified.snapshot, list.as_ref());
         let work = work.then(|dir, written| {
             build::write_derived_tables(written, marks, target, preflight, dir, progress)
         })?;
@@ -129,80 +129,43 @@ impl Built {
         mut on_violation: impl FnMut(&Violation),
     ) -> Result<(RestoreReport, CheckReport), RestoreError> {
         let mut checked = CheckReport::default();
-        let report = self.install_if(progress, |verified, staged| {
-            let snapshot = &verified.snapshot;
-            let options = CheckOptions {
-                epoch: Some(snapshot.header.epoch()),
-                scratch: verified.run.target.path.clone(),
-            };
-            checked = if let Some((database, rebuilt)) = staged {
-                let written = (&verified.counts, rebuilt);
-                read_back::check(
-                    database,
-                    snapshot,
-                    written,
-                    &options,
-                    progress,
-                    &mut on_violation,
-                )?
-            } else {
-                progress.enter(CHECKING, 0);
-                let database = verified.run.target.open_restored()?;
-                check_versioned(
-                    &database,
-                    &options,
-                    snapshot.version,
-                    progress,
-                    on_violation,
-                )?
-            };
+        let report = self.install_if(progress, |verified, new_tables| {
+            checked = check_tables(verified, new_tables, progress, &mut on_violation)?;
             Ok(checked.violations == 0)
         })?;
         Ok((report, checked))
     }
 
     /// Reads the new tables back, and installs them if `approve` returns `true`. `approve` gets the
-    /// open working copy, unless the target already has these tables.
+    /// new tables, or `None` if the target has these tables already.
     fn install_if<F>(self, progress: &Progress, approve: F) -> Result<RestoreReport, RestoreError>
     where
-        F: FnOnce(&Verified, Option<(&Database, &Rebuilt)>) -> Result<bool, RestoreError>,
+        F: FnOnce(&Verified, Option<&NewTables<'_>>) -> Result<bool, RestoreError>,
     {
         let verified = &self.verified;
         let target = &verified.run.target;
         let action = verified.preflight().action;
         let warnings = &verified.preflight().warnings;
+
         let report = match self.work {
             Work::Unneeded => {
-                let is_approved = approve(verified, None)?;
-                if is_approved && target.may_change(action) {
-                    renames::record(&target.path, warnings, verified.record())?;
-                    renames::rename(&target.path, warnings)?;
-                    verified.note_missing_marks()?;
-                } else if is_approved && verified.run.lacks_marks && lacks_marks(&target.path) {
-                    // The restore that created this database may have ended before its last step.
-                    verified.note_missing_marks()?;
+                if approve(verified, None)? {
+                    finish_without_switch(verified)?;
                 }
                 verified.report()
             }
             Work::Staged(staging, rebuilt) => {
                 progress.enter(INSTALLING, 0);
                 let copy = WorkingCopy::ingest(target, action, &staging, &rebuilt.files, progress)?;
+
                 if self.scope == Scope::AllTables {
-                    progress.enter(REPLAYING_WAL, 0);
-                    let database = copy.open()?;
-                    let threads = target.options.threads();
-                    progress.enter(INSTALLING, 0);
-                    read_back::require_written(
-                        &database,
-                        &verified.snapshot,
-                        rebuilt.checksum,
-                        threads,
-                        progress,
-                    )?;
-                    if !approve(verified, Some((&database, &rebuilt)))? {
+                    // The working copy is closed again at the end of this block, before the switch.
+                    let new_tables = read_new_tables(&copy, &rebuilt, verified, progress)?;
+                    if !approve(verified, Some(&new_tables))? {
                         return Ok(verified.report());
                     }
                 }
+
                 let has_owner = copy.switch(staging, verified.record(), warnings, progress)?;
                 if self.scope == Scope::AllTables {
                     verified.note_missing_marks()?;
@@ -214,8 +177,86 @@ impl Built {
                 }
             }
         };
+
         // Also without work: an earlier run may have been killed between its switch and this step.
         legacy::remove_markers(&target.path)?;
         Ok(report)
     }
+}
+
+/// The tables in the open working copy, which were read back and are not installed yet.
+struct NewTables<'a> {
+    database: Database,
+    rebuilt: &'a Rebuilt,
+}
+
+/// Opens the working copy, and fails unless it has the rows that were written.
+fn read_new_tables<'a>(
+    copy: &WorkingCopy<'_>,
+    rebuilt: &'a Rebuilt,
+    verified: &Verified,
+    progress: &Progress,
+) -> Result<NewTables<'a>, RestoreError> {
+    progress.enter(REPLAYING_WAL, 0);
+    let database = copy.open()?;
+
+    let snapshot = &verified.snapshot;
+    let threads = verified.run.target.options.threads();
+    progress.enter(INSTALLING, 0);
+    read_back::require_written(&database, snapshot, rebuilt.checksum, threads, progress)?;
+    Ok(NewTables { database, rebuilt })
+}
+
+/// Checks the `new_tables`, or the target's own tables if there are no new ones.
+fn check_tables(
+    verified: &Verified,
+    new_tables: Option<&NewTables<'_>>,
+    progress: &Progress,
+    on_violation: &mut dyn FnMut(&Violation),
+) -> Result<CheckReport, RestoreError> {
+    let target = &verified.run.target;
+    let snapshot = &verified.snapshot;
+    let options = CheckOptions {
+        epoch: Some(snapshot.header.epoch()),
+        scratch: target.path.clone(),
+    };
+
+    if let Some(new_tables) = new_tables {
+        return read_back::check(
+            &new_tables.database,
+            snapshot,
+            &verified.counts,
+            new_tables.rebuilt,
+            &options,
+            progress,
+            on_violation,
+        );
+    }
+
+    progress.enter(CHECKING, 0);
+    let database = target.open_restored()?;
+    let checked = check_versioned(
+        &database,
+        &options,
+        snapshot.version,
+        progress,
+        on_violation,
+    )?;
+    Ok(checked)
+}
+
+/// Does the remaining steps of a restore whose tables are in the target already.
+fn finish_without_switch(verified: &Verified) -> Result<(), RestoreError> {
+    let target = &verified.run.target;
+    let preflight = verified.preflight();
+
+    if target.may_change(preflight.action) {
+        renames::record(&target.path, &preflight.warnings, verified.record())?;
+        renames::rename(&target.path, &preflight.warnings)?;
+        verified.note_missing_marks()?;
+    } else if verified.run.lacks_marks && lacks_marks(&target.path) {
+        // The restore that created this database may have ended before its last step.
+        verified.note_missing_marks()?;
+    }
+    Ok(())
 }

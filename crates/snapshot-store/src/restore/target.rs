@@ -1,12 +1,16 @@
 //! The directory to which a snapshot is restored: its lock, and the database that is in it. Nothing
 //! here writes.
+//!
+//! [`Target::examine`] checks the directory first. If that holds a database, it takes the lock,
+//! reads the WAL once, checks the files, and opens the tables. Obstacles are collected in the
+//! [`Preflight`]; an `Err` means that the examination itself failed.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 use std::{fs, io};
 
 use node_tables::{ColumnFamily, StoredEventCursor};
-use rocksdb_logs::{Extract, Loss};
+use rocksdb_logs::{Extract, Family, Loss};
 use snapshot_file::filesystem::is_immutable;
 use snapshot_file::lock::HeldLock;
 use snapshot_file::{Progress, SnapshotSummary, filesystem, lock};
@@ -63,44 +67,60 @@ impl Target {
             extract: None,
         };
         target.check_directory(preflight, progress)?;
-        // Each thread has a file of sorted objects and an SST file open, and each new column family
-        // has its directory open.
-        let files = 2 * options.threads().max(MAX_THREADS) + target.shards;
-        preflight.note(database::require_open_files(
-            &target.path,
-            database::OTHER_FILES + files as u64,
-        ));
-        preflight.findings.extend(unfinished_wipe(&target.path));
-        preflight.check_space();
-        if preflight.action == Action::Replace && preflight.findings.is_empty() {
+        target.check_resources(preflight);
+
+        let has_database = preflight.action == Action::Replace;
+        if has_database && preflight.findings.is_empty() {
             let previous = Previous::open(&target.path, &target.logs(), &mut preflight.warnings);
             target.previous = preflight.note(previous);
         }
-        if !target
-            .previous
-            .as_ref()
-            .is_some_and(Previous::is_catching_up)
-        {
-            // The database was not just restored, so `open_restored` is not called.
+        if !target.may_be_restored() {
+            // Only `open_restored` would need the extract again.
             target.extract = None;
         }
-        if preflight.action == Action::Replace && !options.replace_tables {
-            (preflight.work_findings).push(Obstacle::Exists.at(&target.path));
+
+        if has_database && !options.replace_tables {
+            let finding = Obstacle::Exists.at(&target.path);
+            preflight.work_findings.push(finding);
         }
-        if let Some(previous) = &target.previous
-            && options.replace_tables
-            && previous
-                .has_external_slivers()
-                .map_err(cannot("read sliver_store_backend in", &target.path))?
-        {
+        if options.replace_tables && target.has_external_slivers()? {
             preflight.findings.push(Obstacle::Strata.at(&target.path));
         }
         Ok(target)
     }
 
+    /// Checks the limit on open files, that no wipe is using the directory, and the free space.
+    fn check_resources(&self, preflight: &mut Preflight) {
+        // Each thread has a file of sorted objects and an SST file open, and each new column family
+        // has its directory open.
+        let files = 2 * self.options.threads().max(MAX_THREADS) + self.shards;
+        let needed = database::OTHER_FILES + files as u64;
+        preflight.note(database::require_open_files(&self.path, needed));
+
+        preflight.findings.extend(unfinished_wipe(&self.path));
+        preflight.check_space();
+    }
+
+    fn has_external_slivers(&self) -> Result<bool, RestoreError> {
+        let Some(previous) = &self.previous else {
+            return Ok(false);
+        };
+        previous
+            .has_external_slivers()
+            .map_err(cannot("read sliver_store_backend in", &self.path))
+    }
+
+    /// Whether the database has the status that a restore writes. Only then can it have the tables
+    /// of a snapshot already.
+    pub(super) fn may_be_restored(&self) -> bool {
+        self.previous.as_ref().is_some_and(Previous::is_catching_up)
+    }
+
     /// The database, if it has the state that a restore writes for a node that resumes at `resume`.
     pub(super) fn restored_at(&self, resume: Option<StoredEventCursor>) -> Option<&Previous> {
-        self.previous.as_ref().filter(|it| it.has_state(resume))
+        self.previous
+            .as_ref()
+            .filter(|previous| previous.has_state(resume))
     }
 
     /// Whether the database is already what a restore of `snapshot` with the `listed` invalid blobs
@@ -112,12 +132,14 @@ impl Target {
         resume: Option<StoredEventCursor>,
         progress: &Progress,
     ) -> bool {
-        self.restored_at(resume)
-            .is_some_and(|it| it.has_marks(listed))
-            && !self.has_corrupt_wal
-            && self
-                .open_restored()
-                .is_ok_and(|database| holds_tables(&database, snapshot, progress))
+        let Some(previous) = self.restored_at(resume) else {
+            return false;
+        };
+        if !previous.has_marks(listed) || self.has_corrupt_wal {
+            return false;
+        }
+        self.open_restored()
+            .is_ok_and(|database| holds_tables(&database, snapshot, progress))
     }
 
     /// Opens all tables of the examined database. Few files are open at a time.
@@ -143,61 +165,58 @@ impl Target {
         progress: &Progress,
     ) -> Result<(), RestoreError> {
         let target = self.path.clone();
-        let parent = filesystem::parent(&target);
-        let found = &mut preflight.findings;
         let unreadable = cannot("read", &target);
-        let metadata = |path: &Path| if_exists(fs::metadata(path)).map_err(&unreadable);
-        for above in parent.ancestors() {
-            if metadata(&above.join("CURRENT"))?.is_some_and(|it| it.is_file()) {
-                found.push(Obstacle::IsDatabase.at(above));
-                break;
-            }
+        if let Some(outer) = enclosing_database(&target).map_err(&unreadable)? {
+            preflight.findings.push(Obstacle::IsDatabase.at(outer));
         }
         if target.to_str().is_none() {
-            found.push(Obstacle::NotUtf8.at(&target));
+            preflight.findings.push(Obstacle::NotUtf8.at(&target));
             return Ok(());
         }
+
+        // An error is returned only below, because the next obstacles may explain it.
         let has_current = exists(&target.join("CURRENT"));
         if matches!(has_current, Ok(true)) {
             preflight.action = Action::Replace;
         }
-        // The directory in which the restore makes its first file or directory.
-        let dir = match exists(&target).map_err(&unreadable)? {
-            true => target.as_path(),
-            false => parent,
-        };
-        let obstacle = match metadata(dir)?.map(|it| it.is_dir()) {
-            None if dir == target => Some(Obstacle::Dangling),
-            Some(false) if dir == target => Some(Obstacle::NotADirectory),
-            None | Some(false) => Some(Obstacle::NoParent),
-            Some(true) if is_immutable(dir) => Some(Obstacle::Immutable),
-            Some(true) => match filesystem::require_writable_dir(dir).map_err(|it| it.kind()) {
-                Err(io::ErrorKind::ReadOnlyFilesystem) => Some(Obstacle::ReadOnly),
-                Err(_) => Some(Obstacle::NoPermission),
-                Ok(()) => staging::is_held(&target)?.then_some(Obstacle::Busy),
-            },
-        };
-        if let Some(obstacle) = obstacle {
-            found.push(obstacle.at(dir));
-        } else if let Some(leftover) = staging::find_foreign_leftover(&target) {
-            found.push(leftover);
-        } else if has_current.map_err(&unreadable)? {
+        if let Some(finding) = find_write_obstacle(&target)? {
+            preflight.findings.push(finding);
+            return Ok(());
+        }
+        if let Some(leftover) = staging::find_foreign_leftover(&target) {
+            preflight.findings.push(leftover);
+            return Ok(());
+        }
+
+        if has_current.map_err(&unreadable)? {
             let checked = self.check_database(preflight, progress);
             // A cancelled pass over the WAL is not an obstacle.
             progress.check().map_err(&unreadable)?;
             preflight.note(checked);
         } else {
-            let other = staging::find_obstacle(&target).map_err(&unreadable)?;
-            found.extend(match other {
-                None
-                | Some(Finding::Path {
-                    what: Obstacle::NotEmpty,
-                    ..
-                }) if self.options.replace_tables => Some(Obstacle::NothingToReplace.at(&target)),
-                other => other,
-            });
+            let finding = self.find_creation_obstacle().map_err(&unreadable)?;
+            preflight.findings.extend(finding);
         }
         Ok(())
+    }
+
+    /// The obstacle, if any, in a target that has no database.
+    fn find_creation_obstacle(&self) -> io::Result<Option<Finding>> {
+        let finding = staging::find_obstacle(&self.path)?;
+
+        // A caller who wants to replace tables has probably given the wrong path. Only the remains
+        // of a database are a better explanation.
+        let has_no_database_files = matches!(
+            finding,
+            None | Some(Finding::Path {
+                what: Obstacle::NotEmpty,
+                ..
+            })
+        );
+        if self.options.replace_tables && has_no_database_files {
+            return Ok(Some(Obstacle::NothingToReplace.at(&self.path)));
+        }
+        Ok(finding)
     }
 
     /// Checks the database in the target, after taking its lock.
@@ -211,6 +230,7 @@ impl Target {
             Ok(held) => self.lock = Some(held),
             Err(pid) => return Err(OpenError::InUse { path, pid }),
         }
+
         let reading = OpenOptions {
             wal_recovery: self.options.wal_recovery,
             ..OpenOptions::default()
@@ -235,12 +255,14 @@ impl Target {
         }
         let warnings = warnings.into_iter().map(RestoreWarning::Database);
         preflight.warnings.extend(warnings);
+
         if self.options.replace_tables {
             self.check_replacement(preflight)?;
         }
         Ok(())
     }
 
+    /// Checks that the tables can be replaced, and that the other column families can stay.
     fn check_replacement(&mut self, preflight: &mut Preflight) -> Result<(), OpenError> {
         let path = &self.path;
         let current = path.join("CURRENT");
@@ -251,27 +273,31 @@ impl Target {
             let copied = staging::bytes_to_keep(path, &mut preflight.work_findings);
             preflight.needed += copied.map_err(database::unreadable(path))?;
         }
+
         let manifest = rocksdb_logs::read_manifest(path)?;
         if let Some(loss) = &self.loss {
-            preflight
-                .findings
-                .extend(logs::find_obstacle(path, &manifest, loss));
+            let finding = logs::find_obstacle(path, &manifest, loss);
+            preflight.findings.extend(finding);
         }
+
         let mut newest_format = 0;
         for family in manifest.families.into_values() {
-            self.shards += usize::from(state::is_shard_status(&family.name));
+            if state::is_shard_status(&family.name) {
+                self.shards += 1;
+            }
+
             match database::require_family_files(path, &family) {
+                Ok(format) => newest_format = newest_format.max(format),
                 // The restore replaces this column family, so its files are not needed.
                 Err(
                     OpenError::MissingFile { .. }
                     | OpenError::WrongSize { .. }
                     | OpenError::CutTable { .. },
                 ) if state::is_replaced(&family.name) => {}
-                found => newest_format = newest_format.max(preflight.note(found).unwrap_or(0)),
+                Err(error) => preflight.findings.push(error.into()),
             }
-            let known = ["", BYTEWISE, REVERSE].contains(&family.comparator.as_str())
-                || state::is_replaced(&family.name);
-            if !known && self.options.other_families.of(&family.name).is_none() {
+
+            if self.lacks_comparator(&family) {
                 preflight.findings.push(Finding::Comparator {
                     path: path.to_path_buf(),
                     family: family.name,
@@ -282,6 +308,64 @@ impl Target {
         preflight.note(database::require_known_format(path, newest_format));
         Ok(())
     }
+
+    /// Whether `family` stays, and needs a comparator that neither RocksDB nor the caller has.
+    fn lacks_comparator(&self, family: &Family) -> bool {
+        let is_built_in = ["", BYTEWISE, REVERSE].contains(&family.comparator.as_str());
+        !is_built_in
+            && !state::is_replaced(&family.name)
+            && self.options.other_families.of(&family.name).is_none()
+    }
+}
+
+/// The nearest directory above `target` that is a database.
+fn enclosing_database(target: &Path) -> io::Result<Option<&Path>> {
+    for above in filesystem::parent(target).ancestors() {
+        let current = if_exists(fs::metadata(above.join("CURRENT")))?;
+        if current.is_some_and(|current| current.is_file()) {
+            return Ok(Some(above));
+        }
+    }
+    Ok(None)
+}
+
+/// The obstacle if the restore cannot create its first file or directory. That is in `target`, or
+/// in its parent if `target` does not exist.
+fn find_write_obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
+    let unreadable = cannot("read", target);
+    let dir = if exists(target).map_err(&unreadable)? {
+        target
+    } else {
+        filesystem::parent(target)
+    };
+
+    // Unlike `exists`, this follows symlinks.
+    let metadata = if_exists(fs::metadata(dir)).map_err(&unreadable)?;
+    if !metadata.as_ref().is_some_and(fs::Metadata::is_dir) {
+        let obstacle = if dir != target {
+            Obstacle::NoParent
+        } else if metadata.is_none() {
+            Obstacle::Dangling
+        } else {
+            Obstacle::NotADirectory
+        };
+        return Ok(Some(obstacle.at(dir)));
+    }
+
+    if is_immutable(dir) {
+        return Ok(Some(Obstacle::Immutable.at(dir)));
+    }
+    if let Err(error) = filesystem::require_writable_dir(dir) {
+        let obstacle = match error.kind() {
+            io::ErrorKind::ReadOnlyFilesystem => Obstacle::ReadOnly,
+            _ => Obstacle::NoPermission,
+        };
+        return Ok(Some(obstacle.at(dir)));
+    }
+    if staging::is_held(target)? {
+        return Ok(Some(Obstacle::Busy.at(dir)));
+    }
+    Ok(None)
 }
 
 /// Whether `database` has exactly the tables that a restore of this snapshot builds. That is so if
@@ -320,19 +404,22 @@ pub fn unfinished_wipe(path: &Path) -> Option<Finding> {
 /// Resolves the links in the path of the target, so that files made beside the target are on its
 /// file system.
 pub(super) fn resolve(target: &Path) -> Result<PathBuf, RestoreError> {
-    match target.canonicalize() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let parent = filesystem::parent(target).canonicalize();
-            Ok(match (parent, target.file_name()) {
-                (Ok(parent), Some(name)) => parent.join(name),
-                // `check_directory` reports a missing parent as an obstacle.
-                _ => target.to_path_buf(),
-            })
-        }
-        other => other.map_err(|error| {
-            // The deepest directory whose metadata can be read is the one that may not be entered.
-            let closed = target.ancestors().find(|it| fs::metadata(it).is_ok());
-            cannot("enter", closed.unwrap_or(target))(error)
-        }),
+    let error = match target.canonicalize() {
+        Ok(resolved) => return Ok(resolved),
+        Err(error) => error,
+    };
+    if error.kind() != io::ErrorKind::NotFound {
+        // The deepest directory whose metadata can be read is the one that may not be entered.
+        let closed = target.ancestors().find(|dir| fs::metadata(dir).is_ok());
+        return Err(cannot("enter", closed.unwrap_or(target))(error));
     }
+
+    // The target does not exist yet, so only its parent can be resolved.
+    if let Ok(parent) = filesystem::parent(target).canonicalize()
+        && let Some(name) = target.file_name()
+    {
+        return Ok(parent.join(name));
+    }
+    // `check_directory` reports a missing parent as an obstacle.
+    Ok(target.to_path_buf())
 }

@@ -4,7 +4,7 @@ use snapshot_file::{Progress, RestoreRecord, SnapshotSummary};
 use snapshot_format::{Epoch, InvalidBlobs, Versioned};
 
 use super::aggregate::AggregateSummary;
-use super::build::Marks;
+use super::build::MarkSource;
 use super::error::{RestoreError, cannot};
 use super::preflight::Preflight;
 use super::report::{Action, RestoreReport, RestoreWarning};
@@ -16,8 +16,11 @@ use super::{missing_marks, renames, staging, stale};
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) target: Target,
+    /// The caller's list of invalid blobs, for a snapshot of format version 1.
     pub(super) list: Option<InvalidBlobs>,
+    /// The network's current epoch, if the caller knows it.
     pub(super) chain_epoch: Option<Epoch>,
+    /// Whether neither the snapshot, the list nor the target has all marks of invalid blobs.
     pub(super) lacks_marks: bool,
     pub(super) preflight: Preflight,
 }
@@ -30,31 +33,33 @@ impl Run {
         counts: Counts,
         progress: &Progress,
     ) -> Result<Verified, RestoreError> {
-        let Self {
-            target,
-            list,
-            preflight,
-            ..
-        } = &mut self;
+        let target = &self.target;
+        let list = self.list.as_ref();
+        let preflight = &mut self.preflight;
         preflight.check_digests(&snapshot, &target.options);
-        if preflight.findings.is_empty()
-            && target.holds(
-                &snapshot,
-                marks(&snapshot, list.as_ref()).listed(),
-                preflight.resume,
-                progress,
-            )
-        {
+
+        let listed = MarkSource::of(&snapshot, list).listed();
+        let has_tables_already = preflight.findings.is_empty()
+            && target.holds(&snapshot, listed, preflight.resume, progress);
+        if has_tables_already {
             preflight.action = Action::Nothing;
             preflight.work_findings.clear();
+        } else {
+            preflight.add_work_findings();
         }
-        preflight.findings.append(&mut preflight.work_findings);
-        if !preflight.findings.is_empty() || preflight.action != Action::Replace {
-            (preflight.warnings).retain(|it| !matches!(it, RestoreWarning::GoesBack { .. }));
+
+        // The node goes back to an earlier epoch only if its tables are really replaced.
+        let is_clear = preflight.findings.is_empty();
+        if !is_clear || preflight.action != Action::Replace {
+            preflight
+                .warnings
+                .retain(|warning| !matches!(warning, RestoreWarning::GoesBack { .. }));
         }
-        if preflight.findings.is_empty() && target.may_change(preflight.action) {
-            stale::find(target, &snapshot, list.as_ref(), preflight, progress)?;
+        if is_clear && target.may_change(preflight.action) {
+            stale::find(target, &snapshot, list, preflight, progress)?;
         }
+
+        // The comparisons above take a cancellation for a difference, so it is reported here.
         progress.check().map_err(cannot("read", &target.path))?;
         Ok(Verified {
             snapshot,
@@ -62,16 +67,6 @@ impl Run {
             run: self,
         })
     }
-}
-
-pub(super) fn marks<'a>(
-    snapshot: &Versioned<SnapshotSummary>,
-    list: Option<&'a InvalidBlobs>,
-) -> Marks<'a> {
-    if snapshot.version.has_marks() {
-        return Marks::Snapshot;
-    }
-    Marks::ListAndPrevious(list.map(InvalidBlobs::blobs).unwrap_or_default())
 }
 
 /// The restore of a snapshot that was read to its end and is valid, with all obstacles.
@@ -142,6 +137,7 @@ impl Verified {
         let preflight = &self.run.preflight;
         let counts = &self.counts;
         let resume = preflight.resume;
+
         let mut warnings = preflight.warnings.clone();
         warnings.extend(self.run.target.sample.warning());
         if !has_owner {
@@ -157,6 +153,7 @@ impl Verified {
         if !has_marks && preflight.action != Action::Nothing {
             warnings.push(RestoreWarning::NoInvalidBlobs);
         }
+
         RestoreReport {
             target: preflight.target.clone(),
             action,
