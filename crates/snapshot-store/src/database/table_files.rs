@@ -1,0 +1,181 @@
+//! Checks the SST and blob files that the manifest lists: they must exist, be complete, and have a
+//! format that the linked RocksDB reads. Nothing here writes.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use node_tables::ColumnFamily;
+use rocksdb::{BlockBasedOptions, Env, Options};
+use rocksdb_logs::{Family, Manifest};
+
+use super::error::{OpenError, unreadable};
+use crate::rocks::Db;
+
+/// Refuses a database if a file of any column family is missing, has another length, or is in
+/// another directory. RocksDB checks only the column families that it opens.
+pub(crate) fn require_all_files(path: &Path) -> Result<(), OpenError> {
+    let manifest = rocksdb_logs::read_manifest(path)?;
+    for family in manifest.families.values() {
+        require_family_files(path, family)?;
+    }
+    Ok(())
+}
+
+/// As [`require_all_files`], for the column families that are opened. They must exist, too.
+pub(crate) fn require_files(
+    path: &Path,
+    column_families: &[ColumnFamily],
+) -> Result<(), OpenError> {
+    let manifest = rocksdb_logs::read_manifest(path)?;
+    require_families(path, &manifest, column_families)?;
+
+    let names = column_families.iter().map(|family| family.name());
+    for name in names.chain(["default"]) {
+        if let Some(family) = manifest.family(name) {
+            require_family_files(path, family)?;
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a database that does not have all of `column_families`.
+pub(super) fn require_families(
+    path: &Path,
+    manifest: &Manifest,
+    column_families: &[ColumnFamily],
+) -> Result<(), OpenError> {
+    /// How many column families an error lists.
+    const LISTED: usize = 12;
+
+    let names = column_families.iter().map(|family| family.name());
+    let is_missing = |name: &&str| manifest.family(name).is_none();
+    let missing: Vec<_> = names.filter(is_missing).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let present = manifest.families.values().map(|family| family.name.clone());
+    Err(OpenError::MissingColumnFamily {
+        path: path.to_path_buf(),
+        missing,
+        present: present.take(LISTED).collect(),
+    })
+}
+
+/// As [`require_all_files`], for a single column family. Returns the newest format of its table
+/// files.
+pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<u32, OpenError> {
+    require_family_files_in(path, path, family)
+}
+
+/// As [`require_family_files`], but reads the files from `dir`. Errors name the files in `path`.
+pub(super) fn require_family_files_in(
+    path: &Path,
+    dir: &Path,
+    family: &Family,
+) -> Result<u32, OpenError> {
+    // Number 0 is the database's own directory.
+    let path_ids = family.tables.values().map(|file| file.path_id);
+    let path_id = path_ids.max().unwrap_or(0);
+    if path_id > 0 {
+        return Err(OpenError::OtherPath {
+            path: path.to_path_buf(),
+            family: family.name.clone(),
+            path_id,
+        });
+    }
+
+    let mut newest_format = 0;
+    for (number, table) in &family.tables {
+        let name = format!("{number:06}.sst");
+        let source = dir.join(&name);
+        let file = path.join(&name);
+        require_size(&source, &file, family, table.size)?;
+
+        // A file system that lost a page in a power failure has zeroes in its place.
+        let Some(format) = format_of(&source, table.size).map_err(unreadable(&file))? else {
+            let family = family.name.clone();
+            return Err(OpenError::CutTable { file, family });
+        };
+        newest_format = newest_format.max(format);
+    }
+
+    for (number, size) in family.blob_sizes() {
+        let name = format!("{number:06}.blob");
+        require_size(&dir.join(&name), &path.join(&name), family, size)?;
+    }
+    Ok(newest_format)
+}
+
+/// Fails unless `source`, a file of `family`, has `expected` bytes. Errors call it `file`.
+fn require_size(
+    source: &Path,
+    file: &Path,
+    family: &Family,
+    expected: u64,
+) -> Result<(), OpenError> {
+    let got = match fs::metadata(source) {
+        Ok(metadata) => metadata.len(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Err(OpenError::MissingFile {
+                file: file.to_path_buf(),
+                family: family.name.clone(),
+            });
+        }
+        Err(error) => return Err(unreadable(file)(error)),
+    };
+    if got != expected {
+        return Err(OpenError::WrongSize {
+            file: file.to_path_buf(),
+            family: family.name.clone(),
+            expected,
+            got,
+        });
+    }
+    Ok(())
+}
+
+/// The newest table format of RocksDB 8.10 (`kLatestFormatVersion`). This program's RocksDB, which
+/// may be newer, reads it.
+const NEWEST_FORMAT: u32 = 6;
+
+/// The last bytes of each table file. The number of its format is in front of them
+/// (`Footer::EncodeTo`).
+const MAGIC: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
+
+/// Rejects the database in `path` if the linked RocksDB cannot read table files of `format`.
+pub(crate) fn require_known_format(path: &Path, format: u32) -> Result<(), OpenError> {
+    if format <= NEWEST_FORMAT || is_known(format) {
+        return Ok(());
+    }
+    let path = path.to_path_buf();
+    Err(OpenError::NewerTables { path, format })
+}
+
+/// The format of a table file of `length` bytes; `None` if it has no valid footer.
+fn format_of(file: &Path, length: u64) -> io::Result<Option<u32>> {
+    /// A larger number is corruption. RocksDB gets a new format about every two years.
+    const PLAUSIBLE: u32 = 15;
+
+    let mut end = [0; 12];
+    File::open(file)?.read_exact_at(&mut end, length.saturating_sub(12))?;
+    let [f0, f1, f2, f3, magic @ ..] = end;
+    let format = u32::from_le_bytes([f0, f1, f2, f3]);
+    let is_valid = magic == MAGIC && (1..=PLAUSIBLE).contains(&format);
+    Ok(is_valid.then_some(format))
+}
+
+/// Whether this program's RocksDB knows a format. It has no function for that, but refuses options
+/// with an unknown format (`BlockBasedTableFactory::ValidateOptions`).
+fn is_known(format: u32) -> bool {
+    let mut table = BlockBasedOptions::default();
+    table.set_format_version(i32::try_from(format).unwrap_or(i32::MAX));
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.set_block_based_table_factory(&table);
+    Env::mem_env().is_ok_and(|memory| {
+        options.set_env(&memory);
+        Db::open(&options, "/format").is_ok()
+    })
+}

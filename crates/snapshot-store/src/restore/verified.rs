@@ -1,0 +1,180 @@
+//! Decides what a restore does once its snapshot is verified, and builds its report.
+
+use snapshot_file::{Progress, RestoreRecord, SnapshotSummary};
+use snapshot_format::{Epoch, InvalidBlobs, Versioned};
+
+use super::aggregate::AggregateSummary;
+use super::build::MarkSource;
+use super::error::{RestoreError, cannot};
+use super::preflight::Preflight;
+use super::report::{Action, RestoreReport, RestoreWarning};
+use super::source::Counts;
+use super::target::Target;
+use super::{missing_marks, renames, staging, stale};
+
+/// The state that all stages share.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) target: Target,
+    /// The caller's list of invalid blobs, for a snapshot of format version 1.
+    pub(super) list: Option<InvalidBlobs>,
+    /// The network's current epoch, if the caller knows it.
+    pub(super) chain_epoch: Option<Epoch>,
+    /// Whether neither the snapshot, the list nor the target has all marks of invalid blobs.
+    pub(super) lacks_marks: bool,
+    pub(super) preflight: Preflight,
+}
+
+impl Run {
+    /// Decides what to do with `snapshot`, which was read to its end.
+    pub(super) fn decide(
+        mut self,
+        snapshot: Versioned<SnapshotSummary>,
+        counts: Counts,
+        progress: &Progress,
+    ) -> Result<Verified, RestoreError> {
+        let target = &self.target;
+        let list = self.list.as_ref();
+        let preflight = &mut self.preflight;
+        preflight.check_digests(&snapshot, &target.options);
+
+        let listed = MarkSource::of(&snapshot, list).listed();
+        let has_tables_already = preflight.findings.is_empty()
+            && target.holds(&snapshot, listed, preflight.resume, progress);
+        if has_tables_already {
+            preflight.action = Action::Nothing;
+            preflight.work_findings.clear();
+        } else {
+            preflight.add_work_findings();
+        }
+
+        // The node goes back to an earlier epoch only if its tables are really replaced.
+        let is_clear = preflight.findings.is_empty();
+        if !is_clear || preflight.action != Action::Replace {
+            preflight
+                .warnings
+                .retain(|warning| !matches!(warning, RestoreWarning::GoesBack { .. }));
+        }
+        if is_clear && target.may_change(preflight.action) {
+            stale::find(target, &snapshot, list, preflight, progress)?;
+        }
+
+        // The comparisons above take a cancellation for a difference, so it is reported here.
+        progress.check().map_err(cannot("read", &target.path))?;
+        Ok(Verified {
+            snapshot,
+            counts,
+            run: self,
+        })
+    }
+}
+
+/// The restore of a snapshot that was read to its end and is valid, with all obstacles.
+#[derive(Debug)]
+pub struct Verified {
+    pub(super) snapshot: Versioned<SnapshotSummary>,
+    pub(super) counts: Counts,
+    pub(super) run: Run,
+}
+
+impl Verified {
+    /// As [`Self::snapshot_versioned`], without the format version and the marks.
+    #[deprecated = "use `snapshot_versioned`, which supports every format version"]
+    #[must_use]
+    pub const fn snapshot(&self) -> &SnapshotSummary {
+        &self.snapshot.base
+    }
+
+    /// The snapshot with its format version and number of marks.
+    #[must_use]
+    pub const fn snapshot_versioned(&self) -> &Versioned<SnapshotSummary> {
+        &self.snapshot
+    }
+
+    /// The obstacles, and what will be done.
+    #[must_use]
+    pub const fn preflight(&self) -> &Preflight {
+        &self.run.preflight
+    }
+
+    /// The report of this restore as far as it is known before anything is installed.
+    #[must_use]
+    pub fn report(&self) -> RestoreReport {
+        let preflight = &self.run.preflight;
+        let has_owner =
+            preflight.action == Action::Nothing || staging::may_give_owner(&preflight.target);
+        self.report_of(Action::Nothing, has_owner)
+    }
+
+    /// The record of this restore, if it happens now.
+    pub(super) fn record(&self) -> Option<RestoreRecord> {
+        let preflight = &self.run.preflight;
+        let epoch = self.snapshot.header.epoch();
+        let keeps_snapshot = renames::keeps_snapshot(&preflight.target, epoch, &preflight.warnings);
+
+        let mut record = RestoreRecord::now(epoch, self.snapshot.content?, self.run.chain_epoch);
+        record.lacks_marks = self.run.lacks_marks;
+        record.awaits_snapshot = !keeps_snapshot;
+        Some(record)
+    }
+
+    /// Notes whether the installed tables lack marks, in a place that survives the node's backup.
+    pub(super) fn note_missing_marks(&self) -> Result<(), RestoreError> {
+        let preflight = &self.run.preflight;
+        // Without an event cursor, no node runs on the tables.
+        let lacks_marks = self.run.lacks_marks && preflight.resume.is_some();
+        missing_marks::note(&preflight.target, lacks_marks).map_err(|source| {
+            RestoreError::Unfinished {
+                path: preflight.target.clone(),
+                source: Box::new(source),
+            }
+        })
+    }
+
+    /// The report of a restore that did `action`. `has_owner` says whether all files could be given
+    /// their owner.
+    pub(super) fn report_of(&self, action: Action, has_owner: bool) -> RestoreReport {
+        let preflight = &self.run.preflight;
+        let counts = &self.counts;
+        let resume = preflight.resume;
+
+        let mut warnings = preflight.warnings.clone();
+        warnings.extend(self.run.target.sample.warning());
+        if !has_owner {
+            let path = preflight.target.clone();
+            warnings.push(RestoreWarning::Owner { path });
+        }
+        if counts.later > 0 && resume.is_some() {
+            warnings.push(RestoreWarning::TakenLate {
+                objects: counts.later,
+            });
+        }
+        let has_marks = self.snapshot.version.has_marks() || self.run.list.is_some();
+        if !has_marks && preflight.action != Action::Nothing {
+            warnings.push(RestoreWarning::NoInvalidBlobs);
+        }
+
+        RestoreReport {
+            target: preflight.target.clone(),
+            action,
+            snapshot: self.snapshot.base,
+            families: Vec::new(),
+            aggregate: AggregateSummary::default(),
+            next_event_index: resume.map(|cursor| cursor.next_event_index()),
+            event_id: resume.map(|cursor| cursor.event_id()),
+            ended_objects: counts.ended,
+            deleted_objects: counts.deleted,
+            contradictory_objects: counts.contradictory,
+            warnings,
+        }
+    }
+
+    /// Fails if there are obstacles, as a restore would.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`].
+    pub fn require_clear(&mut self) -> Result<(), RestoreError> {
+        self.run.preflight.require_clear()
+    }
+}
