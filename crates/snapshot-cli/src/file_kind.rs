@@ -2,11 +2,13 @@
 //! needs.
 //!
 //! The kind is a guess from the first bytes. It only explains why an input was rejected, and never
-//! makes one acceptable.
+//! makes one acceptable. [`FileKind`] makes the guess, and [`WrongKind`] is the error that reports
+//! it, with advice.
 
 use std::error::Error;
 use std::fmt::{self, Display, Formatter};
 use std::io::{self, Read};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use snapshot_file::compression::{self, Foreign};
@@ -20,6 +22,12 @@ use crate::hint::{Advice, decompress, quoted_path};
 
 /// The number of bytes that are examined. A node's configuration has about 10 KiB.
 const PREFIX_LEN: usize = 64 << 10;
+
+/// Where the header of a tar archive has its magic, `ustar`.
+const TAR_MAGIC_RANGE: Range<usize> = 257..262;
+
+/// The length of a node's key file: 33 bytes in base64.
+const KEY_LEN: usize = 44;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
@@ -58,75 +66,147 @@ impl FileKind {
     pub(crate) fn of(path: &Path) -> Option<Self> {
         if path.join("CURRENT").is_file() {
             return Some(Self::Database);
-        } else if !path.is_file() {
-            return path.is_dir().then_some(Self::Directory);
         }
+        if path.is_dir() {
+            return Some(Self::Directory);
+        }
+        if !path.is_file() {
+            return None;
+        }
+
         // The file may be a secret key.
         let mut prefix = Zeroizing::new(Vec::with_capacity(PREFIX_LEN));
         let mut reader = compression::open(path).ok()?.take(PREFIX_LEN as u64);
         reader.read_to_end(&mut prefix).ok()?;
+
         let name = path.file_name()?.to_string_lossy();
-        match Self::of_bytes(&prefix) {
-            Some(Self::Compressed(_)) if name.contains(".tar.") || name.ends_with(".tgz") => {
-                Some(Self::Archive)
-            }
-            None => match name.rsplit_once('.') {
-                Some((_, "meta")) => Some(Self::Metadata),
-                Some((_, "sst" | "log")) => Some(Self::DatabaseFile),
-                _ => name.starts_with("MANIFEST-").then_some(Self::DatabaseFile),
-            },
-            kind => kind,
+        let Some(kind) = Self::of_bytes(&prefix) else {
+            return Self::of_name(&name);
+        };
+        // Only the name shows that a compressed file contains an archive.
+        let is_named_archive = name.contains(".tar.") || name.ends_with(".tgz");
+        if matches!(kind, Self::Compressed(_)) && is_named_archive {
+            return Some(Self::Archive);
         }
+        Some(kind)
+    }
+
+    /// The kind of a binary file that has no magic.
+    fn of_name(name: &str) -> Option<Self> {
+        if name.ends_with(".meta") {
+            return Some(Self::Metadata);
+        }
+        if name.ends_with(".sst") || name.ends_with(".log") || name.starts_with("MANIFEST-") {
+            return Some(Self::DatabaseFile);
+        }
+        None
     }
 
     /// The kind of a file that starts with `bytes`.
     pub(crate) fn of_bytes(bytes: &[u8]) -> Option<Self> {
-        let magic = bytes.first_chunk().copied().unwrap_or_default();
-        let has = |part: &[u8]| bytes.windows(part.len()).any(|it| it == part);
-        match u32::from_be_bytes(magic) {
-            _ if bytes.is_empty() => Some(Self::Empty),
-            MAGIC => Some(Self::Snapshot),
-            InvalidBlobs::MAGIC => Some(Self::InvalidBlobs),
-            _ if magic == *b"PAR1" => Some(Self::Parquet),
-            _ if magic == *b"PK\x03\x04" && (has(b"xl/work") || has(b".spreadsheet")) => {
-                Some(Self::Spreadsheet)
-            }
-            _ if bytes.get(257..262) == Some(b"ustar") => Some(Self::Archive),
-            _ if bytes.len() > magic.len() && bytes.iter().all(|byte| *byte == 0) => {
-                Some(Self::Zeros)
-            }
-            _ => Foreign::of_magic(magic)
-                .map(Self::Compressed)
-                .or_else(|| Self::of_text(&plain_text(bytes)))
-                .or_else(|| bytes.starts_with(b"\xff\xfe").then_some(Self::Reencoded)),
+        if bytes.is_empty() {
+            return Some(Self::Empty);
+        }
+        if let Some(kind) = Self::of_binary(bytes) {
+            return Some(kind);
+        }
+        if let Some(text) = printable(&plain_text(bytes)) {
+            return Some(Self::of_text(text.trim()));
+        }
+        // The file has the byte order mark of UTF-16, but does not decode to text.
+        if bytes.starts_with(b"\xff\xfe") {
+            return Some(Self::Reencoded);
+        }
+        None
+    }
+
+    /// Recognizes binary formats, most of them by their first four bytes.
+    fn of_binary(bytes: &[u8]) -> Option<Self> {
+        let magic: [u8; 4] = bytes.first_chunk().copied().unwrap_or_default();
+        if magic == MAGIC.to_be_bytes() {
+            return Some(Self::Snapshot);
+        }
+        if magic == InvalidBlobs::MAGIC.to_be_bytes() {
+            return Some(Self::InvalidBlobs);
+        }
+        if magic == *b"PAR1" {
+            return Some(Self::Parquet);
+        }
+
+        // Excel and OpenDocument files are ZIP archives, in which these names are not compressed.
+        let is_zip = magic == *b"PK\x03\x04";
+        let contains = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
+        if is_zip && (contains(b"xl/work") || contains(b".spreadsheet")) {
+            return Some(Self::Spreadsheet);
+        }
+
+        if bytes.get(TAR_MAGIC_RANGE) == Some(b"ustar") {
+            return Some(Self::Archive);
+        }
+        if bytes.len() > magic.len() && bytes.iter().all(|byte| *byte == 0) {
+            return Some(Self::Zeros);
+        }
+        Foreign::of_magic(magic).map(Self::Compressed)
+    }
+
+    /// The kind of a trimmed `text`.
+    fn of_text(text: &str) -> Self {
+        if text.is_empty() {
+            return Self::Empty;
+        }
+        if text.starts_with('<') {
+            return Self::WebPage;
+        }
+        if text.starts_with('{') {
+            return Self::of_json(text);
+        }
+
+        let has_yaml_key = |key| text.lines().any(|line| line.starts_with(key));
+        if has_yaml_key("storage_path:") || has_yaml_key("sui:") {
+            return Self::NodeConfig;
+        }
+
+        let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/".contains(c);
+        if text.len() == KEY_LEN && text.chars().all(is_base64) {
+            return Self::Key;
+        }
+        Self::Text
+    }
+
+    /// Recognizes a JSON object by the names of its fields. It may be truncated, so it is not
+    /// parsed.
+    fn of_json(text: &str) -> Self {
+        let has = |field: &str| text.contains(&format!("\"{field}\":"));
+        if has("fingerprint") {
+            Self::Fingerprint
+        } else if has("format") && has("snapshots") {
+            Self::Catalog
+        } else if has("statement") && has("invalid_blobs") {
+            Self::ListCertificate
+        } else if has("statement") && has("signatures") {
+            Self::Certificate
+        } else if has("statement") {
+            Self::Attestation
+        } else if has("members") && has("n_shards") {
+            Self::Committee
+        } else {
+            Self::Json
         }
     }
 
-    fn of_text(bytes: &[u8]) -> Option<Self> {
-        // The last character may be truncated.
-        let text = bytes.utf8_chunks().next()?.valid();
-        let is_binary = |c: char| c.is_control() && !c.is_whitespace();
-        if text.is_empty() || text.len() + 3 < bytes.len() || text.contains(is_binary) {
-            return None;
+    /// Whether a file that was recognized as `self` may still be a `needed` file.
+    fn may_be(self, needed: Self) -> bool {
+        match (self, needed) {
+            // An attestation is a certificate with one signature.
+            (Self::Attestation, Self::Certificate) => true,
+            (Self::Database, Self::Directory) | (Self::Empty, Self::Reference) => true,
+            // A mistake in a document may hide its kind.
+            (Self::Json | Self::Text | Self::Reencoded, _) => !matches!(
+                needed,
+                Self::Snapshot | Self::InvalidBlobs | Self::Database | Self::Directory
+            ),
+            _ => self == needed,
         }
-        let text = text.trim();
-        let has = |field: &str| text.starts_with('{') && text.contains(&format!("\"{field}\":"));
-        let has_key = |key| text.lines().any(|line| line.starts_with(key));
-        let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/".contains(c);
-        Some(match text.chars().next() {
-            None => Self::Empty,
-            Some('<') => Self::WebPage,
-            _ if has("fingerprint") => Self::Fingerprint,
-            _ if has("format") && has("snapshots") => Self::Catalog,
-            _ if has("statement") && has("invalid_blobs") => Self::ListCertificate,
-            _ if has("statement") && has("signatures") => Self::Certificate,
-            _ if has("statement") => Self::Attestation,
-            _ if has("members") && has("n_shards") => Self::Committee,
-            Some('{') => Self::Json,
-            _ if has_key("storage_path:") || has_key("sui:") => Self::NodeConfig,
-            _ if text.len() == 44 && text.chars().all(is_base64) => Self::Key,
-            _ => Self::Text,
-        })
     }
 
     /// How to get an input of this kind.
@@ -181,6 +261,18 @@ impl Display for FileKind {
     }
 }
 
+/// `bytes` as text, if they are UTF-8 and have no control characters other than whitespace.
+fn printable(bytes: &[u8]) -> Option<&str> {
+    let text = bytes.utf8_chunks().next()?.valid();
+    // The prefix may end inside a character, which leaves up to 3 invalid bytes.
+    let is_utf8 = bytes.len() - text.len() <= 3;
+    let is_binary = |c: char| c.is_control() && !c.is_whitespace();
+    if text.is_empty() || !is_utf8 || text.contains(is_binary) {
+        return None;
+    }
+    Some(text)
+}
+
 /// The error of an input that is not the kind of file that the command needs.
 #[derive(Debug)]
 pub(crate) struct WrongKind {
@@ -193,21 +285,13 @@ impl WrongKind {
     /// `None` if the input may be a `needed` file with a mistake in it, which its parser describes
     /// better.
     pub(crate) fn new(path: &Path, found: Option<FileKind>, needed: FileKind) -> Option<Self> {
-        use FileKind::{
-            Attestation, Certificate, Database, Directory, Empty, InvalidBlobs, Json, Reencoded,
-            Reference, Snapshot, Text,
-        };
-        let is_wrong = |found: &FileKind| match (found, needed) {
-            (Attestation, Certificate) => false,
-            (Json | Text | Reencoded, _) => {
-                matches!(needed, Snapshot | InvalidBlobs | Database | Directory)
-            }
-            (Database, Directory) | (Empty, Reference) => false,
-            _ => *found != needed,
-        };
+        let found = found?;
+        if found.may_be(needed) {
+            return None;
+        }
         Some(Self {
-            found: found.filter(is_wrong)?,
             path: path.to_path_buf(),
+            found,
             needed,
         })
     }
@@ -223,43 +307,48 @@ impl WrongKind {
         }
     }
 
-    /// As [`Self::of_snapshot`]. For a stream, only the four bytes in `error` are known.
+    /// As [`Self::of_snapshot`], for the file or stream at `path`.
     pub(crate) fn of_read(path: &Path, error: &ReadError) -> Option<Self> {
-        let found = match error {
-            ReadError::Io { .. } | ReadError::Zstd(_) => None,
-            _ if path.is_file() => FileKind::of(path),
-            ReadError::Foreign(foreign) => Some(FileKind::Compressed(*foreign)),
-            ReadError::Decode(DecodeError::UnexpectedEnd { at }) if at.offset == 0 => {
-                Some(FileKind::Empty)
-            }
-            // An archive starts with text too: the name of its first file.
-            ReadError::Decode(DecodeError::WrongMagic { got, .. }) => {
-                FileKind::of_bytes(&got.to_be_bytes()).filter(|kind| *kind != FileKind::Text)
-            }
-            _ => None,
+        // These errors occur before the content is seen.
+        if matches!(error, ReadError::Io { .. } | ReadError::Zstd(_)) {
+            return None;
+        }
+        let found = if path.is_file() {
+            FileKind::of(path)
+        } else {
+            kind_of_stream(error)
         };
         Self::new(path, found, FileKind::Snapshot)
     }
 
     /// What to do with the input, and how to get the right one.
     pub(crate) fn advice(&self) -> Advice {
-        let pass_with = |option| Advice::with(option, format!("pass it with --{option}"));
+        match self.conversion() {
+            Some(conversion) => conversion.into(),
+            None => self.advice_on_found().and(self.needed.origin()),
+        }
+    }
+
+    /// How to get the needed file out of the input, if the input may contain it.
+    fn conversion(&self) -> Option<String> {
         let path = quoted_path(&self.path);
-        let usage = match self.found {
-            FileKind::Compressed(foreign) => {
-                return decompress(foreign.decompressor(), &self.path).into();
-            }
-            FileKind::Archive => {
-                return format!("unpack it with `tar -xf {path}`, and pass the unpacked path")
-                    .into();
-            }
-            FileKind::Database if self.needed == FileKind::Snapshot => {
-                return format!(
-                    "`blob-snapshot create {path}` writes its snapshot, and \
-                     `blob-snapshot digest {path}` prints its digest"
-                )
-                .into();
-            }
+        match self.found {
+            FileKind::Compressed(foreign) => Some(decompress(foreign.decompressor(), &self.path)),
+            FileKind::Archive => Some(format!(
+                "unpack it with `tar -xf {path}`, and pass the unpacked path"
+            )),
+            FileKind::Database if self.needed == FileKind::Snapshot => Some(format!(
+                "`blob-snapshot create {path}` writes its snapshot, and \
+                 `blob-snapshot digest {path}` prints its digest"
+            )),
+            _ => None,
+        }
+    }
+
+    /// How the mistake may have happened, or where a file of the kind that was found belongs.
+    fn advice_on_found(&self) -> Advice {
+        let pass_with = |option| Advice::with(option, format!("pass it with --{option}"));
+        match self.found {
             FileKind::WebPage => {
                 "if it was downloaded, the server sent a page instead of the file: check the URL"
                     .into()
@@ -280,15 +369,31 @@ impl WrongKind {
             FileKind::Committee => pass_with("committee"),
             FileKind::NodeConfig => pass_with("config"),
             _ => Advice::default(),
-        };
-        usage.and(self.needed.origin())
+        }
+    }
+}
+
+/// The kind of a stream that is not a snapshot. A stream cannot be read again, so only the four
+/// bytes in `error` are known.
+fn kind_of_stream(error: &ReadError) -> Option<FileKind> {
+    match error {
+        ReadError::Foreign(foreign) => Some(FileKind::Compressed(*foreign)),
+        ReadError::Decode(DecodeError::UnexpectedEnd { at }) if at.offset == 0 => {
+            Some(FileKind::Empty)
+        }
+        ReadError::Decode(DecodeError::WrongMagic { got, .. }) => {
+            let kind = FileKind::of_bytes(&got.to_be_bytes());
+            // An archive starts with text too: the name of its first file.
+            kind.filter(|kind| *kind != FileKind::Text)
+        }
+        _ => None,
     }
 }
 
 impl Display for WrongKind {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (path, found, needed) = (self.path.display(), self.found, self.needed);
-        write!(f, "{path} is {found}, not {needed}")
+        let path = self.path.display();
+        write!(f, "{path} is {}, not {}", self.found, self.needed)
     }
 }
 
@@ -298,9 +403,11 @@ impl Error for WrongKind {}
 /// of 1 KiB.
 pub(crate) fn read_limited(reader: impl Read, limit: usize, kind: FileKind) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    if reader.take(limit as u64 + 1).read_to_end(&mut bytes)? <= limit {
+    reader.take(limit as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() <= limit {
         return Ok(bytes);
     }
+
     let limit = match limit >> 20 {
         0 => format!("{} KiB", limit >> 10),
         mebibytes => format!("{mebibytes} MiB"),
