@@ -60,16 +60,19 @@ fn install_handlers() {
     // A shell starts background commands with SIGINT ignored, and it must stay ignored.
     let ignored = ignored_signals();
     for signal in [SIGINT, SIGTERM] {
-        if ignored >> (signal - 1) & 1 == 1 {
+        let is_ignored = ignored & (1 << (signal - 1)) != 0;
+        if is_ignored {
             continue;
         }
+
+        // Handlers run in the order of registration. The first ends the process if `ENDS_AT_ONCE`
+        // is set. The second records the signal. The third sets `ENDS_AT_ONCE` for the next signal.
         let registered = if is_init_process() {
             flag::register_conditional_shutdown(signal, 128 + signal, &ENDS_AT_ONCE)
         } else {
             flag::register_conditional_default(signal, &ENDS_AT_ONCE)
         };
-        // Handlers run in the order of registration. If registering fails, signals keep their
-        // default action.
+        // If registering fails, signals keep their default action.
         let _ = registered
             .and_then(|_| flag::register_usize(signal, &SIGNAL, signal as usize))
             .and_then(|_| flag::register(signal, &ENDS_AT_ONCE));
@@ -84,6 +87,7 @@ fn ignored_signals() -> u64 {
         .unwrap_or_default()
 }
 
+/// Waits for a signal, and ends the process if it is still running after the grace period.
 #[expect(
     clippy::disallowed_methods,
     reason = "a signal handler can only set a flag, and the grace period is a time"
@@ -93,8 +97,13 @@ fn watchdog() {
         thread::sleep(TICK);
         let Some(signal) = received() else { continue };
         thread::sleep(GRACE);
+
         // Another thread prints, because standard error may be blocked too.
-        let _ = thread::Builder::new().spawn(move || REPORT_TIMEOUT.get().map(|it| it(signal)));
+        let _ = thread::Builder::new().spawn(move || {
+            if let Some(report_timeout) = REPORT_TIMEOUT.get() {
+                report_timeout(signal);
+            }
+        });
         thread::sleep(TICK);
         end_by(signal);
     }
@@ -112,7 +121,8 @@ pub(crate) fn cancellable_progress() -> Progress {
 
 /// The signal that caused `error`, if one did.
 pub(crate) fn signal_behind(error: &(dyn Error + 'static)) -> Option<i32> {
-    received().filter(|_| Cancelled::is_cause_of(error))
+    let signal = received()?;
+    Cancelled::is_cause_of(error).then_some(signal)
 }
 
 /// Ends the process by the default action of `signal`, so that a shell or service manager sees the

@@ -10,41 +10,71 @@ use snapshot_file::filesystem::is_mount_point;
 
 /// The mount point at or above `path` whose disk is missing.
 pub(crate) fn missing(path: &Path) -> Option<PathBuf> {
-    let table = fs::read("/etc/fstab").ok()?;
-    let points = table.split(|byte| *byte == b'\n').filter_map(|line| {
-        let mut fields = line
-            .split(u8::is_ascii_whitespace)
-            .filter(|it| !it.is_empty());
-        fields.next().filter(|device| !device.starts_with(b"#"))?;
-        let point = fields.next().filter(|point| point.starts_with(b"/"))?;
-        Some(resolved(&unescaped(point)))
-    });
-    let (points, path): (Vec<_>, _) = (points.collect(), resolved(path));
-    let mut on_this_disk = (path.ancestors()).take_while(|it| !is_mount_point(it).unwrap_or(false));
-    let point =
-        on_this_disk.find(|it| it.parent().is_some() && points.iter().any(|point| point == it));
-    point.map(Path::to_path_buf)
+    let fstab = fs::read("/etc/fstab").ok()?;
+    let listed: Vec<PathBuf> = fstab
+        .split(|byte| *byte == b'\n')
+        .filter_map(mount_point_of)
+        .collect();
+
+    for ancestor in resolved(path).ancestors() {
+        // A disk that is mounted here has `path`, whatever is missing further up.
+        if is_mount_point(ancestor).unwrap_or(false) {
+            return None;
+        }
+        let is_root = ancestor.parent().is_none();
+        if !is_root && listed.iter().any(|point| point == ancestor) {
+            return Some(ancestor.to_path_buf());
+        }
+    }
+    None
+}
+
+/// The mount point in a `line` of `/etc/fstab`. Comments and swap space have none.
+fn mount_point_of(line: &[u8]) -> Option<PathBuf> {
+    let mut fields = line
+        .split(u8::is_ascii_whitespace)
+        .filter(|field| !field.is_empty());
+    let device = fields.next()?;
+    let point = fields.next()?;
+    if device.starts_with(b"#") || !point.starts_with(b"/") {
+        return None;
+    }
+    Some(resolved(&unescaped(point)))
 }
 
 /// `path` without symlinks, as far as it exists.
 pub(crate) fn resolved(path: &Path) -> PathBuf {
     let path = path::absolute(path).unwrap_or_default();
-    let resolve = |above: &Path| {
-        let below = path.strip_prefix(above).ok()?;
-        Some(above.canonicalize().ok()?.join(below))
-    };
-    let resolved = path.ancestors().find_map(resolve).unwrap_or_default();
-    resolved.components().collect()
+    for ancestor in path.ancestors() {
+        if let Ok(canonical) = ancestor.canonicalize()
+            && let Ok(rest) = path.strip_prefix(ancestor)
+        {
+            // Joining an empty `rest` adds a slash, which `components` drops.
+            return canonical.join(rest).components().collect();
+        }
+    }
+    PathBuf::new()
 }
 
 /// Decodes the octal escapes of a field, such as `\040` for a space.
 fn unescaped(mut field: &[u8]) -> PathBuf {
     let mut bytes = Vec::new();
     while let Some((&first, rest)) = field.split_first() {
-        let digits = rest.get(..3).filter(|_| first == b'\\');
-        let escaped = digits.and_then(|it| u8::from_str_radix(str::from_utf8(it).ok()?, 8).ok());
-        bytes.push(escaped.unwrap_or(first));
-        field = &rest[if escaped.is_some() { 3 } else { 0 }..];
+        if first == b'\\'
+            && let Some((digits, after_digits)) = rest.split_at_checked(3)
+            && let Some(byte) = parse_octal(digits)
+        {
+            bytes.push(byte);
+            field = after_digits;
+        } else {
+            bytes.push(first);
+            field = rest;
+        }
     }
     OsString::from_vec(bytes).into()
+}
+
+fn parse_octal(digits: &[u8]) -> Option<u8> {
+    let digits = str::from_utf8(digits).ok()?;
+    u8::from_str_radix(digits, 8).ok()
 }

@@ -1,6 +1,8 @@
-//! The listing of what the command line offers, `api/blob-snapshot.txt`, which scripts rely on:
-//! each line is a way to call a command, a default, or an exit code. Hidden options and earlier
-//! names are among them.
+//! Tests that `api/blob-snapshot.txt` lists the interface of the command line, which scripts rely
+//! on.
+//!
+//! Each line is a command's name, followed by a way to call it, a default or an exit code. Hidden
+//! options and former names are included.
 
 use std::collections::BTreeSet;
 use std::iter;
@@ -19,72 +21,115 @@ fn the_listing_has_all_that_the_command_line_offers() {
     test_support::released::hold("blob-snapshot", &listing);
 }
 
-/// What `command` offers, under each of its names.
+/// The lines of `command`, under each of its names.
 fn lines(command: &Command) -> Vec<String> {
-    let names = iter::once(command.get_name()).chain(command.get_all_aliases());
-    let is_everywhere =
-        |arg: &&Arg| arg.is_global_set() || ["help", "version"].contains(&arg.get_id().as_str());
-    let own = |arg: &&Arg| command.get_name() == "blob-snapshot" || !is_everywhere(arg);
-    let required_args = command.get_arguments().filter(|arg| arg.is_required_set());
-    let required: String = required_args
-        .flat_map(|arg| forms(arg).into_iter().next())
-        .collect();
+    // The text after the command's name, for each line.
+    let mut endings = vec![required_arguments(command)];
+    for arg in command.get_arguments() {
+        // Options that every command has are listed once, for the binary itself.
+        let is_everywhere =
+            arg.is_global_set() || ["help", "version"].contains(&arg.get_id().as_str());
+        if is_everywhere && command.get_name() != "blob-snapshot" {
+            continue;
+        }
+        endings.extend(forms(arg));
+        endings.extend(default_of(arg));
+    }
+    endings.extend(exit_codes(command));
+
+    let mut lines = Vec::new();
+    for name in iter::once(command.get_name()).chain(command.get_all_aliases()) {
+        lines.extend(endings.iter().map(|ending| format!("{name}{ending}")));
+    }
+    lines
+}
+
+/// The arguments of the shortest valid call.
+fn required_arguments(command: &Command) -> String {
+    command
+        .get_arguments()
+        .filter(|arg| arg.is_required_set())
+        .filter_map(|arg| forms(arg).into_iter().next())
+        .collect()
+}
+
+fn default_of(arg: &Arg) -> Option<String> {
+    if !arg.get_action().takes_values() {
+        return None;
+    }
+    let name = arg.get_long()?;
+    let [value] = arg.get_default_values() else {
+        return None;
+    };
+    Some(format!(": --{name} {} is the default", value.display()))
+}
+
+/// The exit codes at the end of the command's help.
+fn exit_codes(command: &Command) -> Vec<String> {
     let after_help = command.get_after_help().map(ToString::to_string);
     let after_help = after_help.unwrap_or_default();
-    let (_, codes) = after_help.split_once("Exit codes:\n").unwrap_or_default();
-    let codes = codes
+    let (_, table) = after_help.split_once("Exit codes:\n").unwrap_or_default();
+    table
         .lines()
-        .filter_map(|line| line.trim().split(' ').next());
-
-    let mut lines = vec![required];
-    for arg in command.get_arguments().filter(own) {
-        lines.extend(forms(arg));
-        let has_values = arg.get_action().takes_values();
-        if let (Some(name), [value], true) = (arg.get_long(), arg.get_default_values(), has_values)
-        {
-            lines.push(format!(": --{name} {} is the default", value.display()));
-        }
-    }
-    lines.extend(codes.map(|code| format!(": exits with {code}")));
-    names
-        .flat_map(|name| lines.iter().map(move |line| format!("{name}{line}")))
+        .filter_map(|line| line.trim().split(' ').next())
+        .map(|code| format!(": exits with {code}"))
         .collect()
 }
 
 /// The ways to write an argument, the plainest first.
 fn forms(arg: &Arg) -> Vec<String> {
-    let aliases = arg.get_all_aliases().unwrap_or_default();
-    let long = arg.get_long().into_iter().chain(aliases);
-    let letters = arg.get_all_short_aliases().unwrap_or_default();
-    let short = arg.get_short().into_iter().chain(letters);
-    let long = long.map(|name| format!(" --{name}"));
-    let mut names: Vec<String> = long.chain(short.map(|name| format!(" -{name}"))).collect();
-    if arg.is_positional() {
-        names.push(String::new());
-    }
-    let mut values: Vec<String> = Vec::new();
-    if arg.get_action().takes_values() {
-        for value in arg.get_possible_values() {
-            values.extend(value.get_name_and_aliases().map(|name| format!(" {name}")));
-        }
-        if values.is_empty() {
-            values.push(" VALUE".to_owned());
-        }
-        if arg.get_num_args().is_some_and(|it| it.max_values() > 1) {
-            values.push(" VALUE VALUE".to_owned());
-        }
-        if let Some(delimiter) = arg.get_value_delimiter() {
-            values.push(format!(" VALUE{delimiter}VALUE"));
-        }
-    } else {
-        values.push(String::new());
-    }
+    let values = values_of(arg);
+    let can_be_repeated = matches!(arg.get_action(), ArgAction::Append) && !arg.is_positional();
+
     let mut forms = Vec::new();
-    for name in &names {
+    for name in names_of(arg) {
         forms.extend(values.iter().map(|value| format!("{name}{value}")));
-        if matches!(arg.get_action(), ArgAction::Append) && !arg.is_positional() {
+        if can_be_repeated {
             forms.push(format!("{name} VALUE{name} VALUE"));
         }
     }
     forms
+}
+
+/// The long and short names of an argument. The name of a positional argument is empty.
+fn names_of(arg: &Arg) -> Vec<String> {
+    let long_aliases = arg.get_all_aliases().unwrap_or_default();
+    let short_aliases = arg.get_all_short_aliases().unwrap_or_default();
+
+    let mut names = Vec::new();
+    for long in arg.get_long().into_iter().chain(long_aliases) {
+        names.push(format!(" --{long}"));
+    }
+    for short in arg.get_short().into_iter().chain(short_aliases) {
+        names.push(format!(" -{short}"));
+    }
+    if arg.is_positional() {
+        names.push(String::new());
+    }
+    names
+}
+
+/// The texts that may follow the name of an argument. For a flag, that is the empty text.
+fn values_of(arg: &Arg) -> Vec<String> {
+    if !arg.get_action().takes_values() {
+        return vec![String::new()];
+    }
+
+    let mut values = Vec::new();
+    for value in arg.get_possible_values() {
+        values.extend(value.get_name_and_aliases().map(|name| format!(" {name}")));
+    }
+    if values.is_empty() {
+        values.push(" VALUE".to_owned());
+    }
+    if arg
+        .get_num_args()
+        .is_some_and(|range| range.max_values() > 1)
+    {
+        values.push(" VALUE VALUE".to_owned());
+    }
+    if let Some(delimiter) = arg.get_value_delimiter() {
+        values.push(format!(" VALUE{delimiter}VALUE"));
+    }
+    values
 }

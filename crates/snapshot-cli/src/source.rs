@@ -34,28 +34,31 @@ impl Source {
     /// The source at `path`. `-` is standard input, and so is another name of its pipe; a directory
     /// is a database.
     pub(crate) fn of(path: PathBuf) -> Self {
-        let kind = fs::metadata(&path).map(|metadata| metadata.file_type());
-        let is_stdin = || is_same_file(&path, Path::new("/dev/stdin"));
-        match kind {
-            _ if path.as_os_str() == "-" => Self::Stdin,
-            Ok(kind) if kind.is_dir() => Self::Database(path),
-            Ok(kind) if kind.is_file() => Self::File(path),
-            Ok(kind) if !kind.is_char_device() && is_stdin() => Self::Stdin,
-            Ok(_) => Self::Special(path),
-            // Opening the file fails, and says why.
-            Err(_) => Self::File(path),
+        if path.as_os_str() == "-" {
+            return Self::Stdin;
+        }
+        let Ok(metadata) = fs::metadata(&path) else {
+            // Opening the file will fail, and report the cause.
+            return Self::File(path);
+        };
+
+        let kind = metadata.file_type();
+        if kind.is_dir() {
+            Self::Database(path)
+        } else if kind.is_file() {
+            Self::File(path)
+        } else if !kind.is_char_device() && is_same_file(&path, Path::new("/dev/stdin")) {
+            Self::Stdin
+        } else {
+            Self::Special(path)
         }
     }
 
-    /// Refuses standard input or a pipe that is given twice, as it can be read once.
+    /// Rejects standard input or a pipe that is given twice, because it can be read only once.
     pub(crate) fn require_distinct(sources: &[Self]) -> Result<()> {
         for (index, source) in sources.iter().enumerate() {
-            let is_given_before = sources.iter().take(index).any(|other| match source {
-                Self::Stdin => other == source,
-                Self::Special(path) => is_same_pipe(path, other),
-                Self::File(_) | Self::Database(_) => false,
-            });
-            if is_given_before {
+            let earlier = &sources[..index];
+            if earlier.iter().any(|other| source.is_same_stream(other)) {
                 return Err(CliError::usage(format!(
                     "{} is standard input or a pipe, and can be given only once",
                     source.name()
@@ -63,6 +66,15 @@ impl Source {
             }
         }
         Ok(())
+    }
+
+    /// Whether both sources are standard input, or the same named pipe.
+    fn is_same_stream(&self, other: &Self) -> bool {
+        match self {
+            Self::Stdin => *other == Self::Stdin,
+            Self::Special(path) => is_pipe(path) && is_same_file(path, other.path()),
+            Self::File(_) | Self::Database(_) => false,
+        }
     }
 
     /// Whether the source can be read only once.
@@ -94,21 +106,23 @@ impl Source {
         }
     }
 
-    /// The error of bytes that cannot be read, or are not sound.
+    /// The error of bytes that cannot be read, or are not a valid snapshot.
     pub(crate) fn unreadable(&self, source: ReadError) -> CliError {
-        match self {
-            Self::Stdin => {
-                let name = Path::new("standard input");
-                let wrong = WrongKind::of_read(name, &source);
-                CliError {
-                    is_unsound: source.is_verdict(),
-                    advice: advice_on_reading(name, &source).into(),
-                    ..CliError::new("snapshot", source).context(name.display())
-                }
-                .or_wrong_kind(wrong)
-            }
-            _ => VerifyError::reading(self.path())(source).into(),
+        if *self != Self::Stdin {
+            return VerifyError::reading(self.path())(source).into();
         }
+
+        let name = Path::new("standard input");
+        let wrong_kind = WrongKind::of_read(name, &source);
+        let advice = advice_on_reading(name, &source);
+        let error = CliError {
+            is_unsound: source.is_verdict(),
+            ..CliError::new("snapshot", source)
+        };
+        error
+            .context(name.display())
+            .advise(advice)
+            .or_wrong_kind(wrong_kind)
     }
 
     /// The error of an input that is read twice, and was not the same each time.
@@ -128,10 +142,8 @@ impl ValueParserFactory for Source {
     }
 }
 
-/// Whether `path` is a named pipe, and `other` the same one.
-fn is_same_pipe(path: &Path, other: &Source) -> bool {
+fn is_pipe(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo())
-        && is_same_file(path, other.path())
 }
 
 /// What proves a snapshot, besides that it follows the rules of the format.
