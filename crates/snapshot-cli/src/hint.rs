@@ -31,8 +31,10 @@ struct AdviceStep {
 impl Advice {
     /// A step that is printed only by commands that have `--option`.
     pub(crate) fn with(option: &'static str, text: impl Into<String>) -> Self {
-        let (text, option) = (text.into(), Some(option));
-        Self(vec![AdviceStep { text, option }])
+        Self(vec![AdviceStep {
+            text: text.into(),
+            option: Some(option),
+        }])
     }
 
     pub(crate) fn and(mut self, next: impl Into<Self>) -> Self {
@@ -53,23 +55,38 @@ impl<T: Into<String>> From<T> for Advice {
 pub(crate) struct CommandOptions(Vec<String>);
 
 impl CommandOptions {
+    /// The options of the subcommand `name` of `cli`.
     pub(crate) fn of(mut cli: clap::Command, name: Option<&str>) -> Self {
         // Adds the global options to each command.
         cli.build();
-        let command = name.and_then(|name| cli.find_subcommand(name));
-        let arguments = command.into_iter().flat_map(clap::Command::get_arguments);
-        let long = arguments.filter_map(|argument| argument.get_long().map(str::to_owned));
-        Self(long.collect())
+        let Some(command) = name.and_then(|name| cli.find_subcommand(name)) else {
+            return Self::default();
+        };
+        let options = command.get_arguments().filter_map(clap::Arg::get_long);
+        Self(options.map(str::to_owned).collect())
     }
 
     /// The steps of `advice` that the command can follow, as one line.
     pub(crate) fn hint(&self, advice: &Advice) -> Option<String> {
-        let has = |option| self.0.iter().any(|it| it == option);
-        let steps = advice.0.iter().filter(|step| step.option.is_none_or(has));
-        let mut texts: Vec<&str> = steps.map(|step| &*step.text).collect();
-        texts.retain(|text| !text.is_empty());
+        let mut texts: Vec<&str> = advice
+            .0
+            .iter()
+            .filter(|step| !step.text.is_empty() && self.can_follow(step))
+            .map(|step| step.text.as_str())
+            .collect();
         texts.dedup();
-        (!texts.is_empty()).then(|| texts.join("; "))
+
+        if texts.is_empty() {
+            return None;
+        }
+        Some(texts.join("; "))
+    }
+
+    fn can_follow(&self, step: &AdviceStep) -> bool {
+        match step.option {
+            Some(required) => self.0.iter().any(|option| option == required),
+            None => true,
+        }
     }
 }
 
@@ -106,21 +123,27 @@ pub(crate) fn decompress(decompressor: &str, path: &Path) -> String {
     if !path.is_file() {
         return format!("pipe it through `{decompressor}`");
     }
+
     let mut target = PathBuf::from(path.file_stem().unwrap_or_default());
     while target.symlink_metadata().is_ok() {
         target.as_mut_os_string().push(".out");
     }
-    let (path, target) = (quoted_path(path), quoted_path(&target));
+
+    let path = quoted_path(path);
+    let target = quoted_path(&target);
     format!("decompress it first: `{decompressor} {path} > {target}`")
 }
 
 /// The advice for a `path` that this process may not read or write. It is empty for other errors.
 pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
-    match (error, nearest_existing(path)) {
-        (io::ErrorKind::ReadOnlyFilesystem, Some(path)) => advice_on_read_only(&path),
-        (io::ErrorKind::PermissionDenied, Some(found)) => match mount::missing(path) {
+    let Some(existing) = nearest_existing(path) else {
+        return String::new();
+    };
+    match error {
+        io::ErrorKind::ReadOnlyFilesystem => advice_on_read_only(&existing),
+        io::ErrorKind::PermissionDenied => match mount::missing(path) {
             Some(point) => advice_on_mounting(&point),
-            None => advice_on_owner(&found).unwrap_or_default(),
+            None => advice_on_owner(&existing).unwrap_or_default(),
         },
         _ => String::new(),
     }
@@ -163,25 +186,37 @@ pub(crate) fn nearest_existing(path: &Path) -> Option<PathBuf> {
     path.ancestors().find_map(|path| path.canonicalize().ok())
 }
 
-/// Suggests `chown` only for another user's files in this user's directory, as a run with sudo
-/// leaves them.
+/// The advice for a `path` that this user may not access. `None` if no other user's file is the
+/// cause.
 fn advice_on_owner(path: &Path) -> Option<String> {
     let user = geteuid().as_raw();
-    let owner_of = |path: &Path| fs::metadata(path).map_or(user, |it| it.uid());
-    // Replacing a file requires access to its directory.
-    let mut with_parent = path.ancestors().take(2);
-    let path = with_parent.find(|it| it.is_dir() || owner_of(it) != user)?;
-    let foreign = path.ancestors().take_while(|it| owner_of(it) != user);
-    let foreign = foreign.last()?;
-    let (owner, name) = (user_name(owner_of(path)), user_name(user));
-    let fix = if foreign.parent().is_some() && user != 0 {
-        format!("run {}", chown(foreign))
+    let owner_of = |path: &Path| fs::metadata(path).map_or(user, |metadata| metadata.uid());
+
+    // If the file is this user's, its directory is the cause: replacing a file requires access to
+    // the directory.
+    let denied = path
+        .ancestors()
+        .take(2)
+        .find(|candidate| candidate.is_dir() || owner_of(candidate) != user)?;
+    let topmost_foreign = denied
+        .ancestors()
+        .take_while(|ancestor| owner_of(ancestor) != user)
+        .last()?;
+
+    // Suggest `chown` only for another user's files in this user's directory, as a run with sudo
+    // leaves them.
+    let is_in_own_directory = topmost_foreign.parent().is_some();
+    let fix = if is_in_own_directory && user != 0 {
+        format!("run {}", chown(topmost_foreign))
     } else {
         "run it as a user who has access, or choose another path".to_owned()
     };
+
+    let owner = user_name(owner_of(denied));
+    let name = user_name(user);
     Some(format!(
         "{} belongs to {owner}, but this command runs as {name}: {fix}",
-        path.display()
+        denied.display()
     ))
 }
 
@@ -192,15 +227,9 @@ pub(crate) fn chown(path: &Path) -> String {
 }
 
 fn advice_on_read_only(path: &Path) -> String {
-    let mount = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID);
-    let id = format!("{} ", mount.map_or(0, |it| it.stx_mnt_id));
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let line = mounts.lines().find(|line| line.starts_with(&id));
-    // Field 6 has the options of this mount, and the last field has the options of the file system.
-    let fields = Vec::from_iter(line.unwrap_or_default().split(' '));
-    let is_read_only = |options: Option<&&str>| options.is_some_and(|it| it.starts_with("ro"));
+    let is_writable_elsewhere = is_read_only_mount_of_writable_disk(path);
     let path = quoted_path(path);
-    if is_read_only(fields.get(5)) && !is_read_only(fields.last()) {
+    if is_writable_elsewhere {
         return format!(
             "the file system is writable, but this process has it mounted read-only: in a systemd \
              unit with ProtectSystem= or ProtectHome=, add ReadWritePaths={path}; in a container, \
@@ -214,16 +243,43 @@ fn advice_on_read_only(path: &Path) -> String {
     )
 }
 
-/// Field `index` of the user's line in /etc/passwd.
-pub(crate) fn passwd_field(uid: u32, index: usize) -> Option<String> {
+/// Whether `path` is on a read-only mount of a file system that is itself writable.
+fn is_read_only_mount_of_writable_disk(path: &Path) -> bool {
+    let status = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID);
+    let mount_id = status.map_or(0, |status| status.stx_mnt_id);
+
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let line_start = format!("{mount_id} ");
+    let Some(line) = mounts.lines().find(|line| line.starts_with(&line_start)) else {
+        return false;
+    };
+
+    let mount_options = line.split(' ').nth(5).unwrap_or_default();
+    let file_system_options = line.rsplit(' ').next().unwrap_or_default();
+    mount_options.starts_with("ro") && !file_system_options.starts_with("ro")
+}
+
+/// A column of /etc/passwd.
+#[derive(Clone, Copy)]
+pub(crate) enum PasswdField {
+    Name = 0,
+    Uid = 2,
+    Home = 5,
+}
+
+/// The `field` of the user's line in /etc/passwd.
+pub(crate) fn passwd_field(uid: u32, field: PasswdField) -> Option<String> {
+    let field_of =
+        |line: &str, field: PasswdField| line.split(':').nth(field as usize).map(str::to_owned);
     let users = fs::read_to_string("/etc/passwd").ok()?;
-    let is_of_user = |line: &&str| line.split(':').nth(2) == Some(&uid.to_string());
-    let line = users.lines().find(is_of_user)?;
-    line.split(':').nth(index).map(str::to_owned)
+    let line = users
+        .lines()
+        .find(|line| field_of(line, PasswdField::Uid) == Some(uid.to_string()))?;
+    field_of(line, field)
 }
 
 fn user_name(uid: u32) -> String {
-    passwd_field(uid, 0).unwrap_or_else(|| uid.to_string())
+    passwd_field(uid, PasswdField::Name).unwrap_or_else(|| uid.to_string())
 }
 
 /// A path, quoted for a shell if necessary, and never taken for an option.
@@ -231,10 +287,11 @@ pub(crate) fn quoted(path: &str) -> String {
     if path.starts_with('-') && path != "-" {
         return quoted(&format!("./{path}"));
     }
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@,%".contains(c);
-    if !path.is_empty() && path.chars().all(plain) {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@,%".contains(c);
+    if !path.is_empty() && path.chars().all(is_plain) {
         return path.to_owned();
     }
+
     let mut text = String::from("'");
     for character in path.chars() {
         match character {

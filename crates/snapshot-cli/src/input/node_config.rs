@@ -14,7 +14,7 @@ use snapshot_trust::{Network, plain_text};
 use self::yaml::{Document, YamlError};
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, read_limited};
-use crate::hint::{Advice, passwd_field};
+use crate::hint::{Advice, PasswdField, passwd_field};
 
 /// The longest file that is read, in bytes. A real one has about 10 KiB.
 const MAX_LEN: usize = 1 << 20;
@@ -68,35 +68,28 @@ impl NodeConfig {
         })?;
         let bytes = read_limited(&file, MAX_LEN, FileKind::NodeConfig)
             .map_err(|error| unusable(&error.to_string()))?;
+
         let bytes = plain_text(&bytes);
-        let text = String::from_utf8_lossy(&bytes);
-        let invalid = |error| unusable(&explain(&text, &error));
-        // The node rejects these characters, and this parser does not.
-        if str::from_utf8(&bytes).is_err() || text.contains(is_control) {
-            return Err(invalid(YamlError::Line(1)));
-        }
-        let yaml = Document::parse(text.to_string()).map_err(invalid)?;
-        let storage_path = yaml.text(&["storage_path"]).map_err(invalid)?;
-        let network = yaml.text(&["sui", "system_object"]).map_err(invalid)?;
-        let rpc = yaml.text(&["sui", "rpc"]).map_err(invalid)?;
-        let others = yaml.texts(&["sui", "additional_rpc_endpoints"]);
-        let endpoints = rpc.into_iter().chain(others.map_err(invalid)?);
-        // Any other YAML file would stand for the default database.
-        if storage_path.or(network).or(rpc).is_none() {
+        let invalid = |error| unusable(&explain(&String::from_utf8_lossy(&bytes), &error));
+        let yaml = parse_yaml(&bytes).map_err(invalid)?;
+        let keys = Keys::read(&yaml).map_err(invalid)?;
+        // Without this check, any YAML file would stand for the default database.
+        if keys.storage_path.is_none() && keys.system_object.is_none() && keys.rpc.is_none() {
             return Err(unusable("it has no storage_path and no sui section"));
         }
-        let mut storage_path = PathBuf::from(storage_path.unwrap_or(DEFAULT_STORAGE_PATH));
-        if let Ok(below) = storage_path.strip_prefix("~")
-            && let Some(home) = home_of(file.metadata().map_or(0, |it| it.uid()))
-        {
-            storage_path = home.join(below);
-        }
-        let network = network.map(str::parse).transpose();
+
+        let storage_path = keys.storage_path.unwrap_or(DEFAULT_STORAGE_PATH);
+        let storage_path = expand_home(Path::new(storage_path), &file);
+        let network = keys
+            .system_object
+            .map(str::parse)
+            .transpose()
+            .map_err(|_| unusable("sui.system_object is not 0x and 64 hex digits"))?;
+        let endpoints = keys.rpc.into_iter().chain(keys.additional_rpc_endpoints);
         Ok(Self {
             path: path.to_owned(),
             storage_path,
-            network: network
-                .map_err(|_| unusable("sui.system_object is not 0x and 64 hex digits"))?,
+            network,
             endpoints: endpoints.map(str::to_owned).collect(),
             names: NodeNames::read(&yaml),
         })
@@ -119,11 +112,40 @@ impl NodeConfig {
         } else {
             return Ok(path);
         };
+
         let snapshots = "or pass its blob_info_snapshots directory with --snapshot-dir";
         let advice = Advice::from("write the full path in storage_path")
             .and(Advice::with("db", "or pass the node's database with --db"))
             .and(Advice::with("snapshot-dir", snapshots));
         Err(unusable(&self.path, cause).advise(advice))
+    }
+}
+
+/// The values that locate the database and the chain, as the file has them.
+struct Keys<'a> {
+    storage_path: Option<&'a str>,
+    system_object: Option<&'a str>,
+    rpc: Option<&'a str>,
+    additional_rpc_endpoints: Vec<&'a str>,
+}
+
+impl<'a> Keys<'a> {
+    fn read(yaml: &'a Document) -> Result<Self, YamlError> {
+        Ok(Self {
+            storage_path: yaml.text(&["storage_path"])?,
+            system_object: yaml.text(&["sui", "system_object"])?,
+            rpc: yaml.text(&["sui", "rpc"])?,
+            additional_rpc_endpoints: yaml.texts(&["sui", "additional_rpc_endpoints"])?,
+        })
+    }
+}
+
+fn parse_yaml(bytes: &[u8]) -> Result<Document, YamlError> {
+    // The node rejects invalid UTF-8 and control characters, and this parser does not. `explain`
+    // finds the line that has them.
+    match str::from_utf8(bytes) {
+        Ok(text) if !text.contains(is_control) => Document::parse(text.to_owned()),
+        _ => Err(YamlError::Line(1)),
     }
 }
 
@@ -139,31 +161,58 @@ fn is_control(c: char) -> bool {
 /// Describes `error`. Editors and web pages leave characters that are hard to see, and the parser
 /// may fail at another line.
 fn explain(text: &str, error: &YamlError) -> String {
-    let found = text.lines().zip(1..).find_map(|(line, number)| {
-        let problem = match line.split('#').next()?.trim_matches(' ') {
-            // These two are errors in a comment too.
-            _ if line.contains(['\0', '\u{fffd}']) => "is not UTF-8: save the file as UTF-8",
-            _ if line.contains(is_control) => "has a control character: remove it",
-            line if line.starts_with('\t') => "is indented with a tab: use spaces",
-            line if line.starts_with("```") => "is a Markdown fence: remove it",
-            line if line.contains('\u{a0}') => "has a no-break space: replace it with a space",
-            _ => return None,
-        };
-        Some(format!("line {number} {problem}"))
-    });
-    found.unwrap_or_else(|| match error {
+    for (line, number) in text.lines().zip(1..) {
+        if let Some(problem) = problem_with_characters(line) {
+            return format!("line {number} {problem}");
+        }
+    }
+
+    match error {
         YamlError::RepeatedKey(key) => format!("it has the key {key} twice: remove one"),
         YamlError::Line(line) => {
             format!("line {line} is not valid YAML, or has a value of the wrong type")
         }
-    })
+    }
 }
 
-/// The home directory of the node's user, who is the user of this command. For root, the file's
-/// `owner` stands in.
-fn home_of(owner: u32) -> Option<PathBuf> {
+/// Completes the sentence "line N ...", if `line` has a character that breaks the file.
+fn problem_with_characters(line: &str) -> Option<&'static str> {
+    // These two are errors in a comment too.
+    if line.contains(['\0', '\u{fffd}']) {
+        return Some("is not UTF-8: save the file as UTF-8");
+    }
+    if line.contains(is_control) {
+        return Some("has a control character: remove it");
+    }
+
+    let before_comment = line.split('#').next()?.trim_matches(' ');
+    if before_comment.starts_with('\t') {
+        Some("is indented with a tab: use spaces")
+    } else if before_comment.starts_with("```") {
+        Some("is a Markdown fence: remove it")
+    } else if before_comment.contains('\u{a0}') {
+        Some("has a no-break space: replace it with a space")
+    } else {
+        None
+    }
+}
+
+/// Replaces a leading `~` in `path` with the home directory of the node's user, if that is known.
+fn expand_home(path: &Path, config_file: &File) -> PathBuf {
+    if let Ok(below_home) = path.strip_prefix("~")
+        && let Some(home) = home_of_node(config_file)
+    {
+        return home.join(below_home);
+    }
+    path.to_path_buf()
+}
+
+/// The home directory of the node's user. That is the user of this command, or, if root runs it,
+/// the owner of `config_file`.
+fn home_of_node(config_file: &File) -> Option<PathBuf> {
+    let owner = config_file.metadata().map_or(0, |metadata| metadata.uid());
     if owner == 0 || !rustix::process::geteuid().is_root() {
         return std::env::home_dir();
     }
-    passwd_field(owner, 5).map(PathBuf::from)
+    passwd_field(owner, PasswdField::Home).map(PathBuf::from)
 }
