@@ -1,9 +1,12 @@
 //! Errors of databases: their kind, exit code, and what the operator can do.
+//!
+//! The `From` implementations convert the errors of `snapshot-store`. The `advice_on_*` functions
+//! choose the hint, which is empty if there is nothing to add to the message.
 
 use std::error::Error;
 use std::fmt::Display;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io, iter};
 
 use rustix::io::Errno;
@@ -76,27 +79,33 @@ impl From<RestoreError> for CliError {
         let advice = advice_on_restoring(&error);
         let is_verdict = error.is_verdict();
         let kind = if is_verdict { "snapshot" } else { "restore" };
-        let wrong = match &error {
-            RestoreError::Snapshot(error) => WrongKind::of_snapshot(error),
-            RestoreError::Chunks(error) => match &**error {
-                ChunkFileError::Read(error) => WrongKind::of_snapshot(error),
-                _ => None,
-            },
-            RestoreError::Refused { findings } => match &findings[..] {
-                [
-                    Finding::Path {
-                        path,
-                        what: Obstacle::NotADirectory,
-                    },
-                ] => WrongKind::new(path, FileKind::of(path), FileKind::Database),
-                _ => None,
-            },
-            _ => None,
-        };
+        let wrong = wrong_kind_in(&error);
         Self::new(kind, error)
             .exiting(Exit::of_error(is_verdict))
             .advise(advice)
             .or_wrong_kind(wrong)
+    }
+}
+
+/// Explains a restore that failed because its snapshot or its target is another kind of file.
+fn wrong_kind_in(error: &RestoreError) -> Option<WrongKind> {
+    match error {
+        RestoreError::Snapshot(error) => WrongKind::of_snapshot(error),
+        RestoreError::Chunks(error) => match &**error {
+            ChunkFileError::Read(error) => WrongKind::of_snapshot(error),
+            _ => None,
+        },
+        RestoreError::Refused { findings } => {
+            // The explanation replaces the message, so it would hide any other finding.
+            let [Finding::Path { path, what }] = findings.as_slice() else {
+                return None;
+            };
+            if !matches!(what, Obstacle::NotADirectory) {
+                return None;
+            }
+            WrongKind::new(path, FileKind::of(path), FileKind::Database)
+        }
+        _ => None,
     }
 }
 
@@ -134,64 +143,87 @@ const SYSTEM_ERRORS: [(Errno, &str); 6] = [
 
 /// The system error that caused `error`.
 fn errno(error: &(dyn Error + 'static)) -> Option<Errno> {
-    let root = iter::successors(Some(error), |&it| it.source()).last()?;
-    let io = root.downcast_ref::<io::Error>();
-    let numbered = io.and_then(Errno::from_io_error);
-    numbered.or(root.downcast_ref().copied()).or_else(|| {
-        let text = root.to_string();
-        let (_, of_rocksdb) = text.split_once("IO error: ").unwrap_or_default();
-        // An `io::Error` with added context keeps only its kind, and EMFILE has no kind.
-        let has_kind = |it: Errno| it != Errno::MFILE && io.map(io::Error::kind) == Some(it.kind());
-        let is_cause =
-            |(errno, text): &(Errno, &str)| has_kind(*errno) || of_rocksdb.contains(text);
-        Some(SYSTEM_ERRORS.into_iter().find(is_cause)?.0)
-    })
+    let root_cause = iter::successors(Some(error), |&error| error.source()).last()?;
+    let io_error = root_cause.downcast_ref::<io::Error>();
+    if let Some(errno) = io_error.and_then(Errno::from_io_error) {
+        return Some(errno);
+    }
+    if let Some(errno) = root_cause.downcast_ref::<Errno>() {
+        return Some(*errno);
+    }
+
+    // The number is lost. An `io::Error` with added context keeps its kind, and an error of RocksDB
+    // keeps the message.
+    let kind = io_error.map(io::Error::kind);
+    let text = root_cause.to_string();
+    let (_, rocksdb_message) = text.split_once("IO error: ").unwrap_or_default();
+    for (errno, message) in SYSTEM_ERRORS {
+        // EMFILE shares its kind with unrelated errors.
+        let has_same_kind = errno != Errno::MFILE && kind == Some(errno.kind());
+        if has_same_kind || rocksdb_message.contains(message) {
+            return Some(errno);
+        }
+    }
+    None
 }
 
 fn advice_on_restoring(error: &RestoreError) -> Advice {
     match error {
-        RestoreError::Refused { findings } => {
-            (findings.iter().map(advice_on_finding)).fold(Advice::default(), Advice::and)
-        }
+        RestoreError::Refused { findings } => findings
+            .iter()
+            .map(advice_on_finding)
+            .fold(Advice::default(), Advice::and),
         RestoreError::Open(error) => advice_on_replacing(error),
         RestoreError::Snapshot(error) => advice_on_verifying(error).into(),
         RestoreError::Publish(error) => advice_on_publishing(error),
         RestoreError::NotDurable { source, .. } => advice_on_restoring(source),
-        RestoreError::Io { path, source, .. } => advice_on_limits(path, &**source).into(),
+        RestoreError::Io { path, source, .. } => advice_on_errno(path, &**source).into(),
         _ => Advice::default(),
     }
 }
 
 /// The advice for a `path` in or of a database that this user may not access.
-fn as_node(path: &Path) -> String {
+fn advice_on_permission(path: &Path) -> String {
     const RUN: &str =
         "run this command as the node's user (`sudo -u walrus` in the official installation)";
     if let Some(point) = mount::missing(path) {
         return advice_on_mounting(&point);
     }
-    // The path is canonical, because `chown -R` does not follow a symlink. It must never be a
-    // directory above the database.
-    let found = nearest_existing(path).unwrap_or_default();
-    let is_named_db = (path.ends_with("db") && path.exists())
-        || (path.ends_with("db/CURRENT") && parent(path).exists());
-    let is_database = |dir: &&Path| dir.join("CURRENT").exists() || is_named_db && dir.is_dir();
-    let Some(db) = found.ancestors().find(is_database) else {
+
+    let Some(db) = enclosing_database(path) else {
         let advice = advice_on_access(path, io::ErrorKind::PermissionDenied);
         return format!("{RUN}; {advice}");
     };
-    let chown = format!("`sudo chown -R walrus:walrus {}`", quoted_path(db));
+
+    let chown = format!("`sudo chown -R walrus:walrus {}`", quoted_path(&db));
     // The root directory of a new file system belongs to root.
-    if db.metadata().is_ok_and(|it| it.uid() == 0) {
+    if db.metadata().is_ok_and(|metadata| metadata.uid() == 0) {
         return format!("give the database to the node's user with {chown}, then {RUN}");
     }
     format!("{RUN}; if that user does not own the database, run {chown}")
 }
 
-fn advice_on_limits(path: &Path, error: &(dyn Error + 'static)) -> String {
+/// The database directory at or above `path`.
+///
+/// The result is for `chown -R`. So it is canonical, because `chown` does not follow a symlink, and
+/// it must never be a directory above the database.
+fn enclosing_database(path: &Path) -> Option<PathBuf> {
+    // A directory named `db` counts even if it is empty, or if this user cannot see its `CURRENT`.
+    let is_named_db = (path.ends_with("db") && path.exists())
+        || (path.ends_with("db/CURRENT") && parent(path).exists());
+
+    let existing = nearest_existing(path).unwrap_or_default();
+    existing
+        .ancestors()
+        .find(|dir| dir.join("CURRENT").exists() || (is_named_db && dir.is_dir()))
+        .map(Path::to_path_buf)
+}
+
+fn advice_on_errno(path: &Path, error: &(dyn Error + 'static)) -> String {
     match errno(error) {
         Some(Errno::MFILE) => "raise the limit on open files (`ulimit -n`)".to_owned(),
         Some(Errno::FBIG) => "raise the limit on the size of a file (`ulimit -f`)".to_owned(),
-        Some(Errno::ACCESS) => as_node(path),
+        Some(Errno::ACCESS) => advice_on_permission(path),
         Some(Errno::ROFS) => advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem),
         _ => String::new(),
     }
@@ -204,7 +236,7 @@ fn advice_on_finding(finding: &Finding) -> Advice {
             Obstacle::Exists => {
                 "to replace its blob info tables, stop the node and use --replace-tables".into()
             }
-            Obstacle::NoPermission => as_node(path).into(),
+            Obstacle::NoPermission => advice_on_permission(path).into(),
             Obstacle::ReadOnly => advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem).into(),
             Obstacle::NoCurrent => rewrite_current(parent(path)).into(),
             Obstacle::NothingToReplace => "omit --replace-tables to create a new database".into(),
@@ -224,13 +256,17 @@ fn advice_on_finding(finding: &Finding) -> Advice {
     }
 }
 
+/// The advice for a database that a restore cannot open: the usual advice, and then how to proceed
+/// with the restore.
 fn advice_on_replacing(error: &OpenError) -> Advice {
     const LOST: &str = "if there is no other copy, no node can open this database: move its files \
         aside (docs/recovery.md, \"A lost database\"), or restore to a new directory";
     let further = match error {
         // RocksDB opens a blob file when one of its values is read.
         OpenError::MissingFile { file, .. } | OpenError::WrongSize { file, .. }
-            if file.extension().is_some_and(|it| it == "blob") =>
+            if file
+                .extension()
+                .is_some_and(|extension| extension == "blob") =>
         {
             "if there is no other copy, only the slivers in that file are lost: the node can still \
              start on this database"
@@ -261,55 +297,58 @@ fn advice_on_replacing(error: &OpenError) -> Advice {
 
 fn advice_on_opening(error: &OpenError) -> Advice {
     let on_wal = |text| Advice::with("wal-recovery", text);
-    let advice = match error {
-        OpenError::InUse { .. } => {
-            let text = "--allow-live opens it anyway, but results from a running node's database \
-                may be inconsistent";
-            return Advice::with("allow-live", text);
-        }
-        OpenError::Unfinished { path, .. } => &format!(
+    match error {
+        // The database is busy, or a restore has not finished.
+        OpenError::InUse { .. } => Advice::with(
+            "allow-live",
+            "--allow-live opens it anyway, but results from a running node's database may be \
+             inconsistent",
+        ),
+        OpenError::Unfinished { path, .. } => Advice::from(format!(
             "finish it with `blob-snapshot restore SNAPSHOT --db {} --replace-tables`",
             quoted_path(path)
-        ),
-        OpenError::Unrestored { .. } => {
+        )),
+        OpenError::Unrestored { .. } => Advice::from(
             "if none is running, run the same `blob-snapshot restore` or `blob-snapshot bootstrap` \
-             again"
-        }
+             again",
+        ),
+
+        // A file is inaccessible or missing.
         OpenError::Unreadable { path, source }
         | OpenError::Log(WalError::Io { path, source })
         | OpenError::Lock(LockError { path, source, .. })
             if source.kind() == io::ErrorKind::PermissionDenied =>
         {
-            &as_node(path)
+            advice_on_permission(path).into()
         }
         OpenError::Unreadable { path, source }
             if source.kind() == io::ErrorKind::NotFound && path.ends_with("CURRENT") =>
         {
-            MISSING
+            MISSING.into()
         }
-        OpenError::Log(error) if is_missing(error) => MISSING,
-        OpenError::Log(WalError::Current { path, .. }) => &rewrite_current(parent(path)),
+        OpenError::Log(error) if is_missing(error) => MISSING.into(),
+
+        // `CURRENT` does not lead to the manifest.
+        OpenError::Log(WalError::Current { path, .. }) => rewrite_current(parent(path)).into(),
         OpenError::NotADatabase { path, found: None } if has_manifest(path) => {
-            &rewrite_current(path)
+            rewrite_current(path).into()
         }
+
+        // The WAL is incomplete or corrupt.
         OpenError::Log(WalError::TornTail { .. }) => {
-            return on_wal("--wal-recovery tolerate-torn-tail drops that record, with a warning");
+            on_wal("--wal-recovery tolerate-torn-tail drops that record, with a warning")
         }
-        OpenError::Log(error) if is_about_logs(error) => {
-            return on_wal(
-                "--wal-recovery point-in-time drops all writes from that point on, with a warning, \
-                 if RocksDB can recover the rest",
-            );
-        }
-        OpenError::RocksDb { path, source } => &advice_on_limits(path, source),
+        OpenError::Log(error) if is_about_logs(error) => on_wal(
+            "--wal-recovery point-in-time drops all writes from that point on, with a warning, if \
+             RocksDB can recover the rest",
+        ),
         OpenError::AheadOfLogs { torn: true, .. } => {
-            return on_wal(
-                "--wal-recovery tolerate-torn-tail drops only the incomplete last record",
-            );
+            on_wal("--wal-recovery tolerate-torn-tail drops only the incomplete last record")
         }
-        _ => "",
-    };
-    advice.into()
+
+        OpenError::RocksDb { path, source } => advice_on_errno(path, source).into(),
+        _ => Advice::default(),
+    }
 }
 
 /// Whether a file is missing that `CURRENT` or the directory names.

@@ -151,20 +151,21 @@ impl CliError {
         Self::new("snapshot", format!("{name} {why}"))
     }
 
-    /// The unpublished output at `path` was not proven to be what was written.
+    /// The output for `path` failed verification when it was read back, before it got its name.
     pub(crate) fn read_back(path: &Path, cause: ReadBackError) -> Self {
-        let (what, advice) = match cause {
-            ReadBackError::Publish(error) => return error.into(),
-            ref cause if cause.is_verdict() => (
-                "does not read back as it was written",
-                "check this machine's disk and memory for errors".into(),
-            ),
-            _ => (
-                "was written, but could not be read back",
-                Advice::from("run again")
-                    .and(Advice::with("no-verify", "--no-verify skips reading back")),
-            ),
+        if let ReadBackError::Publish(error) = cause {
+            return error.into();
+        }
+
+        let (what, advice) = if cause.is_verdict() {
+            let advice = Advice::from("check this machine's disk and memory for errors");
+            ("does not read back as it was written", advice)
+        } else {
+            let advice = Advice::from("run again")
+                .and(Advice::with("no-verify", "--no-verify skips reading back"));
+            ("was written, but could not be read back", advice)
         };
+
         let path = path.display();
         Self::new("output", cause)
             .context(format_args!("{path} {what}, so it was discarded"))
@@ -177,9 +178,11 @@ impl CliError {
         self.or_wrong_kind(WrongKind::new(path, FileKind::of(path), needed))
     }
 
+    /// Replaces the message and the advice with `wrong`, if there is one. The exit code stays.
     pub(crate) fn or_wrong_kind(mut self, wrong: Option<WrongKind>) -> Self {
         if let Some(wrong) = wrong {
-            (self.context, self.advice) = (None, wrong.advice());
+            self.context = None;
+            self.advice = wrong.advice();
             self.cause = wrong.into();
         }
         self
@@ -242,7 +245,8 @@ impl From<ChunkFileError> for CliError {
 
 impl From<VerifyError> for CliError {
     fn from(error: VerifyError) -> Self {
-        let (is_unsound, advice) = (error.is_verdict(), advice_on_verifying(&error));
+        let is_unsound = error.is_verdict();
+        let advice = advice_on_verifying(&error);
         let wrong = WrongKind::of_snapshot(&error);
         Self {
             is_unsound,

@@ -1,4 +1,8 @@
 //! Why a snapshot cannot be published or fetched, and what the operator can do.
+//!
+//! A fetch tries several mirrors, and its error has one failure for each. The hint is about only
+//! one cause: [`advice_on_fetching`] looks for a specific mistake first, and then falls back on
+//! general advice.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -15,7 +19,8 @@ use crate::hint::{
     Advice, advice_on_access, advice_on_committee, advice_on_publishing, advice_on_shards,
 };
 
-/// The options with which `verify` checks the proof of a fetch.
+/// The proof that a fetch requires. It prints as the options with which `verify` checks the same
+/// proof, for the advice to copy a snapshot manually.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum VerifyOptions {
     BlobId(BlobId, ShardCount),
@@ -44,20 +49,7 @@ impl Display for VerifyOptions {
 impl CliError {
     /// The error of the store at `location`, which the library does not name.
     pub(crate) fn store(location: &Location, error: StoreError) -> Self {
-        let advice = match (&error, location) {
-            (StoreError::Write(error), _) => advice_on_publishing(error),
-            // The library explains a path that looks like a URL with an error of its own.
-            (StoreError::Io { source, .. }, Location::Directory(dir))
-                if source.raw_os_error().is_some() && matches!(dir.try_exists(), Ok(false)) =>
-            {
-                "check the path and that its disk is mounted, or create the directory".into()
-            }
-            (StoreError::Io { name, source, .. }, Location::Directory(_)) => {
-                advice_on_access(name.as_ref(), source.kind()).into()
-            }
-            _ if error.is_verdict() => Advice::with("force", "--force replaces it"),
-            _ => Advice::default(),
-        };
+        let advice = advice_on_store(location, &error);
         let exit = Exit::of_error(error.is_verdict());
         Self::new("transport", error)
             .context(location)
@@ -65,8 +57,7 @@ impl CliError {
             .advise(advice)
     }
 
-    /// The error of a fetch from the mirrors `from`. With the options `proof`, `verify` checks a
-    /// file that was to be fetched.
+    /// The error of a fetch from the mirrors `from`, which required `proof`.
     pub(crate) fn fetch(error: FetchError, from: &[Location], proof: VerifyOptions) -> Self {
         let exit = Exit::of_error(error.is_verdict());
         let advice = match &error {
@@ -84,51 +75,26 @@ impl From<PublisherError> for CliError {
     }
 }
 
-/// The advice about a mirror whose address shows why it refuses or lacks what every store has.
-fn advice_on_address(
-    failure: &SourceFailure,
-    from: &[Location],
-    proof: VerifyOptions,
-) -> Option<String> {
-    let name = &failure.source_name;
-    let is_unauthorized = match failure.reason {
-        SourceError::Status { status, .. } if status < 500 => status == 401,
-        SourceError::Absent(_) | SourceError::NoStore(_) => false,
-        SourceError::Open(_) if Path::new(name).is_file() => false,
-        _ => return None,
-    };
-    let (path, query) = match location_of(failure, from)? {
-        Location::Http(url) | Location::Bucket(url) => (url.path(), url.query()),
-        _ => (name.as_str(), None),
-    };
-    let last = path.trim_end_matches('/').rsplit('/').next()?;
-    let query = format!("&{}&", query.unwrap_or_default().to_ascii_lowercase());
-    // As S3, Google, CloudFront and Azure sign. With a policy, a signature can be for several
-    // files.
-    let signatures = ["&x-amz-", "&x-goog-", "&signature=", "&sr=b&"];
-    let is_signed = signatures.iter().any(|it| query.contains(it)) && !query.contains("&policy=");
-    let problem = if is_signed {
-        "is signed for one file, but a download needs several files: get a URL that is signed for \
-         the whole directory"
-    } else if last.ends_with(".bin") || is_named_compressed(last.as_ref()) {
-        "is one file, but a mirror is a directory with catalog.json: use that directory"
-    } else if last == "blob_info_snapshots" {
-        "is a node's snapshot directory, but a mirror is a directory that `publish` wrote: use \
-         such a directory"
-    } else if is_unauthorized {
-        let (scheme, address) = name.split_once("://")?;
-        let host = address.split_once("***@").map_or(address, |(_, host)| host);
-        return Some(format!(
-            "put the correct user name and password in the URL, with %23 for #, %2F for / and %3F \
-             for ?: `{scheme}://USER:PASSWORD@{host}`; token headers are not supported for mirrors"
-        ));
-    } else {
-        return None;
-    };
-    Some(format!(
-        "`{name}` {problem}, or copy the snapshot manually and verify it: \
-         `blob-snapshot verify FILE {proof}`"
-    ))
+fn advice_on_store(location: &Location, error: &StoreError) -> Advice {
+    if let StoreError::Write(error) = error {
+        return advice_on_publishing(error);
+    }
+
+    if let StoreError::Io { name, source, .. } = error
+        && let Location::Directory(dir) = location
+    {
+        // An error without a number is the library's own: it explains a path that looks like a URL.
+        let is_system_error = source.raw_os_error().is_some();
+        if is_system_error && matches!(dir.try_exists(), Ok(false)) {
+            return "check the path and that its disk is mounted, or create the directory".into();
+        }
+        return advice_on_access(name.as_ref(), source.kind()).into();
+    }
+
+    if error.is_verdict() {
+        return Advice::with("force", "--force replaces it");
+    }
+    Advice::default()
 }
 
 /// What to do when nothing was fetched. Of several mirrors, the one with the clearest mistake
@@ -137,53 +103,147 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOption
     let Some(failures) = failures_in(error) else {
         return String::new();
     };
-    let has_reason =
-        |is: fn(&SourceError) -> bool| failures.iter().any(|failure| is(&failure.reason));
 
-    let other_committee = failures.iter().find_map(|failure| match &failure.reason {
-        SourceError::Judge(JudgeError::Unfit { difference, .. }) => advice_on_committee(difference),
-        _ => None,
-    });
-    if let Some(advice) = other_committee {
-        return advice;
+    for failure in &failures {
+        if let SourceError::Judge(JudgeError::Unfit { difference, .. }) = &failure.reason
+            && let Some(advice) = advice_on_committee(difference)
+        {
+            return advice;
+        }
     }
-    if has_reason(|reason| matches!(reason, SourceError::Partial { .. })) {
+
+    let is_partial = |reason: &SourceError| matches!(reason, SourceError::Partial { .. });
+    if failures.iter().any(|failure| is_partial(&failure.reason)) {
         return advice_on_incomplete_copy(error);
     }
-    let own_advice = failures.iter().find_map(|failure| match failure.reason {
-        // A certificate says the number of shards, and an expected blob ID does not.
-        SourceError::OtherBlob { shards, .. } if matches!(error, FetchError::Sources { .. }) => {
-            advice_on_shards(shards)
+
+    for failure in &failures {
+        let advice = match failure.reason {
+            // A certificate contains the number of shards, and an expected blob ID does not.
+            SourceError::OtherBlob { shards, .. }
+                if matches!(error, FetchError::Sources { .. }) =>
+            {
+                advice_on_shards(shards)
+            }
+            _ => advice_on_address(failure, from, proof),
+        };
+        if let Some(advice) = advice {
+            return advice;
         }
-        _ => advice_on_address(failure, from, proof),
-    });
-    if let Some(advice) = own_advice {
-        return advice;
+    }
+
+    general_advice(error, &failures, from, proof).to_owned()
+}
+
+/// The advice for a mirror that refused the request or lacks a file, if its address shows why.
+fn advice_on_address(
+    failure: &SourceFailure,
+    from: &[Location],
+    proof: VerifyOptions,
+) -> Option<String> {
+    if !may_be_wrong_address(failure) {
+        return None;
+    }
+
+    let name = &failure.source_name;
+    if let Some(mistake) = mistake_in_address(location_of(failure, from)?, name) {
+        return Some(format!(
+            "`{name}` {mistake}, or copy the snapshot manually and verify it: \
+             `blob-snapshot verify FILE {proof}`"
+        ));
+    }
+
+    if matches!(failure.reason, SourceError::Status { status: 401, .. }) {
+        let (scheme, address) = name.split_once("://")?;
+        let host = address.split_once("***@").map_or(address, |(_, host)| host);
+        return Some(format!(
+            "put the correct user name and password in the URL, with %23 for #, %2F for / and %3F \
+             for ?: `{scheme}://USER:PASSWORD@{host}`; token headers are not supported for mirrors"
+        ));
+    }
+    None
+}
+
+fn may_be_wrong_address(failure: &SourceFailure) -> bool {
+    match failure.reason {
+        SourceError::Status { status, .. } => status < 500,
+        SourceError::Absent(_) | SourceError::NoStore(_) => true,
+        SourceError::Open(_) => Path::new(&failure.source_name).is_file(),
+        _ => false,
+    }
+}
+
+/// Why `location`, which prints as `name`, is not a mirror. The text follows the name in a
+/// sentence.
+fn mistake_in_address(location: &Location, name: &str) -> Option<&'static str> {
+    let (path, query) = match location {
+        Location::Http(url) | Location::Bucket(url) => (url.path(), url.query()),
+        _ => (name, None),
+    };
+    if query.is_some_and(is_signed_for_one_file) {
+        return Some(
+            "is signed for one file, but a download needs several files: get a URL that is signed \
+             for the whole directory",
+        );
+    }
+
+    let file_name = path.trim_end_matches('/').rsplit('/').next()?;
+    if file_name.ends_with(".bin") || is_named_compressed(file_name.as_ref()) {
+        return Some(
+            "is one file, but a mirror is a directory with catalog.json: use that directory",
+        );
+    }
+    if file_name == "blob_info_snapshots" {
+        return Some(
+            "is a node's snapshot directory, but a mirror is a directory that `publish` wrote: use \
+             such a directory",
+        );
+    }
+    None
+}
+
+/// Whether the `query` of a URL has a signature as S3, Google, CloudFront or Azure write it.
+fn is_signed_for_one_file(query: &str) -> bool {
+    // With `&` at both ends, the first and last parameters match like the others.
+    let query = format!("&{}&", query.to_ascii_lowercase());
+    let signatures = ["&x-amz-", "&x-goog-", "&signature=", "&sr=b&"];
+    let is_signed = signatures.iter().any(|signature| query.contains(signature));
+    // With a policy, a signature can be for several files.
+    is_signed && !query.contains("&policy=")
+}
+
+/// The advice if no single mirror shows a specific mistake.
+fn general_advice(
+    error: &FetchError,
+    failures: &[&SourceFailure],
+    from: &[Location],
+    proof: VerifyOptions,
+) -> &'static str {
+    let reasons = || failures.iter().map(|failure| &failure.reason);
+    if reasons().any(SourceError::is_wrong) {
+        return "use other mirrors with --from, and omit those that sent wrong bytes";
+    }
+    if reasons().any(has_advice_in_message) {
+        return "";
     }
 
     let failed: Vec<&Location> = failures
         .iter()
         .filter_map(|failure| location_of(failure, from))
         .collect();
-    let advice = if has_reason(SourceError::is_wrong) {
-        "use other mirrors with --from, and omit those that sent wrong bytes"
-    } else if has_reason(has_advice_in_message) {
-        ""
-    } else if has_reason(|reason| matches!(reason, SourceError::Network { .. }))
-        && failed.iter().copied().any(is_unencrypted)
-    {
-        "retry later, or use other mirrors with --from; a TLS server needs https://"
-    } else if failures
-        .iter()
-        .all(|failure| is_missing_file(&failure.reason))
-    {
-        advice_on_missing_files(error, &failures, &failed, proof)
-    } else if from.iter().any(has_query) {
+    let has_network_error = reasons().any(|reason| matches!(reason, SourceError::Network { .. }));
+    if has_network_error && failed.iter().copied().any(is_unencrypted) {
+        return "retry later, or use other mirrors with --from; a TLS server needs https://";
+    }
+    if reasons().all(is_missing_file) {
+        return advice_on_missing_files(error, failures, &failed, proof);
+    }
+
+    if from.iter().any(has_query) {
         "check the mirror URLs (quote a URL that contains &), or use other mirrors with --from"
     } else {
         "check the mirror URLs, or use other mirrors with --from"
-    };
-    advice.to_owned()
+    }
 }
 
 /// The failures of the mirrors; `None` if the error is not about the mirrors.
