@@ -5,6 +5,7 @@
 //! closes the pipe. Each command has one type for its result, which is both its text and its JSON
 //! object. A command can also print lines of text as it goes, and its result as JSON alone.
 
+mod checks;
 mod destination;
 mod escape;
 #[cfg(feature = "parquet")]
@@ -29,10 +30,13 @@ use serde::Serialize;
 use serde_json::json;
 use snapshot_file::with_causes;
 
+pub(crate) use self::checks::{
+    Content, check_output, extension, is_overwritten, require_outside, require_outside_database,
+    would_overwrite,
+};
 pub(crate) use self::destination::{
-    Content, Destination, DocumentArgs, DocumentReport, ForceArg, OutputArgs, WriteArgs,
-    check_output, extension, is_overwritten, open_stdout, replace_if, require_outside,
-    require_outside_database, warn_of, would_overwrite,
+    Destination, DocumentArgs, DocumentReport, ForceArg, OutputArgs, WriteArgs, open_stdout,
+    replace_if, warn_of,
 };
 use self::escape::escaped;
 pub(crate) use self::escape::{Escaped, Plain};
@@ -92,6 +96,7 @@ impl Output {
         }
     }
 
+    /// The output for errors that occur without a parsed command line.
     pub(crate) fn unparsed() -> Self {
         Self {
             is_json: std::env::args_os().any(|arg| arg == "--json"),
@@ -118,15 +123,17 @@ impl Output {
         &mut self,
         job: impl FnOnce(Reporter<'_>) -> Result<T>,
     ) -> Result<T> {
-        let (meter, state) = (self.meter(), RefCell::new((self, Ok(()))));
-        let on_notice = &|notice| match (&mut *state.borrow_mut(), notice) {
-            ((out, _), Notice::Note(text)) => out.note(text),
-            ((out, _), Notice::Warning(text)) => out.warn(text),
-            ((out, printed @ Ok(())), Notice::Line(text)) => *printed = out.line(text),
-            _ => {}
-        };
-        let done = job(Reporter { meter, on_notice })?;
-        state.into_inner().1.map(|()| done)
+        let meter = self.meter();
+        let printer = RefCell::new(NoticePrinter {
+            out: self,
+            printed: Ok(()),
+        });
+        let on_notice = &|notice| printer.borrow_mut().print(notice);
+
+        // The job's own error takes precedence over an error in printing.
+        let outcome = job(Reporter { meter, on_notice })?;
+        printer.into_inner().printed?;
+        Ok(outcome)
     }
 
     /// Sets the message for when a signal ends the command, which by default says that unfinished
@@ -200,13 +207,17 @@ impl Output {
     }
 
     pub(crate) fn warn_all(&mut self, messages: impl IntoIterator<Item = impl Display>) {
-        messages.into_iter().for_each(|it| self.warn(it));
+        for message in messages {
+            self.warn(message);
+        }
     }
 
     /// Prints an error that does not decide the result as a warning, with its hint.
     pub(crate) fn warn_with_hint(&mut self, message: &str, error: &CliError) {
-        let hint = self.options.hint(&error.advice);
-        self.warn(hint.map_or_else(|| message.to_owned(), |hint| format!("{message}; {hint}")));
+        match self.options.hint(&error.advice) {
+            Some(hint) => self.warn(format_args!("{message}; {hint}")),
+            None => self.warn(message),
+        }
     }
 
     pub(crate) const fn warning_count(&self) -> usize {
@@ -230,11 +241,14 @@ impl Output {
     /// Prints why one of several inputs or outputs failed, and returns that on one line.
     pub(crate) fn failed(&mut self, error: &CliError) -> String {
         self.exit = self.exit.max(error.exit);
-        self.is_silenced |= signal_behind(error).is_some();
+        if signal_behind(error).is_some() {
+            self.is_silenced = true;
+        }
         self.error(error);
         one_line(error)
     }
 
+    /// Prints how one of several inputs differs from what is expected, and sets the exit code.
     pub(crate) fn unexpected(&mut self, differences: &[CliError]) {
         for difference in differences {
             self.failed(difference);
@@ -255,18 +269,24 @@ impl Output {
         differences: impl IntoIterator<Item = CliError>,
     ) -> Result<()> {
         let mut differences: Vec<CliError> = differences.into_iter().collect();
-        let last = differences.pop();
-        differences.iter().for_each(|error| self.error(error));
-        last.map_or(Ok(()), Err)
+        let Some(last) = differences.pop() else {
+            return Ok(());
+        };
+        for difference in &differences {
+            self.error(difference);
+        }
+        Err(last)
     }
 
     /// Reports that `signal` ends the command. If it `succeeded`, the signal came too late to
     /// cancel it.
     pub(crate) fn interrupted(&self, signal: i32, succeeded: bool) {
-        let message = match &self.interrupted {
-            _ if succeeded => "interrupted after the output was complete",
-            Some(message) => message,
-            None => "interrupted: unfinished output was removed, and existing files are unchanged",
+        let message = if succeeded {
+            "interrupted after the output was complete"
+        } else if let Some(message) = &self.interrupted {
+            message
+        } else {
+            "interrupted: unfinished output was removed, and existing files are unchanged"
         };
         self.failure(&CliError::new("interrupted", message), 128 + signal);
     }
@@ -280,27 +300,35 @@ impl Output {
         self.failure(&error, 128 + signal);
     }
 
+    /// Prints `error` with its causes and its hint.
     fn failure(&self, error: &CliError, exit_code: i32) {
         let messages = chain(error);
         let message = messages.join(": ");
-        let hint = (error.completed.clone()).or_else(|| self.options.hint(&error.advice));
+        let hint = match &error.completed {
+            Some(completed) => Some(completed.clone()),
+            None => self.options.hint(&error.advice),
+        };
+
         if self.is_json {
             let lines = message.lines().map(str::trim);
             let text = joined(lines.filter(|line| !line.is_empty()), " ");
-            return self.stderr(&json!({ "error": {
+            self.stderr(&json!({ "error": {
                 "exit_code": exit_code,
                 "kind": error.kind,
                 "message": text,
                 "causes": messages.get(1..),
                 "hint": hint,
             } }));
+            return;
         }
+
         self.labeled(ERROR, "error", &message);
         if let Some(hint) = hint {
             self.labeled(NOTE, "  hint", &hint);
         }
     }
 
+    /// Prints a part of the result. A closed pipe is not an error, but silences all further parts.
     fn print(&mut self, text: &dyn Display) -> Result<()> {
         let mut text = without_secrets(text.to_string());
         if self.is_silenced || text.is_empty() {
@@ -309,6 +337,7 @@ impl Output {
         if !text.ends_with('\n') {
             text.push('\n');
         }
+
         let (stream, printed) = if self.results_to_stderr {
             ("error", anstream::stderr().write_all(text.as_bytes()))
         } else {
@@ -316,17 +345,17 @@ impl Output {
             let printed = stdout.write_all(text.as_bytes());
             ("output", printed.and_then(|()| stdout.flush()))
         };
-        match printed {
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
-                self.is_silenced = true;
-                Ok(())
-            }
-            printed => printed.map_err(|error| CliError {
-                completed: self.completed.clone(),
-                ..CliError::new("output", error)
-                    .context(format_args!("cannot write to standard {stream}"))
-            }),
+        let Err(error) = printed else {
+            return Ok(());
+        };
+
+        if error.kind() == io::ErrorKind::BrokenPipe {
+            self.is_silenced = true;
+            return Ok(());
         }
+        let mut error = CliError::new("output", error);
+        error.completed = self.completed.clone();
+        Err(error.context(format_args!("cannot write to standard {stream}")))
     }
 
     fn labeled(&self, style: Style, label: &str, message: &str) {
@@ -343,6 +372,27 @@ impl Output {
     }
 }
 
+/// Prints the notices of a job. An error in printing does not stop the job: it is kept for later.
+struct NoticePrinter<'a> {
+    out: &'a mut Output,
+    /// The first error. No more lines of the result are printed after it.
+    printed: Result<()>,
+}
+
+impl NoticePrinter<'_> {
+    fn print(&mut self, notice: Notice) {
+        match notice {
+            Notice::Note(text) => self.out.note(text),
+            Notice::Warning(text) => self.out.warn(text),
+            Notice::Line(text) => {
+                if self.printed.is_ok() {
+                    self.printed = self.out.line(text);
+                }
+            }
+        }
+    }
+}
+
 #[derive(Serialize)]
 struct WithWarnings<'a, T> {
     #[serde(flatten)]
@@ -354,15 +404,15 @@ fn to_json(value: &impl Serialize) -> Result<String> {
     serde_json::to_string(value).map_err(|error| CliError::stdout(error.into()))
 }
 
-/// The messages of an error and of its causes. Only that of the error itself may have several
-/// lines: causes can quote untrusted documents, so their control characters are escaped.
+/// The messages of an error and of its causes. Only the first message may have several lines:
+/// causes can quote untrusted documents, so their control characters are escaped.
 fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
     let causes = iter::successors(error.source(), |&error| error.source());
     let messages = causes.map(|cause| Escaped(cause).to_string());
     iter::once(error.to_string()).chain(messages).collect()
 }
 
-/// Where temporary files go if no other directory takes them: where a command writes its result.
+/// The directory of the command's output. It is the last resort for temporary files.
 pub(crate) static OUTPUT_DISK: OnceLock<PathBuf> = OnceLock::new();
 
 /// An error with its causes. The indented lines of a list, such as one for each full node, are

@@ -107,15 +107,19 @@ impl<W: Write> Write for CountingWriter<'_, W> {
 }
 
 fn print_json_lines(progress: &Progress, ended: &Receiver<()>) {
-    let (mut last_stage, mut last_done) = (progress.stage(), 0);
+    let mut last_stage = progress.stage();
+    let mut last_done = 0;
     while ended.recv_timeout(JSON_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        let (stage, done) = (progress.stage(), progress.done());
+        let stage = progress.stage();
+        let done = progress.done();
         if stage != last_stage {
             // Each stage counts from 0.
             last_done = 0;
         }
         let per_second = done.saturating_sub(last_done);
-        (last_stage, last_done) = (stage, done);
+        last_stage = stage;
+        last_done = done;
+
         let Some(Stage { name, unit }) = stage else {
             continue;
         };
@@ -171,11 +175,15 @@ fn update(bar: &ProgressBar, progress: &Progress, width: u16) {
     let Some(Stage { name, unit }) = progress.stage() else {
         return;
     };
-    let (done, total, detail) = (progress.done(), progress.total(), progress.detail());
+    let done = progress.done();
+    let total = progress.total();
+    let detail = progress.detail();
+
     // Each setter may draw the bar. The style is set last, so that a new style is never drawn with
     // old figures.
     bar.set_position(done);
     bar.set_length(total.max(done));
+
     // The figures beside the prefix take some 50 columns.
     let has_room = !detail.is_empty() && name.len() + detail.len() + 60 < usize::from(width);
     bar.set_prefix(if has_room {
@@ -183,6 +191,7 @@ fn update(bar: &ProgressBar, progress: &Progress, width: u16) {
     } else {
         name.to_owned()
     });
+
     // The total of a database is an estimate, which `done` can exceed. At the start, the remaining
     // time is unknown.
     let is_total_known = (1..=total).contains(&done);

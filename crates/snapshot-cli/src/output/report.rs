@@ -70,7 +70,8 @@ impl From<&Summary> for SnapshotReport {
 impl SnapshotReport {
     /// The digests, joined by `separator`. The first is the one to compare with other nodes.
     fn digests(&self, separator: &str) -> String {
-        let (digest, framing) = (self.digest, self.framing);
+        let digest = self.digest;
+        let framing = self.framing;
         let mut covered = format!("epoch {}, {}", self.epoch, counted(self.rows, "row"));
         if self.version != FormatVersion::V1 {
             covered.push_str(&format!(", format version {}", self.version));

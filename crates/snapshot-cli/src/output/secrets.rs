@@ -9,49 +9,96 @@ use serde_json::Value;
 
 use super::escape::Escaped;
 
-/// Each secret with its delimiter, and the text that replaces it.
-static SECRETS: LazyLock<Vec<(String, &str)>> = LazyLock::new(|| {
+static SECRETS: LazyLock<Vec<Secret>> = LazyLock::new(secrets_of_command_line);
+
+struct Secret {
+    /// The secret with its delimiter, such as `user:password@` or `?token=1`.
+    text: String,
+    /// The text that replaces it.
+    mask: &'static str,
+}
+
+/// Masks the secrets of the command line in `text`.
+pub(super) fn without_secrets(mut text: String) -> String {
+    for secret in SECRETS.iter() {
+        text = text.replace(&secret.text, secret.mask);
+    }
+    text
+}
+
+fn secrets_of_command_line() -> Vec<Secret> {
     let mut secrets = Vec::new();
     for argument in env::args_os().skip(1) {
         let argument = argument.to_string_lossy();
-        let is_long = argument.starts_with("--");
-        let option = argument.split_once('=').filter(|_| is_long);
-        let value = option.map_or(&*argument, |(_, value)| value);
-        if Path::new(value).exists() {
-            continue;
-        }
-        let url = value
-            .split_once(":/")
-            .map(|(_, rest)| rest.trim_start_matches('/'));
-        let rest = url.unwrap_or(value);
-        if let Some((user, _)) = rest.rsplit_once('@')
-            && (user.contains(':') && !user.starts_with('/')
-                || url.is_some() && !user.contains('/'))
-        {
-            secrets.push((format!("{user}@"), "***@"));
-        }
-        if let Some((_, query)) = rest.split_once('?')
-            && (query.contains('=') || url.is_some() && !query.is_empty())
-        {
-            secrets.push((format!("?{query}"), "?***"));
+        let value = value_of(&argument);
+        // The name of an existing file is not a secret, even if it looks like a URL.
+        if !Path::new(value).exists() {
+            secrets.extend(secrets_in(value));
         }
     }
+
     // The text that is masked may have been escaped for a terminal, for JSON, or for both.
-    let for_terminal: fn(&str) -> String = |text| Escaped(text).to_string();
-    let for_json = |text: &str| {
-        let quoted = Value::from(text).to_string();
-        quoted[1..quoted.len() - 1].to_owned()
-    };
-    for escape in [for_terminal, for_json] {
-        let escaped = secrets.iter().map(|(secret, mask)| (escape(secret), *mask));
-        secrets.extend(escaped.collect::<Vec<_>>());
+    add_escaped(&mut secrets, |text| Escaped(text).to_string());
+    add_escaped(&mut secrets, escaped_for_json);
+    secrets
+}
+
+/// The value of `--option=value`, or else the entire `argument`.
+fn value_of(argument: &str) -> &str {
+    match argument.split_once('=') {
+        Some((option, value)) if option.starts_with("--") => value,
+        _ => argument,
+    }
+}
+
+/// The credentials and the query in `value`, which may be a URL with a mistyped or missing scheme.
+fn secrets_in(value: &str) -> Vec<Secret> {
+    let after_scheme = value
+        .split_once(":/")
+        .map(|(_, rest)| rest.trim_start_matches('/'));
+    let has_scheme = after_scheme.is_some();
+    let address = after_scheme.unwrap_or(value);
+    let mut secrets = Vec::new();
+
+    if let Some((credentials, _)) = address.rsplit_once('@') {
+        // A password may contain a slash, but an absolute path has no password.
+        let has_password = credentials.contains(':') && !credentials.starts_with('/');
+        // A user name without a password may be a token.
+        let is_user_of_url = has_scheme && !credentials.contains('/');
+        if has_password || is_user_of_url {
+            secrets.push(Secret {
+                text: format!("{credentials}@"),
+                mask: "***@",
+            });
+        }
+    }
+
+    if let Some((_, query)) = address.split_once('?') {
+        let is_query_of_url = has_scheme && !query.is_empty();
+        if query.contains('=') || is_query_of_url {
+            secrets.push(Secret {
+                text: format!("?{query}"),
+                mask: "?***",
+            });
+        }
     }
     secrets
-});
+}
 
-/// Replaces those secrets in `text`.
-pub(super) fn without_secrets(text: String) -> String {
-    SECRETS
+/// Appends the escaped form of each of `secrets`.
+fn add_escaped(secrets: &mut Vec<Secret>, escape: fn(&str) -> String) {
+    let escaped: Vec<Secret> = secrets
         .iter()
-        .fold(text, |text, (secret, mask)| text.replace(secret, mask))
+        .map(|secret| Secret {
+            text: escape(&secret.text),
+            mask: secret.mask,
+        })
+        .collect();
+    secrets.extend(escaped);
+}
+
+/// `text` as it appears between the quotes of a JSON string.
+fn escaped_for_json(text: &str) -> String {
+    let quoted = Value::from(text).to_string();
+    quoted[1..quoted.len() - 1].to_owned()
 }
