@@ -1,0 +1,152 @@
+//! What a trusted source says about a file, and how a file differs from that.
+
+use std::path::Path;
+
+use snapshot_file::statement_versioned;
+use snapshot_format::{BlobId, Epoch, Framing, InvalidBlobs};
+use snapshot_trust::chain::SnapshotState;
+use snapshot_trust::{BlobMetadata, InvalidBlobsStatement, ShardCount, Statement};
+
+use super::documents::unusable;
+use crate::error::{CliError, Result};
+use crate::hint::advice_on_shards;
+use crate::input::{LIST_DIGEST, Summary, list_for_snapshot, mismatch, snapshot_for_list};
+use crate::output::joined;
+
+/// The properties that an expected blob ID, a certificate or the chain requires. Only the right
+/// file has them.
+#[derive(Clone, Debug)]
+pub(crate) struct Claim {
+    /// The blob ID that the command line expects.
+    pub(super) blob_id: Option<BlobId>,
+    /// The statement in the certificate of a snapshot.
+    pub(super) certified: Option<Statement>,
+    /// The statement in the certificate of a list of invalid blobs.
+    pub(super) certified_list: Option<InvalidBlobsStatement>,
+    pub(super) chain: Option<ChainClaim>,
+    /// The number of shards that blob IDs are for.
+    pub(crate) shards: ShardCount,
+}
+
+/// The snapshots that the chain has certified.
+#[derive(Clone, Debug)]
+pub(super) struct ChainClaim {
+    pub(super) snapshots: SnapshotState,
+    pub(super) current_epoch: Epoch,
+    /// The options that name the chain, for a suggested command.
+    pub(super) options: String,
+}
+
+impl Claim {
+    /// A claim that requires nothing yet.
+    pub(super) const fn empty(shards: ShardCount) -> Self {
+        Self {
+            blob_id: None,
+            certified: None,
+            certified_list: None,
+            chain: None,
+            shards,
+        }
+    }
+
+    /// The chain's current epoch and certified snapshots, if the chain makes the claim.
+    pub(crate) fn chain(&self) -> Option<(Epoch, &SnapshotState)> {
+        let chain = self.chain.as_ref()?;
+        Some((chain.current_epoch, &chain.snapshots))
+    }
+
+    /// The ways in which the snapshot called `name` contradicts the claim.
+    pub(crate) fn differences(
+        &self,
+        name: &str,
+        summary: &Summary,
+        metadata: &BlobMetadata,
+    ) -> Vec<CliError> {
+        let mut differences = Vec::new();
+        if self.certified_list.is_some() {
+            differences.push(snapshot_for_list(name));
+        }
+
+        if let Some(error) = mismatch(name, "blob ID", self.blob_id, metadata.blob_id()) {
+            let advice = advice_on_shards(self.shards);
+            let usual = "check the blob ID and its epoch, or get the file again";
+            differences.push(error.advise(advice.as_deref().unwrap_or(usual)));
+        }
+
+        if let Some(certified) = self.certified {
+            let actual = statement_versioned(certified.network, summary, metadata);
+            let fields = joined(certified.differences(&actual), "; ");
+            if !fields.is_empty() {
+                let message = format!("{name} is not the certified file: {fields}");
+                differences.push(CliError::unexpected(message));
+            }
+        }
+
+        if let Some(chain) = &self.chain {
+            differences.extend(chain.difference(name, summary, metadata.blob_id()));
+        }
+        differences
+    }
+
+    /// As [`Self::differences`], for a list of invalid blobs.
+    pub(crate) fn list_difference(&self, name: &str, list: &InvalidBlobs) -> Option<CliError> {
+        match &self.certified_list {
+            Some(certified) => list_mismatch(name, certified, list),
+            None => Some(list_for_snapshot(name)),
+        }
+    }
+}
+
+impl ChainClaim {
+    /// The error if `blob_id` is not the certified blob ID of the snapshot's epoch.
+    fn difference(&self, name: &str, summary: &Summary, blob_id: BlobId) -> Option<CliError> {
+        let epoch = summary.header.epoch();
+        let cause = match self.snapshots.certified_in(epoch) {
+            Some(certified) if certified.blob_id == blob_id => return None,
+            Some(certified) => format!(
+                "its blob ID is {blob_id}, but the chain has {} for epoch {epoch}",
+                certified.blob_id
+            ),
+            None => format!(
+                "the chain has no snapshot of epoch {epoch}; its newest epoch is {}",
+                // There is one: `ChainArgs::certified` rejects a chain without snapshots.
+                self.snapshots.certified.last()?.epoch
+            ),
+        };
+
+        let options = &self.options;
+        let advice = match summary.header.framing() {
+            Framing::Sealed => String::from(
+                "nodes certify the counted file: convert this file first, see \
+                 `blob-snapshot convert --help`",
+            ),
+            Framing::Counted => format!(
+                "`blob-snapshot fetch --certified{options} -o certified.bin` downloads the newest \
+                 certified snapshot"
+            ),
+        };
+        Some(CliError::unexpected(format!("{name} is not certified: {cause}")).advise(advice))
+    }
+}
+
+/// The number of shards in the `statement` of the certificate at `path`.
+pub(super) fn shards_of(statement: &Statement, path: &Path) -> Result<ShardCount> {
+    ShardCount::new(statement.n_shards).map_err(|error| unusable(path, error))
+}
+
+/// The error if `list` is not the `certified` list.
+pub(super) fn list_mismatch(
+    name: &str,
+    certified: &InvalidBlobsStatement,
+    list: &InvalidBlobs,
+) -> Option<CliError> {
+    if let Some(error) = mismatch(name, "epoch", Some(certified.epoch), list.epoch()) {
+        return Some(error);
+    }
+    mismatch(
+        name,
+        LIST_DIGEST,
+        Some(certified.invalid_blobs),
+        list.digest(),
+    )
+}

@@ -1,0 +1,169 @@
+//! Checks that enough of a committee has signed certificate files, and explains why not.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use snapshot_format::{Epoch, InvalidBlobs};
+use snapshot_trust::{
+    Alarm, Committee, InvalidBlobsTally, JudgeError, PublicKey, Tally, Threshold, judge,
+    judge_invalid_blobs,
+};
+
+use super::claim::list_mismatch;
+use super::documents::{CertificateKind, OF_LIST, OF_SNAPSHOT, read_committee};
+use crate::error::{CliError, Exit, Result};
+use crate::hint::advice_on_committee;
+use crate::output::{Output, counted};
+
+/// Counts who of the `committee` signed the certificates of a snapshot at `paths`. Attestations are
+/// certificates with one signature. A `threshold` replaces the quorum.
+pub(crate) fn judge_snapshot(
+    paths: &[PathBuf],
+    committee: &Path,
+    threshold: Option<u16>,
+) -> Result<Tally> {
+    judge_files(paths, committee, threshold, &OF_SNAPSHOT, judge)
+}
+
+/// As [`judge_snapshot`], for certificates of a list of invalid blobs.
+pub(crate) fn judge_list(
+    paths: &[PathBuf],
+    committee: &Path,
+    threshold: Option<u16>,
+) -> Result<InvalidBlobsTally> {
+    judge_files(paths, committee, threshold, &OF_LIST, judge_invalid_blobs)
+}
+
+fn judge_files<C, T>(
+    paths: &[PathBuf],
+    committee: &Path,
+    threshold: Option<u16>,
+    kind: &CertificateKind<C>,
+    judge: fn(&Committee, Threshold, &[C]) -> Result<T, JudgeError>,
+) -> Result<T> {
+    let committee = read_committee(committee)?;
+    let mut certificates = Vec::new();
+    for path in paths {
+        certificates.push(kind.read(path)?);
+    }
+
+    let threshold = threshold.map_or(Threshold::Quorum, Threshold::AtLeast);
+    judge(&committee, threshold, &certificates).map_err(|error| rejection(error, paths))
+}
+
+/// The error of the certificates at `paths`. It names the file that is at fault, if there is one.
+fn rejection(error: JudgeError, paths: &[PathBuf]) -> CliError {
+    let faulty_index = match &error {
+        JudgeError::Unfit { input, .. } => Some(*input),
+        JudgeError::BadSignatures(tally) => tally.support.bad.first().map(|bad| bad.input),
+        JudgeError::InvalidBlobsUnproven(tally) => tally.bad.first().map(|bad| bad.input),
+        _ => None,
+    };
+    let exit = match error {
+        JudgeError::Threshold(_) => Exit::Usage,
+        _ => Exit::CheckFailed,
+    };
+    let advice = advice_on_signatures(&error);
+
+    let error = CliError::new("trust", error).exiting(exit).advise(advice);
+    match faulty_index.and_then(|index| paths.get(index)) {
+        Some(path) => error.context(path.display()),
+        None => error.context("verification failed"),
+    }
+}
+
+fn advice_on_signatures(error: &JudgeError) -> String {
+    let advice = match error {
+        JudgeError::Alarm(alarm) if differ_only_in_shards(alarm) => {
+            "the files seem identical, but were attested for different numbers of shards: attest \
+             again with the network's number"
+        }
+        JudgeError::Alarm(_) => {
+            "do not restore any of them; each signer runs `blob-snapshot fingerprint FILE > \
+             NAME.fingerprint.json`, and `blob-snapshot compare \
+             *.fingerprint.json` shows who differs and where; then certify without the wrong \
+             statement, or, if all rows agree, attest the nodes' own files again"
+        }
+        JudgeError::Unfit { difference, .. } => {
+            return advice_on_committee(difference).unwrap_or_default();
+        }
+        _ => "",
+    };
+    advice.to_owned()
+}
+
+/// Whether the statements differ in their number of shards, and the files have the same size and
+/// digest.
+fn differ_only_in_shards(alarm: &Alarm) -> bool {
+    let mut files = BTreeSet::new();
+    let mut shards = BTreeSet::new();
+    for side in &alarm.sides {
+        files.insert((side.statement.size, side.statement.digest.0));
+        shards.insert(side.statement.n_shards);
+    }
+    files.len() == 1 && shards.len() == alarm.sides.len()
+}
+
+/// The committees whose signatures count, and how many shards must have signed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Signers<'a> {
+    /// The documents of committees, each of another epoch.
+    pub(crate) committees: &'a [PathBuf],
+    pub(crate) threshold: Option<u16>,
+}
+
+impl Signers<'_> {
+    /// Fails unless the file `certificate` proves `list`.
+    pub(crate) fn require_certified(
+        &self,
+        certificate: &Path,
+        name: &str,
+        list: &InvalidBlobs,
+        mut warn: impl FnMut(String),
+    ) -> Result<()> {
+        let committee = self.committee_for(list.epoch());
+        let tally = judge_list(&[certificate.to_path_buf()], committee, self.threshold)?;
+        if let Some(warning) = unknown_keys(&tally.unknown) {
+            warn(warning);
+        }
+
+        if let Some(error) = list_mismatch(name, &tally.statement, list) {
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    /// The committee of `epoch`, or else the first committee. That one leads to an error that names
+    /// both epochs.
+    fn committee_for(&self, epoch: Epoch) -> &Path {
+        for path in self.committees {
+            if read_committee(path).is_ok_and(|committee| committee.epoch() == epoch) {
+                return path;
+            }
+        }
+        self.committees
+            .first()
+            .expect("clap requires a committee with a certificate")
+    }
+}
+
+/// The warning about signers that are not in the committee, if there are any.
+pub(crate) fn unknown_keys(unknown: &[PublicKey]) -> Option<String> {
+    let first = unknown.first()?;
+    let others = if unknown.len() > 1 { ", ..." } else { "" };
+    Some(format!(
+        "ignoring {} not in the committee: {first}{others}",
+        counted(unknown.len() as u64, "signing key")
+    ))
+}
+
+/// Warns of a threshold that two groups of the committee can reach, each for a snapshot of its own.
+pub(crate) fn warn_of_low_threshold(threshold: u16, total: u16, out: &mut Output) {
+    if threshold <= total / 2 {
+        out.warn(format_args!(
+            "a threshold of {threshold} is not more than half of {total}: two groups could certify \
+             two different snapshots; pass --threshold {} or more",
+            total / 2 + 1
+        ));
+    }
+}

@@ -1,0 +1,171 @@
+//! The options that require a proof of origin: an expected blob ID, a certificate, or the chain.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueHint};
+use snapshot_format::BlobId;
+use snapshot_trust::ShardCount;
+
+use super::blob_id::parse_expected_blob_id;
+use super::claim::{ChainClaim, Claim, shards_of};
+use super::documents::is_about_list;
+use super::signatures::{Signers, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
+use crate::decimal;
+use crate::error::{CliError, Result};
+use crate::input::{Proof, shards};
+use crate::output::{Escaped, Output};
+
+/// Options that prove that a file is the right one. Flatten them last: clap puts the options that
+/// follow under this heading.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Proof of origin")]
+pub(crate) struct TrustArgs {
+    /// Require the blob ID that the chain has certified, for the snapshot's epoch
+    #[cfg(feature = "transport")]
+    #[arg(
+        long,
+        conflicts_with_all = ["expect_blob_id", "expect_blob_id_decimal", "n_shards", "certificate"]
+    )]
+    certified: bool,
+    /// Expected Walrus blob ID, 43 characters
+    #[arg(
+        long,
+        value_name = "BLOB_ID",
+        allow_hyphen_values = true,
+        value_parser = parse_expected_blob_id
+    )]
+    expect_blob_id: Option<BlobId>,
+    /// Expected Walrus blob ID as a decimal number, as chain explorers show it
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        conflicts_with = "expect_blob_id",
+        value_parser = decimal::parse
+    )]
+    expect_blob_id_decimal: Option<BlobId>,
+    /// Number of shards that the expected blob ID is for
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "1000",
+        value_parser = shards(),
+        conflicts_with = "certificate"
+    )]
+    n_shards: ShardCount,
+    /// File's certificate from `certify`
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "committee")]
+    certificate: Option<PathBuf>,
+    /// Committee whose signatures count, from a source you trust
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    committee: Option<PathBuf>,
+    /// Number of shards that must have signed [default: more than two thirds]
+    #[arg(long, value_name = "K", requires = "committee")]
+    threshold: Option<u16>,
+    #[cfg(feature = "transport")]
+    #[command(flatten)]
+    chain: crate::input::ChainArgs,
+}
+
+impl TrustArgs {
+    /// Rejects a committee if there is no certificate for it to check. `other` is a certificate
+    /// that the command takes with another option.
+    pub(crate) fn require_certificate(&self, other: Option<&Path>) -> Result<()> {
+        let has_certificate = self.certificate.is_some() || other.is_some();
+        if self.committee.is_some() && !has_certificate {
+            return Err(CliError::usage(
+                "--committee has no effect without a certificate: pass --certificate",
+            ));
+        }
+        Ok(())
+    }
+
+    pub(crate) const fn signers(&self) -> Signers<'_> {
+        Signers {
+            committees: self.committee.as_slice(),
+            threshold: self.threshold,
+        }
+    }
+
+    /// The proof that a file has if it matches [`Self::claim`].
+    pub(crate) const fn proof(&self) -> Option<Proof> {
+        #[cfg(feature = "transport")]
+        if self.certified {
+            return Some(Proof::Chain);
+        }
+        if self.expect_blob_id.is_some() || self.expect_blob_id_decimal.is_some() {
+            Some(Proof::ExpectedBlobId)
+        } else if self.certificate.is_some() {
+            Some(Proof::Certificate)
+        } else {
+            None
+        }
+    }
+
+    /// The claim that files must match, if the options make one. A certificate that proves nothing
+    /// is an error.
+    pub(crate) fn claim(&self, out: &mut Output) -> Result<Option<Claim>> {
+        let mut claim = Claim::empty(self.n_shards);
+        claim.blob_id = self.expect_blob_id.or(self.expect_blob_id_decimal);
+
+        #[cfg(feature = "transport")]
+        if self.certified {
+            let (state, snapshots) = self.chain.certified(None, out)?;
+            claim.shards = state.shards;
+            claim.chain = Some(ChainClaim {
+                snapshots,
+                current_epoch: state.epoch,
+                options: self.chain.as_options(),
+            });
+            return Ok(Some(claim));
+        }
+        #[cfg(feature = "transport")]
+        if self.chain.is_given() {
+            return Err(CliError::usage(
+                "the chain options have no effect without --certified: add it",
+            ));
+        }
+
+        if let (Some(certificate), Some(committee)) = (&self.certificate, &self.committee) {
+            self.add_certificate(&mut claim, certificate, committee, out)?;
+            return Ok(Some(claim));
+        }
+        if claim.blob_id.is_some() {
+            return Ok(Some(claim));
+        }
+        Ok(None)
+    }
+
+    /// Verifies the signatures of `certificate`, and adds its statement to `claim`.
+    fn add_certificate(
+        &self,
+        claim: &mut Claim,
+        certificate: &Path,
+        committee: &Path,
+        out: &mut Output,
+    ) -> Result<()> {
+        let paths = [certificate.to_path_buf()];
+        if is_about_list(certificate) {
+            let tally = judge_list(&paths, committee, self.threshold)?;
+            out.warn_all(unknown_keys(&tally.unknown));
+            warn_of_low_threshold(tally.needed, tally.total, out);
+            claim.certified_list = Some(tally.statement);
+            return Ok(());
+        }
+
+        let tally = judge_snapshot(&paths, committee, self.threshold)?;
+        let support = &tally.support;
+        out.warn_all(unknown_keys(&support.unknown));
+        warn_of_low_threshold(tally.needed, tally.total, out);
+        out.note(format_args!(
+            "{} is signed by {} of {} shards ({} required)",
+            Escaped(certificate.display()),
+            support.weight,
+            tally.total,
+            tally.needed
+        ));
+
+        claim.shards = shards_of(&support.statement, certificate)?;
+        claim.certified = Some(support.statement);
+        Ok(())
+    }
+}
