@@ -1,14 +1,18 @@
-//! The options that name a network's chain, and what the chain proves.
+//! The options that name a Walrus network and its Sui full nodes, and reading that chain.
+//!
+//! The network comes from the command line or from the node's configuration; if both name one, they
+//! must agree. The *endpoints*, the URLs of full nodes, come from `--sui-rpc`, or else from the
+//! configuration. Without any, `snapshot-transport` uses the network's public full node.
 
 use std::collections::BTreeSet;
-use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
+use std::{env, slice};
 
 use clap::{Args, ValueHint};
 use snapshot_format::ObjectId;
-use snapshot_transport::{Chain, ChainFault, ChainState, Location};
+use snapshot_transport::{Chain, ChainError, ChainFault, ChainState, Location};
 use snapshot_trust::Network;
 use snapshot_trust::chain::SnapshotState;
 
@@ -84,18 +88,23 @@ impl ChainArgs {
         };
         let config = match self.parsed.get() {
             Some(config) => config,
-            None => NodeConfig::read(path).map(|it| self.parsed.get_or_init(|| it))?,
-        };
-        match (self.named_network(), config.network) {
-            (Some(named), Some(configured)) if named != configured => {
-                Err(CliError::usage(format!(
-                    "the command line names the network {named}, but {} is for {configured}: \
-                     remove --network or --system-object, or pass that network's configuration",
-                    path.display()
-                )))
+            None => {
+                let config = NodeConfig::read(path)?;
+                self.parsed.get_or_init(|| config)
             }
-            _ => Ok(Some(config)),
+        };
+
+        if let Some(named) = self.named_network()
+            && let Some(configured) = config.network
+            && named != configured
+        {
+            return Err(CliError::usage(format!(
+                "the command line names the network {named}, but {} is for {configured}: \
+                 remove --network or --system-object, or pass that network's configuration",
+                path.display()
+            )));
         }
+        Ok(Some(config))
     }
 
     /// The node's names; none without a configuration.
@@ -110,62 +119,64 @@ impl ChainArgs {
 
     /// The chain that the options or the configuration name, if any. Nothing is contacted.
     pub(crate) fn chain(&self) -> Result<Option<Chain>> {
-        self.chain_of(|_| true)
+        self.chain_of(Hosts::All)
     }
 
     /// As [`Self::chain`], for a proof: full nodes whose answers can be forged are left out.
     pub(crate) fn trusted_chain(&self, out: &mut Output) -> Result<Option<Chain>> {
-        let all = self.chain()?;
-        let (trusted, others): (Vec<_>, Vec<_>) =
-            (all.iter().flat_map(Chain::hosts)).partition(|host| is_authenticated(host));
-        if let (None, Some(host)) = (trusted.first(), others.first()) {
+        let Some(chain) = self.chain()? else {
+            return Ok(None);
+        };
+        let (trusted, untrusted): (Vec<String>, Vec<String>) =
+            chain.hosts().partition(|host| is_authenticated(host));
+
+        if trusted.is_empty()
+            && let Some(host) = untrusted.first()
+        {
             return Err(CliError::usage(forgeable(host, "cannot be a proof")).advise(
                 "pass an https:// full node with --sui-rpc, or reach this one through a tunnel on \
                  localhost",
             ));
         }
-        for host in others {
+        for host in untrusted {
             out.warn(forgeable(&host, "is not used"));
         }
-        self.chain_of(is_authenticated)
+        self.chain_of(Hosts::Authenticated)
     }
 
-    /// The chain with the endpoints whose hosts `is_wanted` accepts.
-    fn chain_of(&self, is_wanted: fn(&str) -> bool) -> Result<Option<Chain>> {
+    /// The chain with only the endpoints on `hosts`. `None` if nothing names a network.
+    fn chain_of(&self, hosts: Hosts) -> Result<Option<Chain>> {
         let config = self.config()?;
-        let Some(network) = (self.named_network()).or(config.and_then(|it| it.network)) else {
-            return if self.sui_rpc.is_empty() {
-                Ok(None)
-            } else {
-                Err(no_network())
-            };
-        };
-        let configured = config.filter(|_| self.sui_rpc.is_empty());
-        let all = configured.map_or(&self.sui_rpc, |config| &config.endpoints);
-        let has_wanted_hosts = |chain: Chain| chain.hosts().all(|it| is_wanted(&it));
-        let is_usable = |url: &&String| {
-            let alone = Chain::new(network, std::slice::from_ref(url));
-            // A node runs with an invalid endpoint beside a valid one. On the command line, it is
-            // an error.
-            alone.map_or(configured.is_none(), has_wanted_hosts)
-        };
-        let usable: Vec<String> = all.iter().filter(is_usable).cloned().collect();
-        let endpoints = if usable.is_empty() { all } else { &usable };
-        let mut chain = Chain::new(network, endpoints).map_err(|error| {
-            match self.config_path().filter(|_| configured.is_some()) {
-                Some(path) => CliError::new("config", error).context(path.display()),
-                None => CliError::usage(error).context("--sui-rpc"),
+        let configured_network = config.and_then(|config| config.network);
+        let Some(network) = self.named_network().or(configured_network) else {
+            if !self.sui_rpc.is_empty() {
+                return Err(no_network());
             }
-        })?;
+            return Ok(None);
+        };
+
+        let endpoints = self.endpoints(config);
+        let usable = endpoints.usable(network, hosts);
+        let mut chain = Chain::new(network, &usable).map_err(|error| endpoints.invalid(error))?;
+
         // The headers are for the first endpoint's provider, and must not go to a fallback.
-        let headers = env::var(HEADER_VARIABLE).ok();
-        let headers = headers.filter(|_| endpoints.first() == all.first());
-        for line in (headers.unwrap_or_default().lines()).filter(|line| !line.trim().is_empty()) {
-            chain
-                .add_header(line)
-                .map_err(|error| CliError::usage(error).context(HEADER_VARIABLE))?;
+        if usable.first() == endpoints.urls.first() {
+            add_provider_headers(&mut chain)?;
         }
         Ok(Some(chain))
+    }
+
+    fn endpoints<'a>(&'a self, config: Option<&'a NodeConfig>) -> Endpoints<'a> {
+        match config {
+            Some(config) if self.sui_rpc.is_empty() => Endpoints {
+                urls: &config.endpoints,
+                config_path: self.config_path(),
+            },
+            _ => Endpoints {
+                urls: &self.sui_rpc,
+                config_path: None,
+            },
+        }
     }
 
     /// The options that name the same chain in another command. A URL that may contain a token is
@@ -199,31 +210,85 @@ impl ChainArgs {
         let chain = self.or_default_config().trusted_chain(out)?;
         let chain = chain.ok_or_else(no_network)?.until(deadline);
         let mut state = read_chain(&chain, out)?;
+
         let cause = match state.snapshots.take() {
-            Some(snapshots) if !snapshots.certified.is_empty() => {
-                return Ok((state, snapshots));
-            }
+            Some(snapshots) if !snapshots.certified.is_empty() => return Ok((state, snapshots)),
             Some(_) => "its nodes have not certified any snapshot yet",
             None => "its contract does not certify snapshots",
         };
-        Err(CliError::new(
-            "chain",
-            format!(
-                "there is no certified snapshot on {}: {cause}",
-                chain.network
-            ),
-        )
-        .advise(
-            Advice::with(
-                "peer",
-                "use other operators' stores as the only proof, with --peer (docs/recovery.md)",
-            )
-            .and(
-                "pass a blob ID from operators you trust with --expect-blob-id; for a certificate, \
-                 pass --committee",
-            ),
-        ))
+        Err(nothing_certified(chain.network, cause))
     }
+}
+
+/// Which full nodes may be asked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hosts {
+    All,
+    /// Only full nodes whose answers cannot be forged on the way.
+    Authenticated,
+}
+
+/// The URLs of full nodes, in the order in which they are tried.
+struct Endpoints<'a> {
+    urls: &'a [String],
+    /// The configuration that lists them. `None` if they are from `--sui-rpc`.
+    config_path: Option<&'a Path>,
+}
+
+impl Endpoints<'_> {
+    /// The URLs to give to [`Chain::new`].
+    fn usable(&self, network: Network, hosts: Hosts) -> Vec<String> {
+        let usable: Vec<String> = self
+            .urls
+            .iter()
+            .filter(|url| self.keeps(url, network, hosts))
+            .cloned()
+            .collect();
+
+        // An empty list would select the public full node, and hide that every URL is invalid.
+        if usable.is_empty() {
+            return self.urls.to_vec();
+        }
+        usable
+    }
+
+    fn keeps(&self, url: &String, network: Network, hosts: Hosts) -> bool {
+        let Ok(chain) = Chain::new(network, slice::from_ref(url)) else {
+            // A node runs with an invalid endpoint next to a valid one, so a configured URL is
+            // skipped. A URL from the command line is kept, so that it causes an error.
+            return self.config_path.is_none();
+        };
+        hosts == Hosts::All || chain.hosts().all(|host| is_authenticated(&host))
+    }
+
+    /// The error of an invalid list, with the place where the operator can correct it.
+    fn invalid(&self, error: ChainError) -> CliError {
+        match self.config_path {
+            Some(path) => CliError::new("config", error).context(path.display()),
+            None => CliError::usage(error).context("--sui-rpc"),
+        }
+    }
+}
+
+/// Adds the headers in [`HEADER_VARIABLE`], which `chain` sends to its first endpoint.
+fn add_provider_headers(chain: &mut Chain) -> Result<()> {
+    let headers = env::var(HEADER_VARIABLE).unwrap_or_default();
+    for line in headers.lines().filter(|line| !line.trim().is_empty()) {
+        chain
+            .add_header(line)
+            .map_err(|error| CliError::usage(error).context(HEADER_VARIABLE))?;
+    }
+    Ok(())
+}
+
+fn nothing_certified(network: Network, cause: &str) -> CliError {
+    let message = format!("there is no certified snapshot on {network}: {cause}");
+    let use_peers = "use other operators' stores as the only proof, with --peer (docs/recovery.md)";
+    let advice = Advice::with("peer", use_peers).and(
+        "pass a blob ID from operators you trust with --expect-blob-id; for a certificate, pass \
+         --committee",
+    );
+    CliError::new("chain", message).advise(advice)
 }
 
 /// Whether `url` has no user, path or query, any of which may be a token.
@@ -242,7 +307,8 @@ fn no_network() -> CliError {
 }
 
 fn is_authenticated(host: &str) -> bool {
-    host.parse().is_ok_and(|it: Location| it.is_authenticated())
+    host.parse::<Location>()
+        .is_ok_and(|location| location.is_authenticated())
 }
 
 fn forgeable(host: &str, consequence: &str) -> String {
@@ -251,15 +317,27 @@ fn forgeable(host: &str, consequence: &str) -> String {
     )
 }
 
+/// Reads the chain from the first full node that answers, and shows the progress.
 pub(crate) fn read_chain(chain: &Chain, out: &mut Output) -> Result<ChainState> {
     for host in chain.hosts().filter(|host| !is_authenticated(host)) {
         out.warn(forgeable(&host, "cannot be a proof for a recovery"));
     }
+
+    // Each kind of fault gets its advice once, however many full nodes had it.
     let mut faults = BTreeSet::new();
-    let read = (out.meter()).stages(|it| chain.read_reporting(it, &mut |it| _ = faults.insert(it)));
-    read.map_err(|error| {
-        let advice = faults.into_iter().map(advice_on_fault);
-        CliError::new("chain", error).advise(advice.fold(Advice::default(), Advice::and))
+    let mut on_fault = |fault| {
+        faults.insert(fault);
+    };
+    let state = out
+        .meter()
+        .stages(|progress| chain.read_reporting(progress, &mut on_fault));
+
+    state.map_err(|error| {
+        let advice = faults
+            .into_iter()
+            .map(advice_on_fault)
+            .fold(Advice::default(), Advice::and);
+        CliError::new("chain", error).advise(advice)
     })
 }
 

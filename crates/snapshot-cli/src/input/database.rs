@@ -130,9 +130,16 @@ impl Database {
             ..CreateOptions::default()
         };
         let file = file.map(|file| file as &dyn FileExt);
-        let (view, version) = (&self.opened, self.version);
-        let created = create_versioned(view, header, version, sink, file, &options, progress);
-        Ok(created?)
+        let summary = create_versioned(
+            &self.opened,
+            header,
+            self.version,
+            sink,
+            file,
+            &options,
+            progress,
+        )?;
+        Ok(summary)
     }
 }
 

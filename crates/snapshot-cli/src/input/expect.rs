@@ -81,6 +81,8 @@ impl FromArgMatches for ExpectArgs {
             expect_invalid_blobs: given.expect_invalid_blobs,
             ..Self::default()
         };
+
+        // Each digest goes to the field of its kind, whichever option it was given with.
         for digest in given.expect_content.into_iter().chain(given.expect_digest) {
             let is_second = match digest {
                 AnyDigest::Content(digest) => expected.expect_content.replace(digest).is_some(),
@@ -102,53 +104,64 @@ impl FromArgMatches for ExpectArgs {
 }
 
 impl ExpectArgs {
-    /// How the snapshot called `name` is not as expected.
+    /// The ways in which the snapshot called `name` is not as expected.
     pub(crate) fn differences(&self, name: &str, summary: &Summary) -> Vec<CliError> {
-        let content = summary
-            .content
-            .and_then(|got| mismatch(name, "content digest", self.expect_content, got))
-            .map(|error| match summary.version {
-                FormatVersion::V1 => error,
-                version => CliError::unexpected(format!(
-                    "{error}; this snapshot has format version {version}, and the same tables have \
-                     a different content digest in version 1"
-                )),
-            });
-        let expects_list = self.expect_invalid_blobs.is_some() && !self.expects_snapshot();
-        let other_file = mismatch(name, "file digest", self.expect_digest, summary.digest);
-        let digest = other_file.map(|error| {
-            CliError::unexpected(format!(
-                "{error}; `blob-snapshot digest` prints the content digest, which is the same in \
-                 both framings and with any event cursor"
-            ))
-        });
-        let differences = [
-            content,
-            expects_list.then(|| snapshot_for_list(name)),
-            digest,
-            mismatch(name, "epoch", self.expect_epoch, summary.header.epoch()),
-        ];
-        differences.into_iter().flatten().collect()
+        let mut differences = Vec::new();
+        differences.extend(self.content_difference(name, summary));
+        if self.expect_invalid_blobs.is_some() && !self.expects_snapshot() {
+            differences.push(snapshot_for_list(name));
+        }
+        differences.extend(self.file_difference(name, summary));
+
+        let epoch = summary.header.epoch();
+        differences.extend(mismatch(name, "epoch", self.expect_epoch, epoch));
+        differences
     }
 
+    fn content_difference(&self, name: &str, summary: &Summary) -> Option<CliError> {
+        let error = mismatch(
+            name,
+            "content digest",
+            self.expect_content,
+            summary.content?,
+        )?;
+        let version = summary.version;
+        if version == FormatVersion::V1 {
+            return Some(error);
+        }
+        Some(CliError::unexpected(format!(
+            "{error}; this snapshot has format version {version}, and the same tables have a \
+             different content digest in version 1"
+        )))
+    }
+
+    fn file_difference(&self, name: &str, summary: &Summary) -> Option<CliError> {
+        let error = mismatch(name, "file digest", self.expect_digest, summary.digest)?;
+        Some(CliError::unexpected(format!(
+            "{error}; `blob-snapshot digest` prints the content digest, which is the same in both \
+             framings and with any event cursor"
+        )))
+    }
+
+    /// As [`Self::differences`], for a list of invalid blobs.
     pub(crate) fn list_differences(&self, name: &str, list: &InvalidBlobs) -> Vec<CliError> {
         let expected = self.expect_invalid_blobs;
-        let expects_snapshot = expected.is_none() && self.expects_snapshot();
-        let differences = [
-            mismatch(name, LIST_DIGEST, expected, list.digest()),
-            expects_snapshot.then(|| list_for_snapshot(name)),
-            mismatch(name, "epoch", self.expect_epoch, list.epoch()),
-        ];
-        differences.into_iter().flatten().collect()
+        let mut differences = Vec::new();
+        differences.extend(mismatch(name, LIST_DIGEST, expected, list.digest()));
+        if expected.is_none() && self.expects_snapshot() {
+            differences.push(list_for_snapshot(name));
+        }
+        differences.extend(mismatch(name, "epoch", self.expect_epoch, list.epoch()));
+        differences
     }
 
     const fn expects_snapshot(&self) -> bool {
         self.expect_content.is_some() || self.expect_digest.is_some()
     }
 
-    /// The summary of the same rows under a header without the event cursor, if that has the
-    /// expected file digest. Files that were made of checkpoints had no event cursor before nodes
-    /// recorded it there.
+    /// Tries the expected file digest on the same rows without the event cursor, and returns their
+    /// summary if it matches. A file that was created from a checkpoint without a recorded cursor
+    /// has that digest.
     pub(crate) fn match_without_cursor(
         &self,
         input: &mut Input,
@@ -161,6 +174,7 @@ impl ExpectArgs {
         if expected == summary.digest || header.event_cursor == EventCursor::default() {
             return Ok(None);
         }
+
         let without_cursor = input.summarize_without_cursor(header, summary, out)?;
         let matching = without_cursor.filter(|summary| summary.digest == expected);
         if matching.is_some() {
@@ -185,6 +199,7 @@ impl ExpectArgs {
 
 pub(crate) const LIST_DIGEST: &str = "digest of invalid blobs";
 
+/// The error if a value is `expected` for the `property` of `name`, and `got` differs from it.
 pub(crate) fn mismatch<T: Copy + PartialEq + Display>(
     name: &str,
     property: &str,

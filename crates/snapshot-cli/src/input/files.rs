@@ -61,9 +61,7 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
             }
         }
         Condition::Absent => {
-            let kind = FileKind::of(db).filter(|_| db.is_file());
-            let wrong = WrongKind::new(db, kind, FileKind::Database);
-            let problem = wrong.map(|wrong| wrong.to_string());
+            let problem = file_in_place_of(db).map(|wrong| wrong.to_string());
             FilesCheck::new(FilesCondition::Missing, "there is no database", problem)
         }
         Condition::Restoring => {
@@ -81,7 +79,16 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
     })
 }
 
+/// Describes the file at `db`, if there is a file where the database should be.
+fn file_in_place_of(db: &Path) -> Option<WrongKind> {
+    if !db.is_file() {
+        return None;
+    }
+    WrongKind::new(db, FileKind::of(db), FileKind::Database)
+}
+
 impl FilesCheck {
+    /// `text` describes the condition if there is no `problem`.
     fn new(condition: FilesCondition, text: &str, problem: Option<String>) -> Self {
         Self {
             condition,
@@ -96,7 +103,10 @@ impl FilesCheck {
 /// Refuses a database with tables that this user may not read. Their names and sizes alone do not
 /// show that a node can.
 fn require_readable(db: &Path) -> Result<()> {
-    for file in fs::read_dir(db).into_iter().flatten().flatten() {
+    let Ok(files) = fs::read_dir(db) else {
+        return Ok(());
+    };
+    for file in files.flatten() {
         let path = file.path();
         let extension = path.extension().unwrap_or_default();
         if extension == "sst" || extension == "blob" {

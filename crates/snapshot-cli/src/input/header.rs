@@ -1,6 +1,9 @@
-//! The header of a snapshot made from a database: from the options, from what a node recorded in
-//! its checkpoint, and the epoch from the name of the directory (`docs/lifecycle.md`, "Offline
-//! serialization of a checkpoint").
+//! Chooses the header of a snapshot that is created from a database, or converted from a file.
+//!
+//! Options take precedence. For a database, the epoch otherwise comes from the name of its
+//! directory, or else from the `BOUNDARY` file that a node writes into a checkpoint. That file also
+//! has the event cursor and the format version (`docs/lifecycle.md`, "Offline serialization of a
+//! checkpoint"). A conversion keeps the values of the original header.
 
 use std::path::Path;
 
@@ -72,6 +75,19 @@ impl CursorArgs {
     pub(crate) const fn is_given(&self) -> bool {
         self.event_seq.is_some() || self.next_event_index.is_some()
     }
+
+    /// These options, completed with the cursor `found` in a header. Fails if the two contradict
+    /// each other.
+    fn merged_with(&self, found: EventCursor) -> Result<Self> {
+        // An index of 0 without an event means that the cursor is unknown, as in a snapshot that
+        // was created offline.
+        let is_known = found != EventCursor::default();
+        let found_index = is_known.then_some(found.element_index);
+
+        let event = reconcile("--event-tx-digest", self.event_id(), found.event_id)?;
+        let index = reconcile("--next-event-index", self.next_event_index, found_index)?;
+        Ok(Self::new(event, index))
+    }
 }
 
 impl HeaderArgs {
@@ -83,7 +99,8 @@ impl HeaderArgs {
             // checkpoint.
             return Ok(());
         }
-        self.header(Epoch::default()).map(drop)
+        self.header(Epoch::default())?;
+        Ok(())
     }
 
     pub(crate) const fn is_given(&self) -> bool {
@@ -109,111 +126,117 @@ impl HeaderArgs {
             // distract from it.
             return self.header(self.epoch.unwrap_or_default());
         }
-        let record_path = path.join(BoundaryRecord::FILE);
-        let file = Escaped(record_path.display());
-        let record = BoundaryRecord::read_versioned(path).unwrap_or_else(|error| {
-            out.warn(format_args!(
-                "{file}: {}; its event cursor and format version are not used",
-                one_line(&error)
-            ));
-            None
-        });
-        let record = record.map(|(record, _)| record);
+
+        let record = read_boundary(path, out);
         let epoch = self.epoch_of(path, record.as_ref(), out);
+
         let mut fields = *self;
-        match record.filter(|_| !self.cursor.is_given()) {
-            Some(record) if record.epoch == epoch => {
+        if !self.cursor.is_given()
+            && let Some(record) = record
+        {
+            if record.epoch == epoch {
                 let index = record.event_cursor().element_index;
                 fields.cursor = CursorArgs::new(Some(record.event_id), Some(index));
+            } else {
+                out.warn(format_args!(
+                    "{} is for epoch {}, so its event cursor is not used for epoch {epoch}",
+                    Escaped(path.join(BoundaryRecord::FILE).display()),
+                    record.epoch
+                ));
             }
-            Some(record) => out.warn(format_args!(
-                "{file} is for epoch {}, so its event cursor is not used for epoch {epoch}",
-                record.epoch
-            )),
-            None => {}
         }
         fields.header(epoch)
     }
 
+    /// The header that these options describe. Fails if they do not fit the framing.
     fn header(&self, epoch: Epoch) -> Result<Header> {
-        let (event_id, index) = (self.cursor.event_id(), self.cursor.next_event_index);
-        if self.framing != Some(Framing::Counted) {
-            if event_id.is_some() && index.is_none() {
-                return Err(CliError::usage(
-                    "--event-tx-digest and --event-seq require --next-event-index: an event cursor \
-                     consists of all three",
-                ));
-            }
-            return Ok(Header::Sealed(SealedHeader {
-                event_cursor: EventCursor {
-                    event_id,
-                    element_index: index.unwrap_or_default(),
-                },
-                prev_snapshot_blob_id: self.prev_snapshot_blob_id.unwrap_or(BlobId::ZERO),
-                ..SealedHeader::offline(epoch)
-            }));
+        match self.framing {
+            Some(Framing::Counted) => self.counted_header(epoch).map(Header::Counted),
+            Some(Framing::Sealed) | None => self.sealed_header(epoch).map(Header::Sealed),
         }
+    }
+
+    fn sealed_header(&self, epoch: Epoch) -> Result<SealedHeader> {
+        let event_id = self.cursor.event_id();
+        let index = self.cursor.next_event_index;
+        if event_id.is_some() && index.is_none() {
+            return Err(CliError::usage(
+                "--event-tx-digest and --event-seq require --next-event-index: an event cursor \
+                 consists of all three",
+            ));
+        }
+
+        Ok(SealedHeader {
+            event_cursor: EventCursor {
+                event_id,
+                element_index: index.unwrap_or_default(),
+            },
+            prev_snapshot_blob_id: self.prev_snapshot_blob_id.unwrap_or(BlobId::ZERO),
+            ..SealedHeader::offline(epoch)
+        })
+    }
+
+    fn counted_header(&self, epoch: Epoch) -> Result<CountedHeader> {
         if self.prev_snapshot_blob_id.is_some() {
             return Err(CliError::usage(
                 "a counted file cannot store the previous snapshot's blob ID: omit \
                  --prev-snapshot-blob-id, or use --framing sealed",
             ));
         }
-        let missing = match (event_id, index) {
-            (Some(event_id), Some(next_event_index)) => {
-                return Ok(Header::Counted(CountedHeader {
-                    epoch,
-                    event_id,
-                    next_event_index,
-                }));
-            }
-            (Some(_), None) => "--next-event-index",
-            (None, Some(_)) => "--event-tx-digest, --event-seq",
-            (None, None) => "--event-tx-digest, --event-seq, --next-event-index",
-        };
-        Err(CliError::usage(format!(
-            "a counted file requires the event cursor: add {missing}, or use --framing sealed"
-        )))
-    }
 
-    /// The header for the content of the snapshot `from`: with what the options add, and by default
-    /// in the other framing.
-    pub(crate) fn converted(&self, from: &Header) -> Result<Header> {
-        let cursor = from.event_cursor();
-        // An index of 0 without an event is that of a snapshot made offline, whose cursor is
-        // unknown.
-        let index = (cursor != EventCursor::default()).then_some(cursor.element_index);
-        let event = reconcile("--event-tx-digest", self.cursor.event_id(), cursor.event_id)?;
-        let index = reconcile("--next-event-index", self.cursor.next_event_index, index)?;
-        reconcile("--epoch", self.epoch, Some(from.epoch()))?;
-        let given = self.prev_snapshot_blob_id;
-        let (other, recorded) = match from {
-            Header::Sealed(header) => (Framing::Counted, header.prev_snapshot_blob_id),
-            Header::Counted(_) => (Framing::Sealed, BlobId::ZERO),
+        let add = |missing: &str| {
+            Err(CliError::usage(format!(
+                "a counted file requires the event cursor: add {missing}, or use --framing sealed"
+            )))
         };
-        let known = Some(recorded).filter(|recorded| *recorded != BlobId::ZERO);
-        let previous = reconcile("--prev-snapshot-blob-id", given, known)?;
-        let framing = self.framing.unwrap_or(other);
-        Self {
-            framing: Some(framing),
-            cursor: CursorArgs::new(event, index),
-            // The counted format drops the blob ID that `from` has, and refuses one that an option
-            // gives.
-            prev_snapshot_blob_id: match framing {
-                Framing::Sealed => previous,
-                Framing::Counted => given,
-            },
-            ..*self
+        match (self.cursor.event_id(), self.cursor.next_event_index) {
+            (Some(event_id), Some(next_event_index)) => Ok(CountedHeader {
+                epoch,
+                event_id,
+                next_event_index,
+            }),
+            (Some(_), None) => add("--next-event-index"),
+            (None, Some(_)) => add("--event-tx-digest, --event-seq"),
+            (None, None) => add("--event-tx-digest, --event-seq, --next-event-index"),
         }
-        .header(from.epoch())
     }
 
+    /// The header for a conversion of the snapshot with the header `from`, by default to the other
+    /// framing. Options may add values that `from` lacks, but must not contradict it.
+    pub(crate) fn converted(&self, from: &Header) -> Result<Header> {
+        let cursor = self.cursor.merged_with(from.event_cursor())?;
+        reconcile("--epoch", self.epoch, Some(from.epoch()))?;
+        let given_id = self.prev_snapshot_blob_id;
+        let merged_id = reconcile("--prev-snapshot-blob-id", given_id, previous_blob_id(from))?;
+
+        let other_framing = match from {
+            Header::Sealed(_) => Framing::Counted,
+            Header::Counted(_) => Framing::Sealed,
+        };
+        let framing = self.framing.unwrap_or(other_framing);
+        // A counted file cannot store the ID. The ID in `from` is dropped, but an ID from the
+        // option is passed on, so that `header` rejects it.
+        let prev_snapshot_blob_id = match framing {
+            Framing::Sealed => merged_id,
+            Framing::Counted => given_id,
+        };
+
+        let fields = Self {
+            framing: Some(framing),
+            cursor,
+            prev_snapshot_blob_id,
+            ..*self
+        };
+        fields.header(from.epoch())
+    }
+
+    /// The epoch for the database at `path`. Warns if it is unknown, or if the option overrides it.
     fn epoch_of(&self, path: &Path, record: Option<&BoundaryRecord>, out: &mut Output) -> Epoch {
         let shown = Escaped(path.display());
-        let named = epoch_from_name(path).or(record.map(|record| record.epoch));
-        match (self.epoch, named) {
-            (Some(given), Some(named)) if given != named => out.warn(format_args!(
-                "--epoch {given} overrides epoch {named} of {shown}"
+        let found = epoch_from_name(path).or(record.map(|record| record.epoch));
+        match (self.epoch, found) {
+            (Some(given), Some(found)) if given != found => out.warn(format_args!(
+                "--epoch {given} overrides epoch {found} of {shown}"
             )),
             (None, None) => out.warn(format_args!(
                 "cannot infer the epoch from the directory name {shown} (expected \
@@ -221,7 +244,32 @@ impl HeaderArgs {
             )),
             _ => {}
         }
-        self.epoch.or(named).unwrap_or_default()
+        self.epoch.or(found).unwrap_or_default()
+    }
+}
+
+/// The `BOUNDARY` file of the checkpoint at `path`. A file that cannot be read causes a warning.
+fn read_boundary(path: &Path, out: &mut Output) -> Option<BoundaryRecord> {
+    match BoundaryRecord::read_versioned(path) {
+        Ok(found) => found.map(|(record, _version)| record),
+        Err(error) => {
+            out.warn(format_args!(
+                "{}: {}; its event cursor and format version are not used",
+                Escaped(path.join(BoundaryRecord::FILE).display()),
+                one_line(&error)
+            ));
+            None
+        }
+    }
+}
+
+/// The previous snapshot's blob ID, if `header` has one. Zero means that it is unknown.
+fn previous_blob_id(header: &Header) -> Option<BlobId> {
+    match header {
+        Header::Sealed(header) if header.prev_snapshot_blob_id != BlobId::ZERO => {
+            Some(header.prev_snapshot_blob_id)
+        }
+        _ => None,
     }
 }
 
@@ -252,8 +300,11 @@ pub(crate) const ASSUMED_VERSION: &str = "databases are read as format version 1
 
 /// The epoch of a checkpoint, by its name or by what the node recorded in it.
 pub(crate) fn epoch_of_checkpoint(path: &Path) -> Option<Epoch> {
-    let recorded = || BoundaryRecord::read_versioned(path).ok().flatten();
-    epoch_from_name(path).or_else(|| Some(recorded()?.0.epoch))
+    if let Some(epoch) = epoch_from_name(path) {
+        return Some(epoch);
+    }
+    let (record, _) = BoundaryRecord::read_versioned(path).ok()??;
+    Some(record.epoch)
 }
 
 /// The epoch in the name of a checkpoint. As `.`, `..` and links have none, it can also come from

@@ -48,14 +48,17 @@ pub(crate) fn read(
 
 impl Gap {
     pub(crate) fn of(database: &Database) -> Result<Option<Self>> {
-        Ok(match database.node_state().status()? {
-            Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) => {
-                Some(Self::IncompleteHistory)
-            }
-            _ if lacks_marks(database.path()) => Some(Self::RestoredWithoutList),
-            Some(NodeStatus::RecoveryCatchUp) => Some(Self::CatchingUp),
-            _ => None,
-        })
+        let status = database.node_state().status()?;
+        if let Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) = status {
+            return Ok(Some(Self::IncompleteHistory));
+        }
+        if lacks_marks(database.path()) {
+            return Ok(Some(Self::RestoredWithoutList));
+        }
+        if let Some(NodeStatus::RecoveryCatchUp) = status {
+            return Ok(Some(Self::CatchingUp));
+        }
+        Ok(None)
     }
 }
 
@@ -89,8 +92,8 @@ pub(crate) fn list_all(database: &Database, epoch: Epoch, out: &Output) -> Resul
 /// Rejects a database whose node has not handled all events before the snapshot with `header`.
 pub(crate) fn require_reached(database: &Database, header: &Header) -> Result<()> {
     let next = database.node_state().next_event_index()?;
-    // The snapshot's cursor is behind the event that begins the epoch. A checkpoint is taken while
-    // that event is handled.
+    // The snapshot's cursor points after the event that starts the epoch. A checkpoint is taken
+    // while that event is handled, so its cursor may be one less.
     if next.is_some_and(|next| next.saturating_add(1) < header.event_cursor().element_index) {
         return Err(not_reached(database.path(), header.epoch()));
     }

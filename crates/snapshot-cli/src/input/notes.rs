@@ -39,7 +39,8 @@ pub(crate) fn note_unproven(source: &Source, framing: Framing, out: &Output) {
 
 pub(crate) fn note_not_compared(name: &str, fields: &[&str], out: &Output) {
     if !fields.is_empty() {
-        let (fields, name) = (fields.join(", "), Escaped(name));
+        let fields = fields.join(", ");
+        let name = Escaped(name);
         out.note(format_args!("not comparing {fields}: missing from {name}"));
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn require_tables(
     version: FormatVersion,
     source: &Source,
 ) -> Result<()> {
-    if version_for(tables) <= Some(version) {
+    if version_for(tables).is_none_or(|needed| needed <= version) {
         return Ok(());
     }
     Err(CliError::usage(format!(
