@@ -1,6 +1,8 @@
-//! Files whose Walrus blob ID is computed. This reads a file several times and at any offset, so
-//! streams and compressed files are copied to a temporary file first. A snapshot is verified in the
-//! very bytes that its blob ID is computed of.
+//! Computes the Walrus blob ID of a file.
+//!
+//! The encoder reads a file several times and at any offset, so streams and compressed files are
+//! copied to a temporary file first. A [`Blob`] keeps its file open, so a snapshot is verified in
+//! the same bytes from which its blob ID is computed.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _};
@@ -13,20 +15,27 @@ use std::time::SystemTime;
 use clap::builder::TypedValueParser;
 use snapshot_file::compression::Transport;
 use snapshot_file::{
-    Hashing, ReadError, Unit, VerifyError, chunks, decode_file_versioned, decode_versioned,
-    encode_blob,
+    Hashing, Progress, ReadError, Unit, VerifyError, chunks, decode_file_versioned,
+    decode_versioned, encode_blob,
 };
 use snapshot_format::BlobId;
 use snapshot_format::limits::MAGIC;
 use snapshot_trust::{BlobMetadata, BlobTooLarge, EncodeError, ShardCount};
 
+use super::opened::cannot_open;
+use super::temporary::{Tee, temporary_file};
 use crate::error::{CliError, Result};
-use crate::input::{Input, Source, Summary, Tee, cannot_open, temporary_file};
+use crate::input::{Input, Source, Summary};
 use crate::output::{CountingWriter, Meter, Output};
 
 /// The maximum number of threads: the node may need the other processors.
 const MAX_THREADS: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not 0");
 
+/// How much is copied of an input that should be a snapshot, but does not start like one. It is
+/// enough to reject the input when it is verified.
+const NON_SNAPSHOT_LEN: u64 = 4096;
+
+/// Parses a number of shards.
 pub(crate) fn shards() -> impl TypedValueParser<Value = ShardCount> {
     clap::value_parser!(u16).try_map(ShardCount::new)
 }
@@ -40,30 +49,29 @@ pub(crate) fn blob_id(
     out: &Output,
 ) -> Result<Option<BlobId>> {
     let source = &input.source;
-    let blob = match (input.stream_copy(), source) {
-        (Some(file), _) => {
-            let file = file.try_clone().map_err(|error| {
-                let dir = std::env::temp_dir();
-                CliError::scratch("open a temporary file again in", &dir, error)
-            })?;
-            Blob::of(source, file)
-        }
-        (None, Source::File(_)) => {
-            let mut blob = Blob::open(source, shards, out.meter())?;
-            input.require_same(summary, &blob.verify(out.meter())?)?;
-            blob
-        }
-        (None, _) => return Ok(None),
+    let blob = if let Some(copy) = input.stream_copy() {
+        let copy = copy.try_clone().map_err(|error| {
+            let dir = std::env::temp_dir();
+            CliError::scratch("open a temporary file again in", &dir, error)
+        })?;
+        Blob::of(source, copy)
+    } else if matches!(source, Source::File(_)) {
+        // The file may have been replaced since `input` read it.
+        let mut blob = Blob::open(source, shards, out.meter())?;
+        input.require_same(summary, &blob.verify(out.meter())?)?;
+        blob
+    } else {
+        return Ok(None);
     };
     Ok(Some(blob.encode(shards, out.meter())?.blob_id()))
 }
 
-/// Which bytes of a file are the blob. A snapshot is decompressed too, and other content is not
-/// copied to its end.
+/// Which bytes of a file are the blob.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bytes {
     AsIs,
     Decompressed,
+    /// As `Decompressed`, but copying stops early if the content is not a snapshot.
     Snapshot,
 }
 
@@ -93,6 +101,7 @@ impl Blob {
         if matches!(source, Source::Stdin) {
             return Self::copy(source, io::stdin(), bytes, shards, meter);
         }
+
         let path = source.path().to_path_buf();
         let failed = |error| cannot_open(&path, error);
         let mut file = File::open(&path).map_err(failed)?;
@@ -100,6 +109,8 @@ impl Blob {
         if metadata.is_dir() {
             return Err(VerifyError::Directory { path }.into());
         }
+
+        // A regular file needs no copy, unless it must be decompressed.
         if metadata.is_file() {
             let is_compressed = Transport::new(&file).map_err(failed)?.is_compressed();
             file.rewind().map_err(failed)?;
@@ -119,7 +130,7 @@ impl Blob {
         }
     }
 
-    /// Copies at most one byte more than a blob can have, as a stream may have no end.
+    /// Copies `reader` to a temporary file. Fails if it is too large for a blob.
     fn copy(
         source: &Source,
         reader: impl Read,
@@ -129,47 +140,29 @@ impl Blob {
     ) -> Result<Self> {
         let (mut file, _) = temporary_file()?;
         let max = shards.max_length();
-        let mut is_decompressed = false;
         let copied = meter.during("copying", Unit::Bytes, |progress| {
-            let mut reader: Box<dyn Read> = if bytes == Bytes::AsIs {
-                Box::new(reader)
-            } else {
-                let reader = Transport::new(reader)?;
-                is_decompressed = reader.is_compressed();
-                Box::new(reader)
-            };
-            let mut magic = Vec::new();
-            reader.by_ref().take(4).read_to_end(&mut magic)?;
-            // The first bytes are enough to reject a stream that is not a snapshot.
-            let max = if bytes == Bytes::Snapshot && magic != MAGIC.to_be_bytes() {
-                4096
-            } else {
-                max
-            };
-            let (reader, sink) = (magic.as_slice().chain(reader), io::sink());
-            io::copy(
-                &mut Tee(reader.take(max.saturating_add(1)), &mut file),
-                &mut CountingWriter { sink, progress },
-            )
+            copy_limited(reader, &mut file, bytes, max, progress)
         });
-        let length = copied.map_err(|error| {
+        let copied = copied.map_err(|error| {
             let offset = file.stream_position().unwrap_or_default();
             source.unreadable(ReadError::new(offset, error))
         })?;
-        if length > max {
+
+        if copied.length > max {
             let error = BlobTooLarge {
-                length,
+                length: copied.length,
                 max,
                 shards,
             };
             return Err(CliError::new("snapshot", error).context(source.name()));
         }
         Ok(Self {
-            is_decompressed,
+            is_decompressed: copied.is_decompressed,
             ..Self::of(source, file)
         })
     }
 
+    /// Joins the `chunks` of a snapshot in a temporary file.
     pub(crate) fn join(chunks: &[PathBuf], meter: Meter) -> Result<Self> {
         let (mut file, _) = temporary_file()?;
         meter.during("joining", Unit::Bytes, |progress| {
@@ -195,9 +188,13 @@ impl Blob {
         Err(self.source.changed("it was written to"))
     }
 
+    /// Decodes the blob as a snapshot.
     pub(crate) fn verify(&mut self, meter: Meter) -> Result<Summary> {
         let failed = |error| self.source.unreadable(error);
-        (self.file.rewind()).map_err(|error| failed(ReadError::new(0, error)))?;
+        self.file
+            .rewind()
+            .map_err(|error| failed(ReadError::new(0, error)))?;
+
         let length = self.file.metadata().map_or(0, |metadata| metadata.len());
         let summary = meter.during("reading", Unit::Bytes, |progress| {
             progress.begin(length);
@@ -206,15 +203,20 @@ impl Blob {
         summary.map_err(failed)
     }
 
+    /// Runs the erasure coding, whose metadata has the blob ID.
     pub(crate) fn encode(&self, shards: ShardCount, meter: Meter) -> Result<BlobMetadata> {
         let threads = thread::available_parallelism()
             .map_or(NonZeroUsize::MIN, |threads| threads.min(MAX_THREADS));
-        let (_, scratch) = temporary_file()?;
+        let (_, scratch_dir) = temporary_file()?;
         let encoded = meter.during("encoding", Unit::Bytes, |progress| {
-            encode_blob(&self.file, shards, &scratch, threads, progress)
+            encode_blob(&self.file, shards, &scratch_dir, threads, progress)
         });
+
         match encoded {
-            Ok(metadata) => self.require_unchanged().map(|()| metadata),
+            Ok(metadata) => {
+                self.require_unchanged()?;
+                Ok(metadata)
+            }
             Err(EncodeError::Changed) => Err(self.source.changed("it was written to")),
             Err(error) => {
                 let advice = match error {
@@ -226,6 +228,54 @@ impl Blob {
             }
         }
     }
+}
+
+struct Copied {
+    length: u64,
+    is_decompressed: bool,
+}
+
+/// Copies the `bytes` of `reader` to `file`. A stream may be endless, so this stops one byte after
+/// `max`.
+fn copy_limited(
+    reader: impl Read,
+    file: &mut File,
+    bytes: Bytes,
+    max: u64,
+    progress: &Progress,
+) -> io::Result<Copied> {
+    let mut is_decompressed = false;
+    let mut reader: Box<dyn Read> = if bytes == Bytes::AsIs {
+        Box::new(reader)
+    } else {
+        let reader = Transport::new(reader)?;
+        is_decompressed = reader.is_compressed();
+        Box::new(reader)
+    };
+
+    let mut magic = Vec::new();
+    reader.by_ref().take(4).read_to_end(&mut magic)?;
+    let is_wrong_content = bytes == Bytes::Snapshot && magic != MAGIC.to_be_bytes();
+    let limit = if is_wrong_content {
+        NON_SNAPSHOT_LEN
+    } else {
+        max
+    };
+
+    // `Tee` writes the copy. The writer only counts the bytes, and stops on a signal.
+    let mut tee = Tee {
+        reader: magic.as_slice().chain(reader).take(limit.saturating_add(1)),
+        copy: file,
+    };
+    let mut counter = CountingWriter {
+        sink: io::sink(),
+        progress,
+    };
+    let length = io::copy(&mut tee, &mut counter)?;
+    Ok(Copied {
+        length,
+        is_decompressed,
+    })
 }
 
 fn modified(file: &File) -> Option<SystemTime> {

@@ -10,10 +10,11 @@ use snapshot_file::naming::invalid_blobs_path;
 use snapshot_file::{ReadError, VerifyError};
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 
+use super::opened::open_file;
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, read_limited};
 use crate::hint::quoted_path;
-use crate::input::{LIST_DIGEST, Source, open};
+use crate::input::{LIST_DIGEST, Source};
 use crate::output::counted;
 
 /// The longest list that is read, in bytes. It has more than three million blobs, where a network
@@ -43,7 +44,7 @@ impl From<&InvalidBlobs> for ListReport {
 
 impl Display for ListReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (digest, epoch) = (self.digest, self.epoch);
+        let Self { digest, epoch, .. } = self;
         let blobs = counted(self.blobs as u64, "blob");
         let kind = if self.complete { ", complete" } else { "" };
         write!(f, "{LIST_DIGEST} {digest} (epoch {epoch}, {blobs}{kind})")
@@ -77,7 +78,7 @@ pub(crate) fn read_if_list(source: &Source) -> Result<Option<InvalidBlobs>> {
 
 pub(crate) fn read_list(path: &Path) -> Result<InvalidBlobs> {
     let context = format!("cannot read {}", path.display());
-    let list = match read_limited(open(path)?, MAX_LEN, FileKind::InvalidBlobs) {
+    let list = match read_limited(open_file(path)?, MAX_LEN, FileKind::InvalidBlobs) {
         Ok(bytes) => {
             InvalidBlobs::decode(&bytes).map_err(|error| CliError::unsound(error).context(context))
         }

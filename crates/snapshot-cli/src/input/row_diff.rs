@@ -1,16 +1,19 @@
-//! Compares two inputs row by row, while both are read, and names likely causes. The command
-//! decides what to do with the differences.
+//! Compares two inputs row by row. The command decides what to do with the differences.
+//!
+//! Each input is read on its own thread, and sends its rows to the calling thread, which compares
+//! them. Both must send their tables in the same order. So an input in the other framing is read in
+//! several passes, and must not be a stream.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use serde::Serialize;
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::{Epoch, FormatVersion, Framing, Header, Item};
 use snapshot_tools::diff::{
     Cause, Collector, DiffError, Difference, VersionedSummary, diff_versioned,
 };
-use snapshot_tools::rows::{Interrupted, RowSender, passes, side_by_side};
+use snapshot_tools::header::Origin;
+use snapshot_tools::rows::{Interrupted, RowReceiver, RowSender, passes, side_by_side};
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::statistics::Statistics;
 
@@ -24,8 +27,8 @@ pub(crate) enum DiffEvent<'a> {
     /// Both headers, and the collector, which knows the fields in which they differ.
     Headers(&'a Sides<Header>, &'a Collector),
     Row(&'a Difference),
-    /// Neither input can be read. This is the error of the first; [`diff_rows`] returns that of the
-    /// second.
+    /// Neither input can be read. This is the first input's error; [`diff_rows`] returns the second
+    /// input's error.
     Unreadable(&'a CliError),
 }
 
@@ -34,93 +37,7 @@ pub(crate) struct ComparedRows {
     pub(crate) differences: VersionedSummary,
     /// The last epoch in which a row was registered, for an input whose rows are too old for its
     /// epoch.
-    outdated: Sides<Option<Epoch>>,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct Causes {
-    pub(crate) causes: Vec<CauseReport>,
-    pub(crate) unexplained: u64,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct CauseReport {
-    #[serde(flatten)]
-    pub(crate) cause: Cause,
-    pub(crate) text: String,
-}
-
-/// What is known about other nodes. It decides the advice if two inputs cannot show which of them
-/// is wrong.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Others {
-    Unknown,
-    /// More than two nodes were compared, and no group has the majority.
-    Split,
-    Majority(Side),
-    /// The format versions differ, so the majority does not decide about the marks.
-    MajorityOfTables(Side),
-    /// `status` gives its own advice. Side B is correct if it is `certified`.
-    Status {
-        certified: bool,
-    },
-}
-
-impl ComparedRows {
-    /// Describes the likely causes, with advice.
-    pub(crate) fn causes(&self, names: &Sides<&str>, others: Others) -> Causes {
-        let reading = self.differences.reading();
-        let majority = match others {
-            Others::Majority(side) => Some(side),
-            Others::Status { certified: true } => Some(Side::B),
-            _ => None,
-        };
-        let advice = match others {
-            Others::Unknown => "; compare with a third node to find out which side is correct",
-            Others::Split => "; there is no majority, so compare with more nodes",
-            Others::Majority(side) => {
-                let (right, wrong) = (names[side], names[side.other()]);
-                &format!("; the majority agrees with {right}, so replace the tables of {wrong}")
-            }
-            Others::MajorityOfTables(side) => {
-                let right = names[side];
-                &format!("; apart from the marks, the majority agrees with {right}")
-            }
-            Others::Status { .. } => "",
-        };
-        let describe = |cause: Cause| {
-            let cause = majority.into_iter().fold(cause, Cause::with_majority);
-            let text = match cause {
-                Cause::CollectionDisabled { side, .. } if self.outdated[side].is_some() => {
-                    let (name, last) = (names[side], self.outdated[side].unwrap_or_default());
-                    let advice = match others {
-                        Others::Status { .. } => "its node has missed the events since then",
-                        _ => {
-                            "compare it with a snapshot of that epoch; for a database, set the \
-                             epoch with --epoch"
-                        }
-                    };
-                    format!(
-                        "{name} appears to be from epoch {last} or {}: it has no later \
-                         registrations, and some of its rows have expired since; {advice}",
-                        last.0 + 1
-                    )
-                }
-                Cause::Damaged { .. }
-                | Cause::RowsMissing { .. }
-                | Cause::MarksOnOneSide { .. }
-                | Cause::FirstMarkMissed { side: None, .. } => {
-                    format!("{}{advice}", cause.named(names))
-                }
-                _ => cause.named(names).to_string(),
-            };
-            CauseReport { cause, text }
-        };
-        Causes {
-            causes: reading.causes.into_iter().map(describe).collect(),
-            unexplained: reading.unexplained,
-        }
-    }
+    pub(super) outdated: Sides<Option<Epoch>>,
 }
 
 /// Calls `open` for inputs that are compared with each other, and returns the results in the order
@@ -133,21 +50,26 @@ pub(crate) fn open_each<T>(
     mut open: impl FnMut(&Source, Option<FormatVersion>) -> Result<T>,
     version: impl Fn(&T) -> FormatVersion,
 ) -> Vec<Result<T>> {
-    let mut sorted: Vec<_> = sources.iter().enumerate().collect();
-    sorted.sort_by_key(|(_, source)| matches!(source, Source::Database(_)));
+    let mut databases_last: Vec<_> = sources.iter().enumerate().collect();
+    databases_last.sort_by_key(|(_, source)| matches!(source, Source::Database(_)));
+
+    // The version of a stream is known only when it has been opened.
     let mut newest = sources.iter().filter_map(known_version).max();
     let mut results = BTreeMap::new();
-    for (index, source) in sorted {
+    for (index, source) in databases_last {
         let result = open(source, newest);
-        newest = newest.max(result.as_ref().ok().map(&version));
+        if let Ok(opened) = &result {
+            newest = newest.max(Some(version(opened)));
+        }
         results.insert(index, result);
     }
     results.into_values().collect()
 }
 
-/// The order of tables in which both inputs are read: that of an input that can be read only once.
+/// The framing in whose order both inputs send their tables. A stream decides it, because a stream
+/// can be read only once.
 fn table_order(inputs: &Sides<&mut Input>) -> Result<Framing> {
-    let (a, b) = (&inputs.a, &inputs.b);
+    let Sides { a, b } = inputs;
     match (a.is_stream(), b.is_stream()) {
         (true, true) if a.framing != b.framing => Err(CliError::usage(
             "the inputs have different framings (sealed and counted), so one of them must be read \
@@ -166,34 +88,24 @@ pub(crate) fn diff_rows(
 ) -> Result<ComparedRows> {
     let order = table_order(&inputs)?;
     let Sides { a, b } = &mut inputs;
-    let (a_origin, b_origin) = (a.origin(), b.origin());
-    let versions = Sides {
-        a: a.version,
-        b: b.version,
-    };
-    // Both sides advance together, so the progress of one is that of the comparison.
-    let uncounted = cancellable_progress();
-    let (sides, compared) = side_by_side(
-        |rows| send_rows(a, order, progress, rows),
-        |rows| send_rows(b, order, &uncounted, rows),
-        |a, b| -> Result<_, DiffError<Interrupted, CliError>> {
-            let failed = |side| move |source| DiffError::Rows { side, source };
-            let headers = Sides {
-                a: a.header().map_err(failed(Side::A))?,
-                b: b.header().map_err(failed(Side::B))?,
-            };
-            let with_origins = Sides {
-                a: (headers.a, a_origin),
-                b: (headers.b, b_origin),
-            };
-            let mut collector = Collector::new(with_origins, order);
-            collector.set_versions(versions);
-            on_event(DiffEvent::Headers(&headers, &collector)).map_err(DiffError::Consumer)?;
-            diff_versioned(a, b, order, &mut collector, |row| {
-                on_event(DiffEvent::Row(row))
-            })?;
-            Ok(collector.finish_versioned())
+    let comparison = Comparison {
+        order,
+        origins: Sides {
+            a: a.origin(),
+            b: b.origin(),
         },
+        versions: Sides {
+            a: a.version,
+            b: b.version,
+        },
+    };
+
+    // Both sides advance together, so only the progress of side A is shown.
+    let hidden_progress = cancellable_progress();
+    let (read, compared) = side_by_side(
+        |rows| send_rows(a, order, progress, rows),
+        |rows| send_rows(b, order, &hidden_progress, rows),
+        |rows_a, rows_b| comparison.run(rows_a, rows_b, &mut on_event),
     )
     .map_err(|error| {
         CliError::new("limit", error).context(
@@ -201,22 +113,70 @@ pub(crate) fn diff_rows(
              service, or pids.max of a container)",
         )
     })?;
+
     // An input that cannot be read interrupts the comparison too, so its own error comes first.
-    match (sides.a, sides.b, compared) {
-        (Ok(a), Ok(b), Ok(differences)) => Ok(ComparedRows {
-            outdated: outdated(&mut inputs, &differences, progress)?,
-            snapshots: Sides { a, b },
-            differences,
-        }),
-        (Err(a), Err(b), _) => on_event(DiffEvent::Unreadable(&a)).and(Err(b)),
-        (Err(error), ..) | (_, Err(error), _) | (.., Err(DiffError::Consumer(error))) => Err(error),
-        (.., Err(error)) => Err(not_comparable(one_line(&error))),
+    let snapshots = match (read.a, read.b) {
+        (Ok(a), Ok(b)) => Sides { a, b },
+        (Err(error), Ok(_)) | (Ok(_), Err(error)) => return Err(error),
+        (Err(error_a), Err(error_b)) => {
+            on_event(DiffEvent::Unreadable(&error_a))?;
+            return Err(error_b);
+        }
+    };
+    let differences = match compared {
+        Ok(differences) => differences,
+        Err(DiffError::Consumer(error)) => return Err(error),
+        Err(error) => return Err(not_comparable(one_line(&error))),
+    };
+
+    Ok(ComparedRows {
+        outdated: outdated(&mut inputs, &differences, progress)?,
+        snapshots,
+        differences,
+    })
+}
+
+/// What the comparing thread must know about the inputs, which the reading threads have borrowed.
+struct Comparison {
+    order: Framing,
+    origins: Sides<Origin>,
+    versions: Sides<FormatVersion>,
+}
+
+impl Comparison {
+    /// Compares the headers and then the rows that the two sides send.
+    fn run(
+        &self,
+        a: &mut RowReceiver,
+        b: &mut RowReceiver,
+        mut on_event: impl FnMut(DiffEvent<'_>) -> Result<()>,
+    ) -> Result<VersionedSummary, DiffError<Interrupted, CliError>> {
+        let failed = |side, source| DiffError::Rows { side, source };
+        let headers = Sides {
+            a: a.header().map_err(|error| failed(Side::A, error))?,
+            b: b.header().map_err(|error| failed(Side::B, error))?,
+        };
+
+        let with_origins = Sides {
+            a: (headers.a, self.origins.a),
+            b: (headers.b, self.origins.b),
+        };
+        let mut collector = Collector::new(with_origins, self.order);
+        collector.set_versions(self.versions);
+        on_event(DiffEvent::Headers(&headers, &collector)).map_err(DiffError::Consumer)?;
+
+        diff_versioned(a, b, self.order, &mut collector, |row| {
+            on_event(DiffEvent::Row(row))
+        })?;
+        Ok(collector.finish_versioned())
     }
 }
 
-/// Finds inputs that look as if their node never removed rows, but are only of an earlier epoch
-/// than they say. A network registers blobs in every epoch, so the last epoch with a registration,
-/// which is returned, is about the real one.
+/// Finds inputs that are from an earlier epoch than their header says, and returns the last epoch
+/// in which they have a registration.
+///
+/// Such an input has expired rows, as if its node never removed any. But a network registers blobs
+/// in every epoch, so the last registration shows the input's real age.
 fn outdated(
     inputs: &mut Sides<&mut Input>,
     differences: &VersionedSummary,
@@ -224,18 +184,33 @@ fn outdated(
 ) -> Result<Sides<Option<Epoch>>> {
     let mut outdated = Sides::default();
     for cause in differences.reading().causes {
-        if let Cause::CollectionDisabled { side, epoch, .. } = cause
-            && !inputs[side].is_stream()
-        {
-            let mut statistics = Statistics::default();
-            inputs[side].read(Hashing::File, progress, |item| statistics.item(&item))?;
-            let tables = statistics.finish_versioned();
-            let registered = tables.iter().filter_map(|(_, it)| it.registered_epoch);
-            let last = registered.map(|epochs| epochs.max).max();
-            outdated[side] = last.filter(|last| epoch.is_some_and(|epoch| last.0 + 1 < epoch.0));
+        let Cause::CollectionDisabled { side, epoch, .. } = cause else {
+            continue;
+        };
+        if inputs[side].is_stream() {
+            continue;
         }
+
+        // A snapshot is taken at the start of its epoch, so its last registration is normally from
+        // the epoch before.
+        let is_too_old = |last: &Epoch| epoch.is_some_and(|epoch| last.0 + 1 < epoch.0);
+        outdated[side] = last_registration(inputs[side], progress)?.filter(is_too_old);
     }
     Ok(outdated)
+}
+
+/// Reads `input` again, for the last epoch in which one of its rows was registered.
+fn last_registration(input: &mut Input, progress: &Progress) -> Result<Option<Epoch>> {
+    let mut statistics = Statistics::default();
+    input.read(Hashing::File, progress, |item| statistics.item(&item))?;
+
+    let tables = statistics.finish_versioned();
+    let last = tables
+        .iter()
+        .filter_map(|(_, table)| table.registered_epoch)
+        .map(|epochs| epochs.max)
+        .max();
+    Ok(last)
 }
 
 /// The error of inputs that are sound, and cannot be compared for another reason.
@@ -250,19 +225,21 @@ fn send_rows(
     progress: &Progress,
     mut rows: RowSender,
 ) -> Result<Summary> {
-    let mut first: Option<Summary> = None;
     let passes = passes(input.framing, order);
-    for (index, pass) in passes.iter().enumerate() {
-        let on_item = |item: Item<'_>| rows.item(&item, pass, index + 1 == passes.len());
-        match &first {
+    let mut first_reading: Option<Summary> = None;
+    for (index, tables) in passes.iter().enumerate() {
+        let is_last_pass = index + 1 == passes.len();
+        let on_item = |item: Item<'_>| rows.item(&item, tables, is_last_pass);
+        match &first_reading {
+            None => first_reading = Some(input.read(Hashing::FileAndContent, progress, on_item)?),
             Some(first) => {
                 let again = input.read(Hashing::File, progress, on_item)?;
                 input.require_same(first, &again)?;
             }
-            None => first = Some(input.read(Hashing::FileAndContent, progress, on_item)?),
         }
     }
-    let summary = first.ok_or_else(|| not_comparable("a snapshot has no tables"))?;
+
+    let summary = first_reading.ok_or_else(|| not_comparable("a snapshot has no tables"))?;
     rows.finish();
     Ok(summary)
 }

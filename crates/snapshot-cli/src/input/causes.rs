@@ -1,0 +1,125 @@
+//! Describes the likely causes of the differences between two inputs, with advice.
+//!
+//! `snapshot-tools` finds the causes. The advice depends on what else is known: for some causes,
+//! two inputs alone do not show which one is wrong.
+
+use serde::Serialize;
+use snapshot_format::Epoch;
+use snapshot_tools::diff::Cause;
+use snapshot_tools::side::{Side, Sides};
+
+use super::row_diff::ComparedRows;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Causes {
+    pub(crate) causes: Vec<CauseReport>,
+    pub(crate) unexplained: u64,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct CauseReport {
+    #[serde(flatten)]
+    pub(crate) cause: Cause,
+    pub(crate) text: String,
+}
+
+/// What is known about other nodes. It decides the advice if two inputs cannot show which of them
+/// is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Others {
+    Unknown,
+    /// More than two nodes were compared, and no group has the majority.
+    Split,
+    Majority(Side),
+    /// The format versions differ, so the majority does not decide about the marks.
+    MajorityOfTables(Side),
+    /// `status` gives its own advice. Side B is correct if it is `certified`.
+    Status {
+        certified: bool,
+    },
+}
+
+impl Others {
+    /// The side that is known to be correct.
+    const fn correct_side(self) -> Option<Side> {
+        match self {
+            Self::Majority(side) => Some(side),
+            Self::Status { certified: true } => Some(Side::B),
+            _ => None,
+        }
+    }
+
+    /// The text to append to a cause that does not show which side is wrong.
+    fn advice(self, names: &Sides<&str>) -> String {
+        match self {
+            Self::Unknown => {
+                "; compare with a third node to find out which side is correct".to_owned()
+            }
+            Self::Split => "; there is no majority, so compare with more nodes".to_owned(),
+            Self::Majority(side) => {
+                let right = names[side];
+                let wrong = names[side.other()];
+                format!("; the majority agrees with {right}, so replace the tables of {wrong}")
+            }
+            Self::MajorityOfTables(side) => {
+                let right = names[side];
+                format!("; apart from the marks, the majority agrees with {right}")
+            }
+            Self::Status { .. } => String::new(),
+        }
+    }
+}
+
+impl ComparedRows {
+    /// Describes the likely causes, with advice.
+    pub(crate) fn causes(&self, names: &Sides<&str>, others: Others) -> Causes {
+        let reading = self.differences.reading();
+        let mut causes = Vec::new();
+        for mut cause in reading.causes {
+            if let Some(side) = others.correct_side() {
+                cause = cause.with_majority(side);
+            }
+            let text = self.describe(&cause, names, others);
+            causes.push(CauseReport { cause, text });
+        }
+        Causes {
+            causes,
+            unexplained: reading.unexplained,
+        }
+    }
+
+    fn describe(&self, cause: &Cause, names: &Sides<&str>, others: Others) -> String {
+        // Expired rows may mean that the input is old, not that its node fails to remove them.
+        if let Cause::CollectionDisabled { side, .. } = *cause
+            && let Some(last_registration) = self.outdated[side]
+        {
+            return describe_outdated(names[side], last_registration, others);
+        }
+
+        let needs_advice = matches!(
+            cause,
+            Cause::Damaged { .. }
+                | Cause::RowsMissing { .. }
+                | Cause::MarksOnOneSide { .. }
+                | Cause::FirstMarkMissed { side: None, .. }
+        );
+        let mut text = cause.named(names).to_string();
+        if needs_advice {
+            text += &others.advice(names);
+        }
+        text
+    }
+}
+
+/// Describes the input `name`, whose newest row was registered in the epoch `last`.
+fn describe_outdated(name: &str, last: Epoch, others: Others) -> String {
+    let advice = match others {
+        Others::Status { .. } => "its node has missed the events since then",
+        _ => "compare it with a snapshot of that epoch; for a database, set the epoch with --epoch",
+    };
+    format!(
+        "{name} appears to be from epoch {last} or {}: it has no later registrations, and some of \
+         its rows have expired since; {advice}",
+        last.0 + 1
+    )
+}

@@ -1,0 +1,345 @@
+//! [`Input`], an opened source: it reads a file, a stream or a database as the items of a snapshot.
+//!
+//! Opening looks only at the first bytes, for the framing and the format version. Errors in the
+//! content are reported when the input is read. A database is serialized each time it is read.
+//! A stream can be read only once, unless [`Input::read_keeping_copy`] reads it.
+
+use std::fs::File;
+use std::io::{self, Cursor, Read, Seek as _, Write};
+use std::path::Path;
+
+use snapshot_file::compression::{Foreign, Transport};
+use snapshot_file::{
+    Hashing, Progress, ReadError, Stage, Unit, VerifyError, compression, decode_file_versioned,
+    decode_versioned,
+};
+use snapshot_format::{
+    BlobId, Epoch, FormatVersion, Framing, Header, InvalidBlob, Item, ObjectId, Record,
+    SealedHeader, Table, VersionedDecoder,
+};
+use snapshot_tools::header::Origin;
+use snapshot_trust::plain_text;
+
+#[cfg(feature = "database")]
+use super::database::{Database, open_database};
+use super::header::{HeaderArgs, recorded_version};
+use super::temporary::{Tee, temporary_file};
+use crate::args::OpenArgs;
+use crate::error::{CliError, Result};
+use crate::file_kind::{FileKind, read_limited};
+use crate::output::Output;
+use crate::source::{Source, Summary};
+
+/// A snapshot, a database or a document that was opened to be read.
+pub(crate) struct Input {
+    pub(crate) source: Source,
+    pub(super) medium: Medium,
+    pub(crate) framing: Framing,
+    /// The format version; 1 if the input does not begin as a snapshot.
+    pub(crate) version: FormatVersion,
+    /// Whether the input begins as a JSON object does, which no snapshot does.
+    pub(crate) is_json: bool,
+}
+
+/// Where the bytes of an input come from.
+pub(super) enum Medium {
+    /// The file at the source's path, which is opened again for each reading.
+    File,
+    /// The bytes of a pipe or device that are yet to be read.
+    Stream(Box<dyn Read + Send>),
+    /// The copy of a stream, in an anonymous temporary file.
+    Copied(File),
+    /// A database, and the header with which it is serialized.
+    #[cfg(feature = "database")]
+    Database(Box<Database>, Header),
+}
+
+impl Input {
+    /// Opens `source`, and prints all warnings. The other arguments apply only to a database.
+    ///
+    /// A database is serialized in `version`. If `header` is `None`, it gets a placeholder header,
+    /// for callers that need only the rows.
+    pub(crate) fn open(
+        source: &Source,
+        version: FormatVersion,
+        args: &OpenArgs,
+        header: Option<&HeaderArgs>,
+        out: &mut Output,
+    ) -> Result<Self> {
+        match source {
+            Source::File(path) => Ok(Self::file(path)),
+            Source::Special(path) => Ok(Self::stream(source, open_file(path)?)),
+            Source::Stdin => {
+                let stdin = Transport::new(io::stdin())
+                    .map_err(|error| source.unreadable(ReadError::new(0, error)))?;
+                Ok(Self::stream(source, stdin))
+            }
+            #[cfg(not(feature = "database"))]
+            Source::Database(path) => {
+                let path = crate::output::Escaped(path.display());
+                let error = CliError::not_built("database", "support databases");
+                Err(error.context(format_args!("cannot read {path}")))
+            }
+            #[cfg(feature = "database")]
+            Source::Database(path) => {
+                let database = open_database(path, version, args, out)?;
+                let header = match header {
+                    Some(header) => header.resolve(path, out)?,
+                    None => Header::Sealed(SealedHeader::offline(Epoch(0))),
+                };
+                Ok(Self::database(source.clone(), database, header))
+            }
+        }
+    }
+
+    /// The file at `path`. If it cannot be opened, reading it fails.
+    pub(crate) fn file(path: &Path) -> Self {
+        let prefix = compression::open(path).map(first_bytes).unwrap_or_default();
+        Self::new(Source::File(path.to_path_buf()), Medium::File, &prefix)
+    }
+
+    fn stream(source: &Source, mut reader: impl Read + Send + 'static) -> Self {
+        // A stream cannot be rewound, so its first bytes are put back in front of the rest.
+        let prefix = first_bytes(&mut reader);
+        let reader = Cursor::new(prefix.clone()).chain(reader);
+        Self::new(source.clone(), Medium::Stream(Box::new(reader)), &prefix)
+    }
+
+    /// A database, which is serialized with `header` when it is read.
+    #[cfg(feature = "database")]
+    pub(crate) fn database(source: Source, database: Database, header: Header) -> Self {
+        Self {
+            source,
+            framing: header.framing(),
+            version: database.version,
+            medium: Medium::Database(Box::new(database), header),
+            is_json: false,
+        }
+    }
+
+    /// An input whose first bytes are `prefix`.
+    fn new(source: Source, medium: Medium, prefix: &[u8]) -> Self {
+        // A document may be UTF-16, which needs an even number of bytes.
+        let even_prefix = prefix.get(..8).unwrap_or(prefix);
+        Self {
+            source,
+            medium,
+            framing: framing_of(prefix),
+            version: version_of(prefix).unwrap_or_default(),
+            is_json: FileKind::of_bytes(even_prefix) == Some(FileKind::Json),
+        }
+    }
+
+    /// Whether the input can be read only once.
+    pub(crate) const fn is_stream(&self) -> bool {
+        matches!(self.medium, Medium::Stream(..))
+    }
+
+    /// Whether the header was found in a file, or built from the options for a database.
+    pub(crate) const fn origin(&self) -> Origin {
+        match self.source {
+            Source::Database(_) => Origin::Assumed,
+            _ => Origin::Found,
+        }
+    }
+
+    /// How reading this input appears in the progress display.
+    pub(crate) const fn stage(&self) -> Stage {
+        let (name, unit) = match self.source {
+            Source::Database(_) => ("serializing", Unit::Rows),
+            _ => ("reading", Unit::Bytes),
+        };
+        Stage { name, unit }
+    }
+
+    /// Reads the input to its end, and hands each item to `on_item`.
+    pub(crate) fn read(
+        &mut self,
+        hashing: Hashing,
+        progress: &Progress,
+        on_item: impl FnMut(Item<'_>),
+    ) -> Result<Summary> {
+        let path = self.source.path();
+        let unreadable = |error| self.source.unreadable(error);
+        match &mut self.medium {
+            Medium::File => Ok(decode_file_versioned(path, hashing, progress, on_item)?),
+            Medium::Stream(reader) => {
+                decode_versioned(reader, hashing, progress, on_item).map_err(unreadable)
+            }
+            Medium::Copied(file) => {
+                file.rewind()
+                    .map_err(|error| unreadable(ReadError::new(0, error)))?;
+                decode_versioned(file, hashing, progress, on_item).map_err(unreadable)
+            }
+            #[cfg(feature = "database")]
+            Medium::Database(database, header) => {
+                let sink = DecodingWriter {
+                    decoder: VersionedDecoder::new(),
+                    on_item,
+                };
+                database.write(header, sink, None, hashing, progress)
+            }
+        }
+    }
+
+    /// As [`Self::read`], and shows the progress.
+    pub(crate) fn scan(
+        &mut self,
+        hashing: Hashing,
+        out: &Output,
+        on_item: impl FnMut(Item<'_>),
+    ) -> Result<Summary> {
+        out.meter().stage(self.stage(), |progress| {
+            self.read(hashing, progress, on_item)
+        })
+    }
+
+    /// As [`Self::read`], for the summary alone: the rows of a database are not decoded. Shows the
+    /// progress.
+    pub(crate) fn summarize(&mut self, hashing: Hashing, out: &Output) -> Result<Summary> {
+        out.meter().stage(self.stage(), |progress| {
+            #[cfg(feature = "database")]
+            if let Medium::Database(database, header) = &self.medium {
+                return database.write(header, io::sink(), None, hashing, progress);
+            }
+            self.read(hashing, progress, |_| {})
+        })
+    }
+
+    /// As [`Self::read`] with both digests, and shows the progress. A stream is copied, so that it
+    /// can be read again.
+    pub(crate) fn read_keeping_copy(
+        &mut self,
+        out: &Output,
+        on_item: impl FnMut(Item<'_>),
+    ) -> Result<Summary> {
+        out.meter().stage(self.stage(), |progress| {
+            let Medium::Stream(reader) = &mut self.medium else {
+                return self.read(Hashing::FileAndContent, progress, on_item);
+            };
+
+            let (mut file, _) = temporary_file()?;
+            let tee = Tee {
+                reader,
+                copy: &mut file,
+            };
+            let summary = decode_versioned(tee, Hashing::FileAndContent, progress, on_item)
+                .map_err(|error| self.source.unreadable(error))?;
+            self.medium = Medium::Copied(file);
+            Ok(summary)
+        })
+    }
+
+    /// The copy that [`Self::read_keeping_copy`] has made of a stream.
+    pub(crate) const fn stream_copy(&self) -> Option<&File> {
+        match &self.medium {
+            Medium::Copied(file) => Some(file),
+            _ => None,
+        }
+    }
+
+    /// The row with this key, if the input is a database that has it. Other inputs have to be read.
+    pub(crate) fn row(&self, table: Table, key: &ObjectId) -> Result<Option<Record>> {
+        #[cfg(feature = "database")]
+        if let Medium::Database(database, _) = &self.medium {
+            return Ok(snapshot_store::row(&database.opened, table, key)?);
+        }
+        Ok(None)
+    }
+
+    /// As [`Self::row`], for the mark of an invalid blob. A database has marks only in version 2.
+    pub(crate) fn mark(&self, id: &BlobId) -> Result<Option<InvalidBlob>> {
+        #[cfg(feature = "database")]
+        if let Medium::Database(database, _) = &self.medium
+            && self.version.has_marks()
+        {
+            return Ok(snapshot_store::mark(&database.opened, id)?);
+        }
+        Ok(None)
+    }
+
+    /// The text of a document of `kind`, which may have `limit` bytes.
+    pub(crate) fn text(self, limit: usize, kind: FileKind) -> io::Result<Vec<u8>> {
+        let bytes = match self.medium {
+            Medium::Stream(reader) => read_limited(reader, limit, kind),
+            _ => read_limited(compression::open(self.source.path())?, limit, kind),
+        }?;
+        Ok(plain_text(&bytes).into_owned())
+    }
+
+    /// Fails unless two readings of the input have the same result.
+    pub(crate) fn require_same(&self, before: &Summary, again: &Summary) -> Result<()> {
+        if before.is_same(again) {
+            return Ok(());
+        }
+        Err(self.source.changed("its digest changed"))
+    }
+}
+
+/// The format version of a file, or the version in a checkpoint's `BOUNDARY`. Streams are not read.
+pub(crate) fn known_version(source: &Source) -> Option<FormatVersion> {
+    match source {
+        Source::File(path) => version_of(&first_bytes(compression::open(path).ok()?)),
+        Source::Database(path) => recorded_version(path),
+        Source::Stdin | Source::Special(_) => None,
+    }
+}
+
+/// Opens the file at `path`, and decompresses it if necessary.
+pub(super) fn open_file(path: &Path) -> Result<Transport<File>> {
+    compression::open(path).map_err(|error| cannot_open(path, error))
+}
+
+pub(super) fn cannot_open(path: &Path, source: io::Error) -> CliError {
+    let path = path.to_path_buf();
+    VerifyError::Open { path, source }.into()
+}
+
+/// The first bytes, which tell the framing. There may be fewer: errors are reported when the input
+/// is read to its end.
+fn first_bytes(reader: impl Read) -> Vec<u8> {
+    let limit = Framing::DETECTION_LEN as u64;
+    let mut prefix = Vec::new();
+    // After an error, the vector has the bytes that were read before it.
+    let _ = reader.take(limit).read_to_end(&mut prefix);
+    prefix
+}
+
+/// The framing of a snapshot that starts with `prefix`. If that cannot be a snapshot, the result is
+/// arbitrary, and reading the input fails later.
+fn framing_of(prefix: &[u8]) -> Framing {
+    let foreign_compression = prefix.first_chunk().copied().and_then(Foreign::of_magic);
+    if prefix.len() != Framing::DETECTION_LEN || foreign_compression.is_some() {
+        return Framing::Sealed;
+    }
+    Framing::from_byte_8(prefix[Framing::DETECTION_LEN - 1])
+}
+
+fn version_of(prefix: &[u8]) -> Option<FormatVersion> {
+    let mut version = None;
+    // An error is reported when the input is read to its end.
+    let _ = VersionedDecoder::new().push(prefix, |item| {
+        if let Item::Version(found) = item {
+            version = Some(found);
+        }
+    });
+    version
+}
+
+/// Decodes what is written, and hands each item to a callback.
+struct DecodingWriter<F> {
+    decoder: VersionedDecoder,
+    on_item: F,
+}
+
+impl<F: FnMut(Item<'_>)> Write for DecodingWriter<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let Self { decoder, on_item } = self;
+        decoder.push(bytes, on_item).map_err(io::Error::other)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,69 @@
+//! The arguments that name a command's inputs, and the options for the databases among them.
+
+use clap::{Args, ValueHint};
+use snapshot_format::FormatVersion;
+
+use crate::args::OpenArgs;
+use crate::error::Result;
+use crate::input::{HeaderArgs, Input, Source};
+use crate::output::Output;
+
+/// One input. Flatten this last: clap puts the options that follow under the headings of these.
+#[derive(Debug, Args)]
+pub(crate) struct InputArgs {
+    /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
+    #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    pub(crate) source: Source,
+    #[command(flatten)]
+    pub(crate) read: ReadArgs,
+}
+
+/// Several inputs. Flatten this last, as [`InputArgs`].
+#[derive(Debug, Args)]
+pub(crate) struct InputsArgs {
+    /// Snapshot files, checkpoints, or databases of stopped nodes; use - for standard input
+    #[arg(required = true, value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    pub(crate) sources: Vec<Source>,
+    #[command(flatten)]
+    pub(crate) read: ReadArgs,
+}
+
+/// Options for databases among the inputs.
+#[derive(Debug, Args)]
+pub(crate) struct ReadArgs {
+    #[command(flatten)]
+    pub(crate) header: HeaderArgs,
+    #[command(flatten)]
+    pub(crate) open: OpenArgs,
+}
+
+impl ReadArgs {
+    /// Rejects inputs and options that contradict each other, and warns of options that have no
+    /// effect.
+    pub(crate) fn check(&self, sources: &[Source], out: &mut Output) -> Result<()> {
+        self.header.check()?;
+        Source::require_distinct(sources)?;
+
+        // A path that does not exist may be a mistyped database.
+        let may_be_database =
+            |source: &Source| matches!(source, Source::Database(_)) || !source.path().exists();
+        if self.header.is_given() && !sources.iter().any(may_be_database) {
+            out.warn(
+                "header options only apply to databases; a snapshot file keeps its own header",
+            );
+        }
+        Ok(())
+    }
+
+    /// Opens `source`. A database gets the version `like`, unless an option or its checkpoint names
+    /// another one.
+    pub(crate) fn open_like(
+        &self,
+        source: &Source,
+        like: Option<FormatVersion>,
+        out: &mut Output,
+    ) -> Result<Input> {
+        let version = self.header.version(source.path(), like);
+        Input::open(source, version, &self.open, Some(&self.header), out)
+    }
+}

@@ -1,0 +1,37 @@
+//! Temporary copies, for inputs that must be read more than once.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::PathBuf;
+
+use snapshot_file::filesystem::in_temporary_dir;
+
+use crate::error::{CliError, Result};
+use crate::output::OUTPUT_DISK;
+
+/// Creates an anonymous temporary file, which the system removes when the process ends. Also
+/// returns the directory in which it was created.
+pub(crate) fn temporary_file() -> Result<(File, PathBuf)> {
+    let made = in_temporary_dir(OUTPUT_DISK.get().cloned(), |dir| tempfile::tempfile_in(dir));
+    let context = "cannot create a temporary file: set TMPDIR to a writable directory";
+    made.map_err(|error| CliError::new("scratch", error).context(context))
+}
+
+/// A reader that writes everything it reads to a temporary copy.
+pub(super) struct Tee<R, W> {
+    pub(super) reader: R,
+    pub(super) copy: W,
+}
+
+impl<R: Read, W: Write> Read for Tee<R, W> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.reader.read(buffer)?;
+        let bytes = buffer.get(..read).unwrap_or_default();
+        self.copy.write_all(bytes).map_err(|error| {
+            io::Error::other(format!(
+                "cannot write a temporary copy: {error}; set TMPDIR to a directory with more space"
+            ))
+        })?;
+        Ok(read)
+    }
+}
