@@ -1,0 +1,201 @@
+//! Computes every value by which another source may identify a node's snapshot.
+//!
+//! The same rows have a different content digest in each format version, and a different file
+//! digest and blob ID with each header. The chain, a peer or a reference file may use any of them,
+//! so `status` needs them all.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufWriter, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::path::Path;
+use std::{panic, thread};
+
+use snapshot_file::{Hashing, Progress, decode_file_versioned};
+use snapshot_format::{
+    BlobId, ContentDigest, ContentHasher, Digest, Epoch, FormatVersion, Header, Item,
+};
+use snapshot_trust::ShardCount;
+
+use super::open;
+use crate::error::{CliError, Result};
+use crate::input::{Blob, HeaderArgs, Input, Source, Summary, require_whole, temporary_file};
+use crate::output::{Meter, Output};
+
+/// The values that identify one snapshot or checkpoint.
+pub(crate) struct Digests {
+    pub(crate) summary: Summary,
+    /// The content digest in the artifact's own format version.
+    pub(crate) content: ContentDigest,
+    /// The content digest in version 1, which covers the tables without the marks.
+    pub(crate) tables: ContentDigest,
+    /// The file digest; for the sealed framing, also the digest without the event cursor.
+    pub(crate) files: Vec<Digest>,
+    /// By number of shards: the ID of the counted framing, and then the ID of a sealed file.
+    pub(crate) blob_ids: BTreeMap<u16, Vec<BlobId>>,
+}
+
+/// The blob ID of one file, for each number of shards.
+type BlobIds = BTreeMap<ShardCount, BlobId>;
+
+impl Digests {
+    /// Reads the artifact at `path`, which must be for `epoch`. Computes blob IDs for each of
+    /// `shards`.
+    pub(crate) fn read(
+        path: &Path,
+        epoch: Epoch,
+        shards: &BTreeSet<ShardCount>,
+        out: &mut Output,
+    ) -> Result<Self> {
+        let mut input = open(path, None, out)?;
+        let mut hashers = ContentHashers::default();
+        let Scanned {
+            mut summary,
+            own_ids,
+        } = scan(&mut input, &mut hashers, shards, out)?;
+        let content = hashers.content_digest(summary.version);
+        summary.base.content = Some(content);
+
+        let name = input.source.name();
+        require_whole(&summary.header, &name)?;
+        require_epoch(&summary.header, epoch, &name)?;
+
+        // A sealed snapshot with an event cursor has two more forms: the file without the cursor,
+        // and the counted file, which nodes certify.
+        let mut files = vec![summary.digest];
+        let mut counted_ids = BlobIds::new();
+        if let Header::Sealed(header) = summary.header
+            && header.event_cursor.event_id.is_some()
+        {
+            if let Some(without_cursor) = input.summarize_without_cursor(header, &summary, out)? {
+                files.push(without_cursor.digest);
+            }
+            counted_ids = blob_ids_as_counted(&mut input, &summary, shards, out.meter())?;
+        }
+
+        let mut blob_ids = BTreeMap::new();
+        for count in shards {
+            let ids = [counted_ids.get(count), own_ids.get(count)];
+            blob_ids.insert(count.get(), ids.into_iter().flatten().copied().collect());
+        }
+        Ok(Self {
+            summary,
+            content,
+            tables: hashers.tables.finish(),
+            files,
+            blob_ids,
+        })
+    }
+}
+
+/// The result of the first reading of an artifact.
+struct Scanned {
+    summary: Summary,
+    /// The blob IDs of the file as it is. A checkpoint has none.
+    own_ids: BlobIds,
+}
+
+/// Reads `input` once, and gives its rows to `hashers`.
+fn scan(
+    input: &mut Input,
+    hashers: &mut ContentHashers,
+    shards: &BTreeSet<ShardCount>,
+    out: &Output,
+) -> Result<Scanned> {
+    let on_item = |item: Item<'_>| hashers.add(item);
+    let Source::File(path) = &input.source else {
+        return Ok(Scanned {
+            summary: input.scan(Hashing::File, out, on_item)?,
+            own_ids: BlobIds::new(),
+        });
+    };
+
+    // Decoding uses only one core, so the blob IDs are computed concurrently.
+    thread::scope(|scope| {
+        let decoder =
+            scope.spawn(|| decode_file_versioned(path, Hashing::File, &Progress::new(), on_item));
+        let own_ids = blob_ids_of(&input.source, shards, out.meter());
+        let decoded = decoder
+            .join()
+            .unwrap_or_else(|payload| panic::resume_unwind(payload));
+
+        // If both have failed, the decoder's error is reported.
+        let summary = decoded?;
+        Ok(Scanned {
+            summary,
+            own_ids: own_ids?,
+        })
+    })
+}
+
+fn require_epoch(header: &Header, epoch: Epoch, name: &str) -> Result<()> {
+    let found = header.epoch();
+    if found != epoch {
+        let message = format!("{name} has epoch {found} in its header, expected {epoch}");
+        return Err(CliError::unexpected(message));
+    }
+    Ok(())
+}
+
+/// The blob IDs that the sealed `input` has when it is converted to the counted framing.
+fn blob_ids_as_counted(
+    input: &mut Input,
+    summary: &Summary,
+    shards: &BTreeSet<ShardCount>,
+    meter: Meter,
+) -> Result<BlobIds> {
+    if shards.is_empty() {
+        return Ok(BlobIds::new());
+    }
+
+    let counted = HeaderArgs::default().converted(&summary.header)?;
+    let (file, _) = temporary_file()?;
+    meter.stage(input.stage(), |progress| -> Result<()> {
+        let mut writer = BufWriter::new(&file);
+        input.write_as(&counted, summary.version, summary, &mut writer, progress)?;
+        Ok(writer.flush()?)
+    })?;
+
+    // The temporary file has no name, so it is opened through its descriptor.
+    let copy = Source::File(format!("/proc/self/fd/{}", file.as_raw_fd()).into());
+    blob_ids_of(&copy, shards, meter)
+}
+
+fn blob_ids_of(file: &Source, shards: &BTreeSet<ShardCount>, meter: Meter) -> Result<BlobIds> {
+    let mut ids = BlobIds::new();
+    let Some(fewest) = shards.first() else {
+        return Ok(ids);
+    };
+
+    let blob = Blob::open(file, *fewest, meter)?;
+    for &count in shards {
+        ids.insert(count, blob.encode(count, meter)?.blob_id());
+    }
+    Ok(ids)
+}
+
+/// Computes the content digests of both format versions, and hashes each row only once. That is
+/// possible because the marks of invalid blobs follow the tables.
+#[derive(Default)]
+struct ContentHashers {
+    tables: ContentHasher,
+    /// A copy of `tables`, taken at the first mark, which also gets the marks.
+    with_marks: Option<ContentHasher>,
+}
+
+impl ContentHashers {
+    fn add(&mut self, item: Item<'_>) {
+        if matches!(item, Item::Mark(_)) {
+            let with_marks = self.with_marks.get_or_insert_with(|| self.tables.clone());
+            with_marks.item(&item);
+        } else if let Some(event) = item.event() {
+            self.tables.event(&event);
+        }
+    }
+
+    /// The content digest of the tables and the marks, in `version`.
+    fn content_digest(&self, version: FormatVersion) -> ContentDigest {
+        let mut hasher = self.with_marks.as_ref().unwrap_or(&self.tables).clone();
+        hasher.item(&Item::Version(version));
+        hasher.finish()
+    }
+}
