@@ -6,6 +6,7 @@
 mod yaml;
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -62,9 +63,12 @@ impl NodeConfig {
     pub(super) fn read(path: &Path) -> Result<Self> {
         let unusable = |cause: &str| unusable(path, cause).expecting(path, FileKind::NodeConfig);
         let file = File::open(path).map_err(|error| {
-            unusable(&error.to_string()).advise(
-                "run this as the node's user, or pass the node's walrus-node.yaml with --config",
-            )
+            let advice = if error.kind() == ErrorKind::NotFound {
+                "pass the node's walrus-node.yaml with --config"
+            } else {
+                "run this as the node's user, or pass the node's walrus-node.yaml with --config"
+            };
+            unusable(&error.to_string()).advise(advice)
         })?;
         let bytes = read_limited(&file, MAX_LEN, FileKind::NodeConfig)
             .map_err(|error| unusable(&error.to_string()))?;
