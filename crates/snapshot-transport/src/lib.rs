@@ -12,6 +12,7 @@ mod chain;
 mod fetch;
 mod location;
 mod net;
+mod obstacle;
 mod prune;
 mod publish;
 mod publisher;

@@ -1,8 +1,7 @@
-//! What all transfers share: an event loop, encrypted connections, waiting that can be cancelled,
-//! and files in pieces.
+//! The parts that all transfers share: the event loop, the HTTP client and its CA certificates,
+//! waiting that can be cancelled, the pauses between retries, and reading a file in pieces.
 
 use std::borrow::Borrow;
-use std::error::Error;
 use std::fs::File;
 use std::future::Future;
 use std::hash::{BuildHasher as _, RandomState};
@@ -18,7 +17,6 @@ use std::{env, io};
 
 use bytes::Bytes;
 use chrono::DateTime;
-use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use reqwest::redirect::Policy;
@@ -27,8 +25,6 @@ use snapshot_file::{Progress, Stage, Unit};
 use snapshot_trust::plain_text;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
-
-use crate::tls;
 
 /// Time between two checks whether a job was cancelled.
 const TICK: Duration = Duration::from_millis(100);
@@ -51,23 +47,6 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// No pause is longer, unless a server asks for it.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
-
-/// The variables that name a proxy.
-const PROXIES: [&str; 6] = [
-    "http_proxy",
-    "HTTP_PROXY",
-    "https_proxy",
-    "HTTPS_PROXY",
-    "all_proxy",
-    "ALL_PROXY",
-];
-
-/// The advice about a proxy that answers 407.
-pub(crate) const PROXY_PASSWORD: &str = "the proxy requires a user name and password: add them to \
-    the variable that sets it, such as HTTPS_PROXY, in the form http://USER:PASSWORD@HOST:PORT";
-
-/// The end of the system's message about a host that does not exist.
-const UNKNOWN_HOST: &str = "Name or service not known";
 
 /// Makes the event loop for the connections of one job, which runs on the thread that waits for
 /// them.
@@ -139,140 +118,24 @@ impl Resolve for BlockingResolver {
 /// Builds a client. On a machine without CA certificates, encrypted connections fail and others
 /// work.
 pub(crate) fn client(options: ClientBuilder) -> reqwest::Result<Client> {
-    // TLS libraries skip a certificate that follows a byte order mark, and read a file of any size.
-    let path = env::var_os(AUTHORITIES).filter(|path| !path.is_empty());
+    // The file is read here, because the TLS libraries skip a certificate that follows a byte order
+    // mark, and read a file of any size.
     let mut certificates = Vec::new();
     let mut is_too_large = false;
-    match path.map(|path| read_text(path.as_ref())) {
-        Some(Ok(pem)) => certificates = Certificate::from_pem_bundle(&pem).unwrap_or_default(),
-        // Every other error comes from the operating system.
-        Some(Err(error)) => is_too_large = error.raw_os_error().is_none(),
-        None => {}
+    if let Some(path) = env::var_os(AUTHORITIES).filter(|path| !path.is_empty()) {
+        match read_text(path.as_ref()) {
+            Ok(pem) => certificates = Certificate::from_pem_bundle(&pem).unwrap_or_default(),
+            // The size limit is the only error that does not come from the operating system.
+            Err(error) => is_too_large = error.raw_os_error().is_none(),
+        }
     }
 
+    // Merging makes the library load the machine's certificates, which it must not try in these
+    // cases.
     if is_too_large || lacks_authorities() {
         options.tls_certs_only(certificates).build()
     } else {
         options.tls_certs_merge(certificates).build()
-    }
-}
-
-/// Why there is no connection to a server, if trying again soon would not help. The message says
-/// what to do.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Obstacle(pub(crate) String);
-
-impl Obstacle {
-    /// Looks for an obstacle among the causes of `request`, the error with which a request to
-    /// `host` ended. `plain` is the address that was asked, as it is written without encryption.
-    /// `proxied` is the request's scheme, if the client follows the proxy variables.
-    pub(crate) fn find(
-        request: &(dyn Error + 'static),
-        proxied: Option<&str>,
-        host: &str,
-        plain: &str,
-    ) -> Option<Self> {
-        let mut next = Some(request);
-        while let Some(error) = next {
-            if let Some(message) = explain_cause(error, proxied, host, plain) {
-                return Some(Self(message));
-            }
-            // The source of an I/O error is not the error that it holds, but the source of that
-            // one.
-            next = match error.downcast_ref().and_then(io::Error::get_ref) {
-                Some(held) => Some(held),
-                None => error.source(),
-            };
-        }
-        None
-    }
-}
-
-/// Explains one link of a chain of errors. The arguments are as for [`Obstacle::find`].
-fn explain_cause(
-    error: &(dyn Error + 'static),
-    proxied: Option<&str>,
-    host: &str,
-    plain: &str,
-) -> Option<String> {
-    if let Some(error) = error.downcast_ref() {
-        return tls::explain(error, host, plain);
-    }
-
-    // The HTTP library does not export the types of these errors.
-    let message = error.to_string();
-    if message.ends_with("proxy authorization required") {
-        return Some(PROXY_PASSWORD.to_owned());
-    }
-    if message.starts_with("SOCKS error") {
-        return Some(explain_socks(error));
-    }
-
-    let error: &io::Error = error.downcast_ref()?;
-    proxied
-        .and_then(|scheme| explain_proxy(error, scheme, host))
-        .or_else(|| explain_connection(error, host, plain))
-}
-
-/// Names the proxy and its variables, if `error` is a failure to connect and requests to `host` go
-/// through a proxy.
-fn explain_proxy(error: &io::Error, scheme: &str, host: &str) -> Option<String> {
-    let is_unknown = error.to_string().ends_with(UNKNOWN_HOST);
-    if !is_unknown && error.kind() != io::ErrorKind::ConnectionRefused {
-        return None;
-    }
-    // reqwest selects the proxy with this matcher.
-    let server = format!("{scheme}://{host}").parse().ok()?;
-    let select = |matcher: Matcher| Some(matcher.intercept(&server)?.uri().clone());
-    let used = select(Matcher::from_system())?;
-
-    let mut names = Vec::new();
-    let mut first_value = None;
-    for name in PROXIES {
-        if let Ok(value) = env::var(name)
-            && select(Matcher::builder().all(&value).build()).as_ref() == Some(&used)
-        {
-            names.push(name);
-            first_value.get_or_insert(value);
-        }
-    }
-
-    // The parsed host is a part of the password if that has a #.
-    let value = first_value?;
-    let proxy = value.trim_end_matches('/').rsplit(['@', '/']).next()?;
-    let names = names.join(" ");
-    Some(format!(
-        "cannot connect to the proxy {proxy}, which is set in {names}: correct it, or run \
-         `unset {names}` to connect directly"
-    ))
-}
-
-/// Names the variables that set a SOCKS proxy. Its errors do not tell whether it or the server
-/// behind it refused.
-fn explain_socks(error: &dyn Error) -> String {
-    let is_socks = |name: &&str| env::var(name).is_ok_and(|proxy| proxy.starts_with("socks"));
-    let names: Vec<&str> = PROXIES.into_iter().filter(is_socks).collect();
-    let names = names.join(" ");
-    format!(
-        "{error}: check the proxy's host, port, user and password in {names}, and the server's \
-         URL, or run `unset {names}` to connect directly"
-    )
-}
-
-fn explain_connection(error: &io::Error, host: &str, plain: &str) -> Option<String> {
-    let message = error.to_string();
-    if error.kind() == io::ErrorKind::ConnectionRefused {
-        Some(format!(
-            "connection refused by {host}: check the host and port in the URL, and that the server \
-             is running"
-        ))
-    } else if message == "tls handshake eof" {
-        Some(tls::not_encrypted(host, plain))
-    } else if message.ends_with(UNKNOWN_HOST) {
-        Some(format!("cannot resolve {host}: check the URL"))
-    } else {
-        None
     }
 }
 
@@ -300,6 +163,7 @@ pub(crate) fn enter(progress: &Progress, name: &'static str, total: u64) {
 pub(crate) fn pause(retries: u32) -> Duration {
     let pause = PAUSE.saturating_mul(1 << retries.min(10)).min(MAX_PAUSE);
     // Many nodes may have been cut off at once, and must not all come back at once.
+    // Each one waits for a random 50% to 100% of the pause.
     let random = RandomState::new().hash_one(0) % 512;
     pause.mul_f64((512 + random) as f64 / 1024.0)
 }
@@ -307,12 +171,14 @@ pub(crate) fn pause(retries: u32) -> Duration {
 /// The pause that a server asks for before the next request. A date is compared with the server's
 /// clock, if it sends that.
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    match headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse() {
-        Ok(seconds) => Some(Duration::from_secs(seconds)),
-        Err(_) => date(headers, RETRY_AFTER)?
-            .duration_since(date(headers, DATE).unwrap_or_else(SystemTime::now))
-            .ok(),
+    let value = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    if let Ok(seconds) = value.trim().parse() {
+        return Some(Duration::from_secs(seconds));
     }
+
+    let retry_at = date(headers, RETRY_AFTER)?;
+    let now = date(headers, DATE).unwrap_or_else(SystemTime::now);
+    retry_at.duration_since(now).ok()
 }
 
 /// The time in the header `name`.

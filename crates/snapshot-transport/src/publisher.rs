@@ -1,7 +1,8 @@
 //! Publishing to Walrus itself, by the HTTP interface of a publisher.
 //!
-//! An answer is judged by what it says, not by its status alone, and the blob ID in it is compared
-//! with our own.
+//! The snapshot is sent in one `PUT` request, which is repeated while the publisher is busy. An
+//! answer is judged by its body, not by its status alone, and the blob ID in it is compared with
+//! our own.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::{env, io};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, stream};
 use reqwest::header::CONTENT_LENGTH;
-use reqwest::{Body, Client, Response, StatusCode};
+use reqwest::{Body, Client, RequestBuilder, StatusCode};
 use serde_json::Value;
 use snapshot_file::{Progress, with_causes};
 use snapshot_format::BlobId;
@@ -20,7 +21,8 @@ use tokio::time::sleep;
 use url::{Position, Url};
 
 use crate::location::without_secrets;
-use crate::net::{self, Obstacle, pieces, retry_after, runtime};
+use crate::net::{self, pieces, retry_after, runtime};
+use crate::obstacle::{Obstacle, PROXY_PASSWORD, Server};
 use crate::secrets::Secrets;
 use crate::store::Snapshot;
 
@@ -108,11 +110,12 @@ pub fn store_blob(
     let variable = env::var_os(TOKEN).unwrap_or_default();
     let variable = variable.to_string_lossy();
     let token = without_scheme(&variable);
-    if token.is_some_and(|it| it.len() > MAX_TOKEN || !it.chars().all(|c| c.is_ascii_graphic())) {
+    if token.is_some_and(|token| !is_valid_token(token)) {
         return Err(PublisherError::Refused(format!(
             "{TOKEN} is not a bearer token: expected one word of ASCII characters, at most 16 KiB"
         )));
     }
+
     let request = Request {
         publisher,
         name: without_secrets(publisher),
@@ -127,6 +130,7 @@ pub fn store_blob(
     runtime.block_on(request.run(&client, on_delay))
 }
 
+/// One snapshot on its way to one publisher.
 struct Request<'a> {
     publisher: &'a Url,
     /// The publisher's address without a password, for errors.
@@ -146,68 +150,72 @@ struct Reply {
 }
 
 impl Request<'_> {
+    /// Sends the blob until the result is final, at most [`TRIES`] times.
     async fn run(
         &self,
         client: &Client,
         on_delay: &dyn Fn(&str),
     ) -> Result<Stored, PublisherError> {
-        let (mut tries, mut first_failure) = (0, None);
+        let mut tries = 0;
+        let mut first_failure = None;
         loop {
             tries += 1;
-            let answer = self.send(client).await;
-            let asked = answer.as_ref().ok().and_then(|answer| answer.retry_after);
-            let earlier = first_failure.as_deref();
-            match answer.and_then(|answer| self.judge(&answer, earlier)) {
-                Err(PublisherError::Transient(reason)) if tries == 1 => {
-                    on_delay(&reason);
-                    first_failure = Some(reason);
-                }
-                Err(PublisherError::Transient(_)) if tries < TRIES => {}
-                verdict => return verdict,
+            let reply = self.send(client).await;
+            let requested_pause = reply.as_ref().ok().and_then(|reply| reply.retry_after);
+            let result = reply.and_then(|reply| self.judge(&reply, first_failure.as_deref()));
+
+            let reason = match result {
+                Err(PublisherError::Transient(reason)) if tries < TRIES => reason,
+                result => return result,
+            };
+            if first_failure.is_none() {
+                on_delay(&reason);
+                first_failure = Some(reason);
             }
-            let pause = asked.unwrap_or(FIRST_PAUSE * (1 << (tries - 1)));
-            let paused = sleep(pause.min(LONGEST_PAUSE));
-            let paused = net::wait(paused, || self.progress.check()).await;
-            paused.map_err(|source| self.failed(source))?;
+
+            let default_pause = FIRST_PAUSE * 2_u32.pow(tries - 1);
+            let pause = requested_pause.unwrap_or(default_pause).min(LONGEST_PAUSE);
+            net::wait(sleep(pause), || self.progress.check())
+                .await
+                .map_err(|source| self.failed(source))?;
         }
     }
 
     /// Sends the blob once.
     async fn send(&self, client: &Client) -> Result<Reply, PublisherError> {
         net::enter(self.progress, "sending", self.snapshot.size);
+        // The body cannot borrow `progress`, so it counts its bytes here.
         let sent = Arc::new(AtomicU64::new(0));
+        let report_progress = || self.progress.advance(sent.swap(0, Ordering::Relaxed));
+
         let body = self.body(&sent).map_err(|source| self.failed(source))?;
-        let mut address = self.publisher.clone();
-        address.set_path(&format!("{}v1/blobs", address.path()));
-        // The publisher's address may have a query, which can be a secret that gives access: it
-        // stays.
-        address
-            .query_pairs_mut()
-            .append_pair("epochs", &self.epochs.to_string())
-            .append_pair("permanent", "true");
         let mut request = client
-            .put(address)
+            .put(self.upload_url())
             .header(CONTENT_LENGTH, self.snapshot.size);
         if let Some(token) = self.token {
             request = request.bearer_auth(token);
         }
-        let answer = async {
-            let response = request.body(body).send().await?;
-            Ok(Reply {
-                status: response.status(),
-                retry_after: retry_after(response.headers()),
-                body: read(response).await?,
-            })
-        };
-        let advance = || self.progress.advance(sent.swap(0, Ordering::Relaxed));
+
         let check = || {
-            advance();
+            report_progress();
             self.progress.check()
         };
-        let answer = net::wait(answer, check).await;
-        advance();
-        let answer = answer.map_err(|source| self.failed(source))?;
-        answer.map_err(|source| self.unreachable(source))
+        let waited = net::wait(exchange(request.body(body)), check).await;
+        report_progress();
+
+        // Waiting fails only if the job is cancelled.
+        let reply = waited.map_err(|source| self.failed(source))?;
+        reply.map_err(|source| self.unreachable(source))
+    }
+
+    fn upload_url(&self) -> Url {
+        let mut url = self.publisher.clone();
+        url.set_path(&format!("{}v1/blobs", url.path()));
+        // The query of the publisher's URL stays, because it can be a secret that gives access.
+        url.query_pairs_mut()
+            .append_pair("epochs", &self.epochs.to_string())
+            .append_pair("permanent", "true");
+        url
     }
 
     /// The bytes of the snapshot, counted in `sent`.
@@ -228,9 +236,10 @@ impl Request<'_> {
     /// Reads the result from the content of an answer, as an error can have the status 200.
     /// `earlier` is the failure of the first attempt.
     fn judge(&self, answer: &Reply, earlier: Option<&str>) -> Result<Stored, PublisherError> {
-        let (name, status) = (&self.name, answer.status);
+        let name = &self.name;
+        let status = answer.status;
         if status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
-            return Err(PublisherError::Refused(net::PROXY_PASSWORD.to_owned()));
+            return Err(PublisherError::Refused(PROXY_PASSWORD.to_owned()));
         }
         if status == StatusCode::PAYLOAD_TOO_LARGE {
             return Err(PublisherError::Refused(format!(
@@ -239,24 +248,17 @@ impl Request<'_> {
                 self.snapshot.size
             )));
         }
+
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         if !body["markedInvalid"].is_null() {
             // Nodes found the blob inconsistent, so nobody can read it.
             let message = format!("{name} reports that Walrus has marked this blob as invalid");
             return Err(PublisherError::Verdict(message));
         }
-        let created = &body["newlyCreated"]["blobObject"];
-        let is_new = !created.is_null();
-        let (blob, end_epoch) = if is_new {
-            (created, &created["storage"]["endEpoch"])
-        } else {
-            let certified = &body["alreadyCertified"];
-            (certified, &certified["endEpoch"])
-        };
-        let blob_id = blob["blobId"].as_str();
-        let Some(got) = blob_id.and_then(|it| it.parse::<BlobId>().ok()) else {
+        let Some((got, stored)) = stored_blob(&body) else {
             return Err(self.refused(answer, &body["error"], earlier));
         };
+
         let expected = self.snapshot.blob_id;
         if got != expected {
             let message = format!(
@@ -265,8 +267,7 @@ impl Request<'_> {
             );
             return Err(PublisherError::Verdict(message));
         }
-        let end_epoch = end_epoch.as_u64().and_then(|epoch| epoch.try_into().ok());
-        Ok(Stored { is_new, end_epoch })
+        Ok(stored)
     }
 
     /// The error for an answer without a blob ID: the publisher refuses, or is busy.
@@ -307,10 +308,13 @@ impl Request<'_> {
     }
 
     fn unreachable(&self, error: reqwest::Error) -> PublisherError {
-        let host = &self.publisher[Position::BeforeHost..Position::AfterPort];
-        let plain = format!("walrus+{}", self.name.replacen("https://", "http://", 1));
+        let server = Server {
+            host: &self.publisher[Position::BeforeHost..Position::AfterPort],
+            plain_url: &format!("walrus+{}", self.name.replacen("https://", "http://", 1)),
+            proxied_scheme: Some(self.publisher.scheme()),
+        };
         let message = |reason| format!("cannot reach {}: {reason}", self.name);
-        match Obstacle::find(&error, Some(self.publisher.scheme()), host, &plain) {
+        match Obstacle::find(&error, &server) {
             Some(Obstacle(reason)) => PublisherError::Refused(message(reason)),
             // Another attempt would wait as long again.
             None if error.is_timeout() && !error.is_connect() => {
@@ -322,14 +326,34 @@ impl Request<'_> {
     }
 }
 
+/// The blob that a publisher reports as stored, now or earlier. `None` if `body` has no blob ID.
+fn stored_blob(body: &Value) -> Option<(BlobId, Stored)> {
+    let created = &body["newlyCreated"]["blobObject"];
+    let certified = &body["alreadyCertified"];
+    let is_new = !created.is_null();
+    let (blob_id, end_epoch) = if is_new {
+        (&created["blobId"], &created["storage"]["endEpoch"])
+    } else {
+        (&certified["blobId"], &certified["endEpoch"])
+    };
+
+    let blob_id = blob_id.as_str()?.parse().ok()?;
+    let end_epoch = end_epoch.as_u64().and_then(|epoch| epoch.try_into().ok());
+    Some((blob_id, Stored { is_new, end_epoch }))
+}
+
+fn is_valid_token(token: &str) -> bool {
+    token.len() <= MAX_TOKEN && token.chars().all(|c| c.is_ascii_graphic())
+}
+
 /// Whether a publisher refuses because a token is missing or not valid. The status does not always
 /// tell: it can be that of a malformed request, a timeout or too many requests.
 fn wants_token(status: StatusCode, message: &str) -> bool {
     let message = message.to_ascii_lowercase();
-    [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status)
-        || ["`authorization`", "the token", "jwt"]
-            .iter()
-            .any(|it| message.contains(it))
+    let mentions_token = ["`authorization`", "the token", "jwt"]
+        .iter()
+        .any(|phrase| message.contains(phrase));
+    matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) || mentions_token
 }
 
 /// The token without the word `Bearer`, which people copy along from the header. None if the text
@@ -343,13 +367,19 @@ fn without_scheme(token: &str) -> Option<&str> {
     (!token.is_empty()).then_some(token)
 }
 
-/// Reads an answer, which is short.
-async fn read(mut response: Response) -> reqwest::Result<Vec<u8>> {
-    let mut answer = Vec::new();
-    while answer.len() < MAX_ANSWER
+/// Sends `request`, and reads the answer, which is short.
+async fn exchange(request: RequestBuilder) -> reqwest::Result<Reply> {
+    let mut response = request.send().await?;
+    let mut reply = Reply {
+        status: response.status(),
+        retry_after: retry_after(response.headers()),
+        body: Vec::new(),
+    };
+
+    while reply.body.len() < MAX_ANSWER
         && let Some(piece) = response.chunk().await?
     {
-        answer.extend_from_slice(&piece);
+        reply.body.extend_from_slice(&piece);
     }
-    Ok(answer)
+    Ok(reply)
 }

@@ -1,6 +1,11 @@
-//! The HTTP connections of `object_store`. Its own would follow redirects with the session token,
-//! and retry in vain.
+//! The HTTP client that `object_store` uses in place of its own, which would follow redirects with
+//! the session token, and retry failures that last.
+//!
+//! The library calls [`Connector`] to create a [`Connection`], and sends every request through it.
+//! The connection decides which failures the library retries, and records in [`Observed`] what the
+//! library would not pass on.
 
+use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -10,7 +15,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey as Key, ClientOptions, Result};
-use reqwest::header::{CONTENT_RANGE, HeaderValue};
+use reqwest::header::CONTENT_RANGE;
 use reqwest::redirect::Policy;
 use reqwest::{NoProxy, Proxy, StatusCode};
 use snapshot_file::with_causes;
@@ -18,7 +23,8 @@ use tokio::time::timeout;
 
 use super::error::{NotImplemented, local};
 use super::settings::is_true;
-use crate::net::{self, Obstacle};
+use crate::net;
+use crate::obstacle::{Obstacle, PROXY_PASSWORD, Server};
 
 /// Time for one request and all of its answer, which may be some MiB over a slow line.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -26,6 +32,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// What the connections have learned, and the library does not pass on.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
+    /// Whether any request has got an answer.
     has_answered: AtomicBool,
     /// Why a request was first retried.
     pub(super) delay: OnceLock<String>,
@@ -42,24 +49,29 @@ pub(super) struct Connector {
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient> {
         let option = |key| options.get_config_value(&key);
-        let is_set = |key| option(key).is_some_and(|it| is_true(&it));
+        let is_set = |key| option(key).is_some_and(|value| is_true(&value));
+
         let mut client = net::options()
             .http1_only()
             .timeout(REQUEST_TIMEOUT)
             .https_only(!is_set(Key::AllowHttp))
             .tls_danger_accept_invalid_certs(is_set(Key::AllowInvalidCertificates));
         if self.is_anonymous {
+            // There is no token that a redirect could reveal.
             client = client.redirect(Policy::default());
         }
-        // The library has this timeout for metadata services only. A proxy must not see their
-        // credentials.
-        let is_metadata = option(Key::ConnectTimeout).is_some_and(|it| it == "1s");
+
+        // The library sets this timeout only for a metadata service, which provides the machine's
+        // credentials. A proxy must not see those.
+        let is_metadata = option(Key::ConnectTimeout).is_some_and(|limit| limit == "1s");
         if is_metadata {
             client = client.connect_timeout(Duration::from_secs(1)).no_proxy();
         } else if let Some(proxy) = option(Key::ProxyUrl) {
-            let excluded = option(Key::ProxyExcludes).and_then(|it| NoProxy::from_string(&it));
+            let excluded =
+                option(Key::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
             client = client.proxy(Proxy::all(proxy).map_err(local)?.no_proxy(excluded));
         }
+
         Ok(HttpClient::new(Connection {
             client: HttpClient::new(net::client(client).map_err(local)?),
             follows_proxy_variables: !is_metadata && option(Key::ProxyUrl).is_none(),
@@ -77,55 +89,120 @@ struct Connection {
 
 impl Connection {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let observed = &*self.observed;
-        // The library does not retry after an unknown error.
-        let give_up = |text: &str| HttpError::new(HttpErrorKind::Unknown, Obstacle(text.into()));
-        let authority = request.uri().authority().map_or("", |it| it.as_str());
-        let host = authority.rsplit('@').next().unwrap_or_default().to_owned();
-        let scheme = request.uri().scheme_str().map(str::to_owned);
-        let proxied = scheme.as_deref().filter(|_| self.follows_proxy_variables);
-        // A server that has answered before may be restarting.
-        let is_first = !observed.has_answered.load(Ordering::Relaxed);
-        let patience = if is_first || request.method().is_safe() {
-            net::SILENCE
-        } else {
-            REQUEST_TIMEOUT
-        };
-        let silent = format!("timed out waiting for {host}");
-        let mut response = match timeout(patience, self.client.execute(request)).await {
-            Ok(Ok(response)) => response,
-            Err(_) if is_first => return Err(give_up(&silent)),
-            Err(_) => return Err(HttpError::new(HttpErrorKind::Timeout, Obstacle(silent))),
-            Ok(Err(error)) => {
-                let obstacle = Obstacle::find(&error, proxied, &host, &format!("http://{host}"));
-                if let Some(Obstacle(message)) = obstacle.filter(|_| is_first) {
-                    return Err(give_up(&message));
-                }
-                let reason = with_causes(std::error::Error::source(&error).unwrap_or(&error));
-                let _ = observed.delay.set(format!("{host}: {reason}"));
-                return Err(error);
-            }
-        };
-        observed.has_answered.store(true, Ordering::Relaxed);
-        let (status, headers) = (response.status(), response.headers());
-        // The region becomes a part of a host name.
-        let is_label = |it: &&str| it.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-        let region = headers.get("x-amz-bucket-region").map(HeaderValue::to_str);
-        let region = region.and_then(Result::ok).filter(is_label);
-        match (status.as_u16(), region) {
-            (407, _) => return Err(give_up(net::PROXY_PASSWORD)),
-            (501, _) => return Err(HttpError::new(HttpErrorKind::Unknown, NotImplemented)),
-            (301 | 307 | 400, Some(region)) => _ = observed.region.set(region.to_owned()),
-            (429 | 500.., _) => _ = observed.delay.set(format!("{host} answers {status}")),
-            // Some servers, such as rclone, answer with a part of a file and the status of a whole
-            // one.
-            (200, _) if headers.contains_key(CONTENT_RANGE) => {
-                *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-            }
-            _ => {}
+        let host = host_of(&request);
+        let mut response = self.execute(request, &host).await?;
+        self.observed.has_answered.store(true, Ordering::Relaxed);
+        self.check_status(&response, &host)?;
+
+        // Some servers, such as rclone, send a range of a file with the status 200.
+        if response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
+            *response.status_mut() = StatusCode::PARTIAL_CONTENT;
         }
         Ok(response)
     }
+
+    /// Sends `request`, and waits for the start of the answer.
+    ///
+    /// A server that has answered before may be restarting, so its failures are retried. Otherwise,
+    /// silence or an [`Obstacle`] is final.
+    async fn execute(&self, request: HttpRequest, host: &str) -> Result<HttpResponse, HttpError> {
+        let has_answered = self.observed.has_answered.load(Ordering::Relaxed);
+        let scheme = request.uri().scheme_str().map(str::to_owned);
+        // The answer to a write comes only after its body was uploaded.
+        let is_write = !request.method().is_safe();
+        let patience = if has_answered && is_write {
+            REQUEST_TIMEOUT
+        } else {
+            net::SILENCE
+        };
+
+        let Ok(result) = timeout(patience, self.client.execute(request)).await else {
+            let silence = Obstacle(format!("timed out waiting for {host}"));
+            if has_answered {
+                return Err(HttpError::new(HttpErrorKind::Timeout, silence));
+            }
+            return Err(permanent(silence));
+        };
+        let error = match result {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+
+        if !has_answered && let Some(obstacle) = self.find_obstacle(&error, scheme.as_deref(), host)
+        {
+            return Err(permanent(obstacle));
+        }
+        let reason = with_causes(error.source().unwrap_or(&error));
+        let _ = self.observed.delay.set(format!("{host}: {reason}"));
+        Err(error)
+    }
+
+    fn find_obstacle(
+        &self,
+        error: &HttpError,
+        scheme: Option<&str>,
+        host: &str,
+    ) -> Option<Obstacle> {
+        let proxied_scheme = if self.follows_proxy_variables {
+            scheme
+        } else {
+            None
+        };
+        let server = Server {
+            host,
+            plain_url: &format!("http://{host}"),
+            proxied_scheme,
+        };
+        Obstacle::find(error, &server)
+    }
+
+    /// Fails for a status that a retry would not change. Records the bucket's region, and why the
+    /// library is going to retry.
+    fn check_status(&self, response: &HttpResponse, host: &str) -> Result<(), HttpError> {
+        let status = response.status();
+        match status.as_u16() {
+            407 => return Err(permanent(Obstacle(PROXY_PASSWORD.to_owned()))),
+            501 => return Err(permanent(NotImplemented)),
+            301 | 307 | 400 => {
+                if let Some(region) = region_in(response) {
+                    let _ = self.observed.region.set(region.to_owned());
+                }
+            }
+            429 | 500.. => {
+                let _ = self.observed.delay.set(format!("{host} answers {status}"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// An error of the kind that the library does not retry.
+fn permanent(cause: impl Error + Send + Sync + 'static) -> HttpError {
+    HttpError::new(HttpErrorKind::Unknown, cause)
+}
+
+/// The host and port of `request`, without a user or password.
+fn host_of(request: &HttpRequest) -> String {
+    let Some(authority) = request.uri().authority() else {
+        return String::new();
+    };
+    let host = authority.as_str().rsplit('@').next().unwrap_or_default();
+    host.to_owned()
+}
+
+/// The region that `response` names for the bucket.
+fn region_in(response: &HttpResponse) -> Option<&str> {
+    let region = response
+        .headers()
+        .get("x-amz-bucket-region")?
+        .to_str()
+        .ok()?;
+    // The region becomes a part of a host name.
+    let is_label = region
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || c == '-');
+    is_label.then_some(region)
 }
 
 impl HttpService for Connection {

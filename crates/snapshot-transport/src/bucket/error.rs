@@ -1,11 +1,14 @@
 //! Classifies the errors of `object_store`, and explains them in one sentence.
+//!
+//! The library keeps the provider's answer only in the message of an error's last cause: the HTTP
+//! status, then the body, which is XML with a `Code` and a `Message`. `answer` extracts that text.
 
 use std::error::Error as StdError;
 use std::iter;
 
 use object_store::Error;
 
-use crate::net::Obstacle;
+use crate::obstacle::Obstacle;
 use crate::secrets::Secrets;
 
 /// The codes of Amazon, Google and Azure for a bucket that does not exist.
@@ -21,22 +24,31 @@ pub(super) struct NotImplemented;
 
 /// Turns an error of this machine into one of the library.
 pub(crate) fn local(error: impl StdError + Send + Sync + 'static) -> Error {
-    let (store, source) = ("local", error.into());
-    Error::Generic { store, source }
+    Error::Generic {
+        store: "local",
+        source: error.into(),
+    }
 }
 
 /// Whether a file is not there, although its bucket is.
 pub(crate) fn is_absent(error: &Error) -> bool {
-    matches!(error, Error::NotFound { .. }) && !NO_BUCKET.contains(&element(&answer(error), "Code"))
+    if !matches!(error, Error::NotFound { .. }) {
+        return false;
+    }
+    let answer = answer(error);
+    !NO_BUCKET.contains(&element(&answer, "Code"))
 }
 
 /// Whether the same request may succeed soon.
 pub(crate) fn is_transient(error: &Error) -> bool {
     let answer = answer(error);
-    match answer.get(..3).and_then(|status| status.parse().ok()) {
-        Some(status) => matches!(status, 408 | 429 | 500 | 502_u16..),
-        None => !is_own(error) && !answer.contains(OTHER_REGION),
+    let status: Option<u16> = answer.get(..3).and_then(|digits| digits.parse().ok());
+    if let Some(status) = status {
+        return matches!(status, 408 | 429 | 500 | 502..);
     }
+
+    // Without a status, the connection failed. `connection.rs` marks the failures that last.
+    !is_own(error) && !answer.contains(OTHER_REGION)
 }
 
 /// Whether the store does not understand a request, or one of its headers.
@@ -62,9 +74,22 @@ pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
     if answer.contains(OTHER_REGION) {
         return "the bucket is in another region: set AWS_REGION to it".to_owned();
     }
+
     let code = element(&answer, "Code");
-    let advice = match code {
-        "" if answer.starts_with("30") => "; set the endpoint to the final URL of this redirect",
+    let text = if code.is_empty() {
+        answer.chars().take(500).collect()
+    } else {
+        format!("{code}: {}", element(&answer, "Message"))
+    };
+    let text = text.trim_end_matches([':', ' ', '.']);
+    format!("{text}{}", advice(&answer, code))
+}
+
+/// What to do about an `answer` with the error `code`, to be appended to the message.
+fn advice(answer: &str, code: &str) -> &'static str {
+    let is_redirect = answer.starts_with("30");
+    match code {
+        "" if is_redirect => "; set the endpoint to the final URL of this redirect",
         "RequestTimeTooSkewed" => "; set the clock of this machine",
         "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => {
             "; log in again for a new session token"
@@ -75,12 +100,7 @@ pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
         code if NO_BUCKET.contains(&code) => "; check the bucket name in the URL",
         "AccessDenied" => "; fetching needs read access, publishing also write, list and delete",
         _ => "",
-    };
-    let text = match code {
-        "" => answer.chars().take(500).collect(),
-        code => format!("{code}: {}", element(&answer, "Message")),
-    };
-    format!("{}{advice}", text.trim_end_matches([':', ' ', '.']))
+    }
 }
 
 /// Whether the error is from `connection.rs`, and not from the library.
@@ -88,8 +108,8 @@ fn is_own(error: &Error) -> bool {
     last_cause(error).is::<Obstacle>() || last_cause(error).is::<NotImplemented>()
 }
 
-/// The HTTP status and the body of the answer, which the library has only in its message; else its
-/// last cause.
+/// The HTTP status and the body of the provider's answer. Without an answer, this is the message of
+/// the last cause, or empty if that is one of our own errors.
 fn answer(error: &Error) -> String {
     if is_own(error) {
         return String::new();

@@ -1,4 +1,7 @@
 //! Opens buckets of cloud providers with `object_store`, and follows a bucket to its region.
+//!
+//! `settings` and `profile` find the credentials, `connection` sends the library's requests, and
+//! `error` explains its errors.
 
 mod connection;
 mod error;
@@ -19,8 +22,8 @@ use url::Url;
 
 use self::connection::{Connector, Observed};
 pub(crate) use self::error::{is_absent, is_full, is_transient, is_unsupported, local};
-use self::settings::Settings;
 pub use self::settings::ignored_settings;
+use self::settings::{Access, Settings};
 use crate::net;
 
 /// How long the metadata service may take to provide credentials: it is on the same machine.
@@ -38,9 +41,9 @@ pub(crate) struct Bucket {
     access: String,
 }
 
-/// Builds the client of one provider: the builders of all have these methods, and no trait in
-/// common.
-macro_rules! build {
+/// Builds the client of one provider. This is a macro because the providers' builders have the same
+/// methods, but no common trait.
+macro_rules! build_client {
     ($provider:ident, $settings:expr, $retries:expr, $observed:expr) => {{
         let mut retry = RetryConfig::default();
         retry.max_retries = $retries;
@@ -49,8 +52,10 @@ macro_rules! build {
             is_anonymous: $settings.is_anonymous(),
             observed: $observed,
         };
+
         let mut builder = $provider::new().with_url($settings.url.as_str());
         for (name, value) in &$settings.values {
+            // A name that the provider does not know is skipped.
             if let Ok(name) = name.parse() {
                 builder = builder.with_config(name, value);
             }
@@ -69,21 +74,18 @@ impl Bucket {
         net::provide_cryptography();
         let invalid = |_| format!("expected {}://BUCKET/PREFIX", url.scheme());
         let (_, prefix) = ObjectStoreScheme::parse(url).map_err(invalid)?;
+
         let (mut settings, access) = Settings::read(url, retries)?;
         let access = match access {
-            Some(access) => access,
-            None if has_machine_role(&settings) => {
-                "with the credentials of this machine's role".to_owned()
-            }
-            None => {
-                settings.set("aws_skip_signature", "true");
-                "without credentials: none are in AWS_ACCESS_KEY_ID or ~/.aws".to_owned()
-            }
+            Access::Decided(description) => description,
+            Access::Undecided => use_machine_role_or_nothing(&mut settings),
         };
+
         let observed = Arc::default();
-        let store = build(&settings, Arc::clone(&observed));
+        let store = build_store(&settings, Arc::clone(&observed))
+            .map_err(|error| error::explain(&error, &settings.secrets()))?;
         Ok(Self {
-            store: store.map_err(|error| error::explain(&error, &settings.secrets()))?,
+            store,
             relocated: OnceCell::new(),
             settings,
             observed,
@@ -98,16 +100,24 @@ impl Bucket {
         mut request: impl AsyncFnMut(&dyn ObjectStore) -> Result<T>,
     ) -> Result<T> {
         if let Some(store) = self.relocated.get() {
-            return request(&**store).await;
+            return request(store.as_ref()).await;
         }
-        let result = request(&*self.store).await;
-        let (Err(_), Some(region)) = (&result, self.observed.region.get()) else {
-            return result;
-        };
+
+        let result = request(self.store.as_ref()).await;
+        if result.is_err()
+            && let Some(region) = self.observed.region.get()
+        {
+            return request(self.relocate(region)?).await;
+        }
+        result
+    }
+
+    /// Switches all further requests to `region`, and returns the client for them.
+    fn relocate(&self, region: &str) -> Result<&dyn ObjectStore> {
         let mut settings = self.settings.clone();
         settings.set("aws_region", region);
-        let store = build(&settings, Arc::clone(&self.observed))?;
-        request(&**self.relocated.get_or_init(|| store)).await
+        let store = build_store(&settings, Arc::clone(&self.observed))?;
+        Ok(self.relocated.get_or_init(|| store).as_ref())
     }
 
     /// The path of a file. `/` stands between the directories of its `name`.
@@ -132,28 +142,48 @@ impl Bucket {
     }
 }
 
-fn build(settings: &Settings, observed: Arc<Observed>) -> Result<Box<dyn ObjectStore>> {
-    let tries = settings.retries;
-    Ok(match settings.url.scheme() {
-        "s3" => Box::new(build!(AmazonS3Builder, settings, tries, observed)?),
-        "gs" => Box::new(build!(
-            GoogleCloudStorageBuilder,
-            settings,
-            tries,
-            observed
-        )?),
-        _ => Box::new(build!(MicrosoftAzureBuilder, settings, tries, observed)?),
-    })
+fn build_store(settings: &Settings, observed: Arc<Observed>) -> Result<Box<dyn ObjectStore>> {
+    let retries = settings.retries;
+    match settings.url.scheme() {
+        "s3" => {
+            let client = build_client!(AmazonS3Builder, settings, retries, observed)?;
+            Ok(Box::new(client))
+        }
+        "gs" => {
+            let client = build_client!(GoogleCloudStorageBuilder, settings, retries, observed)?;
+            Ok(Box::new(client))
+        }
+        _ => {
+            let client = build_client!(MicrosoftAzureBuilder, settings, retries, observed)?;
+            Ok(Box::new(client))
+        }
+    }
+}
+
+/// Decides the access to an S3 bucket for which no credentials are configured, and describes it.
+fn use_machine_role_or_nothing(settings: &mut Settings) -> String {
+    if has_machine_role(settings) {
+        return "with the credentials of this machine's role".to_owned();
+    }
+    settings.set("aws_skip_signature", "true");
+    "without credentials: none are in AWS_ACCESS_KEY_ID or ~/.aws".to_owned()
 }
 
 /// Whether a metadata service provides credentials. Many cloud machines have the service, but no
 /// role.
 fn has_machine_role(settings: &Settings) -> bool {
-    let ask = async {
-        let store = build!(AmazonS3Builder, settings, 0, Arc::default()).ok()?;
-        let credentials = timeout(METADATA_TIMEOUT, store.credentials().get_credential());
-        credentials.await.ok()?.ok()
+    if settings.is_true("aws_ec2_metadata_disabled") {
+        return false;
+    }
+    let Ok(runtime) = net::runtime() else {
+        return false;
     };
-    !settings.is_true("aws_ec2_metadata_disabled")
-        && net::runtime().is_ok_and(|runtime| runtime.block_on(ask).is_some())
+
+    runtime.block_on(async {
+        let Ok(store) = build_client!(AmazonS3Builder, settings, 0, Arc::default()) else {
+            return false;
+        };
+        let credentials = timeout(METADATA_TIMEOUT, store.credentials().get_credential()).await;
+        matches!(credentials, Ok(Ok(_)))
+    })
 }

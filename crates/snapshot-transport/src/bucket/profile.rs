@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::io::ErrorKind::{NotADirectory, NotFound};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::net::read_text;
 
@@ -41,28 +41,17 @@ impl Profile {
     /// Reads the profile that the environment names, or the default one. A missing file counts as
     /// empty. The credentials file takes precedence over the config file.
     pub(super) fn read() -> Self {
-        let text = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
-        let name = text("AWS_PROFILE").or_else(|| text("AWS_DEFAULT_PROFILE"));
-        let name = name.unwrap_or_else(|| "default".to_owned());
+        let name = variable("AWS_PROFILE")
+            .or_else(|| variable("AWS_DEFAULT_PROFILE"))
+            .unwrap_or_else(|| "default".to_owned());
+
         let mut unreadable = Vec::new();
-        let mut file = |variable: &str, usual: &str| {
-            let path = env::var_os(variable).filter(|path| !path.is_empty());
-            let path = path.map_or_else(
-                || env::home_dir().unwrap_or_default().join(usual),
-                PathBuf::from,
-            );
-            read_text(&path).unwrap_or_else(|error| {
-                if !matches!(error.kind(), NotFound | NotADirectory) {
-                    let path = path.display();
-                    unreadable.push(format!(
-                        "{path} is ignored because it cannot be read: {error}"
-                    ));
-                }
-                Vec::new()
-            })
-        };
-        let config = file("AWS_CONFIG_FILE", ".aws/config");
-        let credentials = file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");
+        let config_path = path_of("AWS_CONFIG_FILE", ".aws/config");
+        let config = read_or_empty(&config_path, &mut unreadable);
+        let credentials_path = path_of("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");
+        let credentials = read_or_empty(&credentials_path, &mut unreadable);
+
+        // Later sections override earlier ones.
         let mut settings = section(&config, &format!("profile {name}"));
         if name == "default" {
             settings.extend(section(&config, &name));
@@ -71,6 +60,7 @@ impl Profile {
         if let Some(services) = settings.get("services") {
             settings.extend(section(&config, &format!("services {services}")));
         }
+
         Self {
             name,
             settings,
@@ -88,13 +78,19 @@ impl Profile {
         // With a role, the profile's own key is only the means to assume that role.
         let has_role = self.get("role_arn").is_some();
         let names = if has_role { WEB_IDENTITY } else { ACCESS_KEY };
-        self.get(names[0])?;
+        let required = names[0];
+        if !self.settings.contains_key(required) {
+            return None;
+        }
 
-        let settings = names.iter().filter_map(|name| {
-            let variable = format!("aws_{}", name.trim_start_matches("aws_"));
-            Some((variable, self.get(name)?.to_owned()))
-        });
-        Some(settings.collect())
+        let mut variables = Vec::new();
+        for name in names {
+            if let Some(value) = self.get(name) {
+                let variable = format!("aws_{}", name.trim_start_matches("aws_"));
+                variables.push((variable, value.to_owned()));
+            }
+        }
+        Some(variables)
     }
 
     /// Whether the profile gets its credentials from a login, a program or another profile.
@@ -105,35 +101,85 @@ impl Profile {
     }
 }
 
-/// The settings below `[name]`. An indented setting below one without a value is named like
-/// `s3.endpoint_url`.
+/// The value of an environment variable, unless it is empty.
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The path in the environment variable `name`, or else `default` in the home directory.
+fn path_of(name: &str, default: &str) -> PathBuf {
+    match env::var_os(name) {
+        Some(path) if !path.is_empty() => PathBuf::from(path),
+        _ => env::home_dir().unwrap_or_default().join(default),
+    }
+}
+
+/// Reads a file. Adds a warning to `unreadable` if the file exists but cannot be read.
+fn read_or_empty(path: &Path, unreadable: &mut Vec<String>) -> Vec<u8> {
+    match read_text(path) {
+        Ok(text) => text,
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Vec::new(),
+        Err(error) => {
+            let path = path.display();
+            unreadable.push(format!(
+                "{path} is ignored because it cannot be read: {error}"
+            ));
+            Vec::new()
+        }
+    }
+}
+
+/// The settings below `[name]`. A setting without a value starts a group of indented settings, so
+/// this one is named `s3.endpoint_url`:
+///
+/// ```text
+/// s3 =
+///   endpoint_url = https://example.com
+/// ```
 fn section(file: &[u8], name: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
-    let (mut is_inside, mut parent) = (false, String::new());
+    let mut is_inside = false;
+    // Empty outside a group, and like `s3.` inside.
+    let mut group = String::new();
+
     for line in String::from_utf8_lossy(file).lines() {
         if let Some(header) = line.trim().strip_prefix('[') {
             let header = header.split(']').next().unwrap_or_default();
             is_inside = header.split_whitespace().eq(name.split_whitespace());
-            parent.clear();
-        } else if is_inside
-            && !line.trim_start().starts_with(['#', ';'])
-            && let Some((name, value)) = line.split_once('=')
-        {
-            // A comment needs a space before it, as keys may have these characters.
-            let value = value.split(" #").next().unwrap_or_default();
-            let value = value.split(" ;").next().unwrap_or_default().trim();
-            let name = name.trim().to_ascii_lowercase();
-            if !line.starts_with([' ', '\t']) {
-                parent.clear();
-            }
-            if !value.is_empty() {
-                settings.insert(format!("{parent}{name}"), value.to_owned());
-            } else if parent.is_empty() {
-                parent = format!("{name}.");
-            }
+            group.clear();
+            continue;
+        }
+        if !is_inside {
+            continue;
+        }
+        let Some((key, value)) = parse_setting(line) else {
+            continue;
+        };
+
+        let is_indented = line.starts_with([' ', '\t']);
+        if !is_indented {
+            group.clear();
+        }
+        if !value.is_empty() {
+            settings.insert(format!("{group}{key}"), value.to_owned());
+        } else if group.is_empty() {
+            group = format!("{key}.");
         }
     }
     settings
+}
+
+/// Splits `Key = value # comment` into the key in lower case, and the value.
+fn parse_setting(line: &str) -> Option<(String, &str)> {
+    if line.trim_start().starts_with(['#', ';']) {
+        return None;
+    }
+    let (key, value) = line.split_once('=')?;
+
+    // A comment needs a space before it, because an access key may have these characters.
+    let value = value.split(" #").next().unwrap_or_default();
+    let value = value.split(" ;").next().unwrap_or_default();
+    Some((key.trim().to_ascii_lowercase(), value.trim()))
 }
 
 #[cfg(test)]

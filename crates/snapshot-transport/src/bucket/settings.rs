@@ -1,5 +1,8 @@
 //! The credentials, region and endpoint of a bucket, from where the provider's own tools take them
 //! (`docs/publishing.md`).
+//!
+//! The settings start as the provider's environment variables. For S3, the profile in `~/.aws` then
+//! fills the gaps. Finally, the values are validated, because `object_store` panics for some.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -46,55 +49,78 @@ pub(super) struct Settings {
     pub(super) values: BTreeMap<String, String>,
 }
 
+/// Which credentials the requests to a bucket use.
+pub(super) enum Access {
+    /// The settings decide it. The text describes the credentials, for error messages.
+    Decided(String),
+    /// No credentials for S3 are configured, so only this machine's AWS role can provide any.
+    Undecided,
+}
+
 impl Settings {
-    /// Also returns whose credentials are used, or `None` if only an AWS role of the machine is
-    /// left.
-    pub(super) fn read(url: &Url, retries: usize) -> Result<(Self, Option<String>), String> {
+    /// Collects the settings for the bucket at `url`. The error is a message.
+    pub(super) fn read(url: &Url, retries: usize) -> Result<(Self, Access), String> {
         let prefix = match url.scheme() {
             "s3" => "AWS_",
             "gs" => "GOOGLE_",
             _ => "AZURE_",
         };
-        // `env::vars` panics if a variable is not UTF-8.
-        let values = env::vars_os().filter_map(|(name, value)| {
-            let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
-            let is_set = name.starts_with(prefix) && !value.is_empty();
-            is_set.then(|| (name.to_ascii_lowercase(), value))
-        });
         let mut settings = Self {
             url: url.clone(),
             retries,
-            values: values.collect(),
+            values: variables_starting_with(prefix),
         };
 
-        if let ("az", Some(signature)) = (url.scheme(), url.query()) {
+        if url.scheme() == "az"
+            && let Some(signature) = url.query()
+        {
             settings.set("azure_storage_sas_key", signature);
         }
-        let access = match url.scheme() {
-            "s3" => settings.add_profile(&Profile::read())?,
-            _ => Some(format!("a public bucket needs {prefix}SKIP_SIGNATURE=true")),
+        let access = if url.scheme() == "s3" {
+            let profile = Profile::read();
+            settings.add_profile(&profile)?;
+            settings.choose_credentials(&profile)?
+        } else {
+            // The library finds the credentials of the other providers itself.
+            Access::Decided(format!("a public bucket needs {prefix}SKIP_SIGNATURE=true"))
         };
 
-        for (name, value) in settings.values.clone() {
-            // The provider's tools have many other variables, whose values do not matter here.
-            let is_read = match url.scheme() {
+        settings.validate()?;
+        if settings.has_http_endpoint() {
+            settings.set("allow_http", "true");
+        }
+        // Files are removed one by one, which all stores support.
+        settings.set("aws_disable_bulk_delete", "true");
+        Ok((settings, access))
+    }
+
+    /// The values that the library reads. The provider's tools have many other variables.
+    fn values_for_library(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.values
+            .iter()
+            .filter(|(name, _)| match self.url.scheme() {
                 "s3" => name.parse::<AmazonS3ConfigKey>().is_ok(),
                 "gs" => name.parse::<GoogleConfigKey>().is_ok(),
                 _ => name.parse::<AzureConfigKey>().is_ok(),
-            };
-            if is_read && !is_usable(&name, &value) {
+            })
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        for (name, value) in self.values_for_library() {
+            if !is_usable(name, value) {
                 let name = name.to_ascii_uppercase();
                 return Err(format!(
                     "{name} has an invalid value: URLs start with http:// or https://, and keys \
                      are one line of ASCII"
                 ));
-            } else if is_read && name.contains("endpoint") && value.starts_with("http://") {
-                settings.set("allow_http", "true");
             }
         }
-        // Files are removed one by one, which all stores support.
-        settings.set("aws_disable_bulk_delete", "true");
-        Ok((settings, access))
+        Ok(())
+    }
+
+    fn has_http_endpoint(&self) -> bool {
+        self.values_for_library()
+            .any(|(name, value)| name.contains("endpoint") && value.starts_with("http://"))
     }
 
     fn get(&self, name: &str) -> Option<&str> {
@@ -114,63 +140,85 @@ impl Settings {
     }
 
     pub(super) fn is_anonymous(&self) -> bool {
-        let mut names = self.values.keys();
-        names.any(|name| name.ends_with("_skip_signature") && self.is_true(name))
+        self.values
+            .keys()
+            .any(|name| name.ends_with("_skip_signature") && self.is_true(name))
     }
 
+    /// The values that no message may show.
     pub(super) fn secrets(&self) -> Secrets {
         let mut secrets = Secrets::of(&self.url);
         for (name, value) in &self.values {
-            let last = name.trim_end_matches("_base64").rsplit('_').next();
+            let last_word = name.trim_end_matches("_base64").rsplit('_').next();
             if let Some((_, signature)) = value.split_once("sig=") {
+                // Only this parameter of Azure's shared access signature is secret.
                 secrets.add(signature.split('&').next().unwrap_or_default());
-            } else if matches!(last, Some("key" | "secret" | "token")) {
+            } else if matches!(last_word, Some("key" | "secret" | "token")) {
                 secrets.add(value);
-            } else if let Some(password) = Url::parse(value).ok().as_ref().and_then(Url::password) {
+            } else if let Ok(url) = Url::parse(value)
+                && let Some(password) = url.password()
+            {
                 secrets.add(password);
             }
         }
         secrets
     }
 
-    /// Makes sure that requests to a custom endpoint name the bucket. For virtual-hosted requests,
-    /// Amazon's tools add it to the host, but the library expects it in the endpoint, and would use
-    /// the prefix as the bucket.
+    /// Makes sure that virtual-hosted requests to a custom endpoint name the bucket.
+    ///
+    /// Such requests go to `BUCKET.example.com`, not to `example.com/BUCKET`. Amazon's tools add
+    /// the bucket to the endpoint's host. The library expects it to be there already, and would
+    /// otherwise use the prefix as the bucket.
     fn choose_addressing(&mut self, profile: &Profile) {
         const VIRTUAL: &str = "aws_virtual_hosted_style_request";
-        let is_virtual = match self.get(VIRTUAL) {
+        let wants_virtual = match self.get(VIRTUAL) {
             Some(value) => is_true(value),
             None => profile.get("s3.addressing_style") == Some("virtual"),
         };
-        if !is_virtual {
+        if !wants_virtual {
             return;
         }
-        let endpoint = self
-            .get("aws_endpoint_url_s3")
-            .or(self.get("aws_endpoint_url"));
-        let Some(mut url) = endpoint.and_then(|endpoint| Url::parse(endpoint).ok()) else {
+        let Some(mut endpoint) = self.custom_endpoint() else {
             return;
         };
 
+        // `localhost` and IP addresses have no subdomains.
+        let domain = endpoint.domain().filter(|domain| *domain != "localhost");
         let bucket = self.url.host_str().unwrap_or_default();
-        let domain = url.domain().filter(|it| *it != "localhost");
-        let has_bucket = domain.is_some_and(|it| it.starts_with(&format!("{bucket}.")))
-            || url.path().trim_matches('/') == bucket;
-        if has_bucket && self.is_true(VIRTUAL) {
+        let is_in_host = domain.is_some_and(|domain| domain.starts_with(&format!("{bucket}.")));
+        let is_in_path = endpoint.path().trim_matches('/') == bucket;
+        // The variable, unlike the profile's setting, may be meant in the library's sense.
+        if self.is_true(VIRTUAL) && (is_in_host || is_in_path) {
             return;
         }
 
-        // An IP address has no subdomains, so the bucket goes into the path.
+        // If the bucket cannot be added to the host, the library puts it into the path.
         let host = domain.map(|domain| format!("{bucket}.{domain}"));
-        let is_virtual = host.is_some_and(|host| url.set_host(Some(&host)).is_ok());
+        let is_virtual = match host {
+            Some(host) => endpoint.set_host(Some(&host)).is_ok(),
+            None => false,
+        };
         self.set(VIRTUAL, &is_virtual.to_string());
-        self.set("aws_endpoint_url_s3", url.as_str().trim_end_matches('/'));
+        self.set(
+            "aws_endpoint_url_s3",
+            endpoint.as_str().trim_end_matches('/'),
+        );
     }
 
-    /// Adds what the variables leave open, as Amazon's own tools do. Returns as [`Self::read`].
-    fn add_profile(&mut self, profile: &Profile) -> Result<Option<String>, String> {
-        for (name, other) in FALLBACKS {
-            let value = self.get(name).or(self.get(other)).or(profile.get(other));
+    fn custom_endpoint(&self) -> Option<Url> {
+        let endpoint = self
+            .get("aws_endpoint_url_s3")
+            .or(self.get("aws_endpoint_url"))?;
+        Url::parse(endpoint).ok()
+    }
+
+    /// Adds the region and the endpoints that the variables leave open, as Amazon's own tools do.
+    fn add_profile(&mut self, profile: &Profile) -> Result<(), String> {
+        for (name, fallback) in FALLBACKS {
+            let value = self
+                .get(name)
+                .or(self.get(fallback))
+                .or(profile.get(fallback));
             if let Some(value) = value.map(str::to_owned) {
                 self.set(name, value.trim_end_matches('/'));
             }
@@ -186,29 +234,28 @@ impl Settings {
                 profile.name
             ));
         }
-        self.choose_credentials(profile)
+        Ok(())
     }
 
-    /// Takes the first credentials that are set. Returns as [`Self::read`].
-    fn choose_credentials(&mut self, profile: &Profile) -> Result<Option<String>, String> {
+    /// Takes the first credentials for S3 that are set: in variables, in the profile, or by a
+    /// container.
+    fn choose_credentials(&mut self, profile: &Profile) -> Result<Access, String> {
         if self.is_anonymous() {
-            return Ok(Some(
-                "without credentials: AWS_SKIP_SIGNATURE is set".into(),
-            ));
+            let description = "without credentials: AWS_SKIP_SIGNATURE is set";
+            return Ok(Access::Decided(description.to_owned()));
         }
         if self.has("aws_access_key_id") || self.has("aws_secret_access_key") {
-            return Ok(Some("with the credentials in AWS_ACCESS_KEY_ID".into()));
+            let description = "with the credentials in AWS_ACCESS_KEY_ID";
+            return Ok(Access::Decided(description.to_owned()));
         }
         if self.has("aws_web_identity_token_file") {
-            return self.credentials_of("AWS_WEB_IDENTITY_TOKEN_FILE").map(Some);
+            return self.credentials_of("AWS_WEB_IDENTITY_TOKEN_FILE");
         }
 
         let name = &profile.name;
         if let Some(credentials) = profile.credentials() {
             self.values.extend(credentials);
-            return self
-                .credentials_of(&format!("the profile {name:?}"))
-                .map(Some);
+            return self.credentials_of(&format!("the profile {name:?}"));
         }
         if profile.has_external_credentials() {
             return Err(format!(
@@ -226,7 +273,7 @@ impl Settings {
         if self.has("aws_container_credentials_relative_uri")
             || (has_full_uri && self.has("aws_container_authorization_token_file"))
         {
-            return self.credentials_of("this container's role").map(Some);
+            return self.credentials_of("this container's role");
         }
         if has_full_uri {
             let message = "AWS_CONTAINER_CREDENTIALS_FULL_URI needs a token file, as \
@@ -234,11 +281,11 @@ impl Settings {
                  and set AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE to its path";
             return Err(message.to_owned());
         }
-        Ok(None)
+        Ok(Access::Undecided)
     }
 
     /// Describes the credentials from `origin`. Fails if they are an incomplete web identity.
-    fn credentials_of(&self, origin: &str) -> Result<String, String> {
+    fn credentials_of(&self, origin: &str) -> Result<Access, String> {
         if let Some(path) = self.get("aws_web_identity_token_file") {
             // The library would use the machine's role instead, or retry reading the token.
             if !self.has("aws_role_arn") {
@@ -247,8 +294,23 @@ impl Settings {
             File::open(path)
                 .map_err(|error| format!("cannot read {path}, which {origin} names: {error}"))?;
         }
-        Ok(format!("with the credentials of {origin}"))
+        Ok(Access::Decided(format!("with the credentials of {origin}")))
     }
+}
+
+/// The environment variables with `prefix` that are not empty, by their names in lower case.
+fn variables_starting_with(prefix: &str) -> BTreeMap<String, String> {
+    let mut variables = BTreeMap::new();
+    // `env::vars` panics if a variable is not UTF-8.
+    for (name, value) in env::vars_os() {
+        if let (Ok(name), Ok(value)) = (name.into_string(), value.into_string())
+            && name.starts_with(prefix)
+            && !value.is_empty()
+        {
+            variables.insert(name.to_ascii_lowercase(), value);
+        }
+    }
+    variables
 }
 
 /// Warnings about settings of Amazon's tools that are present and have no effect on `location`.
@@ -260,6 +322,7 @@ pub fn ignored_settings(location: &Location) -> Vec<String> {
     let profile = Profile::read();
     let mut warnings = profile.unreadable.clone();
     for (name, instead) in IGNORED {
+        // A variable overrides the profile, and the warning names the one that is in effect.
         let variable = format!("AWS_{}", name.to_ascii_uppercase());
         let (name, value) = match env::var(&variable) {
             Ok(value) => (&*variable, value),
@@ -283,10 +346,13 @@ fn is_usable(name: &str, value: &str) -> bool {
         return Url::parse(value)
             .is_ok_and(|url| ["http", "https"].contains(&url.scheme()) && url.has_host());
     }
-    let is_path = name.ends_with("file");
     // Google's key is a JSON document.
-    name == "google_service_account_key"
-        || !value.contains(char::is_control) && (is_path || value.is_ascii())
+    if name == "google_service_account_key" {
+        return true;
+    }
+
+    let is_path = name.ends_with("file");
+    !value.contains(char::is_control) && (is_path || value.is_ascii())
 }
 
 #[cfg(test)]

@@ -1,22 +1,32 @@
 //! Unary gRPC calls to the ledger service of a Sui full node
 //! (`docs/adr/0009-grpc-over-reqwest.md`).
+//!
+//! A call is one HTTP/2 `POST` request. Each direction carries one Protocol Buffers message after a
+//! 5-byte prefix, and the call's status is in the trailers. There is no generated code: [`field`]
+//! picks values out of a message by their field numbers.
 
 use std::cell::Cell;
+use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
-use http_body_util::{BodyExt as _, Limited};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Collected, Limited};
 use prost::encoding::{self, DecodeContext, WireType};
 use reqwest::header::{CONTENT_TYPE, DATE, HeaderMap, TE};
-use reqwest::{Body, Client};
+use reqwest::{Body, Client, Response};
 use snapshot_file::with_causes;
 use tokio::time::{Instant, sleep, timeout_at};
 use url::{Position, Url};
 
 use super::failure::{ChainFault, Failure, check_age};
-use crate::net::{self, Obstacle};
+use crate::net;
+use crate::obstacle::{Obstacle, Server};
 
 /// The longest answer in bytes. Sui limits objects to 250 KiB.
 const MAX_ANSWER: usize = 4 << 20;
+
+/// The gRPC status of a call that succeeded.
+const OK: u8 = 0;
 
 /// The gRPC status of an object that does not exist.
 pub(super) const NOT_FOUND: u8 = 5;
@@ -74,28 +84,73 @@ impl<'a> FullNode<'a> {
         request: &[u8],
         read: impl Fn(Answer) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        // A longer limit could overflow.
-        let end = Instant::now() + self.timeout.min(Duration::from_secs(u32::MAX.into()));
-        let end = self.deadline.map_or(end, |deadline| deadline.min(end));
-        let mut failure = Failure::from("no answer within the timeout".to_owned());
+        let end = self.end_of_call();
+        let mut last_failure = Failure::from("no answer within the timeout".to_owned());
         for retry in 0..=RETRIES {
             let Ok(answer) = timeout_at(end, self.call_once(method, request)).await else {
                 break;
             };
-            failure = match answer.and_then(&read) {
-                Err(failure) if failure.fault == ChainFault::Unavailable => failure,
-                other => return other,
-            };
-            let pause = net::pause(retry).max(failure.retry_after.unwrap_or_default());
-            if retry == RETRIES || pause >= end.saturating_duration_since(Instant::now()) {
+            match answer.and_then(&read) {
+                Err(failure) if failure.fault == ChainFault::Unavailable => last_failure = failure,
+                result => return result,
+            }
+
+            let pause = net::pause(retry).max(last_failure.retry_after.unwrap_or_default());
+            let time_left = end.saturating_duration_since(Instant::now());
+            if retry == RETRIES || pause >= time_left {
                 break;
             }
             sleep(pause).await;
         }
-        Err(failure)
+        Err(last_failure)
+    }
+
+    /// When a call that starts now must have ended.
+    fn end_of_call(&self) -> Instant {
+        // A longer limit could overflow.
+        let end = Instant::now() + self.timeout.min(Duration::from_secs(u32::MAX.into()));
+        self.deadline.map_or(end, |deadline| deadline.min(end))
     }
 
     async fn call_once(&self, method: &str, request: &[u8]) -> Result<Answer, Failure> {
+        let response = self.post(method, request).await?;
+        self.has_answered.set(true);
+
+        let mut headers = response.headers().clone();
+        let retry_after = net::retry_after(&headers);
+        let date = net::date(&headers, DATE);
+        let with_retry_after = |failure| Failure {
+            retry_after,
+            ..failure
+        };
+        if !response.status().is_success() {
+            return Err(with_retry_after(Failure::of_http(response.status())));
+        }
+
+        let body = self.read_body(response).await?;
+        // The status is in the trailers, or in the headers if the call failed immediately.
+        headers.extend(body.trailers().cloned().unwrap_or_default());
+        let Some(status) = parse_header(&headers, "grpc-status") else {
+            return Err(ChainFault::NoService.because("the answer has no gRPC status"));
+        };
+        if status != OK && status != NOT_FOUND {
+            return Err(with_retry_after(Failure::of_grpc(status)));
+        }
+
+        // Behind a load balancer, each call may reach another node, which may lag.
+        if let Some(time) = parse_header(&headers, "x-sui-timestamp-ms") {
+            check_age(Duration::from_millis(time), date)?;
+        }
+
+        let message = if status == NOT_FOUND {
+            None
+        } else {
+            Some(message_in(&body.to_bytes())?)
+        };
+        Ok(Answer { message, date })
+    }
+
+    async fn post(&self, method: &str, message: &[u8]) -> Result<Response, Failure> {
         let mut url = self.url.clone();
         url.set_path(&format!(
             "{}/sui.rpc.v2.LedgerService/{method}",
@@ -107,72 +162,57 @@ impl<'a> FullNode<'a> {
             .headers(self.headers.clone())
             .header(CONTENT_TYPE, "application/grpc")
             .header(TE, "trailers")
-            .body([&frame_prefix(request)[..], request].concat());
-        let response = request.send().await.map_err(|error| self.explain(error))?;
-        self.has_answered.set(true);
+            .body([&frame_prefix(message)[..], message].concat());
+        request.send().await.map_err(|error| self.explain(error))
+    }
 
-        let mut headers = response.headers().clone();
-        let retry_after = net::retry_after(&headers);
-        let date = net::date(&headers, DATE);
-        let refused = |failure| Failure {
-            retry_after,
-            ..failure
-        };
-        if !response.status().is_success() {
-            return Err(refused(Failure::of_http(response.status())));
-        }
-
+    /// Reads the body and the trailers of `response`.
+    async fn read_body(&self, response: Response) -> Result<Collected<Bytes>, Failure> {
         let body = Limited::new(Body::from(response), MAX_ANSWER)
             .collect()
             .await;
-        let body = body.map_err(|error| match error.downcast::<reqwest::Error>() {
+        body.map_err(|error| match error.downcast::<reqwest::Error>() {
             Ok(error) => self.explain(*error),
             Err(_) => "the answer exceeds the limit of 4 MiB".to_owned().into(),
-        })?;
-
-        // An immediate error has its status in the headers.
-        headers.extend(body.trailers().cloned().unwrap_or_default());
-        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-        let status = match text("grpc-status").and_then(|it| it.parse().ok()) {
-            Some(status @ (0 | NOT_FOUND)) => status,
-            Some(status) => return Err(refused(Failure::of_grpc(status))),
-            None => return Err(ChainFault::NoService.because("the answer has no gRPC status")),
-        };
-        // Behind a load balancer, each call may reach another node.
-        if let Some(time) = text("x-sui-timestamp-ms").and_then(|it| it.parse().ok()) {
-            check_age(Duration::from_millis(time), date)?;
-        }
-
-        if status == NOT_FOUND {
-            return Ok(Answer {
-                message: None,
-                date,
-            });
-        }
-        match body.to_bytes().split_first_chunk() {
-            Some((prefix, message)) if *prefix == frame_prefix(message) => Ok(Answer {
-                message: Some(message.to_vec()),
-                date,
-            }),
-            _ => Err(ChainFault::Other.because("the answer is not one uncompressed gRPC message")),
-        }
+        })
     }
 
+    /// The failure of a connection.
     fn explain(&self, error: reqwest::Error) -> Failure {
         let host = &self.url[Position::BeforeHost..Position::AfterPort];
-        let proxied = Some(self.url.scheme()).filter(|scheme| *scheme == "https");
-        match Obstacle::find(&error, proxied, host, &format!("http://{host}")) {
-            Some(Obstacle(message)) => message.into(),
-            None if error.is_timeout() => ChainFault::Other.because("no answer within the timeout"),
-            // gRPC counts a broken connection as UNAVAILABLE.
-            None if self.has_answered.get() => {
-                ChainFault::Unavailable.because(with_causes(&error.without_url()))
-            }
-            None => ChainFault::Other.because(format!(
-                "{}; check that the endpoint serves gRPC, which needs HTTP/2",
-                with_causes(&error.without_url())
-            )),
+        let uses_proxy = self.url.scheme() == "https";
+        let server = Server {
+            host,
+            plain_url: &format!("http://{host}"),
+            proxied_scheme: uses_proxy.then_some("https"),
+        };
+        if let Some(Obstacle(message)) = Obstacle::find(&error, &server) {
+            return message.into();
         }
+        if error.is_timeout() {
+            return ChainFault::Other.because("no answer within the timeout");
+        }
+
+        let reason = with_causes(&error.without_url());
+        if self.has_answered.get() {
+            // gRPC counts a broken connection as UNAVAILABLE.
+            return ChainFault::Unavailable.because(reason);
+        }
+        ChainFault::Other.because(format!(
+            "{reason}; check that the endpoint serves gRPC, which needs HTTP/2"
+        ))
+    }
+}
+
+fn parse_header<T: FromStr>(headers: &HeaderMap, name: &str) -> Option<T> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
+/// The message in the `body` of an answer, without its prefix.
+fn message_in(body: &[u8]) -> Result<Vec<u8>, Failure> {
+    match body.split_first_chunk() {
+        Some((prefix, message)) if *prefix == frame_prefix(message) => Ok(message.to_vec()),
+        _ => Err(ChainFault::Other.because("the answer is not one uncompressed gRPC message")),
     }
 }
 
@@ -184,12 +224,19 @@ fn frame_prefix(message: &[u8]) -> [u8; 5] {
 
 /// Encodes a `GetObjectRequest` for the fields `paths` of an object.
 pub(super) fn object_request(id: &str, paths: &[&str]) -> Vec<u8> {
-    let (mut request, mut mask) = (Vec::new(), Vec::new());
+    // The field numbers in a `FieldMask`, and in the request.
+    const PATHS: u32 = 1;
+    const OBJECT_ID: u32 = 1;
+    const READ_MASK: u32 = 3;
+
+    let mut mask = Vec::new();
     for path in paths {
-        encoding::string::encode(1, &(*path).to_owned(), &mut mask);
+        encoding::string::encode(PATHS, &(*path).to_owned(), &mut mask);
     }
-    encoding::string::encode(1, &id.to_owned(), &mut request);
-    encoding::bytes::encode(3, &mask, &mut request);
+
+    let mut request = Vec::new();
+    encoding::string::encode(OBJECT_ID, &id.to_owned(), &mut request);
+    encoding::bytes::encode(READ_MASK, &mask, &mut request);
     request
 }
 
@@ -200,13 +247,17 @@ pub(super) fn fields(mut message: &[u8], number: u32) -> Result<Vec<&[u8]>, Stri
     let mut values = Vec::new();
     while !message.is_empty() {
         let (found, wire_type) = encoding::decode_key(&mut message).map_err(invalid)?;
+
+        // The value is the bytes that skipping the field consumes.
         let start = message;
         encoding::skip_field(wire_type, found, &mut message, DecodeContext::default())
             .map_err(invalid)?;
         let mut value = &start[..start.len() - message.len()];
         if wire_type == WireType::LengthDelimited {
+            // Skip the length.
             encoding::decode_varint(&mut value).map_err(invalid)?;
         }
+
         if found == number {
             values.push(value);
         }
@@ -214,7 +265,7 @@ pub(super) fn fields(mut message: &[u8], number: u32) -> Result<Vec<&[u8]>, Stri
     Ok(values)
 }
 
-/// The value at `path` in nested messages.
+/// The value at `path` in nested messages. If a field is repeated, its last value counts.
 pub(super) fn field<'a>(message: &'a [u8], path: &[u32]) -> Result<&'a [u8], String> {
     path.iter().try_fold(message, |message, number| {
         fields(message, *number)?

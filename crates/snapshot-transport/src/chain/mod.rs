@@ -1,4 +1,12 @@
 //! Reads the certified snapshots of a Walrus network from Sui full nodes (`docs/chain.md`).
+//!
+//! The full nodes are asked in order, until one answers all of these calls:
+//!
+//! 1. Its service information shows that it belongs to the right chain and does not lag.
+//! 2. The network's *system object* names the contract's package and the inner state.
+//! 3. The package shows whether the contract has a *snapshot state*, which lists the certified
+//!    snapshots. If so, that object is read.
+//! 4. The *inner state* has the current epoch and the number of shards.
 
 mod failure;
 mod grpc;
@@ -100,27 +108,24 @@ impl Chain {
     pub fn new(network: Network, endpoints: &[String]) -> Result<Self, ChainError> {
         let mut texts: Vec<&str> = endpoints.iter().map(String::as_str).collect();
         if texts.is_empty() {
-            texts.push(
-                public(network)
-                    .ok_or(ChainError::NoEndpoint(network))?
-                    .full_node,
-            );
+            let public = public(network).ok_or(ChainError::NoEndpoint(network))?;
+            texts.push(public.full_node);
         }
-        let parse = |(index, text): (usize, &&str)| {
-            let url = Url::parse(text)
-                .ok()
-                .filter(|url| matches!(url.scheme(), "http" | "https"));
-            url.ok_or(ChainError::Endpoint(index + 1))
-        };
+
+        let mut urls = Vec::new();
+        for (index, text) in texts.into_iter().enumerate() {
+            match Url::parse(text) {
+                Ok(url) if matches!(url.scheme(), "http" | "https") => urls.push(url),
+                // The error has only the number, because the text may contain a token.
+                _ => return Err(ChainError::Endpoint(index + 1)),
+            }
+        }
+
         Ok(Self {
             network,
             timeout: Duration::from_secs(20),
             deadline: None,
-            endpoints: texts
-                .iter()
-                .enumerate()
-                .map(parse)
-                .collect::<Result<_, _>>()?,
+            endpoints: urls,
             headers: HeaderMap::new(),
         })
     }
@@ -147,11 +152,8 @@ impl Chain {
         }
         let name = HeaderName::try_from(name).map_err(|_| ChainError::Header)?;
         let value = HeaderValue::try_from(unquoted(value)).map_err(|_| ChainError::Header)?;
-        let first = self.endpoints.first();
-        if PUBLIC_NETWORKS
-            .iter()
-            .all(|it| Url::parse(it.full_node).ok().as_ref() != first)
-        {
+
+        if !self.endpoints.first().is_some_and(is_public_full_node) {
             self.headers.append(name, value);
         }
         Ok(())
@@ -200,7 +202,7 @@ impl Chain {
         let mut causes = String::new();
         let mut headers = self.headers.clone();
         for (url, host) in self.endpoints.iter().zip(self.hosts()) {
-            // Only the first endpoint gets the headers.
+            // Only the first endpoint gets the headers: `take` leaves none for the others.
             let headers = std::mem::take(&mut headers);
             let reading = self.read_endpoint(url, &headers);
             match runtime.block_on(net::wait(reading, || progress.check()))? {
@@ -222,29 +224,30 @@ impl Chain {
     async fn read_endpoint(&self, url: &Url, headers: &HeaderMap) -> Result<ChainState, Failure> {
         let mut root = url.clone();
         root.set_path("/");
-        match self.read_from(url, headers).await {
-            Err(first) if root != *url && first.fault == ChainFault::NoService => {
-                self.read_from(&root, headers).await
-            }
-            Err(first) if root != *url && first.fault == ChainFault::Denied => {
-                self.read_from(&root, headers).await.or(Err(first))
-            }
-            read => read,
+        let failure = match self.read_from(url, headers).await {
+            Err(failure) if root != *url => failure,
+            result => return result,
+        };
+
+        match failure.fault {
+            ChainFault::NoService => self.read_from(&root, headers).await,
+            // If both fail, the rejected token is the more useful error.
+            ChainFault::Denied => self.read_from(&root, headers).await.or(Err(failure)),
+            _ => Err(failure),
         }
     }
 
     async fn read_from(&self, url: &Url, headers: &HeaderMap) -> Result<ChainState, Failure> {
         let node = &FullNode::new(url, headers, self.timeout, self.deadline.map(Into::into))?;
-        node.call("GetServiceInfo", &[], |it| self.check_service(it))
+        node.call("GetServiceInfo", &[], |answer| self.check_service(answer))
             .await?;
-        // A migration of the contract moves the inner state, so the system object is read once
-        // more.
+
+        // A migration of the contract moves the inner state. If that happens between the calls, the
+        // inner state is missing, and everything is read once more.
         for _ in 0..2 {
             let system = read_system(node, *self.network.system_object()).await?;
             let snapshots = read_snapshots(node, &system).await?;
-            if let Some(object) = object(node, system.inner_state_id(), &["contents"]).await? {
-                let inner = InnerState::decode(&system, field(&object, CONTENTS)?)
-                    .map_err(|error| error.to_string())?;
+            if let Some(inner) = read_inner_state(node, &system).await? {
                 return Ok(ChainState {
                     epoch: inner.epoch,
                     shards: inner.shards,
@@ -266,19 +269,34 @@ impl Chain {
                 self.network
             )));
         }
+
         let seconds = prost::encoding::decode_varint(&mut field(&info, CHECKPOINT_SECONDS)?)
             .map_err(|error| error.to_string())?;
         check_age(Duration::from_secs(seconds), answer.date)
     }
 }
 
+/// Removes whitespace and one pair of quotes around `text`.
 fn unquoted(text: &str) -> &str {
     let text = text.trim();
-    let inside = |quote: char| {
-        let inside = text.strip_prefix(quote)?.strip_suffix(quote)?;
-        (!inside.contains(quote)).then_some(inside)
-    };
-    inside('"').or_else(|| inside('\'')).unwrap_or(text).trim()
+    for quote in ['"', '\''] {
+        let inside = text
+            .strip_prefix(quote)
+            .and_then(|rest| rest.strip_suffix(quote));
+        // In `"name": "value"`, the outer quotes are not a pair.
+        if let Some(inside) = inside
+            && !inside.contains(quote)
+        {
+            return inside.trim();
+        }
+    }
+    text
+}
+
+fn is_public_full_node(url: &Url) -> bool {
+    PUBLIC_NETWORKS
+        .iter()
+        .any(|public| Url::parse(public.full_node).is_ok_and(|full_node| full_node == *url))
 }
 
 fn public(network: Network) -> Option<&'static PublicNetwork> {
@@ -286,6 +304,8 @@ fn public(network: Network) -> Option<&'static PublicNetwork> {
         .iter()
         .find(|public| public.network == network)
 }
+
+// A path has one Protocol Buffers field number for each level of nested messages.
 
 // The paths of fields in a `GetServiceInfoResponse`.
 const CHAIN_ID: &[u32] = &[1];
@@ -302,13 +322,16 @@ const ORIGIN_MODULE: &[u32] = &[1];
 const ORIGIN_TYPE: &[u32] = &[2];
 const ORIGIN_PACKAGE: &[u32] = &[3];
 
-async fn object(
+/// Requests the fields `paths` of an object, and returns the encoded `GetObjectResponse`. `None` if
+/// the object does not exist.
+async fn get_object(
     node: &FullNode<'_>,
     id: ObjectId,
     paths: &[&str],
 ) -> Result<Option<Vec<u8>>, Failure> {
     let request = object_request(&id.to_string(), paths);
-    node.call("GetObject", &request, |it| Ok(it.message)).await
+    node.call("GetObject", &request, |answer| Ok(answer.message))
+        .await
 }
 
 fn missing(what: &str) -> Failure {
@@ -316,7 +339,7 @@ fn missing(what: &str) -> Failure {
 }
 
 async fn read_system(node: &FullNode<'_>, id: ObjectId) -> Result<System, Failure> {
-    let object = object(node, id, &["object_type", "contents"]).await?;
+    let object = get_object(node, id, &["object_type", "contents"]).await?;
     let object = object.ok_or_else(|| missing(&format!("system object {id}")))?;
     if !field(&object, OBJECT_TYPE)?.ends_with(b"::system::System") {
         return Err(format!("{id} is not the system object of a Walrus network").into());
@@ -324,25 +347,40 @@ async fn read_system(node: &FullNode<'_>, id: ObjectId) -> Result<System, Failur
     System::decode(id, field(&object, CONTENTS)?).map_err(|error| error.to_string().into())
 }
 
+/// Reads the inner state; `None` if it is not where `system` says.
+async fn read_inner_state(
+    node: &FullNode<'_>,
+    system: &System,
+) -> Result<Option<InnerState>, Failure> {
+    let Some(object) = get_object(node, system.inner_state_id(), &["contents"]).await? else {
+        return Ok(None);
+    };
+    let inner = InnerState::decode(system, field(&object, CONTENTS)?);
+    Ok(Some(inner.map_err(|error| error.to_string())?))
+}
+
 /// Reads the snapshot state; `None` if the contract does not define it.
 async fn read_snapshots(
     node: &FullNode<'_>,
     system: &System,
 ) -> Result<Option<SnapshotState>, Failure> {
-    let package = object(node, system.package_id, &["package.type_origins"]).await?;
+    let package = get_object(node, system.package_id, &["package.type_origins"]).await?;
     let package = package.ok_or_else(|| missing("package of the contract"))?;
     let Some(key_package) = package_of_key(field(&package, PACKAGE)?)? else {
         return Ok(None);
     };
 
     let id = system.snapshot_state_id(&key_package);
-    let object = object(node, id, &["contents"]).await?;
+    let object = get_object(node, id, &["contents"]).await?;
     let object = object.ok_or_else(|| missing("snapshot state"))?;
     let state = SnapshotState::decode(id, field(&object, CONTENTS)?);
     Ok(Some(state.map_err(|error| error.to_string())?))
 }
 
 /// The version of the contract that introduced the key of the snapshot state, if any did.
+///
+/// The snapshot state is a dynamic field, whose object ID is derived from the type of its key. That
+/// type is named after the package that first defined it.
 fn package_of_key(package: &[u8]) -> Result<Option<ObjectId>, Failure> {
     let origins = fields(package, TYPE_ORIGINS)?;
     if origins.is_empty() {

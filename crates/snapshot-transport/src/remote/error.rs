@@ -31,8 +31,10 @@ impl Asked {
 
     /// The error of a source that answered with something else.
     pub(super) fn answered(&self, got: impl Into<String>) -> SourceError {
-        let (asked, got) = (self.clone(), got.into());
-        SourceError::Answer { asked, got }
+        SourceError::Answer {
+            asked: self.clone(),
+            got: got.into(),
+        }
     }
 }
 

@@ -1,5 +1,13 @@
 //! Reads from a web server or an aggregator of Walrus, and copes with what proxies and caches do to
 //! answers.
+//!
+//! A request passes through these layers, from the top:
+//!
+//! 1. `get` asks for the entire file if a range does not work, and decompresses the answer.
+//! 2. `send_to_aggregator` and `send_for_catalog` add the rules for blobs and for the catalog.
+//! 3. `send` chooses which cached copies are acceptable.
+//! 4. `send_as` follows redirects, and keeps the URL's secrets from other hosts.
+//! 5. `send_once` sends one request.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -12,14 +20,16 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 use url::{Position, Url};
 
-use super::answer::{Encoding, Part, Stream};
+use super::aggregator::is_blob;
+use super::answer::{Body, Encoding, Stream};
 use super::cache::{self, Freshness};
 use super::error::{Asked, SourceError};
 use super::range::part_in;
-use super::{Role, is_blob};
+use super::role::Role;
 use crate::catalog::CATALOG;
 use crate::location::{Location, is_authenticated};
-use crate::net::{self, Obstacle};
+use crate::net;
+use crate::obstacle::{Obstacle, PROXY_PASSWORD, Server};
 use crate::secrets::Secrets;
 
 /// How long an aggregator may take to start its answer. Behind a cold cache, it first rebuilds the
@@ -47,16 +57,17 @@ pub(crate) struct Http {
     role: Role,
     /// Which copies of a snapshot are accepted.
     freshness: Cell<Freshness>,
-    /// Whether an answer is believed because of its channel, which no redirect may then weaken.
+    /// Whether answers are trusted only because they come over TLS or loopback, as a peer's are. No
+    /// redirect may then lead to a URL without that protection.
     is_believed: bool,
     /// The URL that last sent the catalog, if a redirect led there.
     redirected_catalog: RefCell<Option<Url>>,
     /// The longest range that is requested, in bytes. It shrinks to fit an aggregator's
     /// `--max-blob-size`.
     max_range: Cell<u64>,
-    /// The blob that an aggregator last sent. Requests for another blob take turns, because each
-    /// would fill a cold cache.
-    warm: Mutex<String>,
+    /// The name of the blob that an aggregator last sent, and therefore has in its cache. Requests
+    /// for another blob are sent one at a time, because each would make it rebuild that blob.
+    cached_blob: Mutex<String>,
 }
 
 impl Http {
@@ -80,7 +91,7 @@ impl Http {
             is_believed,
             redirected_catalog: RefCell::default(),
             max_range: Cell::new(u64::MAX),
-            warm: Mutex::default(),
+            cached_blob: Mutex::default(),
         })
     }
 
@@ -107,52 +118,64 @@ impl Http {
     }
 
     /// Asks for a file, or a part of it. The answer may have only the start of the part.
-    pub(super) async fn get(&self, asked: &Asked) -> Result<(Part, Stream), SourceError> {
+    pub(super) async fn get(&self, asked: Asked) -> Result<Body, SourceError> {
+        let mut response = self.send_for_file(&asked).await?;
+        if let Some(advice) = self.advice_on_setup(&mut response).await {
+            return Err(SourceError::Unreachable(advice));
+        }
+
+        // A range of a compressed file cannot be decompressed. If the range is at the start of the
+        // file, the entire file serves as well.
+        let mut encoding = Encoding::of(&asked, &response)?;
+        if encoding.is_some() && response.status() == StatusCode::PARTIAL_CONTENT {
+            if asked.bytes.as_ref().is_some_and(|range| range.start > 0) {
+                return Err(SourceError::NoRanges(asked));
+            }
+            response = self.send(&asked, None).await?;
+            encoding = Encoding::of(&asked, &response)?;
+        }
+
+        let part = part_in(&response, &asked, encoding.is_some())?;
+        let silence = if is_blob(&asked.name) {
+            AGGREGATOR_SILENCE
+        } else {
+            net::SILENCE
+        };
+        let mut stream = stream_of(response, silence);
+        if let Some(encoding) = encoding {
+            stream = encoding.decode(stream).await;
+        }
+        Ok(Body {
+            asked,
+            part,
+            stream,
+        })
+    }
+
+    /// Sends the request that suits the kind of file.
+    async fn send_for_file(&self, asked: &Asked) -> Result<Response, SourceError> {
         let wanted = asked.bytes.as_ref();
-        let is_beginning = wanted.is_some_and(|range| range.start == 0);
-        let mut response = if is_blob(&asked.name) {
+        let response = if is_blob(&asked.name) {
             self.send_to_aggregator(asked).await?
         } else if asked.name == CATALOG {
             self.send_for_catalog(asked).await?
         } else {
             self.send(asked, wanted).await?
         };
-        // Some servers refuse a range that ends behind the end of the file. Such a file is short,
-        // so all of it is asked for.
-        if is_beginning && response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
-            response = self.send(asked, None).await?;
-        }
-        if let Some(advice) = self.advice_on_setup(&mut response).await {
-            return Err(SourceError::Unreachable(advice));
-        }
 
-        let mut encoding = Encoding::of(asked, &response)?;
-        // A part of a compressed file cannot be decompressed without the beginning.
-        if encoding.is_some() && response.status() == StatusCode::PARTIAL_CONTENT {
-            if wanted.is_some_and(|range| range.start > 0) {
-                return Err(SourceError::NoRanges(asked.clone()));
-            }
-            response = self.send(asked, None).await?;
-            encoding = Encoding::of(asked, &response)?;
+        // Some servers reject a range that extends past the end of the file. If the range starts at
+        // 0, the file is short, so all of it is requested.
+        let starts_at_zero = wanted.is_some_and(|range| range.start == 0);
+        if starts_at_zero && response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
+            return self.send(asked, None).await;
         }
-
-        let part = part_in(&response, asked, encoding.is_some())?;
-        let silence = if is_blob(&asked.name) {
-            AGGREGATOR_SILENCE
-        } else {
-            net::SILENCE
-        };
-        let mut stream = body(response, silence);
-        if let Some(encoding) = encoding {
-            stream = encoding.decode(stream).await;
-        }
-        Ok((part, stream))
+        Ok(response)
     }
 
     /// What to correct, if `response` shows that the URL's scheme or the proxy's setting is wrong.
     async fn advice_on_setup(&self, response: &mut Response) -> Option<String> {
         if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
-            return Some(net::PROXY_PASSWORD.to_owned());
+            return Some(PROXY_PASSWORD.to_owned());
         }
         let may_expect_tls =
             response.status() == StatusCode::BAD_REQUEST && self.base.scheme() == "http";
@@ -189,9 +212,15 @@ impl Http {
     /// Asks for a blob, and for ever shorter ranges while the aggregator answers that they are too
     /// large.
     async fn send_to_aggregator(&self, asked: &Asked) -> Result<Response, SourceError> {
-        // The lock is held only while the blob is not yet in the aggregator's cache.
-        let warm = self.warm.lock().await;
-        let mut warming = (*warm != asked.name).then_some(warm);
+        // The lock is held only if the blob is not yet in the aggregator's cache.
+        let cached_blob = self.cached_blob.lock().await;
+        let mut held_lock = if *cached_blob == asked.name {
+            drop(cached_blob);
+            None
+        } else {
+            Some(cached_blob)
+        };
+
         loop {
             let wanted = asked.bytes.as_ref().map(|range| {
                 let limit = range.start.saturating_add(self.max_range.get());
@@ -199,9 +228,9 @@ impl Http {
             });
             let mut response = self.send(asked, wanted.as_ref()).await?;
             if response.status().is_success()
-                && let Some(warm) = &mut warming
+                && let Some(cached_blob) = &mut held_lock
             {
-                warm.clone_from(&asked.name);
+                cached_blob.clone_from(&asked.name);
             }
 
             let is_too_large = response.status().is_client_error()
@@ -209,6 +238,7 @@ impl Http {
             if !is_too_large {
                 return Ok(response);
             }
+
             let half = wanted.map_or(0, |range| (range.end - range.start) / 2);
             if half < MIN_RANGE {
                 return Err(
@@ -219,6 +249,8 @@ impl Http {
         }
     }
 
+    /// Sends a request for the range `wanted`, or for the entire file. It may differ from the range
+    /// in `asked`, which error messages name.
     async fn send(
         &self,
         asked: &Asked,
@@ -293,33 +325,46 @@ impl Http {
         let Ok(response) = timeout(patience, request.send()).await else {
             return Err(SourceError::Silent(asked.clone()));
         };
-        response.map_err(|error| {
-            let host = &url[Position::BeforeHost..Position::AfterPort];
-            match Obstacle::find(&error, Some(url.scheme()), host, &self.plain) {
-                Some(Obstacle(message)) => SourceError::Unreachable(message),
-                None => SourceError::network(asked, error.without_url().into()),
-            }
-        })
+        response.map_err(|error| self.explain(url, asked, error))
+    }
+
+    /// The error for a request to `url` that got no answer.
+    fn explain(&self, url: &Url, asked: &Asked, error: reqwest::Error) -> SourceError {
+        let server = Server {
+            host: &url[Position::BeforeHost..Position::AfterPort],
+            plain_url: &self.plain,
+            proxied_scheme: Some(url.scheme()),
+        };
+        match Obstacle::find(&error, &server) {
+            Some(Obstacle(message)) => SourceError::Unreachable(message),
+            None => SourceError::network(asked, error.without_url().into()),
+        }
     }
 
     /// Whether `url` is on the mirror's own server.
     fn is_own(&self, url: &Url) -> bool {
         let base = &self.base;
         let is_upgrade =
-            (base.scheme(), url.scheme()) == ("http", "https") && url.host() == base.host();
+            base.scheme() == "http" && url.scheme() == "https" && url.host() == base.host();
         is_upgrade || url.origin() == base.origin()
     }
 
     /// Whether the path of `url` would give another host a value of the mirror's query, as the URL
     /// of a login page can.
     fn reveals_secret(&self, url: &Url) -> bool {
+        if self.is_own(url) {
+            return false;
+        }
+
         let mut tokens = Secrets::default();
         tokens.add(&format!("?{}", self.base.query().unwrap_or_default()));
-        // A short value, such as `testnet`, can be in a path by chance.
-        for (_, value) in self.base.query_pairs().filter(|(_, it)| it.len() >= 8) {
-            tokens.add(&value);
+        for (_, value) in self.base.query_pairs() {
+            // A short value, such as `testnet`, can be in a path by chance.
+            if value.len() >= 8 {
+                tokens.add(&value);
+            }
         }
-        !self.is_own(url) && tokens.are_in(url.path())
+        tokens.are_in(url.path())
     }
 
     /// The target of a redirect. Only the mirror's own server gets the password and the query of
@@ -331,30 +376,44 @@ impl Http {
         let location = response.headers().get(LOCATION)?.to_str().ok()?;
         let mut next = from.join(location).ok()?;
 
-        let base = &self.base;
         if self.is_own(&next) {
-            next.set_username(base.username()).ok()?;
-            next.set_password(base.password()).ok()?;
-        } else if let Some((ours, query)) = base.query().zip(next.query()) {
-            // Servers often append the query of the request to the new location, or embed the
-            // request's URL in a parameter.
-            let secrets = Secrets::of(base);
-            let mut pairs: Vec<&str> = query.split('&').collect();
-            pairs.retain(|pair| !ours.split('&').any(|it| it == *pair) && !secrets.are_in(pair));
-            let query = pairs.join("&");
-            next.set_query(Some(&*query).filter(|it| !it.is_empty()));
+            next.set_username(self.base.username()).ok()?;
+            next.set_password(self.base.password()).ok()?;
+        } else {
+            self.remove_secrets_from_query(&mut next);
         }
-        ["http", "https"].contains(&next.scheme()).then_some(next)
+        matches!(next.scheme(), "http" | "https").then_some(next)
+    }
+
+    /// Removes the parameters that repeat the mirror's query. Servers often append the query of the
+    /// request to a redirect's target, or embed the request's URL in a parameter.
+    fn remove_secrets_from_query(&self, target: &mut Url) {
+        let (Some(own_query), Some(target_query)) = (self.base.query(), target.query()) else {
+            return;
+        };
+
+        let secrets = Secrets::of(&self.base);
+        let is_copied = |pair: &str| own_query.split('&').any(|own_pair| own_pair == pair);
+        let harmless: Vec<&str> = target_query
+            .split('&')
+            .filter(|pair| !is_copied(pair) && !secrets.are_in(pair))
+            .collect();
+
+        let query = harmless.join("&");
+        if query.is_empty() {
+            target.set_query(None);
+        } else {
+            target.set_query(Some(&query));
+        }
     }
 }
 
 /// The body of `response`, which fails after `silence` without a byte.
-fn body(response: Response, silence: Duration) -> Stream {
+fn stream_of(response: Response, silence: Duration) -> Stream {
     let pieces = stream::try_unfold(response, move |mut response| async move {
-        let piece = timeout(silence, response.chunk()).await?;
-        Ok(piece
-            .map_err(reqwest::Error::without_url)?
-            .map(|it| (it, response)))
+        let received = timeout(silence, response.chunk()).await?;
+        let piece = received.map_err(reqwest::Error::without_url)?;
+        Ok(piece.map(|piece| (piece, response)))
     });
     pieces.boxed()
 }
@@ -369,7 +428,7 @@ async fn mentions(response: &mut Response, word: &[u8]) -> bool {
             page.extend(piece);
         }
     };
-    // The part that has arrived counts.
+    // After a timeout, the part that was received is searched.
     let _ = timeout(net::SILENCE, read).await;
     page.windows(word.len()).any(|it| it == word)
 }

@@ -1,15 +1,18 @@
 //! Reads a file or a range of it from any kind of [`Location`], as a stream. Retries and proofs are
 //! the caller's part.
 
+mod aggregator;
 mod answer;
 mod cache;
 mod error;
 mod http;
 mod range;
+mod role;
+mod text;
 
 use std::fs::{self, File};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -17,10 +20,13 @@ use object_store::GetOptions;
 use snapshot_format::BlobId;
 use tokio::time::timeout;
 
+pub(crate) use self::aggregator::{blob_name, is_blob};
+pub(crate) use self::answer::Body;
 use self::answer::Part;
-pub(crate) use self::answer::{Body, refuse_text, words};
 pub use self::error::{Asked, SourceError};
 use self::http::Http;
+pub(crate) use self::role::Role;
+pub(crate) use self::text::{refuse_text, words};
 use crate::bucket::{Bucket, is_absent, is_transient};
 use crate::location::{Location, explain_missing_directory};
 use crate::net;
@@ -32,28 +38,7 @@ const PIECE: usize = 256 << 10;
 /// is tried again.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The path of an aggregator's blobs.
-const BLOBS: &str = "v1/blobs/";
-
-/// The name of a blob at an aggregator.
-pub(crate) fn blob_name(blob_id: BlobId) -> String {
-    format!("{BLOBS}{blob_id}")
-}
-
-/// Whether `name` is a blob at an aggregator, whose URL need not start with `walrus+`.
-pub(crate) fn is_blob(name: &str) -> bool {
-    name.starts_with(BLOBS)
-}
-
-/// What a source is asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
-    /// Files that are verified afterwards. Several mirrors share one thread.
-    Mirror,
-    /// Only its catalog, which nothing verifies. Each peer is read on a thread of the caller.
-    Peer,
-}
-
+/// An open source.
 pub(crate) enum Remote {
     Directory(PathBuf),
     Http(Http),
@@ -75,8 +60,9 @@ impl Remote {
             Location::Http(url) => Self::Http(Http::new(location, url, role)?),
             Location::Walrus(url) => Self::Walrus(Http::new(location, url, role)?),
             Location::Bucket(url) => {
-                let bucket = Bucket::open(url, 0).map_err(|error| SourceError::Open(error.into()));
-                Self::Bucket(Box::new(bucket?))
+                let bucket =
+                    Bucket::open(url, 0).map_err(|error| SourceError::Open(error.into()))?;
+                Self::Bucket(Box::new(bucket))
             }
         })
     }
@@ -129,7 +115,9 @@ impl Remote {
             refuse_text(name, &bytes)?;
             Ok(bytes)
         };
-        (timeout(ANSWER_TIMEOUT, read).await).unwrap_or(Err(SourceError::Slow))
+        timeout(ANSWER_TIMEOUT, read)
+            .await
+            .unwrap_or(Err(SourceError::Slow))
     }
 
     /// Reads a file, or `range` of it. The answer ends where the file does, even if the range is
@@ -143,52 +131,62 @@ impl Remote {
             name: name.to_owned(),
             bytes: range,
         };
-        let (part, stream) = match self {
-            Self::Http(http) | Self::Walrus(http) => http.get(&asked).await?,
-            Self::Directory(root) => {
-                let path = root.join(name);
-                let metadata = fs::metadata(&path).map_err(SourceError::io(&asked))?;
-                // Opening a pipe blocks until somebody writes to it.
-                if !metadata.is_file() {
-                    return Err(SourceError::Absent(asked));
-                }
-                let file = File::open(path).map_err(SourceError::io(&asked))?;
-                let length = metadata.len();
-                let wanted = asked.bytes.clone().unwrap_or(0..length);
-                let range = wanted.start.min(length)..wanted.end.min(length);
-                let pieces = net::pieces(file, range.clone(), PIECE);
-                let stream = stream::iter(pieces.map(|piece| piece.map_err(Into::into)));
-                (Part::of(range, Some(length)), stream.boxed())
-            }
-            Self::Bucket(bucket) => {
-                let options = GetOptions::new().with_range(asked.bytes.clone());
-                let path = bucket.path(name);
-                let got = bucket
-                    .call(async |store| store.get_opts(&path, options.clone()).await)
-                    .await;
-                let got = got.map_err(|error| of_bucket(bucket, &asked, &error))?;
-                let part = Part::of(got.range.clone(), Some(got.meta.size));
-                let stream = got.into_stream().map(|piece| piece.map_err(Into::into));
-                (part, stream.boxed())
-            }
-        };
-        let body = Body {
-            asked,
-            part,
-            stream,
-        };
         match self {
-            Self::Directory(_) => Ok(body),
-            // The endpoint of a bucket may be that of a web console.
-            Self::Bucket(bucket) => body.refuse_page(|words| bucket.hide(&words)).await,
-            _ => body.refuse_page(|words| words).await,
+            Self::Http(http) | Self::Walrus(http) => {
+                let body = http.get(asked).await?;
+                body.refuse_page(|words| words).await
+            }
+            Self::Directory(root) => get_from_directory(root, asked),
+            Self::Bucket(bucket) => {
+                let body = get_from_bucket(bucket, asked).await?;
+                // The endpoint of a bucket may be a web console by mistake.
+                body.refuse_page(|words| bucket.hide(&words)).await
+            }
         }
     }
 }
 
-fn of_bucket(bucket: &Bucket, asked: &Asked, error: &object_store::Error) -> SourceError {
+fn get_from_directory(root: &Path, asked: Asked) -> Result<Body, SourceError> {
+    let path = root.join(&asked.name);
+    let metadata = fs::metadata(&path).map_err(SourceError::io(&asked))?;
+    // Opening a pipe blocks until another process writes to it.
+    if !metadata.is_file() {
+        return Err(SourceError::Absent(asked));
+    }
+    let file = File::open(path).map_err(SourceError::io(&asked))?;
+
+    let length = metadata.len();
+    let wanted = asked.bytes.clone().unwrap_or(0..length);
+    let range = wanted.start.min(length)..wanted.end.min(length);
+    let pieces = net::pieces(file, range.clone(), PIECE).map(|piece| piece.map_err(Into::into));
+    Ok(Body {
+        asked,
+        part: Part::of(range, Some(length)),
+        stream: stream::iter(pieces).boxed(),
+    })
+}
+
+async fn get_from_bucket(bucket: &Bucket, asked: Asked) -> Result<Body, SourceError> {
+    let options = GetOptions::new().with_range(asked.bytes.clone());
+    let path = bucket.path(&asked.name);
+    let object = bucket
+        .call(async |store| store.get_opts(&path, options.clone()).await)
+        .await
+        .map_err(|error| bucket_error(bucket, &asked, &error))?;
+
+    let part = Part::of(object.range.clone(), Some(object.meta.size));
+    let pieces = object.into_stream().map(|piece| piece.map_err(Into::into));
+    Ok(Body {
+        asked,
+        part,
+        stream: pieces.boxed(),
+    })
+}
+
+fn bucket_error(bucket: &Bucket, asked: &Asked, error: &object_store::Error) -> SourceError {
     use object_store::Error::{PermissionDenied, Unauthenticated};
-    let (asked, reason) = (asked.clone(), bucket.explain(error));
+    let asked = asked.clone();
+    let reason = bucket.explain(error);
     match error {
         error if is_absent(error) => SourceError::Absent(asked),
         // The refusal may be about this file alone.

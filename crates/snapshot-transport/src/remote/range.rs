@@ -5,7 +5,7 @@ use std::ops::Range;
 use reqwest::header::CONTENT_RANGE;
 use reqwest::{Response, StatusCode};
 
-use super::answer::Part;
+use super::answer::{Part, UNKNOWN_END};
 use super::error::{Asked, SourceError};
 use crate::net::retry_after;
 
@@ -15,61 +15,93 @@ pub(super) fn part_in(
     asked: &Asked,
     is_compressed: bool,
 ) -> Result<Part, SourceError> {
-    let status = response.status();
-    let is_partial = match status {
-        StatusCode::OK => false,
-        StatusCode::PARTIAL_CONTENT if asked.bytes.is_some() => true,
-        StatusCode::NOT_FOUND | StatusCode::GONE => return Err(SourceError::Absent(asked.clone())),
-        _ => {
-            return Err(SourceError::Status {
-                asked: asked.clone(),
-                status: status.as_u16(),
-                retry_after: retry_after(response.headers()),
-            });
-        }
+    check_status(response, asked)?;
+    let body_length = if is_compressed {
+        None
+    } else {
+        response.content_length()
     };
-    let sent = response.content_length().filter(|_| !is_compressed);
+    let body_end = body_length.unwrap_or(UNKNOWN_END);
     let Some(wanted) = &asked.bytes else {
-        return Ok(Part::of(0..sent.unwrap_or(u64::MAX), sent));
+        return Ok(Part::of(0..body_end, body_length));
     };
 
-    let header = response.headers().get(CONTENT_RANGE);
-    let header = header.and_then(|value| value.to_str().ok()).unwrap_or("");
-    let other_range = || asked.answered(format!("the range {header:?}"));
-    match content_range(header) {
-        // Some servers send a part of a file with the status of a whole one: the length tells which
-        // it is.
-        Some((got, length)) if is_partial || sent.is_none() || sent != length => {
-            let lengths_agree = sent.is_none_or(|sent| sent == got.end - got.start);
-            if !lengths_agree || !got.contains(&wanted.start) {
-                return Err(other_range());
-            }
-            // A cache may send the whole block that contains the range, or end where that block
-            // does.
-            Ok(Part {
-                before: wanted.start - got.start,
-                range: wanted.start..wanted.end.min(got.end),
-                length,
-            })
-        }
-        None if is_partial => Err(other_range()),
-        // The source sends the whole file, of which the rest is not read.
-        _ if wanted.start == 0 => Ok(Part::of(0..sent.unwrap_or(u64::MAX).min(wanted.end), sent)),
-        _ => Err(SourceError::NoRanges(asked.clone())),
+    if let Some(part) = part_by_content_range(response, asked, wanted, body_length)? {
+        return Ok(part);
+    }
+
+    // The server ignored the range, and sends the entire file. Only its start is of use.
+    if wanted.start > 0 {
+        return Err(SourceError::NoRanges(asked.clone()));
+    }
+    Ok(Part::of(0..body_end.min(wanted.end), body_length))
+}
+
+/// Fails unless the status is 200, or 206 in answer to a range request.
+fn check_status(response: &Response, asked: &Asked) -> Result<(), SourceError> {
+    match response.status() {
+        StatusCode::OK => Ok(()),
+        StatusCode::PARTIAL_CONTENT if asked.bytes.is_some() => Ok(()),
+        StatusCode::NOT_FOUND | StatusCode::GONE => Err(SourceError::Absent(asked.clone())),
+        status => Err(SourceError::Status {
+            asked: asked.clone(),
+            status: status.as_u16(),
+            retry_after: retry_after(response.headers()),
+        }),
     }
 }
 
-/// Reads `bytes 0-99/1234`.
+/// The part of `wanted` that the body has, according to `Content-Range`. `None` if the body is the
+/// entire file.
+fn part_by_content_range(
+    response: &Response,
+    asked: &Asked,
+    wanted: &Range<u64>,
+    body_length: Option<u64>,
+) -> Result<Option<Part>, SourceError> {
+    let has_partial_status = response.status() == StatusCode::PARTIAL_CONTENT;
+    let header = response.headers().get(CONTENT_RANGE);
+    let header = header.and_then(|value| value.to_str().ok()).unwrap_or("");
+    let other_range = || asked.answered(format!("the range {header:?}"));
+
+    let Some((sent, file_length)) = content_range(header) else {
+        if has_partial_status {
+            return Err(other_range());
+        }
+        return Ok(None);
+    };
+    // Some servers send a range with the status 200, so the length must confirm that status.
+    let is_entire_file = !has_partial_status && body_length.is_some() && body_length == file_length;
+    if is_entire_file {
+        return Ok(None);
+    }
+
+    let lengths_agree = body_length.is_none_or(|length| length == sent.end - sent.start);
+    if !lengths_agree || !sent.contains(&wanted.start) {
+        return Err(other_range());
+    }
+    // A cache may start or end its answer at the boundary of one of its blocks.
+    Ok(Some(Part {
+        before: wanted.start - sent.start,
+        range: wanted.start..wanted.end.min(sent.end),
+        length: file_length,
+    }))
+}
+
+/// Parses `bytes 0-99/1234` into the range, and the length of the file unless that is `*`.
 fn content_range(header: &str) -> Option<(Range<u64>, Option<u64>)> {
     let (range, length) = header.strip_prefix("bytes ")?.split_once('/')?;
     let (first, last) = range.split_once('-')?;
-    let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+    let first: u64 = first.parse().ok()?;
+    let last: u64 = last.parse().ok()?;
     let length = match length {
         "*" => None,
         length => Some(length.parse().ok()?),
     };
+
     let end = last.checked_add(1)?;
-    (first < end && length.is_none_or(|length| end <= length)).then_some((first..end, length))
+    let is_inside_file = first < end && length.is_none_or(|length| end <= length);
+    is_inside_file.then_some((first..end, length))
 }
 
 #[cfg(test)]

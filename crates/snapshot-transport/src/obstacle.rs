@@ -1,0 +1,149 @@
+//! Recognizes connection errors that a retry would not fix, and explains how to fix them.
+//!
+//! The cause is somewhere in the chain of errors that the HTTP client returns: a TLS error, a
+//! problem with a proxy, a refused connection or an unknown host.
+
+use std::error::Error;
+use std::{env, io};
+
+use hyper_util::client::proxy::matcher::Matcher;
+
+use crate::tls;
+
+/// The variables that name a proxy.
+const PROXIES: [&str; 6] = [
+    "http_proxy",
+    "HTTP_PROXY",
+    "https_proxy",
+    "HTTPS_PROXY",
+    "all_proxy",
+    "ALL_PROXY",
+];
+
+/// The advice about a proxy that answers 407.
+pub(crate) const PROXY_PASSWORD: &str = "the proxy requires a user name and password: add them to \
+    the variable that sets it, such as HTTPS_PROXY, in the form http://USER:PASSWORD@HOST:PORT";
+
+/// The end of the system's message about a host that does not exist.
+const UNKNOWN_HOST: &str = "Name or service not known";
+
+/// Why there is no connection to a server, if trying again soon would not help. The message says
+/// what to do.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Obstacle(pub(crate) String);
+
+/// The server that a failed request was for.
+pub(crate) struct Server<'a> {
+    /// The host, with the port if the URL has one.
+    pub(crate) host: &'a str,
+    /// The URL with `http://`, which is suggested if the server does not support TLS.
+    pub(crate) plain_url: &'a str,
+    /// The request's scheme. `None` if the client ignores the proxy variables.
+    pub(crate) proxied_scheme: Option<&'a str>,
+}
+
+impl Obstacle {
+    /// Looks for an obstacle among the causes of `error`, with which a request to `server` failed.
+    pub(crate) fn find(error: &(dyn Error + 'static), server: &Server<'_>) -> Option<Self> {
+        let mut next = Some(error);
+        while let Some(cause) = next {
+            if let Some(message) = explain_cause(cause, server) {
+                return Some(Self(message));
+            }
+            // `source` of an I/O error skips the error that it wraps.
+            next = match cause.downcast_ref().and_then(io::Error::get_ref) {
+                Some(wrapped) => Some(wrapped),
+                None => cause.source(),
+            };
+        }
+        None
+    }
+}
+
+/// Explains one link of a chain of errors.
+fn explain_cause(error: &(dyn Error + 'static), server: &Server<'_>) -> Option<String> {
+    if let Some(error) = error.downcast_ref::<rustls::Error>() {
+        return tls::explain(error, server.host, server.plain_url);
+    }
+
+    // The HTTP library does not export the types of these errors.
+    let message = error.to_string();
+    if message.ends_with("proxy authorization required") {
+        return Some(PROXY_PASSWORD.to_owned());
+    }
+    if message.starts_with("SOCKS error") {
+        return Some(explain_socks(error));
+    }
+
+    let error = error.downcast_ref::<io::Error>()?;
+    explain_proxy(error, server).or_else(|| explain_connection(error, server))
+}
+
+/// Names the proxy and its variables, if `error` is a failure to connect and requests to `server`
+/// go through a proxy.
+fn explain_proxy(error: &io::Error, server: &Server<'_>) -> Option<String> {
+    let scheme = server.proxied_scheme?;
+    let is_unknown_host = error.to_string().ends_with(UNKNOWN_HOST);
+    if !is_unknown_host && error.kind() != io::ErrorKind::ConnectionRefused {
+        return None;
+    }
+
+    // reqwest selects the proxy with the same matcher.
+    let destination = format!("{scheme}://{}", server.host).parse().ok()?;
+    let proxy_of = |matcher: Matcher| Some(matcher.intercept(&destination)?.uri().clone());
+    let used_proxy = proxy_of(Matcher::from_system())?;
+
+    // Several variables may name that proxy, and the operator must correct all of them.
+    let mut names = Vec::new();
+    let mut first_value = None;
+    for name in PROXIES {
+        let Ok(value) = env::var(name) else {
+            continue;
+        };
+        let named_proxy = proxy_of(Matcher::builder().all(&value).build());
+        if named_proxy.as_ref() == Some(&used_proxy) {
+            names.push(name);
+            first_value.get_or_insert(value);
+        }
+    }
+
+    // The host is cut from the variable's text. If the password has a #, the host of the parsed URL
+    // is a part of that password.
+    let value = first_value?;
+    let proxy = value.trim_end_matches('/').rsplit(['@', '/']).next()?;
+    let names = names.join(" ");
+    Some(format!(
+        "cannot connect to the proxy {proxy}, which is set in {names}: correct it, or run \
+         `unset {names}` to connect directly"
+    ))
+}
+
+/// Names the variables that set a SOCKS proxy. Its errors do not tell whether it or the server
+/// behind it refused.
+fn explain_socks(error: &dyn Error) -> String {
+    let is_socks = |name: &&str| env::var(name).is_ok_and(|proxy| proxy.starts_with("socks"));
+    let names: Vec<&str> = PROXIES.into_iter().filter(is_socks).collect();
+    let names = names.join(" ");
+    format!(
+        "{error}: check the proxy's host, port, user and password in {names}, and the server's \
+         URL, or run `unset {names}` to connect directly"
+    )
+}
+
+fn explain_connection(error: &io::Error, server: &Server<'_>) -> Option<String> {
+    let host = server.host;
+    let message = error.to_string();
+    if error.kind() == io::ErrorKind::ConnectionRefused {
+        Some(format!(
+            "connection refused by {host}: check the host and port in the URL, and that the server \
+             is running"
+        ))
+    } else if message == "tls handshake eof" {
+        Some(tls::not_encrypted(host, server.plain_url))
+    } else if message.ends_with(UNKNOWN_HOST) {
+        Some(format!("cannot resolve {host}: check the URL"))
+    } else {
+        None
+    }
+}
