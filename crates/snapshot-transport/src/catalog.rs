@@ -3,6 +3,9 @@
 //!
 //! The operator of the store writes that list. From a mirror it is only a hint. From a peer it is
 //! that operator's vote.
+//!
+//! An epoch is *out of order* if it was published after a higher one. Either it came late, or the
+//! network was reset and counts from the start again, so `prune` keeps it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +73,7 @@ pub struct Catalog {
     entries: BTreeMap<Epoch, CatalogEntry>,
     invalid_blobs: BTreeMap<Epoch, InvalidBlobsDigest>,
     pub(crate) out_of_order: BTreeSet<Epoch>,
+    /// The snapshots that each node has published, by the node's ID.
     nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
 }
 
@@ -97,6 +101,7 @@ pub struct CatalogEntry {
     pub certified: bool,
 }
 
+/// A [`Catalog`] as it is written in JSON.
 #[derive(Serialize, Deserialize)]
 struct Document {
     format: String,
@@ -140,6 +145,7 @@ impl Catalog {
             let reason = format!("its format is {:?}, not {FORMAT:?}", document.format);
             return Err(CatalogError(reason));
         }
+
         let twice = |epoch| CatalogError(format!("epoch {epoch} is listed twice"));
         let mut catalog = Self {
             out_of_order: document.out_of_order,
@@ -165,7 +171,9 @@ impl Catalog {
         let document = Document {
             format: FORMAT.to_owned(),
             snapshots: self.entries.values().copied().collect(),
-            invalid_blobs: (self.invalid_blobs.iter())
+            invalid_blobs: self
+                .invalid_blobs
+                .iter()
                 .map(|(&epoch, &digest)| ListEntry { epoch, digest })
                 .collect(),
             out_of_order: self.out_of_order.clone(),
@@ -211,8 +219,9 @@ impl Catalog {
 
     /// The IDs of the nodes that publish to this store, each with its snapshots.
     pub fn nodes(&self) -> impl Iterator<Item = (&str, &BTreeMap<Epoch, Origin>)> {
-        let nodes = self.nodes.iter();
-        nodes.map(|(node, origins)| (node.as_str(), origins))
+        self.nodes
+            .iter()
+            .map(|(node, origins)| (node.as_str(), origins))
     }
 
     /// Forgets that `node` publishes to this store, and returns its snapshots. They stay listed.
@@ -271,9 +280,13 @@ impl Catalog {
     /// one again is not.
     #[must_use]
     pub fn ahead_of(&self, epoch: Epoch, blob_id: BlobId) -> Option<Epoch> {
-        let is_new = self.get(epoch).is_none_or(|it| it.blob_id != blob_id);
+        let is_listed = self
+            .get(epoch)
+            .is_some_and(|entry| entry.blob_id == blob_id);
+        if is_listed && !self.out_of_order.contains(&epoch) {
+            return None;
+        }
         self.highest_above(epoch)
-            .filter(|_| is_new || self.out_of_order.contains(&epoch))
     }
 
     /// The entry of an epoch.

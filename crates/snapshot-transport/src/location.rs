@@ -1,4 +1,5 @@
-//! Where snapshots are published and fetched: one type for all kinds of places.
+//! Parses and prints a [`Location`]: the directory, web server, bucket or Walrus service where
+//! snapshots are published or fetched.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -45,13 +46,13 @@ impl Location {
 
 /// Whether `url` uses TLS or stays on this machine.
 pub(crate) fn is_authenticated(url: &Url) -> bool {
-    url.scheme() == "https"
-        || match url.host() {
-            Some(Host::Domain(name)) => name == "localhost",
-            Some(Host::Ipv4(address)) => address.is_loopback(),
-            Some(Host::Ipv6(address)) => address.to_canonical().is_loopback(),
-            None => false,
-        }
+    let is_loopback = match url.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.to_canonical().is_loopback(),
+        None => false,
+    };
+    url.scheme() == "https" || is_loopback
 }
 
 impl FromStr for Location {
@@ -74,56 +75,66 @@ impl FromStr for Location {
             return Ok(Self::Directory(PathBuf::from(root)));
         }
         // Mail programs put brackets around addresses.
-        let text = text.trim_matches(['<', '>', ' ']);
-        let (mut is_walrus, address) = match text.strip_prefix(WALRUS) {
-            Some(address) => (true, address),
-            None => (false, text),
-        };
-        let invalid = |reason: &dyn fmt::Display| {
-            let advice = match address.contains('@') {
-                true => "; in user and password, write %23 for #, %2F for / and %3F for ?",
-                false => "",
-            };
-            ParseLocationError(format!("invalid URL: {reason}{advice}"))
-        };
-        let mut url = Url::parse(address).map_err(|error| invalid(&error))?;
-        if url.fragment().is_some_and(|rest| rest.contains('@')) {
-            return Err(invalid(&"it has an unescaped #"));
-        }
-        if let Some(root) = store_of(url.path()).map(str::to_owned) {
-            url.set_path(&root);
-        } else if url.scheme().starts_with("http")
-            && let Some(root) = aggregator_of(url.path()).map(str::to_owned)
-        {
-            is_walrus = true;
-            url.set_path(&root);
-        }
-        match url.scheme() {
-            "http" | "https" => {
-                // `Url::join` replaces the last part of a path that does not end with a slash.
-                if !url.path().ends_with('/') {
-                    let path = format!("{}/", url.path());
-                    url.set_path(&path);
-                }
-                Ok(if is_walrus {
-                    Self::Walrus(url)
-                } else {
-                    Self::Http(url)
-                })
-            }
-            "s3" | "gs" | "az" if !is_walrus => Ok(Self::Bucket(url)),
-            "file" if !is_walrus => url.to_file_path().map(Self::Directory).map_err(|()| {
-                let reason =
-                    "file:// takes an absolute path on this machine, as in file:///srv/snapshots";
-                ParseLocationError(reason.to_owned())
-            }),
-            _ => Err(ParseLocationError(format!(
-                "{} is not supported: use a directory, file://, http://, https://, s3://, gs://, \
-                 az://, or walrus+https:// for a Walrus aggregator or publisher",
-                text.split_inclusive("://").next().unwrap_or_default()
-            ))),
-        }
+        parse_address(text.trim_matches(['<', '>', ' ']))
     }
+}
+
+/// Parses a location that has a scheme.
+fn parse_address(text: &str) -> Result<Location, ParseLocationError> {
+    let mut is_walrus = text.starts_with(WALRUS);
+    let mut url = parse_url(text.strip_prefix(WALRUS).unwrap_or(text))?;
+
+    // The URL of one file or blob is cut back to its store or aggregator.
+    if let Some(root) = store_of(url.path()).map(str::to_owned) {
+        url.set_path(&root);
+    } else if url.scheme().starts_with("http")
+        && let Some(root) = aggregator_of(url.path()).map(str::to_owned)
+    {
+        is_walrus = true;
+        url.set_path(&root);
+    }
+
+    match (url.scheme(), is_walrus) {
+        ("http" | "https", true) => Ok(Location::Walrus(with_trailing_slash(url))),
+        ("http" | "https", false) => Ok(Location::Http(with_trailing_slash(url))),
+        ("s3" | "gs" | "az", false) => Ok(Location::Bucket(url)),
+        ("file", false) => url.to_file_path().map(Location::Directory).map_err(|()| {
+            let reason =
+                "file:// takes an absolute path on this machine, as in file:///srv/snapshots";
+            ParseLocationError(reason.to_owned())
+        }),
+        _ => Err(ParseLocationError(format!(
+            "{} is not supported: use a directory, file://, http://, https://, s3://, gs://, \
+             az://, or walrus+https:// for a Walrus aggregator or publisher",
+            text.split_inclusive("://").next().unwrap_or_default()
+        ))),
+    }
+}
+
+fn parse_url(address: &str) -> Result<Url, ParseLocationError> {
+    let advice = if address.contains('@') {
+        "; in user and password, write %23 for #, %2F for / and %3F for ?"
+    } else {
+        ""
+    };
+    let invalid =
+        |reason: &dyn fmt::Display| ParseLocationError(format!("invalid URL: {reason}{advice}"));
+
+    let url = Url::parse(address).map_err(|error| invalid(&error))?;
+    // A # in a password starts the fragment, which then has the real host.
+    if url.fragment().is_some_and(|rest| rest.contains('@')) {
+        return Err(invalid(&"it has an unescaped #"));
+    }
+    Ok(url)
+}
+
+/// Without a trailing slash, `Url::join` would replace the last part of the path.
+fn with_trailing_slash(mut url: Url) -> Url {
+    if !url.path().ends_with('/') {
+        let path = format!("{}/", url.path());
+        url.set_path(&path);
+    }
+    url
 }
 
 impl fmt::Display for Location {
@@ -141,10 +152,14 @@ impl fmt::Display for Location {
 
 /// The address without secrets, as it may be printed.
 pub(crate) fn without_secrets(url: &Url) -> String {
+    let user = url.username();
+    let has_password = url.password().is_some();
+    // A user without a password is a token too, whatever its length.
+    let user_is_secret = is_token(user) || (!has_password && !user.is_empty());
+
     let mut url = url.clone();
     // The setters fail only for an address without a host, which has no user or password either.
-    let (user, has_password) = (url.username(), url.password().is_some());
-    if is_token(user) || !has_password && !user.is_empty() {
+    if user_is_secret {
         let _ = url.set_username("***");
     }
     if has_password {
@@ -180,27 +195,37 @@ fn aggregator_of(path: &str) -> Option<&str> {
 /// Adds to the error of a missing directory the advice to write a scheme, if `path` looks like a
 /// host.
 pub(crate) fn explain_missing_directory(path: &Path, source: io::Error) -> io::Error {
-    let kind = source.kind();
-    let Some(text) = path.to_str().filter(|_| kind == io::ErrorKind::NotFound) else {
-        return source;
-    };
-    if let Some((scheme @ ("http" | "https"), rest)) = text.split_once(":/") {
-        let advice = format!("a slash is missing: write {scheme}://{rest}");
-        return io::Error::new(kind, advice);
+    if source.kind() == io::ErrorKind::NotFound
+        && let Some(advice) = path.to_str().and_then(advice_on_scheme)
+    {
+        return io::Error::new(io::ErrorKind::NotFound, advice);
     }
+    source
+}
+
+/// How to write `text` as a URL, if it looks like one whose scheme is missing or mistyped.
+fn advice_on_scheme(text: &str) -> Option<String> {
+    if let Some((scheme @ ("http" | "https"), rest)) = text.split_once(":/") {
+        return Some(format!("a slash is missing: write {scheme}://{rest}"));
+    }
+
     let host = text.split('/').next().unwrap_or_default();
     let (name, port) = host.split_once(':').unwrap_or((host, ""));
-    let has_port = !port.is_empty() && port.parse::<u16>().is_ok();
-    let is_host = name.split('.').all(|label| {
+    let has_port = port.parse::<u16>().is_ok();
+    let is_valid_name = name.split('.').all(|label| {
         !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
     });
-    if !is_host || !(has_port || name.contains('.')) {
-        return source;
+    // A single word is more likely a directory.
+    let looks_like_host = is_valid_name && (has_port || name.contains('.'));
+    if !looks_like_host {
+        return None;
     }
-    // Servers with a port of their own are seldom encrypted.
+
+    // Servers on a custom port seldom use TLS.
     let scheme = if has_port { "http" } else { "https" };
-    let advice = format!("no such directory; for a web server, use {scheme}://{text}");
-    io::Error::new(kind, advice)
+    Some(format!(
+        "no such directory; for a web server, use {scheme}://{text}"
+    ))
 }
 
 #[cfg(test)]

@@ -16,16 +16,21 @@ pub(crate) struct Secrets(Vec<String>);
 impl Secrets {
     /// The password or token before the host of `url`, and the values in its query.
     pub(crate) fn of(url: &Url) -> Self {
-        let (user, password) = (url.username(), url.password());
-        let pairs = url.query().unwrap_or_default().split('&');
-        let values = pairs.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
         let mut secrets = Self::default();
-        for value in values.chain([password.unwrap_or(user)]) {
+        for pair in url.query().unwrap_or_default().split('&') {
+            let value = pair.split_once('=').map_or(pair, |(_, value)| value);
             secrets.add(value);
         }
+
+        // A user without a password is a token, whatever its length.
+        let user = url.username();
+        let password = url.password();
+        secrets.add(password.unwrap_or(user));
         if is_token(user) {
             secrets.add(user);
         }
+
+        // The header `Authorization: Basic` has both in Base64.
         let basic = decoded(&format!("{user}:{}", password.unwrap_or_default()));
         secrets.add(STANDARD.encode(basic).trim_end_matches('='));
         secrets
@@ -36,7 +41,7 @@ impl Secrets {
         let encoded = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
         self.0.extend([secret.to_owned(), decoded(secret), encoded]);
         self.0.retain(|secret| secret.len() >= MIN_LENGTH);
-        // One secret may be a part of another.
+        // One secret may be a part of another, so the longest is hidden first.
         self.0.sort_by_key(|secret| Reverse(secret.len()));
     }
 
@@ -46,9 +51,13 @@ impl Secrets {
         self.0.iter().any(|secret| decoded.contains(secret))
     }
 
+    /// Replaces each secret in `text` with `***`.
     pub(crate) fn hide(&self, text: &str) -> String {
-        let secrets = self.0.iter();
-        secrets.fold(text.to_owned(), |text, it| text.replace(it, "***"))
+        let mut text = text.to_owned();
+        for secret in &self.0 {
+            text = text.replace(secret, "***");
+        }
+        text
     }
 }
 
