@@ -10,6 +10,7 @@ mod bucket;
 mod catalog;
 mod chain;
 mod fetch;
+mod foreign;
 mod location;
 mod net;
 mod obstacle;
@@ -30,11 +31,11 @@ pub use fetch::{
     Proof, Refusal, SourceFailure, fetch, fetch_invalid_blobs, fetch_undecoded, find, read_catalog,
     read_catalog_and_location,
 };
+pub use foreign::foreign_blobs;
 pub use location::{Location, ParseLocationError};
 pub use prune::{PIN, Pruned, prune, prune_all_possible};
 pub use publish::{
-    Enclosures, Options, Parcel, Published, Sent, foreign_blobs, publish, publish_invalid_blobs,
-    publish_with,
+    Enclosures, Options, Parcel, Published, Sent, publish, publish_invalid_blobs, publish_with,
 };
 pub use publisher::{PublisherError, Stored, store_blob};
 pub use remote::{Asked, SourceError};

@@ -1,4 +1,12 @@
 //! Removing old snapshots from a store: first from the catalog, then their files.
+//!
+//! [`prune`] lists the rules. They are applied in two steps:
+//!
+//! 1. [`dispensable`] finds the *candidates*: the epochs that may go, judged by their age and by
+//!    which files they have.
+//! 2. [`Spared`] reads certificates and snapshots, and keeps the candidates that are still needed.
+//!
+//! The candidates that are not spared are *old*, and are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -7,8 +15,8 @@ use snapshot_file::Cancelled;
 use snapshot_format::{BlobId, Epoch, Item, VersionedDecoder};
 use snapshot_trust::{Certificate, RowVerifier};
 
-use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, out_of_order_marker};
-use crate::store::{Listing, Store, StoreError, certificate, entry};
+use crate::catalog::{CATALOG, Catalog, Files, out_of_order_marker};
+use crate::store::{Listing, Store, StoreError, Unlisted, certificate, entry};
 
 /// A file of this name in the directory of an epoch keeps that epoch, whatever is in it.
 pub const PIN: &str = "PIN";
@@ -69,81 +77,131 @@ pub fn prune_all_possible(
 ) -> Result<(Pruned, Vec<StoreError>), StoreError> {
     let listing = Listing::of(store)?;
     let mut catalog = store.catalog()?;
-    let (unlisted, unreadable) = listing.unlisted(&catalog);
-    catalog.add_missing(&unlisted);
-
-    let mut spared = Spared::default();
-    for (epoch, error) in unreadable {
-        spared.add_unreadable(epoch, error)?;
-    }
-    let mut certified = spared.read_certificates(&listing)?;
-    certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
-    let candidates = dispensable(&listing, &catalog, &certified, keep);
-    spared.add_certified(&listing, &certified, &candidates)?;
-    spared.add_newest_with_list(&listing, &catalog, &candidates)?;
-    if !candidates.is_subset(&spared.epochs) {
-        spared.add_newest_valid(&listing, &catalog)?;
-    }
-
-    // Another process may change the catalog, so this is decided again for each version of it.
-    let unlist_old = |catalog: &mut Catalog| {
-        catalog.add_missing(&unlisted);
-        let old = &dispensable(&listing, catalog, &certified, keep) - &spared.epochs;
-        for epoch in &old {
-            catalog.remove(*epoch);
-        }
-        old
-    };
-    let mut old = unlist_old(&mut catalog);
+    let plan = Plan::new(&listing, &mut catalog, keep)?;
+    let mut old = plan.unlist_old(&mut catalog);
     store.require_writable(CATALOG)?;
 
     let mut is_disk_full = false;
     if !dry_run {
+        // Another process may have changed the catalog, so the old epochs are chosen again.
         let updated = store.update(&mut |current| {
-            old = unlist_old(current);
+            old = plan.unlist_old(current);
             catalog = current.clone();
             Ok(())
         });
         match updated {
+            Ok(()) => {}
             Err(error) if error.is_full() => is_disk_full = true,
-            updated => updated?,
+            Err(error) => return Err(error),
         }
     }
 
-    let mut pruned = Pruned::default();
+    let mut removed = BTreeMap::new();
     let mut errors = Vec::new();
     for epoch in old {
         match remove(&listing, epoch, dry_run) {
             Ok(names) if names.is_empty() => {}
             Ok(names) => {
-                pruned.removed.insert(epoch, names);
+                removed.insert(epoch, names);
             }
             Err(error) if Cancelled::is_cause_of(&error) => return Err(error),
             Err(error) => errors.push(error),
         }
     }
+
     // On a full disk the files had to go first, to make room for the catalog.
     if is_disk_full {
         let updated = store.update(&mut |current| {
-            unlist_old(current);
+            plan.unlist_old(current);
             Ok(())
         });
-        errors.extend(updated.err());
-    }
-
-    for entry in catalog.entries() {
-        pruned.kept.push(entry.epoch);
-        if !listing.is_complete(entry) {
-            pruned.incomplete.push(entry.epoch);
+        if let Err(error) = updated {
+            errors.push(error);
         }
     }
-    pruned.damaged = spared.corrupt_epochs();
-    pruned
-        .damaged
-        .retain(|epoch| !pruned.incomplete.contains(epoch));
 
-    let all_errors = spared.errors.into_values().chain(errors);
+    let pruned = plan.summarize(&catalog, removed);
+    let all_errors = plan.spared.errors.into_values().chain(errors);
     Ok((pruned, all_errors.collect()))
+}
+
+/// What was read from a store to decide which epochs are old, in any version of its catalog.
+struct Plan<'a> {
+    listing: &'a Listing<'a>,
+    keep: NonZeroUsize,
+    /// What the store has, but the catalog did not list.
+    unlisted: Catalog,
+    certified: Certified,
+    spared: Spared,
+}
+
+impl<'a> Plan<'a> {
+    /// Reads the files that the decision depends on. Adds the unlisted snapshots to `catalog`.
+    fn new(
+        listing: &'a Listing<'a>,
+        catalog: &mut Catalog,
+        keep: NonZeroUsize,
+    ) -> Result<Self, StoreError> {
+        let Unlisted { found, unreadable } = listing.unlisted(catalog);
+        catalog.add_missing(&found);
+
+        let mut spared = Spared::default();
+        for (epoch, error) in unreadable {
+            spared.add_unreadable(epoch, error)?;
+        }
+        let mut certified = spared.read_certificates(listing)?;
+        certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
+
+        let candidates = dispensable(listing, catalog, &certified, keep);
+        spared.add_certified(listing, &certified, &candidates)?;
+        spared.add_newest_with_list(listing, catalog, &candidates)?;
+        // Verifying reads an entire snapshot, so it is skipped if nothing is removed.
+        let removes_something = !candidates.is_subset(&spared.epochs);
+        if removes_something {
+            spared.add_newest_valid(listing, catalog)?;
+        }
+
+        Ok(Self {
+            listing,
+            keep,
+            unlisted: found,
+            certified,
+            spared,
+        })
+    }
+
+    /// Adds the unlisted snapshots to `catalog`, takes the old epochs out, and returns those.
+    fn unlist_old(&self, catalog: &mut Catalog) -> BTreeSet<Epoch> {
+        catalog.add_missing(&self.unlisted);
+        let mut old = dispensable(self.listing, catalog, &self.certified, self.keep);
+        old.retain(|epoch| !self.spared.epochs.contains(epoch));
+
+        for epoch in &old {
+            catalog.remove(*epoch);
+        }
+        old
+    }
+
+    /// The result, given the `catalog` without the old epochs.
+    fn summarize(&self, catalog: &Catalog, removed: BTreeMap<Epoch, Vec<String>>) -> Pruned {
+        let mut kept = Vec::new();
+        let mut incomplete = Vec::new();
+        for entry in catalog.entries() {
+            kept.push(entry.epoch);
+            if !self.listing.is_complete(entry) {
+                incomplete.push(entry.epoch);
+            }
+        }
+
+        let mut damaged = self.spared.corrupt_epochs();
+        damaged.retain(|epoch| !incomplete.contains(epoch));
+        Pruned {
+            removed,
+            kept,
+            incomplete,
+            damaged,
+        }
+    }
 }
 
 /// Removes the files of an epoch, and returns their names.
@@ -158,9 +216,13 @@ fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<Stri
         files.snapshot,
         out_of_order_marker(epoch),
     ];
-    if listing.has(&format!("{epoch}/")) {
+    // The files of an unreadable directory are not listed. Asking for any one reports the missing
+    // permission.
+    let is_unreadable = listing.has(&format!("{epoch}/"));
+    if is_unreadable {
         listing.store.require_writable(&names[0])?;
     }
+
     names.retain(|name| listing.has(name));
     for name in &names {
         listing.store.require_writable(name)?;
@@ -202,6 +264,7 @@ impl Spared {
         Ok(())
     }
 
+    /// Reads the signed certificates, and spares the epochs whose certificate cannot be read.
     fn read_certificates(&mut self, listing: &Listing<'_>) -> Result<Certified, StoreError> {
         let mut certified = BTreeMap::new();
         for epoch in listing.epochs_with_certificate() {
@@ -242,16 +305,16 @@ impl Spared {
         Ok(condition)
     }
 
-    /// Spares each certified epoch, unless it is `old` and a newer valid snapshot replaces it.
+    /// Spares each certified epoch, except a candidate that a newer valid snapshot replaces.
     fn add_certified(
         &mut self,
         listing: &Listing<'_>,
         certified: &Certified,
-        old: &BTreeSet<Epoch>,
+        candidates: &BTreeSet<Epoch>,
     ) -> Result<(), StoreError> {
         for (&epoch, certificate) in certified {
-            let can_go =
-                old.contains(&epoch) && self.add_replacement(listing, certified, certificate)?;
+            let can_go = candidates.contains(&epoch)
+                && self.add_replacement(listing, certified, certificate)?;
             if !can_go {
                 self.epochs.insert(epoch);
             }
@@ -267,47 +330,55 @@ impl Spared {
         older: &Certificate,
     ) -> Result<bool, StoreError> {
         for (&epoch, newer) in certified.iter().rev() {
-            if epoch > older.statement().epoch
-                && replaces(newer, older)
-                && self.add_and_verify(listing, epoch, newer.statement().blob_id())?
-                    == Condition::Valid
-            {
+            let may_replace = epoch > older.statement().epoch && replaces(newer, older);
+            if !may_replace {
+                continue;
+            }
+            let condition = self.add_and_verify(listing, epoch, newer.statement().blob_id())?;
+            if condition == Condition::Valid {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Spares the newest snapshot that has a list of invalid blobs, if it is `old` and no newer
-    /// snapshot contains the marks. A node that is restored without them may never become active.
+    /// Spares the newest snapshot that has a list of invalid blobs: a node that is restored without
+    /// them may never become active. This is needless if the newest snapshot of all has a format
+    /// that contains the invalid blobs, as *marks*.
     fn add_newest_with_list(
         &mut self,
         listing: &Listing<'_>,
         catalog: &Catalog,
-        old: &BTreeSet<Epoch>,
+        candidates: &BTreeSet<Epoch>,
     ) -> Result<(), StoreError> {
-        let mut complete = catalog.entries().filter(|entry| listing.is_complete(entry));
-        let Some(newest) = complete.next_back() else {
+        let has_list = |epoch: Epoch| {
+            catalog.invalid_blobs(epoch).is_some() && listing.has(&Files::of(epoch).list)
+        };
+        let mut newest_first = catalog
+            .entries()
+            .rev()
+            .filter(|entry| listing.is_complete(entry))
+            .map(|entry| entry.epoch);
+
+        let Some(newest) = newest_first.next() else {
             return Ok(());
         };
-        let has_list = |entry: &&CatalogEntry| {
-            catalog.invalid_blobs(entry.epoch).is_some()
-                && listing.has(&Files::of(entry.epoch).list)
+        if has_list(newest) {
+            return Ok(());
+        }
+        let Some(with_list) = newest_first.find(|epoch| has_list(*epoch)) else {
+            return Ok(());
         };
-        if has_list(&newest) {
+        if !candidates.contains(&with_list) {
             return Ok(());
         }
 
-        if let Some(with_list) = complete.rfind(has_list)
-            && old.contains(&with_list.epoch)
-        {
-            match contains_marks(listing.store, newest.epoch) {
-                Ok(true) => return Ok(()),
-                Ok(false) => {}
-                Err(error) => self.add_unreadable(newest.epoch, error)?,
-            }
-            self.epochs.insert(with_list.epoch);
+        match contains_marks(listing.store, newest) {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(error) => self.add_unreadable(newest, error)?,
         }
+        self.epochs.insert(with_list);
         Ok(())
     }
 
@@ -354,9 +425,15 @@ fn contains_marks(store: &dyn Store, epoch: Epoch) -> Result<bool, StoreError> {
 /// Whether `newer` has all signers of `older`. A store knows no committee, so any other signatures
 /// may have no weight.
 fn replaces(newer: &Certificate, older: &Certificate) -> bool {
-    let signers: BTreeSet<_> = newer.signatures().iter().map(|it| it.public_key).collect();
+    let signers = |certificate: &Certificate| -> BTreeSet<_> {
+        let signatures = certificate.signatures();
+        signatures
+            .iter()
+            .map(|signature| signature.public_key)
+            .collect()
+    };
     newer.statement().network == older.statement().network
-        && (older.signatures().iter()).all(|it| signers.contains(&it.public_key))
+        && signers(newer).is_superset(&signers(older))
 }
 
 /// Whether the snapshot of an epoch has the bytes of `blob_id`, by its metadata.
@@ -450,13 +527,12 @@ fn kept_for_certificates(
         entry.is_none_or(|entry| listing.has_full_length(entry))
     };
 
-    let mut kept = Vec::new();
-    kept.extend(epochs.iter().rfind(|epoch| is_proven(**epoch)));
-    kept.extend(
-        epochs
-            .iter()
-            .rfind(|epoch| complete_entry(**epoch).is_some()),
-    );
-    kept.extend(epochs.iter().rfind(|epoch| can_be_fetched(**epoch)));
-    kept
+    let newest_first = || epochs.iter().rev().copied();
+    let proven = newest_first().find(|&epoch| is_proven(epoch));
+    let complete = newest_first().find(|&epoch| complete_entry(epoch).is_some());
+    let fetchable = newest_first().find(|&epoch| can_be_fetched(epoch));
+    [proven, complete, fetchable]
+        .into_iter()
+        .flatten()
+        .collect()
 }

@@ -4,17 +4,20 @@
 //! The order is: snapshot, metadata, certificate, list, catalog (`docs/publishing.md`). Metadata
 //! announces that the snapshot next to it is complete, so it is removed before that snapshot is
 //! replaced.
+//!
+//! [`Upload`] decides what one snapshot needs. It writes each file through [`Steps`], which records
+//! the file for the result, and skips the write in a dry run.
+//!
+//! An epoch that is published after a higher one is marked as *out of order*, in the catalog and by
+//! an empty file. The network may have been reset, so `prune` keeps that epoch. The marks are
+//! removed when a new highest epoch is published.
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::Seek as _;
 
 use serde::Serialize;
 use snapshot_file::publish::Replace;
-use snapshot_file::{Hashing, Progress, ReadError, decode_versioned};
-use snapshot_format::{
-    BlobId, Epoch, Event, InvalidBlobs, PerObjectBlobInfo, PerObjectPooledBlobInfo, Table,
-};
+use snapshot_format::{BlobId, Epoch, InvalidBlobs};
 use snapshot_trust::{
     BlobMetadata, Certificate, InvalidBlobsCertificate, KeyedSignature, MAX_DOCUMENT,
 };
@@ -145,41 +148,6 @@ pub fn publish_invalid_blobs(
     Ok(steps.sent)
 }
 
-/// The blobs of `list` of which the snapshot in `file` has no certified object. A snapshot's own
-/// partial list has no such blob (SF-110 in `docs/format.md`), so the list is from another network.
-/// A complete list may have any blob.
-///
-/// # Errors
-///
-/// If the file cannot be read, or is no snapshot.
-pub fn foreign_blobs(
-    list: &InvalidBlobs,
-    mut file: &File,
-    progress: &Progress,
-) -> Result<Vec<BlobId>, ReadError> {
-    let mut foreign: BTreeSet<BlobId> = list.blobs().iter().map(|blob| blob.blob_id).collect();
-    if foreign.is_empty() || list.is_complete() {
-        return Ok(Vec::new());
-    }
-    file.rewind().map_err(|error| ReadError::new(0, error))?;
-    decode_versioned(file, Hashing::File, progress, |item| {
-        let Some(Event::Entry(entry)) = item.event() else {
-            return;
-        };
-        let certified = match entry.table {
-            Table::PerObjectBlobInfo => PerObjectBlobInfo::decode(entry.value)
-                .map(|PerObjectBlobInfo::V1(row)| (row.blob_id, row.certified_epoch)),
-            Table::PerObjectPooledBlobInfo => PerObjectPooledBlobInfo::decode(entry.value)
-                .map(|PerObjectPooledBlobInfo::V1(row)| (row.blob_id, row.certified_epoch)),
-            Table::StoragePoolInfo => return,
-        };
-        if let Ok((blob_id, Some(_))) = certified {
-            foreign.remove(&blob_id);
-        }
-    })?;
-    Ok(foreign.into_iter().collect())
-}
-
 /// Writes files to a store and notes them; in a dry run, only notes them.
 struct Steps<'a> {
     store: &'a dyn Store,
@@ -189,15 +157,14 @@ struct Steps<'a> {
 
 impl<'a> Steps<'a> {
     fn new(store: &'a dyn Store, options: Options) -> Self {
-        let sent = Vec::new();
         Self {
             store,
             options,
-            sent,
+            sent: Vec::new(),
         }
     }
 
-    /// Writes the file `name` by `write`.
+    /// Calls `write`, which writes the file `name`, unless this is a dry run.
     fn step(
         &mut self,
         name: &str,
@@ -237,11 +204,17 @@ impl<'a> Steps<'a> {
         let mut stored_certificate = store
             .read(&files.list_certificate, MAX_DOCUMENT + 1)?
             .and_then(|json| InvalidBlobsCertificate::from_json(&json).ok());
-        let of_other_list =
-            stored_certificate.take_if(|stored| stored.statement().invalid_blobs != list.digest());
+        // The certificate of another list is not merged, and is removed with that list.
+        let certifies_other_list = stored_certificate
+            .as_ref()
+            .is_some_and(|stored| stored.statement().invalid_blobs != list.digest());
+        if certifies_other_list {
+            stored_certificate = None;
+        }
+
         if !is_published {
             self.step(&files.list, Some(encoded.len()), || {
-                if of_other_list.is_some() {
+                if certifies_other_list {
                     store.remove(&files.list_certificate)?;
                 }
                 store.put(&files.list, &encoded)
@@ -261,7 +234,8 @@ impl<'a> Steps<'a> {
         self.put_if_changed(&files.list_certificate, &json)
     }
 
-    /// The valid signatures of our statement in both certificates. `name` is the stored one.
+    /// The valid signatures of our statement in both certificates. Fails if `stored`, which is the
+    /// file `name`, is a valid certificate of another statement and must not be replaced.
     fn merge_signatures(
         &self,
         name: &str,
@@ -339,25 +313,31 @@ enum Before {
     OtherSnapshot(BlobId),
 }
 
+impl Before {
+    /// The blob ID of the snapshot that the upload replaces.
+    const fn replaced(self) -> Option<BlobId> {
+        match self {
+            Self::OtherSnapshot(blob_id) => Some(blob_id),
+            _ => None,
+        }
+    }
+}
+
 /// How the catalog must change, apart from the snapshot's entry.
 struct Addition<'a> {
     /// Whether the store had no file of the snapshot's epoch.
     is_first: bool,
-    /// Whether the epoch is out of order if the store has a higher one.
-    is_new: bool,
+    /// Whether the epoch is marked as out of order if the store has a higher one.
+    may_be_out_of_order: bool,
+    /// The list of invalid blobs, if the store has it now.
     list: Option<&'a InvalidBlobs>,
 }
 
 impl Upload<'_> {
     /// Sends what is missing. Wherever this fails, the catalog names no file that is missing.
     fn run(&self, options: Options) -> Result<Published, StoreError> {
-        let epoch = self.parcel.epoch;
         let catalog = self.store.catalog()?;
         let before = self.examine(&catalog, options)?;
-        let replaced = match before {
-            Before::OtherSnapshot(blob_id) => Some(blob_id),
-            _ => None,
-        };
 
         let mut steps = Steps::new(self.store, options);
         if before != Before::ThisSnapshot {
@@ -367,43 +347,46 @@ impl Upload<'_> {
             self.send_certificate(&mut steps, certificate)?;
         }
         // The snapshot is of use without its list, so a failure is returned only at the end.
-        let sent_list = self.send_list(&mut steps);
+        let list_result = self.send_list(&mut steps);
+        let list = if list_result.is_ok() {
+            self.enclosures.list
+        } else {
+            None
+        };
 
-        // A lost catalog does not make a snapshot new. Repairing a snapshot unlists it, and must
-        // not lose its mark.
-        let was_known =
-            catalog.get(epoch).is_some() || (before == Before::ThisSnapshot && catalog.is_blank());
         let addition = Addition {
             is_first: before == Before::Nothing,
-            is_new: !was_known || replaced.is_some() || catalog.out_of_order.contains(&epoch),
-            list: *sent_list.as_ref().unwrap_or(&None),
+            may_be_out_of_order: self.may_be_out_of_order(&catalog, before),
+            list,
         };
         if before != Before::ThisSnapshot || !self.is_in(&catalog, &addition)? {
             steps.step(CATALOG, None, || self.add_to_catalog(&addition))?;
         }
 
-        sent_list?;
+        list_result?;
         Ok(Published {
             sent: steps.sent,
-            replaced,
+            replaced: before.replaced(),
         })
+    }
+
+    /// Whether a higher epoch in the store makes this one out of order. It does not if the same
+    /// snapshot was published in order before.
+    fn may_be_out_of_order(&self, catalog: &Catalog, before: Before) -> bool {
+        let epoch = self.parcel.epoch;
+        // A repair takes the snapshot out of the catalog, so an existing mark must be set again.
+        if before.replaced().is_some() || catalog.out_of_order.contains(&epoch) {
+            return true;
+        }
+
+        let is_listed = catalog.get(epoch).is_some();
+        let was_in_lost_catalog = before == Before::ThisSnapshot && catalog.is_blank();
+        !is_listed && !was_in_lost_catalog
     }
 
     /// Finds out what the store has of the epoch. Fails if that must not be replaced.
     fn examine(&self, catalog: &Catalog, options: Options) -> Result<Before, StoreError> {
-        let epoch = self.parcel.epoch;
-        let metadata = self.store.read(&self.files.metadata, BlobId::LEN)?;
-        let mut announced = Vec::new();
-        announced.extend(catalog.get(epoch).map(|entry| entry.blob_id));
-        announced.extend(metadata.as_deref().and_then(blob_id_of));
-        // A snapshot and its certificate may have been copied into the store by hand.
-        if announced.is_empty()
-            && let Some(signed) = certificate(self.store, epoch)?
-            && !signed.signatures().is_empty()
-        {
-            announced.push(signed.statement().blob_id());
-        }
-
+        let announced = self.announced_blob_ids(catalog)?;
         let ours = self.snapshot.blob_id;
         if let Some(&other) = announced.iter().find(|blob_id| **blob_id != ours) {
             if options.replace == Replace::Refuse {
@@ -411,6 +394,7 @@ impl Upload<'_> {
             }
             return Ok(Before::OtherSnapshot(other));
         }
+
         if self.is_published()? {
             return Ok(Before::ThisSnapshot);
         }
@@ -419,6 +403,28 @@ impl Upload<'_> {
             return Ok(Before::Nothing);
         }
         Ok(Before::Remains)
+    }
+
+    /// The blob IDs that the catalog and the metadata give for the epoch, or else its certificate.
+    fn announced_blob_ids(&self, catalog: &Catalog) -> Result<Vec<BlobId>, StoreError> {
+        let epoch = self.parcel.epoch;
+        let mut announced = Vec::new();
+        if let Some(entry) = catalog.get(epoch) {
+            announced.push(entry.blob_id);
+        }
+        let metadata = self.store.read(&self.files.metadata, BlobId::LEN)?;
+        if let Some(blob_id) = metadata.as_deref().and_then(blob_id_of) {
+            announced.push(blob_id);
+        }
+
+        // A snapshot and its certificate may have been copied into the store by hand.
+        if announced.is_empty()
+            && let Some(signed) = certificate(self.store, epoch)?
+            && !signed.signatures().is_empty()
+        {
+            announced.push(signed.statement().blob_id());
+        }
+        Ok(announced)
     }
 
     fn send_snapshot(&self, steps: &mut Steps<'_>, before: Before) -> Result<(), StoreError> {
@@ -431,7 +437,7 @@ impl Upload<'_> {
         }
 
         steps.step(&files.snapshot, Some(self.snapshot.size as usize), || {
-            self.withdraw(matches!(before, Before::OtherSnapshot(_)))?;
+            self.withdraw(before)?;
             store.send(&files.snapshot, &self.snapshot)
         })?;
         steps.step(&files.metadata, Some(self.metadata.len()), || {
@@ -457,12 +463,12 @@ impl Upload<'_> {
         steps.put_if_changed(name, &merged.as_ref().unwrap_or(ours).to_json())
     }
 
-    /// Sends the enclosed list, if there is one, and returns it.
-    fn send_list(&self, steps: &mut Steps<'_>) -> Result<Option<&InvalidBlobs>, StoreError> {
-        if let Some(list) = self.enclosures.list {
-            steps.send_list(list, self.enclosures.list_certificate)?;
+    /// Sends the enclosed list, if there is one.
+    fn send_list(&self, steps: &mut Steps<'_>) -> Result<(), StoreError> {
+        match self.enclosures.list {
+            Some(list) => steps.send_list(list, self.enclosures.list_certificate),
+            None => Ok(()),
         }
-        Ok(self.enclosures.list)
     }
 
     /// Whether `catalog` already has the snapshot's entry, its origin and the `addition`.
@@ -504,27 +510,30 @@ impl Upload<'_> {
         Ok(entry(epoch, metadata, there.as_ref()))
     }
 
-    /// Removes whatever announces a snapshot of this epoch, before its file is replaced. With
-    /// `is_other`, the store has the snapshot of another blob, and what belongs to that goes, too.
-    fn withdraw(&self, is_other: bool) -> Result<(), StoreError> {
-        let unlist = || {
-            self.store.update(&mut |catalog| {
-                if catalog.get(self.parcel.epoch).is_some() {
-                    catalog.remove(self.parcel.epoch);
-                }
-                Ok(())
-            })
-        };
-        unlist()?;
-        if is_other {
+    /// Removes whatever announces a snapshot of this epoch, before its file is replaced. The
+    /// certificates and the list of another snapshot are removed too.
+    fn withdraw(&self, before: Before) -> Result<(), StoreError> {
+        self.unlist()?;
+        if before.replaced().is_some() {
             self.store.remove(&self.files.certificate)?;
             // The list of invalid blobs depends on the snapshot's objects.
             self.store.remove(&self.files.list_certificate)?;
             self.store.remove(&self.files.list)?;
         }
         self.store.remove(&self.files.metadata)?;
-        // A `prune` that ran meanwhile may have found the snapshot complete, and listed it again.
-        unlist()
+        // A concurrent `prune` may have found the snapshot complete, and listed it again.
+        self.unlist()
+    }
+
+    /// Takes the epoch out of the catalog, if that lists a snapshot for it.
+    fn unlist(&self) -> Result<(), StoreError> {
+        let epoch = self.parcel.epoch;
+        self.store.update(&mut |catalog| {
+            if catalog.get(epoch).is_some() {
+                catalog.remove(epoch);
+            }
+            Ok(())
+        })
     }
 
     /// Adds the snapshot to the catalog, if all of it is still there.
@@ -532,46 +541,60 @@ impl Upload<'_> {
         let store = self.store;
         let epoch = self.parcel.epoch;
 
-        // If the catalog was lost, the files in the store are listed again. If they cannot be
-        // listed, the new catalog begins with this snapshot.
         let mut known = store.catalog()?;
-        let mut unlisted = Catalog::default();
-        if known.is_blank()
-            && let Ok(listing) = Listing::of(store)
-        {
-            unlisted = listing.unlisted(&Catalog::default()).0;
-            known.add_missing(&unlisted);
-        }
-        if addition.is_new && known.highest_above(epoch).is_some() {
+        let recovered = self.recover_if_lost(&known);
+        known.add_missing(&recovered);
+        if addition.may_be_out_of_order && known.highest_above(epoch).is_some() {
             store.put(&out_of_order_marker(epoch), &[])?;
         }
 
-        let mut only_late = BTreeSet::new();
+        let mut unmarked = BTreeSet::new();
         store.update(&mut |catalog| {
-            catalog.add_missing(&unlisted);
+            catalog.add_missing(&recovered);
             self.require_unchanged(catalog)?;
-
-            catalog.insert(self.entry()?);
-            if let Some(list) = addition.list {
-                catalog.insert_invalid_blobs(list.epoch(), list.digest());
-            }
-            if let Some((node, origin)) = self.enclosures.origin {
-                catalog.add_node(node).insert(epoch, origin);
-            }
+            self.insert_into(catalog, addition)?;
 
             let is_highest = catalog.highest_above(epoch).is_none();
             if is_highest && addition.is_first {
-                // A new highest epoch shows that the lower ones were only published late.
-                only_late.append(&mut catalog.out_of_order);
-            } else if !is_highest && addition.is_new {
+                // A new highest epoch shows that the network was not reset: the marked epochs were
+                // only published late. This moves all marks out of the catalog.
+                unmarked.append(&mut catalog.out_of_order);
+            } else if !is_highest && addition.may_be_out_of_order {
                 catalog.out_of_order.insert(epoch);
             }
             Ok(())
         })?;
 
-        for epoch in only_late {
+        for epoch in unmarked {
             // A leftover marker only keeps its epoch longer.
             let _ = store.remove(&out_of_order_marker(epoch));
+        }
+        Ok(())
+    }
+
+    /// The entries that the store's files give, if `catalog` was lost. If the files cannot be
+    /// listed, the new catalog begins with this snapshot.
+    fn recover_if_lost(&self, catalog: &Catalog) -> Catalog {
+        if catalog.is_blank()
+            && let Ok(listing) = Listing::of(self.store)
+        {
+            return listing.unlisted(&Catalog::default()).found;
+        }
+        Catalog::default()
+    }
+
+    /// Inserts the snapshot, its list and its origin.
+    fn insert_into(
+        &self,
+        catalog: &mut Catalog,
+        addition: &Addition<'_>,
+    ) -> Result<(), StoreError> {
+        catalog.insert(self.entry()?);
+        if let Some(list) = addition.list {
+            catalog.insert_invalid_blobs(list.epoch(), list.digest());
+        }
+        if let Some((node, origin)) = self.enclosures.origin {
+            catalog.add_node(node).insert(self.parcel.epoch, origin);
         }
         Ok(())
     }

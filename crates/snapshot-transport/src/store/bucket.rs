@@ -1,4 +1,8 @@
-//! A bucket as a store: S3 and whatever speaks its protocol, Google Cloud Storage, Azure.
+//! A bucket as a [`Store`]: S3 or a compatible service, Google Cloud Storage, or Azure.
+//!
+//! Each method blocks on its requests. A snapshot is sent as a multipart upload. A bucket has no
+//! locks, so the catalog is changed by a conditional write, which succeeds only if the catalog
+//! still has the version that was read.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -6,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use std::{fmt, io};
 
 use bytes::Bytes;
-use futures_util::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use object_store::{
     Attribute, Attributes, Error, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt as _,
     PutMode, PutMultipartOptions, PutOptions, UpdateVersion,
@@ -56,6 +60,7 @@ pub struct BucketStore<'a> {
     runtime: Runtime,
     progress: &'a Progress,
     on_delay: &'a dyn Fn(&str),
+    /// Whether `on_delay` was called.
     is_delayed: Cell<bool>,
 }
 
@@ -79,8 +84,8 @@ impl<'a> BucketStore<'a> {
             source,
         };
         let runtime = runtime().map_err(failed)?;
-        let bucket = Bucket::open(address, RETRIES);
-        let bucket = bucket.map_err(|error| failed(io::Error::other(error)))?;
+        let bucket =
+            Bucket::open(address, RETRIES).map_err(|error| failed(io::Error::other(error)))?;
         Ok(Self {
             address: name,
             bucket,
@@ -91,8 +96,8 @@ impl<'a> BucketStore<'a> {
         })
     }
 
-    /// Reports the first retry.
-    fn note(&self, reason: &str) {
+    /// Calls `on_delay`, unless it was called before.
+    fn report_delay(&self, reason: &str) {
         if !self.is_delayed.replace(true) {
             (self.on_delay)(reason);
         }
@@ -106,29 +111,34 @@ impl<'a> BucketStore<'a> {
         request: impl AsyncFnMut(&dyn ObjectStore) -> object_store::Result<T>,
     ) -> Result<T, StoreError> {
         let check = || {
-            self.bucket.delay().inspect(|reason| self.note(reason));
+            if let Some(reason) = self.bucket.delay() {
+                self.report_delay(reason);
+            }
             self.progress.check()
         };
-        let explain = |error| {
-            let kind = if is_full(&error) {
-                io::ErrorKind::StorageFull
-            } else {
-                io::ErrorKind::Other
-            };
-            io::Error::new(kind, self.bucket.explain(&error))
-        };
-        let answer = net::wait(self.bucket.call(request), check);
-        let answer = self.runtime.block_on(answer);
-        let answer = answer.and_then(|it| it.map_err(explain));
-        answer.map_err(|source| StoreError::Io {
+        let failed = |source| StoreError::Io {
             action,
             name: format!("{}/{name}", self.address),
             source,
-        })
+        };
+
+        let waiting = net::wait(self.bucket.call(request), check);
+        // Waiting fails only if the job is cancelled.
+        let answer = self.runtime.block_on(waiting).map_err(failed)?;
+        answer.map_err(|error| failed(self.explain(&error)))
     }
 
-    /// As [`Self::run`], where the file may be missing.
-    fn find<T>(
+    fn explain(&self, error: &Error) -> io::Error {
+        let kind = if is_full(error) {
+            io::ErrorKind::StorageFull
+        } else {
+            io::ErrorKind::Other
+        };
+        io::Error::new(kind, self.bucket.explain(error))
+    }
+
+    /// As [`Self::run`], but returns `None` if the file is missing.
+    fn run_unless_missing<T>(
         &self,
         action: &'static str,
         name: &str,
@@ -142,18 +152,19 @@ impl<'a> BucketStore<'a> {
 
     /// As [`Store::read`], with the file's version, by which a later write notices that others
     /// replaced it.
-    fn fetch(
+    fn read_with_version(
         &self,
         name: &str,
         limit: usize,
     ) -> Result<Option<(Vec<u8>, UpdateVersion)>, StoreError> {
         let path = self.bucket.path(name);
-        self.find("read", name, async |store| {
+        self.run_unless_missing("read", name, async |store| {
             let file = store.get(&path).await?;
             let version = UpdateVersion {
                 e_tag: file.meta.e_tag.clone(),
                 version: file.meta.version.clone(),
             };
+
             let mut bytes = Vec::new();
             let mut pieces = file.into_stream();
             while bytes.len() < limit
@@ -162,7 +173,8 @@ impl<'a> BucketStore<'a> {
                 bytes.extend_from_slice(&piece);
             }
             bytes.truncate(limit);
-            // Errors quote a web page, which may repeat the request.
+
+            // A web page ends up in an error message, and may repeat the request's secrets.
             if words(&bytes).is_some() {
                 bytes = self.bucket.hide(&String::from_utf8_lossy(&bytes)).into();
             }
@@ -170,45 +182,63 @@ impl<'a> BucketStore<'a> {
         })
     }
 
-    /// Replaces the catalog, unless others replaced version `before` of it: then returns false. A
-    /// store without conditional writes replaces it in any case.
+    /// Writes `catalog` if the stored one still has the `expected` version, or is still missing if
+    /// that is `None`. Returns whether it was written. A store without conditional writes replaces
+    /// the catalog in any case.
     fn replace_catalog(
         &self,
         catalog: &Catalog,
-        before: Option<UpdateVersion>,
+        expected: Option<UpdateVersion>,
     ) -> Result<bool, StoreError> {
-        let (path, json) = (self.bucket.path(CATALOG), Bytes::from(catalog.to_json()));
-        let mode = match before {
+        let path = self.bucket.path(CATALOG);
+        let json = Bytes::from(catalog.to_json());
+        let mode = match expected {
             None => PutMode::Create,
-            Some(it) if it.e_tag.is_none() && it.version.is_none() => PutMode::Overwrite,
+            // The store has no versions to compare.
+            Some(UpdateVersion {
+                e_tag: None,
+                version: None,
+            }) => PutMode::Overwrite,
             Some(version) => PutMode::Update(version),
         };
-        let plain = PutOptions::from(uncached());
+        let unconditional = PutOptions::from(uncached());
         let conditional = PutOptions {
             mode,
-            ..plain.clone()
+            ..unconditional.clone()
         };
+
         self.run("write", CATALOG, async |store| {
-            match store
-                .put_opts(&path, json.clone().into(), conditional.clone())
-                .await
-            {
-                Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
-                Err(error) if is_unsupported(&error) => {
-                    if !matches!(error, Error::NotImplemented { .. }) {
-                        self.note(
-                            "the store does not support conditional writes, so publish from one \
-                             machine at a time",
-                        );
-                    }
-                    store
-                        .put_opts(&path, json.clone().into(), plain.clone())
-                        .await
-                        .map(|_| true)
-                }
-                written => written.map(|_| true),
+            let put =
+                |options: &PutOptions| store.put_opts(&path, json.clone().into(), options.clone());
+            match put(&conditional).await {
+                Ok(_) => return Ok(true),
+                Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => return Ok(false),
+                // The library itself declines, as the operator's settings tell it to.
+                Err(Error::NotImplemented { .. }) => {}
+                Err(error) if is_unsupported(&error) => self.report_delay(
+                    "the store does not support conditional writes, so publish from one \
+                     machine at a time",
+                ),
+                Err(error) => return Err(error),
             }
+            put(&unconditional).await?;
+            Ok(true)
         })
+    }
+
+    /// Waits for `duration`, unless the job is cancelled.
+    fn wait_for_catalog(&self, duration: Duration) -> Result<(), StoreError> {
+        self.run("wait for", CATALOG, async |_| {
+            sleep(duration).await;
+            Ok(())
+        })
+    }
+
+    fn unusable_catalog(&self, what: &str) -> StoreError {
+        StoreError::Unusable {
+            name: format!("{self}/{CATALOG}"),
+            what: what.to_owned(),
+        }
     }
 }
 
@@ -220,7 +250,7 @@ impl fmt::Display for BucketStore<'_> {
 
 impl Store for BucketStore<'_> {
     fn read(&self, name: &str, limit: usize) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.fetch(name, limit)?.map(|(bytes, _)| bytes))
+        Ok(self.read_with_version(name, limit)?.map(|(bytes, _)| bytes))
     }
 
     fn read_part(&self, name: &str, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
@@ -233,22 +263,27 @@ impl Store for BucketStore<'_> {
 
     fn modified(&self, name: &str) -> Result<Option<SystemTime>, StoreError> {
         let path = self.bucket.path(name);
-        let object = self.find("stat", name, async |store| store.head(&path).await)?;
+        let object =
+            self.run_unless_missing("stat", name, async |store| store.head(&path).await)?;
         Ok(object.map(|object| object.last_modified.into()))
     }
 
     fn holds(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<bool, StoreError> {
         let path = self.bucket.path(name);
         let options = GetOptions::new().with_head(true);
-        let object = self.find("stat", name, async |store| {
+        let object = self.run_unless_missing("stat", name, async |store| {
             store.get_opts(&path, options.clone()).await
         })?;
-        Ok(object.is_some_and(|object| {
-            let blob_id = object.attributes.get(&BLOB_ID);
-            // Some stores keep no attributes.
-            let is_same = blob_id.is_none_or(|it| it.as_ref() == snapshot.blob_id.to_string());
-            object.meta.size == snapshot.size && is_same
-        }))
+        let Some(object) = object else {
+            return Ok(false);
+        };
+
+        // Some stores keep no attributes, so only the size can be compared.
+        let has_same_id = object
+            .attributes
+            .get(&BLOB_ID)
+            .is_none_or(|blob_id| blob_id.as_ref() == snapshot.blob_id.to_string());
+        Ok(object.meta.size == snapshot.size && has_same_id)
     }
 
     fn send(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<(), StoreError> {
@@ -259,6 +294,7 @@ impl Store for BucketStore<'_> {
         let mut upload = self.run("start to upload", name, async |store| {
             store.put_multipart_opts(&path, options.clone()).await
         })?;
+
         net::enter(self.progress, "sending", snapshot.size);
         let sent = self.run("upload", name, async |_| {
             send_parts(&mut *upload, snapshot, self.progress).await
@@ -272,7 +308,8 @@ impl Store for BucketStore<'_> {
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
-        let (path, payload) = (self.bucket.path(name), Bytes::copy_from_slice(bytes));
+        let path = self.bucket.path(name);
+        let payload = Bytes::copy_from_slice(bytes);
         self.run("write", name, async |store| {
             store
                 .put_opts(&path, payload.clone().into(), uncached().into())
@@ -283,7 +320,7 @@ impl Store for BucketStore<'_> {
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         let path = self.bucket.path(name);
-        self.find("remove", name, async |store| store.delete(&path).await)?;
+        self.run_unless_missing("remove", name, async |store| store.delete(&path).await)?;
         Ok(())
     }
 
@@ -292,34 +329,38 @@ impl Store for BucketStore<'_> {
         let files: Vec<_> = self.run("list", "", async |store| {
             store.list(Some(prefix)).try_collect().await
         })?;
-        let names = files.iter().filter_map(|file| {
-            let parts = file.location.prefix_match(prefix)?;
+
+        let mut listed = Vec::new();
+        for file in &files {
+            let Some(parts) = file.location.prefix_match(prefix) else {
+                continue;
+            };
             let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
-            let is_epoch = parts.first()?.parse::<Epoch>().is_ok();
-            (is_epoch && parts.len() > 1).then(|| (parts.join("/"), file.size))
-        });
-        Ok(names.collect())
+            let is_in_epoch_directory = parts.len() > 1 && parts[0].parse::<Epoch>().is_ok();
+            if is_in_epoch_directory {
+                listed.push((parts.join("/"), file.size));
+            }
+        }
+        Ok(listed)
     }
 
     fn update(
         &self,
         change: &mut dyn FnMut(&mut Catalog) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let unusable = |what: &str| StoreError::Unusable {
-            name: format!("{self}/{CATALOG}"),
-            what: what.to_owned(),
-        };
-        // The version that the last write was meant to replace, and how often it has come back.
+        // The version that the previous attempt tried to replace.
         let mut last_version = None;
+        // How many writes in a row have failed although no other writer changed the catalog.
         let mut rejections = 0;
 
         for attempt in 0..UPDATE_ATTEMPTS {
-            let (document, mut version) = self.fetch(CATALOG, MAX_CATALOG + 1)?.unzip();
+            let stored = self.read_with_version(CATALOG, MAX_CATALOG + 1)?;
+            let (document, mut version) = stored.unzip();
             let before = parse_catalog(self, document)?;
             let mut catalog = before.clone();
             change(&mut catalog)?;
-            // The change is in the catalog: a previous attempt wrote it. Reading it back notices if
-            // a store without conditional writes lost it.
+            // This is the only way to succeed: even after a write, the catalog is read back,
+            // because a store without conditional writes may have lost the change.
             if catalog == before {
                 return Ok(());
             }
@@ -328,7 +369,7 @@ impl Store for BucketStore<'_> {
             let was_rejected = attempt > 0 && last_version == version;
             rejections = if was_rejected { rejections + 1 } else { 0 };
             if rejections == MAX_REJECTIONS {
-                return Err(unusable(
+                return Err(self.unusable_catalog(
                     "cannot be replaced because the store rejects conditional writes: set \
                      AWS_CONDITIONAL_PUT=disabled, and publish from one machine at a time",
                 ));
@@ -336,19 +377,19 @@ impl Store for BucketStore<'_> {
             last_version.clone_from(&version);
 
             // Some stores, such as those on Ceph, send an ETag with quotes and match it only
-            // without them, or the reverse.
+            // without them, or the reverse. After each rejection, the other form is tried.
             if rejections % 2 == 1
                 && let Some(version) = &mut version
             {
                 version.e_tag = version.e_tag.as_deref().map(with_other_quoting);
             }
-            if !self.replace_catalog(&catalog, version)? {
-                self.run("wait for", CATALOG, async |_| {
-                    sleep(PAUSE_STEP * attempt).map(Ok).await
-                })?;
+
+            let is_written = self.replace_catalog(&catalog, version)?;
+            if !is_written {
+                self.wait_for_catalog(PAUSE_STEP * attempt)?;
             }
         }
-        Err(unusable(
+        Err(self.unusable_catalog(
             "was modified concurrently during every attempt: run the command again later",
         ))
     }
@@ -378,14 +419,18 @@ async fn send_parts(
     progress: &Progress,
 ) -> object_store::Result<()> {
     let parts = stream::iter(net::pieces(snapshot.file, 0..snapshot.size, PART_SIZE));
-    let sent = parts.map(|part| {
+    // Each item is a future that uploads one part.
+    let uploads = parts.map(|part| {
         let part = part.map_err(local)?;
         let length = part.len() as u64;
-        let sent = upload.put_part(part.into());
-        Ok(sent.map_ok(move |()| progress.advance(length)))
+        let uploaded = upload.put_part(part.into());
+        Ok(uploaded.map_ok(move |()| progress.advance(length)))
     });
-    let sent = sent.try_buffer_unordered(PARTS_AT_ONCE);
-    sent.try_collect::<()>().await?;
+    uploads
+        .try_buffer_unordered(PARTS_AT_ONCE)
+        .try_collect::<()>()
+        .await?;
+
     upload.complete().await?;
     Ok(())
 }

@@ -1,4 +1,7 @@
-//! A directory as a store: its files appear whole and durable.
+//! A directory as a [`Store`].
+//!
+//! Each file is written atomically and synced. Processes that change the catalog exclude each other
+//! with a lock on its temporary file.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -50,46 +53,37 @@ impl<'a> DirectoryStore<'a> {
     ///
     /// If it is no directory.
     pub fn open(root: PathBuf, progress: &'a Progress) -> Result<Self, StoreError> {
-        let epoch = root
-            .file_name()
-            .and_then(|name| name.to_str()?.parse().ok());
-        let is_inside = |epoch| root.with_file_name(Files::of(epoch).snapshot).exists();
-        let opened = match fs::metadata(&root) {
-            Err(error) => Err(explain_missing_directory(&root, error)),
-            Ok(metadata) if !metadata.is_dir() => Err(io::ErrorKind::NotADirectory.into()),
-            Ok(_) if epoch.is_some_and(is_inside) => Err(io::Error::other(
-                "it is the directory of one epoch: remove the epoch from the path",
-            )),
-            Ok(_) => Ok(()),
-        };
         let store = Self { root, progress };
-        store.done("open", "", opened)?;
+        store.with_context("open", "", check_root(&store.root))?;
         Ok(store)
     }
 
-    /// The result of an operation on the file `name`, whose error says so.
-    fn done<T>(
+    /// Adds the `action` and the path of the file `name` to an error. An empty name is the store's
+    /// own directory.
+    fn with_context<T>(
         &self,
         action: &'static str,
         name: &str,
         result: io::Result<T>,
     ) -> Result<T, StoreError> {
-        result.map_err(|source| StoreError::Io {
-            action,
-            name: (self.root.join(name).to_string_lossy())
-                .trim_end_matches('/')
-                .to_owned(),
-            source,
+        result.map_err(|source| {
+            let path = self.root.join(name);
+            let name = path.to_string_lossy().trim_end_matches('/').to_owned();
+            StoreError::Io {
+                action,
+                name,
+                source,
+            }
         })
     }
 
-    /// Reads a snapshot piece by piece, and shows its progress as the stage `name`.
+    /// Reads a snapshot piece by piece, and shows its progress as `stage`.
     fn pieces(
         &self,
-        name: &'static str,
+        stage: &'static str,
         snapshot: &Snapshot<'_>,
     ) -> impl Iterator<Item = io::Result<Bytes>> {
-        net::enter(self.progress, name, snapshot.size);
+        net::enter(self.progress, stage, snapshot.size);
         net::pieces(snapshot.file, 0..snapshot.size, PIECE).map(|piece| {
             self.progress.check()?;
             let piece = piece?;
@@ -113,7 +107,7 @@ impl<'a> DirectoryStore<'a> {
         Ok(true)
     }
 
-    /// Appends `bytes`, gives the file its name, and lets others read it.
+    /// Appends `bytes`, renames the file into place, and lets others read it.
     fn finish(&self, mut file: AtomicFile, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         file.append(bytes)?;
         file.commit()?;
@@ -121,46 +115,65 @@ impl<'a> DirectoryStore<'a> {
         Ok(())
     }
 
-    /// Begins a file, and makes its directory if that is missing.
+    /// Creates a temporary file for `name`, and its directory if that is missing.
     fn create(&self, name: &str) -> Result<AtomicFile, StoreError> {
         let path = self.root.join(name);
         let directory = parent(&path);
         if !directory.is_dir() {
             let created = create_dirs(directory).and_then(|()| sync_dir(&self.root));
-            self.done("create the directory of", name, created)?;
+            self.with_context("create the directory of", name, created)?;
             self.share(directory);
         }
         Ok(AtomicFile::create(&path, Replace::Allow)?)
     }
 
-    /// Lets others read a new file or directory as they may read the store's: a web server runs as
-    /// another user, and a strict umask would lock it out. A group that may change the store may
-    /// change a new directory too. Where modes cannot be changed, the mount decides who may read.
+    /// Lets other users read a new file or directory if they may read the store: a web server runs
+    /// as another user, and a strict umask would lock it out. A group that may change the store may
+    /// change a new directory too.
     fn share(&self, path: &Path) {
-        let _ = fs::metadata(&self.root).and_then(|root| {
-            let made = fs::metadata(path)?;
-            let shared = if made.is_dir() { 0o075 } else { 0o044 };
-            let mode = made.mode() | root.mode() & shared;
-            fs::set_permissions(path, Permissions::from_mode(mode))
-        });
+        // If modes cannot be changed, the mount decides who may read.
+        let _ = inherit_permissions(path, &self.root);
     }
 
-    /// Begins to write the catalog, as soon as no other process changes it.
+    /// Creates the catalog's temporary file, as soon as no other process has it locked.
     fn lock(&self) -> Result<AtomicFile, StoreError> {
-        let (path, tmp) = (self.root.join(CATALOG), self.root.join(UNFINISHED_CATALOG));
+        let path = self.root.join(CATALOG);
+        let temporary = self.root.join(UNFINISHED_CATALOG);
         let mut attempts = 0;
         loop {
-            match AtomicFile::create_as(&path, &tmp, Replace::Allow) {
-                Err(PublishError::Busy { .. }) if attempts < LOCK_ATTEMPTS => {}
-                file => return Ok(file?),
+            let created = AtomicFile::create_as(&path, &temporary, Replace::Allow);
+            let is_busy = matches!(created, Err(PublishError::Busy { .. }));
+            if !is_busy || attempts == LOCK_ATTEMPTS {
+                return Ok(created?);
             }
+
             attempts += 1;
-            self.done("wait for", CATALOG, self.progress.check())?;
+            self.with_context("wait for", CATALOG, self.progress.check())?;
             #[expect(
                 clippy::disallowed_methods,
                 reason = "a lock that is waited for in the kernel cannot be given up"
             )]
             thread::sleep(LOCK_INTERVAL);
+        }
+    }
+
+    /// Fails unless this process has `access` to the file or directory `name`.
+    fn check_access(&self, name: &str, access: Access) -> io::Result<()> {
+        let path = self.root.join(name);
+        accessat(CWD, path, access, AtFlags::EACCESS).map_err(io::Error::from)
+    }
+
+    /// The names in the directory of `epoch`. One empty name stands for a directory that this user
+    /// may not read, so that [`Store::list`] has it as `<epoch>/`.
+    fn names_in_epoch(&self, epoch: &str) -> Result<Vec<String>, StoreError> {
+        match names(&self.root.join(epoch)) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                Ok(vec![String::new()])
+            }
+            listed => {
+                let names = self.with_context("list", epoch, unless_missing(listed))?;
+                Ok(names.unwrap_or_default())
+            }
         }
     }
 }
@@ -176,8 +189,10 @@ impl Store for DirectoryStore<'_> {
         let mut bytes = Vec::new();
         let read = File::open(self.root.join(name))
             .and_then(|file| file.take(limit as u64).read_to_end(&mut bytes));
-        let there = self.done("read", name, unless_missing(read))?;
-        Ok(there.map(|_| bytes))
+        let exists = self
+            .with_context("read", name, unless_missing(read))?
+            .is_some();
+        Ok(exists.then_some(bytes))
     }
 
     fn read_part(&self, name: &str, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
@@ -189,33 +204,31 @@ impl Store for DirectoryStore<'_> {
             file.take(range.end - range.start).read_to_end(&mut bytes)?;
             Ok(bytes)
         };
-        self.done("read", name, read())
+        self.with_context("read", name, read())
     }
 
     fn modified(&self, name: &str) -> Result<Option<SystemTime>, StoreError> {
         let modified = fs::metadata(self.root.join(name)).and_then(|file| file.modified());
-        self.done("stat", name, unless_missing(modified))
+        self.with_context("stat", name, unless_missing(modified))
     }
 
     fn changed(&self, name: &str) -> Result<Option<SystemTime>, StoreError> {
-        let file = unless_missing(fs::metadata(self.root.join(name)));
-        Ok(self.done("stat", name, file)?.and_then(|file| {
-            let seconds = file.ctime().try_into().ok()?;
-            let nanoseconds = file.ctime_nsec().try_into().ok()?;
-            SystemTime::UNIX_EPOCH.checked_add(Duration::new(seconds, nanoseconds))
-        }))
+        let metadata = unless_missing(fs::metadata(self.root.join(name)));
+        let metadata = self.with_context("stat", name, metadata)?;
+        Ok(metadata.as_ref().and_then(ctime))
     }
 
     fn holds(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<bool, StoreError> {
         let is_equal = unless_missing(self.is_equal(name, snapshot));
-        Ok(self.done("read", name, is_equal)?.unwrap_or(false))
+        Ok(self.with_context("read", name, is_equal)?.unwrap_or(false))
     }
 
     fn send(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<(), StoreError> {
         let mut file = self.create(name)?;
         file.reserve(snapshot.size)?;
         for piece in self.pieces("copying", snapshot) {
-            file.append(&self.done("copy the snapshot to", name, piece)?)?;
+            let piece = self.with_context("copy the snapshot to", name, piece)?;
+            file.append(&piece)?;
         }
         self.finish(file, name, &[])
     }
@@ -227,35 +240,42 @@ impl Store for DirectoryStore<'_> {
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         let path = self.root.join(name);
         let directory = parent(&path);
-        let removed = unless_missing(fs::remove_file(&path));
-        let synced = removed.and_then(|it| it.map_or(Ok(()), |()| sync_dir(directory)));
-        // This fails, as it should, while the directory has other files.
+        let removed = match unless_missing(fs::remove_file(&path)) {
+            Ok(Some(())) => sync_dir(directory),
+            Ok(None) => Ok(()),
+            Err(error) => Err(error),
+        };
+
+        // An epoch's directory goes with its last file. Until then, this fails.
         if directory != self.root {
             let _ = fs::remove_dir(directory);
         }
-        self.done("remove", name, synced)
+        self.with_context("remove", name, removed)
     }
 
     fn require_writable(&self, name: &str) -> Result<(), StoreError> {
-        let epoch = name.split_once('/').map(|(epoch, _)| epoch);
-        let directory = epoch.filter(|it| self.root.join(it).is_dir()).unwrap_or("");
-        let all = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-        let access = accessat(CWD, self.root.join(directory), all, AtFlags::EACCESS);
-        self.done("modify", directory, access.map_err(Into::into))?;
-        if name != CATALOG {
-            return Ok(());
+        // If the epoch's directory is missing, it must be created in the store's own directory.
+        let directory = match name.split_once('/') {
+            Some((epoch, _)) if self.root.join(epoch).is_dir() => epoch,
+            _ => "",
+        };
+        let read_write = Access::READ_OK | Access::WRITE_OK;
+        let access = self.check_access(directory, read_write | Access::EXEC_OK);
+        self.with_context("modify", directory, access)?;
+
+        // Locking opens the catalog's temporary file, which another user may have left.
+        if name == CATALOG {
+            let access = self.check_access(UNFINISHED_CATALOG, read_write);
+            self.with_context("modify", UNFINISHED_CATALOG, unless_missing(access))?;
         }
-        let (lock, both) = (UNFINISHED_CATALOG, Access::READ_OK | Access::WRITE_OK);
-        let access = accessat(CWD, self.root.join(lock), both, AtFlags::EACCESS);
-        let access = unless_missing(access.map_err(Into::into));
-        self.done("modify", lock, access).map(drop)
+        Ok(())
     }
 
     fn require_space(&self, name: &str, size: u64) -> Result<(), StoreError> {
         match space::require(&self.root, size) {
             Err(error @ SpaceError::TooLittle { .. }) => {
                 let error = io::Error::new(io::ErrorKind::StorageFull, error);
-                self.done("write", name, Err(error))
+                self.with_context("write", name, Err(error))
             }
             _ => Ok(()),
         }
@@ -263,15 +283,9 @@ impl Store for DirectoryStore<'_> {
 
     fn list(&self) -> Result<Vec<(String, u64)>, StoreError> {
         let mut files = Vec::new();
-        let epochs = self.done("list", "", names(&self.root))?;
+        let epochs = self.with_context("list", "", names(&self.root))?;
         for epoch in epochs.iter().filter(|name| name.parse::<Epoch>().is_ok()) {
-            let inside = match names(&self.root.join(epoch)) {
-                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    Ok(Some(vec![String::new()]))
-                }
-                inside => unless_missing(inside),
-            };
-            for name in self.done("list", epoch, inside)?.unwrap_or_default() {
+            for name in self.names_in_epoch(epoch)? {
                 let name = format!("{epoch}/{name}");
                 // A file that was removed meanwhile counts as empty.
                 let length = fs::metadata(self.root.join(&name)).map_or(0, |file| file.len());
@@ -296,11 +310,60 @@ impl Store for DirectoryStore<'_> {
     }
 }
 
-/// The names in a directory, but for those that are not UTF-8, which no file of a store has.
+/// Fails if `root` cannot be the directory of a store.
+fn check_root(root: &Path) -> io::Result<()> {
+    let metadata = fs::metadata(root).map_err(|error| explain_missing_directory(root, error))?;
+    if !metadata.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
+
+    let epoch = root
+        .file_name()
+        .and_then(|name| name.to_str()?.parse().ok());
+    if let Some(epoch) = epoch
+        && root.with_file_name(Files::of(epoch).snapshot).exists()
+    {
+        return Err(io::Error::other(
+            "it is the directory of one epoch: remove the epoch from the path",
+        ));
+    }
+    Ok(())
+}
+
+/// Adds to the mode of `path` some of the permissions that the group and others have on `root`.
+fn inherit_permissions(path: &Path, root: &Path) -> io::Result<()> {
+    /// Everything for the group; reading and entering for others.
+    const FOR_DIRECTORY: u32 = 0o075;
+    /// Reading for both.
+    const FOR_FILE: u32 = 0o044;
+
+    let root_mode = fs::metadata(root)?.mode();
+    let created = fs::metadata(path)?;
+    let inheritable = if created.is_dir() {
+        FOR_DIRECTORY
+    } else {
+        FOR_FILE
+    };
+    let mode = created.mode() | (root_mode & inheritable);
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// The time of the last change of a file's inode, which a writer cannot set.
+fn ctime(metadata: &fs::Metadata) -> Option<SystemTime> {
+    let seconds = metadata.ctime().try_into().ok()?;
+    let nanoseconds = metadata.ctime_nsec().try_into().ok()?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::new(seconds, nanoseconds))
+}
+
+/// The names in a directory, except those that are not UTF-8, which no file of a store has.
 fn names(directory: &Path) -> io::Result<Vec<String>> {
-    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().into_string()));
-    let names: Vec<_> = names.collect::<io::Result<_>>()?;
-    Ok(names.into_iter().flatten().collect())
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        if let Ok(name) = entry?.file_name().into_string() {
+            names.push(name);
+        }
+    }
+    Ok(names)
 }
 
 /// Turns the error of a missing file into `None`. Where the directory of an epoch should be, there

@@ -1,10 +1,11 @@
-//! The `Store` trait, its bucket and directory implementations, and `Listing`, which rebuilds a
-//! lost or corrupt catalog from the files in a store.
+//! The [`Store`] trait, which `publish` and `prune` work with, and its errors.
+//!
+//! `bucket` and `directory` implement the trait. `listing` finds out what a store really has.
 
 mod bucket;
 mod directory;
+mod listing;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs::File;
 use std::io;
@@ -13,14 +14,14 @@ use std::time::SystemTime;
 
 use snapshot_file::publish::PublishError;
 use snapshot_file::with_causes;
-use snapshot_format::{BlobId, Epoch, InvalidBlobs};
-use snapshot_trust::{Attestation, BlobMetadata, Certificate, KeyedSignature, MAX_DOCUMENT};
+use snapshot_format::{BlobId, Epoch};
 
 pub use self::bucket::BucketStore;
 pub use self::directory::DirectoryStore;
-use crate::catalog::{
-    CATALOG, Catalog, CatalogEntry, Files, MAX_CATALOG, MAX_LIST, MAX_METADATA, out_of_order_marker,
+pub(crate) use self::listing::{
+    Listing, Unlisted, blob_id_of, certificate, entry, valid_signatures,
 };
+use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
 use crate::remote::words;
 
 /// A snapshot, which is all of a file.
@@ -175,13 +176,13 @@ fn parse_catalog(
     store: &(impl Display + ?Sized),
     document: Option<Vec<u8>>,
 ) -> Result<Catalog, StoreError> {
-    let document = document.filter(|it| !it.trim_ascii().is_empty());
-    let Some(document) = document else {
+    let document = document.unwrap_or_default();
+    if document.trim_ascii().is_empty() {
         return Ok(Catalog::default());
-    };
-    Catalog::from_json(&document).map_err(|error| StoreError::Unusable {
-        name: format!("{store}/{CATALOG}"),
-        what: match words(&document) {
+    }
+
+    Catalog::from_json(&document).map_err(|error| {
+        let what = match words(&document) {
             Some(words) => {
                 format!("is a web page ({words:?}): check the URL of the store and of its endpoint")
             }
@@ -190,149 +191,8 @@ fn parse_catalog(
                  rebuild it",
                 with_causes(&error)
             ),
-        },
+        };
+        let name = format!("{store}/{CATALOG}");
+        StoreError::Unusable { name, what }
     })
-}
-
-/// The files of a store by their names, with their lengths in bytes.
-pub(crate) struct Listing<'a> {
-    pub(crate) store: &'a dyn Store,
-    lengths: BTreeMap<String, u64>,
-}
-
-impl<'a> Listing<'a> {
-    pub(crate) fn of(store: &'a dyn Store) -> Result<Self, StoreError> {
-        let lengths = store.list()?.into_iter().collect();
-        Ok(Self { store, lengths })
-    }
-
-    pub(crate) fn has(&self, name: &str) -> bool {
-        self.lengths.contains_key(name)
-    }
-
-    /// The epochs that have a directory.
-    pub(crate) fn epochs(&self) -> BTreeSet<Epoch> {
-        let epoch = |name: &String| name.split('/').next()?.parse().ok();
-        self.lengths.keys().filter_map(epoch).collect()
-    }
-
-    /// The epochs that have the files of a snapshot and its certificate. Their content is not read.
-    pub(crate) fn epochs_with_certificate(&self) -> impl DoubleEndedIterator<Item = Epoch> {
-        self.epochs().into_iter().filter(|epoch| {
-            let files = Files::of(*epoch);
-            self.has(&files.certificate) && self.has(&files.snapshot)
-        })
-    }
-
-    /// Whether a snapshot has its full length and its metadata, which is sent after it.
-    pub(crate) fn is_complete(&self, entry: &CatalogEntry) -> bool {
-        self.has(&Files::of(entry.epoch).metadata) && self.has_full_length(entry)
-    }
-
-    /// Whether the file of a snapshot has the length that the catalog says.
-    pub(crate) fn has_full_length(&self, entry: &CatalogEntry) -> bool {
-        self.lengths.get(&Files::of(entry.epoch).snapshot) == Some(&entry.size)
-    }
-
-    /// Finds the complete snapshots and lists of invalid blobs that `catalog` lacks, by reading
-    /// their metadata. Also returns the epochs that cannot be read, which must not hide the others.
-    pub(crate) fn unlisted(&self, catalog: &Catalog) -> (Catalog, BTreeMap<Epoch, StoreError>) {
-        let (mut unlisted, mut unreadable) = (Catalog::default(), BTreeMap::new());
-        for epoch in self.epochs() {
-            if let Err(error) = self.add_unlisted(epoch, catalog, &mut unlisted) {
-                unreadable.insert(epoch, error);
-            }
-        }
-        (unlisted, unreadable)
-    }
-
-    fn add_unlisted(
-        &self,
-        epoch: Epoch,
-        catalog: &Catalog,
-        unlisted: &mut Catalog,
-    ) -> Result<(), StoreError> {
-        if catalog.get(epoch).is_none() && self.has(&out_of_order_marker(epoch)) {
-            unlisted.out_of_order.insert(epoch);
-        }
-        if catalog.get(epoch).is_none()
-            && self.has(&Files::of(epoch).metadata)
-            && let Some(metadata) = self.metadata(epoch)?
-        {
-            let certificate = certificate(self.store, epoch)?;
-            let entry = entry(epoch, &metadata, certificate.as_ref());
-            if self.is_complete(&entry) {
-                unlisted.insert(entry);
-            }
-        }
-        let list = Files::of(epoch).list;
-        if catalog.invalid_blobs(epoch).is_none() && self.has(&list) {
-            let list = self.store.read(&list, MAX_LIST + 1)?;
-            if let Some(list) = list.and_then(|list| InvalidBlobs::decode(&list).ok()) {
-                unlisted.insert_invalid_blobs(epoch, list.digest());
-            }
-        }
-        Ok(())
-    }
-
-    /// The metadata of an epoch's snapshot, unless it is missing or damaged.
-    pub(crate) fn metadata(&self, epoch: Epoch) -> Result<Option<BlobMetadata>, StoreError> {
-        let bytes = self
-            .store
-            .read(&Files::of(epoch).metadata, MAX_METADATA + 1)?;
-        Ok(bytes.and_then(|bytes| BlobMetadata::from_bytes(&bytes, blob_id_of(&bytes)?).ok()))
-    }
-}
-
-/// The certificate of an epoch's snapshot in a store, with its valid signatures only. `None` if it
-/// is missing, corrupt or an attestation.
-pub(crate) fn certificate(
-    store: &dyn Store,
-    epoch: Epoch,
-) -> Result<Option<Certificate>, StoreError> {
-    let document = store.read(&Files::of(epoch).certificate, MAX_DOCUMENT + 1)?;
-    let document = document.filter(|it| serde_json::from_slice::<Attestation>(it).is_err());
-    let certificate = document.and_then(|document| Certificate::from_json(&document).ok());
-    Ok(certificate.and_then(|it| {
-        let valid = valid_signatures(&it.statement().to_bytes(), it.signatures());
-        Certificate::new(*it.statement(), valid).ok()
-    }))
-}
-
-/// The `signatures` that match `statement` and their own key, sorted, one per key. Only a committee
-/// gives them a weight.
-pub(crate) fn valid_signatures<'a>(
-    statement: &[u8],
-    signatures: impl IntoIterator<Item = &'a KeyedSignature>,
-) -> Vec<KeyedSignature> {
-    let mut signatures: BTreeSet<KeyedSignature> = signatures.into_iter().copied().collect();
-    signatures.retain(|it| {
-        it.public_key.validate().is_ok() && it.public_key.verify(statement, &it.signature).is_ok()
-    });
-    signatures.into_iter().collect()
-}
-
-/// The catalog's entry of a snapshot with this metadata and, if the store has one, this
-/// certificate.
-pub(crate) fn entry(
-    epoch: Epoch,
-    metadata: &BlobMetadata,
-    certificate: Option<&Certificate>,
-) -> CatalogEntry {
-    let blob_id = metadata.blob_id();
-    let signed = certificate
-        .filter(|it| !it.signatures().is_empty())
-        .map(Certificate::statement);
-    CatalogEntry {
-        epoch,
-        size: metadata.length(),
-        blob_id,
-        n_shards: metadata.shards().get(),
-        certified: signed.is_some_and(|it| it.epoch == epoch && it.blob_id() == blob_id),
-    }
-}
-
-/// The blob ID that metadata begins with.
-pub(crate) fn blob_id_of(metadata: &[u8]) -> Option<BlobId> {
-    metadata.first_chunk().copied().map(BlobId::new)
 }
