@@ -1,8 +1,8 @@
 //! The interface of a fetch: its options, events, result and errors.
 
+use std::io;
 use std::num::NonZeroUsize;
 use std::time::Duration;
-use std::{io, iter};
 
 use snapshot_file::publish::{PublishError, PublishWarning};
 use snapshot_file::{ReadError, SnapshotSummary, with_causes};
@@ -201,10 +201,7 @@ pub enum FetchError {
         blob_id: BlobId,
         sources: Vec<SourceFailure>,
     },
-    #[error("blob {blob_id} {}", match is_newer_format(.source) {
-        true => "has a newer snapshot format, so upgrade this program",
-        false => "was downloaded correctly, but is not a valid snapshot",
-    })]
+    #[error("blob {blob_id} {}", why_undecodable(.source))]
     Unsound {
         blob_id: BlobId,
         source: Box<ReadError>,
@@ -301,6 +298,14 @@ pub(super) const fn is_newer_format(error: &ReadError) -> bool {
     )
 }
 
+const fn why_undecodable(error: &ReadError) -> &'static str {
+    if is_newer_format(error) {
+        "has a newer snapshot format, so upgrade this program"
+    } else {
+        "was downloaded correctly, but is not a valid snapshot"
+    }
+}
+
 /// Whether a source sent wrong data, and no other source may still deliver the right ones.
 fn are_wrong(sources: &[SourceFailure]) -> bool {
     are_permanent(sources) && sources.iter().any(|failure| failure.reason.is_wrong())
@@ -308,15 +313,19 @@ fn are_wrong(sources: &[SourceFailure]) -> bool {
 
 /// Whether no source can deliver the snapshot later, either.
 pub(super) fn are_permanent(sources: &[SourceFailure]) -> bool {
-    let mut reasons = sources.iter().map(|failure| &failure.reason);
-    !reasons.any(|reason| reason.is_transient() || matches!(reason, SourceError::Unreachable(_)))
+    let may_recover = |failure: &SourceFailure| {
+        failure.reason.is_transient() || matches!(failure.reason, SourceError::Unreachable(_))
+    };
+    !sources.iter().any(may_recover)
 }
 
-/// Lists `parts` after a colon. Without parts, the text is empty.
+/// Formats `parts` as `: a; b; c`. Without parts, the text is empty.
 fn after_colon(parts: impl Iterator<Item = String>) -> String {
-    let separators = iter::once(": ").chain(iter::repeat("; "));
-    let separated = |(separator, part)| format!("{separator}{part}");
-    separators.zip(parts).map(separated).collect()
+    let parts: Vec<String> = parts.collect();
+    if parts.is_empty() {
+        return String::new();
+    }
+    format!(": {}", parts.join("; "))
 }
 
 fn listed(sources: &[SourceFailure]) -> String {
@@ -330,21 +339,39 @@ fn listed(sources: &[SourceFailure]) -> String {
 /// Lists why epochs were refused. A reason that several share is shown once, with `N` for their
 /// epoch.
 fn refusals(refusals: &[(Epoch, Refusal)]) -> String {
-    let mut reasons: Vec<(String, Vec<&(Epoch, Refusal)>)> = Vec::new();
-    for refused in refusals {
-        let (epoch, refusal) = refused;
-        let name = format!("{epoch}/snapshot_epoch_{epoch}");
-        let reason = refusal.to_string().replace(&name, "N/snapshot_epoch_N");
-        match reasons.iter_mut().find(|(other, _)| *other == reason) {
-            Some((_, same)) => same.push(refused),
-            None => reasons.push((reason, vec![refused])),
+    let mut groups: Vec<SameReason<'_>> = Vec::new();
+    for (epoch, refusal) in refusals {
+        let file_name = format!("{epoch}/snapshot_epoch_{epoch}");
+        let reason = refusal
+            .to_string()
+            .replace(&file_name, "N/snapshot_epoch_N");
+        match groups.iter_mut().find(|group| group.reason == reason) {
+            Some(group) => group.epochs.push(*epoch),
+            None => groups.push(SameReason {
+                epochs: vec![*epoch],
+                first: refusal,
+                reason,
+            }),
         }
     }
-    after_colon(reasons.iter().map(|(reason, refused)| match refused[..] {
-        [(epoch, refusal)] => format!("epoch {epoch}: {refusal}"),
-        _ => {
-            let epochs = Vec::from_iter(refused.iter().map(|(epoch, _)| epoch.to_string()));
-            format!("epochs {}: {reason}", epochs.join(", "))
+    after_colon(groups.iter().map(SameReason::describe))
+}
+
+/// Epochs that were refused for the same reason.
+struct SameReason<'a> {
+    epochs: Vec<Epoch>,
+    /// The refusal of the first epoch.
+    first: &'a Refusal,
+    /// Its text, with `N` for the epoch.
+    reason: String,
+}
+
+impl SameReason<'_> {
+    fn describe(&self) -> String {
+        if let [epoch] = self.epochs[..] {
+            return format!("epoch {epoch}: {}", self.first);
         }
-    }))
+        let epochs: Vec<String> = self.epochs.iter().map(Epoch::to_string).collect();
+        format!("epochs {}: {}", epochs.join(", "), self.reason)
+    }
 }

@@ -1,5 +1,9 @@
 //! The sources of a fetch: asks them all at the same time, tries again after failures, and gives up
 //! those that keep failing.
+//!
+//! A source is identified by its index in [`FetchOptions::sources`]. One that was given up is
+//! *lost*: it gets no requests until it is *readmitted*, either for another snapshot, or for a
+//! second try that bypasses its cache.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::interface::{Event, FetchOptions, SourceFailure};
 use crate::location::Location;
 use crate::net;
-use crate::remote::{Body, Remote, SourceError, is_blob};
+use crate::remote::{Body, Remote, Role, SourceError, is_blob};
 use crate::secrets::Secrets;
 
 /// The longest pause that a source can ask for.
@@ -46,6 +50,7 @@ pub(super) struct Mirrors<'a> {
 #[derive(Default)]
 pub(super) struct Mirror {
     name: String,
+    /// `None` if it could not be opened.
     remote: Option<Remote>,
     is_lost: Cell<bool>,
     /// Whether it has said that it has no catalog.
@@ -59,28 +64,35 @@ pub(super) struct Mirror {
     failure: RefCell<Option<SourceFailure>>,
 }
 
+impl Mirror {
+    /// Opens a source. If that fails, the source is reported as lost.
+    fn open(location: &Location, role: Role, on_event: &dyn Fn(Event<'_>)) -> Self {
+        let mut mirror = Self {
+            name: location.to_string(),
+            ..Self::default()
+        };
+        match Remote::open(location, role) {
+            Ok(remote) => mirror.remote = Some(remote),
+            Err(reason) => {
+                let source_name = mirror.name.clone();
+                let failure = SourceFailure {
+                    source_name,
+                    reason,
+                };
+                on_event(Event::Lost(&failure));
+                mirror.failure.replace(Some(failure));
+            }
+        }
+        mirror
+    }
+}
+
 impl<'a> Mirrors<'a> {
     pub(super) fn open(options: &'a FetchOptions, on_event: &'a dyn Fn(Event<'_>)) -> Self {
-        let mirrors = options.sources.iter().map(|location| {
-            let name = location.to_string();
-            let (remote, failure) = match Remote::open(location, options.role) {
-                Ok(remote) => (Some(remote), None),
-                Err(reason) => {
-                    let failure = SourceFailure {
-                        source_name: name.clone(),
-                        reason,
-                    };
-                    on_event(Event::Lost(&failure));
-                    (None, Some(failure))
-                }
-            };
-            Mirror {
-                name,
-                remote,
-                failure: RefCell::new(failure),
-                ..Mirror::default()
-            }
-        });
+        let mirrors = options
+            .sources
+            .iter()
+            .map(|location| Mirror::open(location, options.role, on_event));
         Self {
             mirrors: mirrors.collect(),
             options,
@@ -100,7 +112,10 @@ impl<'a> Mirrors<'a> {
     /// A source that was not given up.
     pub(super) fn get(&self, index: usize) -> Option<&Remote> {
         let mirror = &self.mirrors[index];
-        mirror.remote.as_ref().filter(|_| !mirror.is_lost.get())
+        if mirror.is_lost.get() {
+            return None;
+        }
+        mirror.remote.as_ref()
     }
 
     /// Gives a source up, and reports that. Does nothing if it was given up already.
@@ -162,10 +177,12 @@ impl<'a> Mirrors<'a> {
         }
     }
 
-    /// Why sources were given up, each reason once.
+    /// Takes the reasons why sources were given up. A later call does not return them again.
     pub(super) fn failures(&self) -> Vec<SourceFailure> {
-        let mirrors = self.mirrors.iter();
-        mirrors.filter_map(|it| it.failure.take()).collect()
+        self.mirrors
+            .iter()
+            .filter_map(|mirror| mirror.failure.take())
+            .collect()
     }
 
     /// Asks a source for a snapshot or a part of it, and reports an aggregator that takes long.
@@ -180,7 +197,10 @@ impl<'a> Mirrors<'a> {
         if let Ok(answer) = timeout(PATIENCE, &mut answer).await {
             return answer;
         }
-        if is_blob(name) && !self.mirrors[index].is_cold.replace(true) {
+
+        let mirror = &self.mirrors[index];
+        if is_blob(name) && !mirror.is_cold.get() {
+            mirror.is_cold.set(true);
             let source_name = self.name(index);
             (self.on_event)(Event::Waiting { source_name });
         }
@@ -245,6 +265,7 @@ impl<'a> Mirrors<'a> {
                 (index, self.with_retries(index, work).await)
             })
             .collect();
+        // The stream of answers ends early when `stop` does.
         let is_stopped = Cell::new(false);
         let mut waiting = pin!(waiting.take_until(async {
             stop.await;
@@ -281,16 +302,23 @@ impl<'a> Mirrors<'a> {
         }
     }
 
-    /// Makes the failure of a source, which has its name.
+    /// Adds the source's name to `reason`, and hides the secrets of its URL in any text that the
+    /// source sent.
     pub(super) fn named(&self, index: usize, mut reason: SourceError) -> SourceFailure {
-        if let Location::Http(url) | Location::Walrus(url) | Location::Bucket(url) =
-            &self.options.sources[index]
-            && let SourceError::WebPage { words: text, .. }
-            | SourceError::Answer { got: text, .. }
-            | SourceError::Wrong(text) = &mut reason
-        {
+        let url = match &self.options.sources[index] {
+            Location::Http(url) | Location::Walrus(url) | Location::Bucket(url) => Some(url),
+            Location::Directory(_) => None,
+        };
+        let text = match &mut reason {
+            SourceError::WebPage { words, .. } => Some(words),
+            SourceError::Answer { got, .. } => Some(got),
+            SourceError::Wrong(message) => Some(message),
+            _ => None,
+        };
+        if let (Some(url), Some(text)) = (url, text) {
             *text = Secrets::of(url).hide(text);
         }
+
         SourceFailure {
             source_name: self.name(index).to_owned(),
             reason,
@@ -326,9 +354,24 @@ impl Backoff {
 
     /// The pause after `error`, or none if the source is to be given up.
     fn next(&mut self, error: &SourceError) -> Option<Duration> {
-        let retries = match error {
-            // An aggregator can answer 404 for some seconds after a blob was certified. Byte 0
-            // alone is the probe for an aggregator.
+        if self.failures >= self.retries_after(error) {
+            return None;
+        }
+        let pause = net::pause(self.failures);
+        self.failures += 1;
+
+        let requested = match error {
+            SourceError::Status { retry_after, .. } => retry_after.unwrap_or_default(),
+            _ => Duration::ZERO,
+        };
+        Some(pause.max(requested.min(MAX_RETRY_AFTER)))
+    }
+
+    /// How many retries in a row this kind of error is worth.
+    fn retries_after(&self, error: &SourceError) -> u32 {
+        match error {
+            // An aggregator can answer 404 for some seconds after a blob was certified. A request
+            // for byte 0 alone only probes whether a source is an aggregator.
             SourceError::Absent(asked) if is_blob(&asked.name) && asked.bytes != Some(0..1) => {
                 self.retries
             }
@@ -340,16 +383,6 @@ impl Backoff {
             }
             error if error.is_transient() => self.retries,
             _ => 0,
-        };
-        if self.failures >= retries {
-            return None;
         }
-        let pause = net::pause(self.failures);
-        self.failures += 1;
-        let asked = match error {
-            SourceError::Status { retry_after, .. } => retry_after.unwrap_or_default(),
-            _ => Duration::ZERO,
-        };
-        Some(pause.max(asked.min(MAX_RETRY_AFTER)))
     }
 }

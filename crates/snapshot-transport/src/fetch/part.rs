@@ -28,11 +28,9 @@ impl Part {
     /// Opens the unfinished file of `path`, with what an earlier run fetched.
     pub(super) fn open(path: &Path, replace: Replace) -> Result<Self, PublishError> {
         let unfinished = AtomicFile::resume(path, SUFFIX, replace)?;
-        let open = || {
-            let file = unfinished.file().try_clone()?;
-            Ok((file.metadata()?.len(), file))
-        };
-        let (leftover, file) = open().map_err(failed("open the partial download of", path))?;
+        let open_failed = || failed("open the partial download of", path);
+        let file = unfinished.file().try_clone().map_err(open_failed())?;
+        let leftover = file.metadata().map_err(open_failed())?.len();
         Ok(Self {
             file,
             path: unfinished.path().to_path_buf(),
@@ -62,23 +60,30 @@ impl Part {
         if self.is_for_beginning() {
             return Ok(());
         }
-        let cut = || {
-            // The unfinished file may be that of a longer snapshot.
-            if self.file.metadata()?.len() > size {
-                self.file.set_len(size)?;
-            }
-            Ok(self.file.metadata()?.blocks() * 512)
-        };
-        let allocated = cut().map_err(failed("resize", &self.path))?;
+        let allocated = self
+            .truncate_to(size)
+            .map_err(failed("resize", &self.path))?;
         let missing = size.saturating_sub(allocated);
         space::require(&self.path, missing.saturating_add(extra))?;
         Ok(())
     }
 
+    /// Cuts off what a longer snapshot has left after `size` bytes. Returns the bytes that the file
+    /// then occupies on disk, which excludes its holes.
+    fn truncate_to(&self, size: u64) -> io::Result<u64> {
+        if self.file.metadata()?.len() > size {
+            self.file.set_len(size)?;
+        }
+        Ok(self.file.metadata()?.blocks() * 512)
+    }
+
     pub(super) fn write(&self, bytes: &[u8], offset: u64) -> Result<(), PublishError> {
         match &self.unfinished {
             Some(file) => file.write_at(bytes, offset),
-            None => (self.file.write_all_at(bytes, offset)).map_err(failed("write to", &self.path)),
+            None => self
+                .file
+                .write_all_at(bytes, offset)
+                .map_err(failed("write to", &self.path)),
         }
     }
 

@@ -56,7 +56,8 @@ impl Checksums {
     /// Adds the blocks of `bytes`, which the file has at `offset`.
     pub(super) fn add(&mut self, offset: u64, bytes: &[u8]) {
         for (offset, block) in (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK)) {
-            (self.0).insert(offset, (block.len(), XxHash3_64::oneshot(block)));
+            self.0
+                .insert(offset, (block.len(), XxHash3_64::oneshot(block)));
         }
     }
 }
@@ -76,9 +77,12 @@ impl Prefix {
     pub(super) fn of_whole(file: &File) -> io::Result<Self> {
         let size = file.metadata()?.len();
         let prefix = Self::new(file.try_clone()?, size);
-        let (mut buffer, mut checksums) = (vec![0; BLOCK], Checksums::default());
+
+        let mut buffer = vec![0; BLOCK];
+        let mut checksums = Checksums::default();
         for offset in (0..size).step_by(BLOCK) {
-            let block = &mut buffer[..(size - offset).min(BLOCK as u64) as usize];
+            let length = (size - offset).min(BLOCK as u64);
+            let block = &mut buffer[..length as usize];
             file.read_exact_at(block, offset)?;
             checksums.add(offset, block);
         }

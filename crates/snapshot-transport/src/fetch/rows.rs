@@ -1,5 +1,13 @@
-//! Fetches a blob by its rows, from all mirrors at once. Only pieces whose rows were verified count
-//! as arrived.
+//! Fetches a blob by its rows, from all mirrors at once.
+//!
+//! A *row* is a part of the blob that can be verified against the blob's metadata, and a [`Piece`]
+//! is the consecutive rows that one request asks for. The first piece has the snapshot's header. It
+//! is fetched alone, so that an unusable snapshot is rejected early.
+//!
+//! Each source has several *connections*, which all run on the calling thread. A connection takes
+//! the first waiting piece, receives it into the partial file, and has another thread verify it
+//! there. A piece that fails, is wrong or comes too slowly waits again, for any source. Only
+//! verified pieces count as received.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,11 +26,12 @@ use snapshot_trust::{BlobMetadata, RowError, RowVerifier};
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::sleep;
 
+use super::fallback::refuse_if_damaged;
 use super::interface::{Event, FetchError, Refusal};
 use super::part::{Part, failed};
 use super::prefix::{Checksums, Prefix};
 use super::select::Candidate;
-use super::session::{Arrived, HEADER_LENGTH, Place, Session, TransferError, refuse_if_damaged};
+use super::session::{Arrived, HEADER_LENGTH, Place, Session, TransferError};
 use crate::remote::SourceError;
 
 /// Bytes that a request asks for at least. With a request for each row, connections would mostly
@@ -109,23 +118,18 @@ impl Session<'_> {
         let size = metadata.length();
         part.prepare(size, (self.options.extra_space)(size))?;
         self.enter("fetching", size);
-        let verifiers = &Verifiers {
-            metadata,
-            idle: Mutex::default(),
+
+        let rows = RowVerifier::new(metadata);
+        let threads = Semaphore::new(threads(&rows));
+        let pieces = pieces(&rows);
+        let verifiers = &Verifiers::new(metadata, rows);
+
+        let missing = pieces.iter().map(|piece| piece.bytes.start).collect();
+        let new_source = || Source {
+            connections: Cell::new(self.options.parallel.get()),
+            ..Source::default()
         };
         thread::scope(|scope| {
-            let rows = RowVerifier::new(metadata);
-            let threads = Semaphore::new(threads(&rows));
-            // The first piece has the header, and is fetched alone.
-            let mut first = pieces(&rows);
-            let others = first.split_off(first.len().min(1));
-            verifiers.idle().push((rows, Vec::new()));
-
-            let starts = first.iter().chain(&others).map(|piece| piece.bytes.start);
-            let source = || Source {
-                connections: Cell::new(self.options.parallel.get()),
-                ..Source::default()
-            };
             let download = Download {
                 session: self,
                 candidate,
@@ -135,38 +139,13 @@ impl Session<'_> {
                 part,
                 prefix: Prefix::new(part.file.try_clone()?, size),
                 threads,
-                sources: (0..self.mirrors.len()).map(|_| source()).collect(),
+                sources: (0..self.mirrors.len()).map(|_| new_source()).collect(),
                 waiting: RefCell::default(),
-                missing: RefCell::new(starts.collect()),
+                missing: RefCell::new(missing),
                 has_grown: Notify::new(),
                 resumed: Cell::new(0),
             };
-
-            // As long as the first piece is missing, a certified snapshot can still give way to an
-            // older one.
-            let arrived = self.wait(download.run(first))?;
-            arrived.map_err(|error| match error {
-                FetchError::Sources { sources, .. } if candidate.is_certified() => {
-                    FetchError::Unfit(Refusal::Sources(sources))
-                }
-                error => error,
-            })?;
-            let found = self.describe(candidate, &download.prefix, size, true)?;
-
-            if !part.is_for_beginning() {
-                (self.on_event)(Event::Found {
-                    found: &found,
-                    prefix: &download.prefix,
-                });
-                let arrived = self.wait(download.run(others))?;
-                arrived.map_err(|error| refuse_if_damaged(candidate, error))?;
-            }
-            Ok(Arrived {
-                found,
-                resumed: download.resumed.get(),
-                sources: download.senders().collect(),
-                prefix: download.prefix,
-            })
+            download.fetch_header_then_rest(pieces)
         })
     }
 }
@@ -176,10 +155,16 @@ fn pieces(rows: &RowVerifier) -> Vec<Piece> {
     let mut pieces: Vec<Piece> = Vec::new();
     for row in 0..rows.rows() {
         let bytes = rows.range(row).unwrap_or_default();
-        let is_first = pieces.len() == 1;
-        let enough = if is_first { HEADER_LENGTH } else { PIECE };
+        let is_filling_first = pieces.len() == 1;
+        let min_length = if is_filling_first {
+            HEADER_LENGTH
+        } else {
+            PIECE
+        };
+
+        // The row extends the last piece if that is too short, and otherwise starts the next one.
         match pieces.last_mut() {
-            Some(piece) if piece.bytes.end - piece.bytes.start < enough => {
+            Some(piece) if piece.bytes.end - piece.bytes.start < min_length => {
                 piece.rows.end = row + 1;
                 piece.bytes.end = bytes.end;
             }
@@ -197,28 +182,71 @@ fn pieces(rows: &RowVerifier) -> Vec<Piece> {
 /// How many threads may verify rows at a time: as many as there are processors, or as memory
 /// allows.
 fn threads(rows: &RowVerifier) -> usize {
-    let row = rows.range(0).unwrap_or_default();
-    let most = MEMORY / (row.end + BESIDE_ROW);
+    let row_size = rows.range(0).unwrap_or_default().end;
+    let fit_in_memory = MEMORY / (row_size + BESIDE_ROW);
     let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
-    processors.min(most as usize).max(1)
+    processors.min(fit_in_memory as usize).max(1)
 }
 
 impl Download<'_, '_> {
+    /// Fetches the first piece and checks its header. Then fetches the others, unless the caller
+    /// wants only the beginning.
+    fn fetch_header_then_rest(self, pieces: Vec<Piece>) -> Result<Arrived, FetchError> {
+        let session = self.session;
+        let candidate = self.candidate;
+        let mut pieces = pieces.into_iter();
+        let first = pieces.by_ref().take(1).collect();
+        let others = pieces.collect();
+
+        // Until its first piece is received, a certified snapshot gives way to an older one,
+        // whatever is wrong with the sources.
+        match session.wait_for_result(self.run(first)) {
+            Ok(()) => {}
+            Err(FetchError::Sources { sources, .. }) if candidate.is_certified() => {
+                return Err(FetchError::Unfit(Refusal::Sources(sources)));
+            }
+            Err(error) => return Err(error),
+        }
+        let found = session.describe(candidate, &self.prefix, self.metadata.length(), true)?;
+
+        if !self.part.is_for_beginning() {
+            (session.on_event)(Event::Found {
+                found: &found,
+                prefix: &self.prefix,
+            });
+            session
+                .wait_for_result(self.run(others))
+                .map_err(|error| refuse_if_damaged(candidate, error))?;
+        }
+
+        Ok(Arrived {
+            found,
+            resumed: self.resumed.get(),
+            sources: self.senders(),
+            prefix: self.prefix,
+        })
+    }
+
     /// Fetches and verifies `pieces`. Those that an earlier run fetched are only verified.
     async fn run(&self, pieces: Vec<Piece>) -> Result<(), FetchError> {
         let end = pieces.last().map_or(0, |piece| piece.bytes.end);
-        let is_leftover = |piece: &Piece| piece.bytes.end <= self.part.leftover;
-        let (leftover, wanted): (Vec<_>, Vec<_>) = pieces.into_iter().partition(is_leftover);
-        let wanted = wanted.into_iter().map(|piece| (piece.bytes.start, piece));
-        self.waiting.borrow_mut().extend(wanted);
 
-        let leftover = leftover.into_iter().map(|piece| self.verify(piece));
+        let mut verifications = Vec::new();
+        for piece in pieces {
+            let is_leftover = piece.bytes.end <= self.part.leftover;
+            if is_leftover {
+                verifications.push(self.verify(piece));
+            } else {
+                self.enqueue(piece);
+            }
+        }
+
         let connections = self.sources.iter().enumerate().flat_map(|(index, source)| {
             (0..source.connections.get()).map(move |_| self.connection(index, source))
         });
-        let work = try_join(try_join_all(leftover), try_join_all(connections));
 
         // The connections wait for further pieces, so `work` ends only if all sources are lost.
+        let work = try_join(try_join_all(verifications), try_join_all(connections));
         let arrived = async {
             while self.verified() < end {
                 self.has_grown.notified().await;
@@ -245,38 +273,41 @@ impl Download<'_, '_> {
     /// Verifies a piece in the unfinished file, which its sender sent or an earlier run left. A
     /// wrong piece is fetched again, and no more from that sender.
     async fn verify(&self, piece: Piece) -> Result<(), FetchError> {
-        let start = piece.bytes.start;
-        let sender = piece.sender;
         match self.judge(piece.rows.clone()).await? {
-            Verdict::Right(checksums) => self.prefix.grow(checksums),
+            Verdict::Right(checksums) => {
+                self.prefix.grow(checksums);
+                self.count_as_verified(&piece);
+            }
             Verdict::Wrong(error) => {
-                self.put_back(piece);
+                let sender = piece.sender;
+                self.enqueue(piece);
                 if let Some(sender) = sender {
                     let error = SourceError::Wrong(format!("it sent wrong bytes: {error}"));
                     self.session.mirrors.lose(sender, error);
                 }
-                return Ok(());
             }
         }
+        Ok(())
+    }
 
-        let length = piece.bytes.end - start;
-        let counter = match sender {
+    /// Credits a verified piece to its sender, and shows the progress.
+    fn count_as_verified(&self, piece: &Piece) {
+        let length = piece.bytes.end - piece.bytes.start;
+        let counter = match piece.sender {
             Some(sender) => &self.sources[sender].verified,
             None => &self.resumed,
         };
         counter.update(|bytes| bytes + length);
-        self.missing.borrow_mut().remove(&start);
+        self.missing.borrow_mut().remove(&piece.bytes.start);
         self.has_grown.notify_one();
 
         let progress = self.session.progress;
         progress.advance(length);
-        let mut senders = self.senders();
-        progress.say(match (senders.next(), senders.count()) {
-            (None, _) => String::new(),
-            (Some((only, _)), 0) => format!("from {only}"),
-            (Some(_), others) => format!("from {} sources", others + 1),
+        progress.say(match self.senders().as_slice() {
+            [] => String::new(),
+            [(only, _)] => format!("from {only}"),
+            several => format!("from {} sources", several.len()),
         });
-        Ok(())
     }
 
     /// Verifies rows in the file on another thread.
@@ -284,24 +315,34 @@ impl Download<'_, '_> {
         let _permit = self.threads.acquire().await.map_err(io::Error::other)?;
         let verifiers = self.verifiers;
         let part = self.part;
-        let work = move || verifiers.verify(part, rows);
-        let on_thread = work.clone();
-        let (sender, verdict) = oneshot::channel();
-        let thread = thread::Builder::new().name("verify".to_owned());
-        // Sending fails if the download has ended meanwhile.
-        let verdict = match thread.spawn_scoped(self.scope, move || _ = sender.send(on_thread())) {
-            Ok(_) => verdict.await.map_err(io::Error::other)?,
+
+        let (sender, receiver) = oneshot::channel();
+        let rows_for_thread = rows.clone();
+        let spawned = thread::Builder::new()
+            .name("verify".to_owned())
+            .spawn_scoped(self.scope, move || {
+                // Sending fails if the download has ended in the meantime.
+                let _ = sender.send(verifiers.verify(part, rows_for_thread));
+            });
+
+        let verdict = match spawned {
+            Ok(_) => receiver.await.map_err(io::Error::other)?,
             // The system grants no more threads, so this one does the work.
-            Err(_) => work(),
+            Err(_) => verifiers.verify(part, rows),
         };
         Ok(verdict?)
     }
 
-    /// The sources, and how many verified bytes each one sent.
-    fn senders(&self) -> impl Iterator<Item = (String, u64)> {
-        let sent = self.sources.iter().map(|source| source.verified.get());
-        let sent = sent.enumerate().filter(|(_, bytes)| *bytes > 0);
-        sent.map(|(index, bytes)| (self.session.mirrors.name(index).to_owned(), bytes))
+    /// The names of the sources that have sent verified bytes, each with the number of those.
+    fn senders(&self) -> Vec<(String, u64)> {
+        let mut senders = Vec::new();
+        for (index, source) in self.sources.iter().enumerate() {
+            let bytes = source.verified.get();
+            if bytes > 0 {
+                senders.push((self.session.mirrors.name(index).to_owned(), bytes));
+            }
+        }
+        senders
     }
 
     /// One of several connections to a source: fetches one piece after another, until the source is
@@ -327,7 +368,7 @@ impl Download<'_, '_> {
                     continue;
                 }
                 Attempt::Abandoned => {
-                    self.put_back(piece);
+                    self.enqueue(piece);
                     continue;
                 }
                 Attempt::Failed(error) => error,
@@ -336,7 +377,7 @@ impl Download<'_, '_> {
             if piece.position.get() > position_before {
                 backoff.reset();
             }
-            self.put_back(piece);
+            self.enqueue(piece);
             if let Err(error) = mirrors.pause(index, &mut backoff, error).await {
                 // Only this connection ends: the source may serve fewer than were opened.
                 source.connections.update(|connections| connections - 1);
@@ -364,10 +405,11 @@ impl Download<'_, '_> {
     }
 
     /// Lets any source take `piece`.
-    fn put_back(&self, piece: Piece) {
+    fn enqueue(&self, piece: Piece) {
         self.waiting.borrow_mut().insert(piece.bytes.start, piece);
     }
 
+    /// Receives the rest of `piece`, unless its source turns out to be too slow.
     async fn receive(&self, place: &Place<'_>, piece: &Piece) -> Result<Attempt, FetchError> {
         let source = &self.sources[place.source];
         let count = |bytes| source.received.update(|received| received + bytes);
@@ -382,6 +424,7 @@ impl Download<'_, '_> {
         }
     }
 
+    /// Whether a source is slow, and a faster one can take over.
     fn is_dispensable(&self, index: usize) -> bool {
         self.sources[index].is_slow.get() && self.has_faster(index)
     }
@@ -389,14 +432,16 @@ impl Download<'_, '_> {
     /// Ends when a source was given up, or is slow while there is a faster one.
     async fn too_slow(&self, index: usize) {
         let source = &self.sources[index];
-        let Session {
-            options, mirrors, ..
-        } = self.session;
-        let least = options.min_speed.saturating_mul(SPEED_WINDOW.as_secs());
+        let mirrors = &self.session.mirrors;
+        let min_bytes = self
+            .session
+            .options
+            .min_speed
+            .saturating_mul(SPEED_WINDOW.as_secs());
         loop {
             let before = source.received.get();
             sleep(SPEED_WINDOW).await;
-            if source.received.get() - before < least {
+            if source.received.get() - before < min_bytes {
                 source.is_slow.set(true);
             }
             if self.is_dispensable(index) || mirrors.get(index).is_none() {
@@ -407,8 +452,7 @@ impl Download<'_, '_> {
 
     /// Whether a source other than `index` can send, and is not slow.
     fn has_faster(&self, index: usize) -> bool {
-        let mut others = self.sources.iter().enumerate();
-        others.any(|(other, source)| {
+        self.sources.iter().enumerate().any(|(other, source)| {
             let can_send =
                 source.connections.get() > 0 && self.session.mirrors.get(other).is_some();
             other != index && can_send && !source.is_slow.get()
@@ -420,36 +464,61 @@ impl Download<'_, '_> {
 /// as verifying a piece.
 struct Verifiers<'a> {
     metadata: &'a BlobMetadata,
-    /// The verifiers that no thread uses, each with its memory for a row.
-    idle: Mutex<Vec<(RowVerifier, Vec<u8>)>>,
+    /// The verifiers that no thread uses.
+    idle: Mutex<Vec<Verifier>>,
 }
 
-impl Verifiers<'_> {
-    fn idle(&self) -> MutexGuard<'_, Vec<(RowVerifier, Vec<u8>)>> {
+/// What one thread needs to verify rows.
+struct Verifier {
+    rows: RowVerifier,
+    /// The memory for one row.
+    buffer: Vec<u8>,
+}
+
+impl Verifier {
+    const fn new(rows: RowVerifier) -> Self {
+        Self {
+            rows,
+            buffer: Vec::new(),
+        }
+    }
+}
+
+impl<'a> Verifiers<'a> {
+    fn new(metadata: &'a BlobMetadata, first: RowVerifier) -> Self {
+        let idle = Mutex::new(vec![Verifier::new(first)]);
+        Self { metadata, idle }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Verifier>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Reads `rows` back from the partial file, and verifies them.
     fn verify(&self, part: &Part, rows: Range<usize>) -> Result<Verdict, PublishError> {
         let idle = self.idle().pop();
-        let (mut verifier, mut buffer) =
-            idle.unwrap_or_else(|| (RowVerifier::new(self.metadata), Vec::new()));
+        let mut verifier = idle.unwrap_or_else(|| Verifier::new(RowVerifier::new(self.metadata)));
+        let buffer = &mut verifier.buffer;
+
         let mut checksums = Checksums::default();
         for row in rows {
-            let Range { start, end } = verifier.range(row).unwrap_or_default();
+            let Range { start, end } = verifier.rows.range(row).unwrap_or_default();
             buffer.resize((end - start) as usize, 0);
-            let read = part.file.read_exact_at(&mut buffer, start);
+            let read = part.file.read_exact_at(buffer, start);
             read.map_err(failed("read back the unfinished file of", &part.path))?;
-            if let Err(error) = verifier.verify(row, &buffer) {
+            if let Err(error) = verifier.rows.verify(row, buffer) {
                 return Ok(Verdict::Wrong(error));
             }
+
             if end <= part.leftover {
                 // A disk error may have kept the earlier run's bytes from the disk, although they
                 // can be read from memory. Bytes that are written again are synced with the file.
-                part.write(&buffer, start)?;
+                part.write(buffer, start)?;
             }
-            checksums.add(start, &buffer);
+            checksums.add(start, buffer);
         }
-        self.idle().push((verifier, buffer));
+
+        self.idle().push(verifier);
         Ok(Verdict::Right(checksums))
     }
 }

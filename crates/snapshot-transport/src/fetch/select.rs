@@ -1,4 +1,11 @@
 //! Selects the snapshot to fetch, by what catalogs list and certificates prove.
+//!
+//! The result is a [`Candidate`]. There are two ways to get one:
+//!
+//! - If the blob ID is known, `locate` looks it up in the sources' catalogs, because a store names
+//!   its files by epoch. If no catalog lists it, the sources are asked as aggregators.
+//! - If a certificate is the proof, `choices` lists the epochs to try, and `prove` takes the blob
+//!   ID from an epoch's certificate.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -40,12 +47,12 @@ struct Signed {
     framing: Framing,
 }
 
-/// An epoch whose snapshot may do, and the committee whose signatures prove it.
+/// An acceptable epoch, and the committee whose signatures prove its snapshot, if one was given.
 type Choice<'a> = (Epoch, Option<&'a Committee>);
 
 impl Mirrors<'_> {
-    /// The catalogs of all sources that answer before `stop` ends. After one that is `enough`, the
-    /// others have little left.
+    /// The catalogs of all sources that answer before `stop` ends. Once a catalog is `enough`, the
+    /// other sources get only a short time to answer.
     pub(super) async fn catalogs(
         &self,
         enough: impl Fn(&Catalog) -> bool,
@@ -183,7 +190,7 @@ impl Mirrors<'_> {
             .collect()
     }
 
-    /// The epochs that may do, newest first.
+    /// The acceptable epochs, newest first.
     pub(super) async fn choices<'c>(&self, committees: &'c [Committee]) -> Vec<Choice<'c>> {
         let mut epochs: BTreeMap<Epoch, Option<&Committee>> = BTreeMap::new();
         for committee in committees {
@@ -194,7 +201,7 @@ impl Mirrors<'_> {
         // operator.
         let oldest = epochs.keys().next().copied();
         let catalogs = self.catalogs(|_| true, pending()).await;
-        for catalog in catalogs.into_values().flatten() {
+        for catalog in catalogs.into_values().filter_map(Result::ok) {
             for entry in catalog.entries() {
                 if oldest.is_none_or(|oldest| entry.epoch > oldest) {
                     epochs.entry(entry.epoch).or_insert(None);
@@ -316,7 +323,11 @@ impl Candidate {
 
     /// The size of the blob, if a certificate proves it.
     pub(super) fn signed_size(&self) -> Option<u64> {
-        self.signed.and(self.size)
+        if self.signed.is_some() {
+            self.size
+        } else {
+            None
+        }
     }
 
     /// The error of a source that does not have the blob.

@@ -1,5 +1,8 @@
-//! What fetching by rows and fetching as a whole share: waiting with a time limit, asking sources
-//! for a blob, and reading what arrived.
+//! The state and the operations that all steps of a fetch share.
+//!
+//! [`Session`] runs the requests under the fetch's time limit, asks the sources about a blob, and
+//! identifies the bytes that were received. A [`Place`] is one blob at one source, from which
+//! ranges are received.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -13,14 +16,12 @@ use std::time::Instant;
 
 use snapshot_file::publish::PublishError;
 use snapshot_file::{Progress, ReadError, encode_blob, filesystem};
-use snapshot_format::{
-    BlobId, Epoch, Event as Element, FormatVersion, Header, Item, VersionedDecoder,
-};
-use snapshot_trust::{BlobMetadata, Committee, ShardCount};
+use snapshot_format::{BlobId, Event as Element, FormatVersion, Header, Item, VersionedDecoder};
+use snapshot_trust::{BlobMetadata, ShardCount};
 use tokio::runtime::Runtime;
 use tokio::task::yield_now;
 
-use super::interface::{Event, FetchError, FetchOptions, Found, Proof, Refusal, are_permanent};
+use super::interface::{Event, FetchError, FetchOptions, Found};
 use super::mirrors::Mirrors;
 use super::part::Part;
 use super::prefix::Prefix;
@@ -31,9 +32,6 @@ use crate::remote::{Body, Remote, SourceError};
 
 /// Bytes at the beginning of a snapshot that contain its header.
 pub(super) const HEADER_LENGTH: u64 = 4096;
-
-/// The number of certified snapshots that are tried. The chain keeps a year of them.
-const MAX_CERTIFIED: usize = 10;
 
 /// The state that all steps of a fetch share. They wait through it, and so can be cancelled and
 /// have a time limit.
@@ -125,8 +123,9 @@ impl Place<'_> {
         // the rest.
         while position.get() < end {
             let mut body = self.get(Some(position.get()..end)).await?;
-            let is_other = body.part.length.is_some_and(|length| length != size);
-            if is_other || body.part.range.end <= position.get() {
+            let has_other_size = body.part.length.is_some_and(|length| length != size);
+            let has_no_new_bytes = body.part.range.end <= position.get();
+            if has_other_size || has_no_new_bytes {
                 return Err(body.wrong_length(size).into());
             }
 
@@ -182,138 +181,31 @@ impl<'a> Session<'a> {
         self.runtime.block_on(net::wait(work, check))
     }
 
+    /// As [`Self::wait`], for work that can fail too.
+    pub(super) fn wait_for_result<T, E: From<FetchError>>(
+        &self,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        self.wait(work)?
+    }
+
     /// Begins a stage that counts bytes.
     pub(super) fn enter(&self, name: &'static str, total: u64) {
         net::enter(self.progress, name, total);
     }
 
-    /// Calls `deliver` with one snapshot after another, the newest first, until one is delivered.
-    /// [`FetchError::Unfit`] says that this snapshot will not do, but another one may.
-    pub(super) fn with_best<T>(
-        &self,
-        deliver: impl Fn(&Candidate) -> Result<T, FetchError>,
-    ) -> Result<T, FetchError> {
-        self.enter("asking", 0);
-        self.require_source()?;
-        let (options, mirrors) = (self.options, &self.mirrors);
-        let deliver = |candidate: &Candidate| self.despite_caches(|| deliver(candidate));
-        match &options.proof {
-            Proof::BlobId { blob_id, shards } if options.certified.is_empty() => {
-                deliver(&self.wait(mirrors.locate(*blob_id, *shards))??)
-            }
-            Proof::BlobId { shards, .. } => {
-                let newest_first = options.certified.iter().copied().rev();
-                let accepted = newest_first.filter(|(epoch, _)| options.accepts(*epoch));
-                self.first_delivered(accepted.take(MAX_CERTIFIED), |epoch, blob_id| {
-                    deliver(&self.wait(mirrors.locate_certified(epoch, blob_id, *shards))??)
-                })
-            }
-            Proof::Certificate {
-                committees,
-                threshold,
-            } => {
-                let choices = self.wait(mirrors.choices(committees))?;
-                self.require_source()?;
-                if choices.is_empty() {
-                    return Err(self.nothing_to_choose(committees));
-                }
-                self.first_delivered(choices.into_iter(), |epoch, committee| {
-                    let proven = self.wait(mirrors.prove(epoch, committee, *threshold))?;
-                    deliver(&proven.map_err(FetchError::Unfit)?)
-                })
-            }
-        }
-    }
-
-    /// Calls `deliver`, and calls it again if it may have failed because of a cache: after a
-    /// repair, a store has another snapshot under the same name.
-    fn despite_caches<T>(
-        &self,
-        deliver: impl Fn() -> Result<T, FetchError>,
-    ) -> Result<T, FetchError> {
-        let blames_sources = |result: &Result<T, FetchError>| {
-            matches!(
-                result,
-                Err(FetchError::Sources { .. } | FetchError::Unfit(Refusal::Sources(_)))
-            )
-        };
-        let first = deliver();
-        if !blames_sources(&first) {
-            return first;
-        }
-        match self.mirrors.retry_past_caches(deliver) {
-            Some(second) if !blames_sources(&second) => second,
-            // Only the first error has the failures of all sources.
-            _ => first,
-        }
-    }
-
-    /// Tries `choices` in order, and reports each epoch whose snapshot is unusable.
-    fn first_delivered<C, T>(
-        &self,
-        choices: impl Iterator<Item = (Epoch, C)>,
-        deliver: impl Fn(Epoch, C) -> Result<T, FetchError>,
-    ) -> Result<T, FetchError> {
-        let mut refused = Vec::new();
-        for (epoch, choice) in choices {
-            let delivered = deliver(epoch, choice);
-            let Err(FetchError::Unfit(reason)) = delivered else {
-                return delivered;
-            };
-            (self.on_event)(Event::Refused {
-                epoch,
-                reason: &reason,
-            });
-            refused.push((epoch, reason));
-            if !self.options.fallback {
-                break;
-            }
-            self.mirrors.readmit_all();
-        }
-        Err(if refused.is_empty() {
-            FetchError::NotCertified
-        } else {
-            FetchError::Refused(refused)
-        })
-    }
-
-    /// Says why there is no snapshot to choose: no committee is of the wanted epoch, or no source
-    /// has a wanted one.
-    fn nothing_to_choose(&self, committees: &[Committee]) -> FetchError {
-        let options = self.options;
-        let wanted = options.epoch.or(options.min_epoch).or(options.max_epoch);
-        let given = committees.iter().map(Committee::epoch).max();
-        match (given, wanted) {
-            (Some(given), Some(wanted)) if committees.iter().all(|it| it.epoch() != wanted) => {
-                FetchError::OtherCommittee { given, wanted }
-            }
-            _ => self.nothing(),
-        }
-    }
-
-    fn nothing(&self) -> FetchError {
-        let sources = self.mirrors.failures();
-        FetchError::Nothing { sources }
-    }
-
-    /// Fails if every source was given up: nobody can say then whether there is a certificate.
-    fn require_source(&self) -> Result<(), FetchError> {
-        let all_are_lost = (0..self.mirrors.len()).all(|index| self.mirrors.get(index).is_none());
-        if all_are_lost {
-            return Err(self.nothing());
-        }
-        Ok(())
-    }
-
     /// Whether any source may send a range of the blob.
     pub(super) fn serves_ranges(&self, candidate: &Candidate) -> Result<bool, FetchError> {
         let ask = async |index: usize, _: &Remote| {
+            // The range must not start at 0, which a server can answer with the entire file.
             let answer = self.place(candidate, index)?.get(Some(1..2)).await;
             // Other errors show again when the blob is fetched.
             Ok(!matches!(answer, Err(SourceError::NoRanges(_))))
         };
         let answers = self.wait(self.mirrors.ask(ask, |serves| *serves))?;
-        let answers: Vec<bool> = answers.into_values().flatten().collect();
+
+        // Sources that failed say nothing about ranges.
+        let answers: Vec<bool> = answers.into_values().filter_map(Result::ok).collect();
         Ok(answers.is_empty() || answers.contains(&true))
     }
 
@@ -329,9 +221,12 @@ impl<'a> Session<'a> {
             }
             let name = &candidate.files(index)?.metadata;
             let bytes = remote.read(name, MAX_METADATA).await?;
-            let metadata = BlobMetadata::from_bytes(&bytes, candidate.blob_id).map(Some);
-            metadata.map_err(|error| SourceError::Wrong(error.to_string()))
+            match BlobMetadata::from_bytes(&bytes, candidate.blob_id) {
+                Ok(metadata) => Ok(Some(metadata)),
+                Err(error) => Err(SourceError::Wrong(error.to_string())),
+            }
         };
+
         let mut metadata = None;
         for (index, answer) in self.wait(self.mirrors.ask(ask, Option::is_some))? {
             match answer {
@@ -362,7 +257,7 @@ impl<'a> Session<'a> {
     }
 
     /// Describes a snapshot of `size` bytes by the verified header in `prefix`. Fails if the
-    /// snapshot is unusable.
+    /// snapshot is unusable. `rows` becomes [`Found::rows`].
     pub(super) fn describe(
         &self,
         candidate: &Candidate,
@@ -371,9 +266,12 @@ impl<'a> Session<'a> {
         rows: bool,
     ) -> Result<Found, FetchError> {
         let mut beginning = Vec::new();
-        (prefix.reader().take(HEADER_LENGTH)).read_to_end(&mut beginning)?;
-        let header = header_in(&beginning);
-        let header = header.map_err(|error| FetchError::unsound(candidate.blob_id, error))?;
+        prefix
+            .reader()
+            .take(HEADER_LENGTH)
+            .read_to_end(&mut beginning)?;
+        let header =
+            header_in(&beginning).map_err(|error| FetchError::unsound(candidate.blob_id, error))?;
         candidate.check(&header, self.options)?;
         Ok(candidate.found(size, header, rows))
     }
@@ -400,7 +298,9 @@ impl<'a> Session<'a> {
         path: &Path,
     ) -> Result<Identity, FetchError> {
         self.enter("verifying", 0);
+        // The checksums are taken first, so that they notice any change after the verification.
         let prefix = Prefix::of_whole(file)?;
+
         let threads = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scratch = filesystem::parent(path);
         let metadata = encode_blob(file, shards, scratch, threads, self.progress);
@@ -409,20 +309,6 @@ impl<'a> Session<'a> {
             return Ok(Identity::Other(got));
         }
         Ok(Identity::Expected(prefix))
-    }
-}
-
-/// Decides what follows when no source delivered a snapshot. A certified one that is damaged at
-/// every source is refused, so that an older one is tried. If a source was only out of reach, the
-/// fetch fails, and can be continued later.
-pub(super) fn refuse_if_damaged(candidate: &Candidate, error: FetchError) -> FetchError {
-    match error {
-        FetchError::Sources { sources, .. }
-            if candidate.is_certified() && are_permanent(&sources) =>
-        {
-            FetchError::Unfit(Refusal::Sources(sources))
-        }
-        error => error,
     }
 }
 
@@ -436,9 +322,11 @@ pub(super) fn header_in(beginning: &[u8]) -> Result<(Header, FormatVersion), Rea
         Item::Event(Element::Header(found)) => header = Some(*found),
         _ => {}
     });
+    // An error after the header does not matter here.
     if let Some(header) = header {
         return Ok((header, version));
     }
+
     pushed?;
     // Without a header, `end` fails and says what is wrong.
     Ok((decoder.end()?.header, version))

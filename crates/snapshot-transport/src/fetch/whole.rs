@@ -1,8 +1,9 @@
 //! Fetches a blob from one source at a time if its rows cannot be verified individually. The blob
 //! ID is verified at the end.
 //!
-//! `offer` asks a source for the blob's length and header, `transfer` receives its bytes, and
-//! `resume` finds what an earlier attempt has left.
+//! The sources wait in a queue. Each one in turn makes an *offer*: the blob's length and header,
+//! which nothing proves yet. If these are acceptable, `transfer` receives the bytes that `resume`
+//! finds missing. If the blob ID is then wrong, the next source is asked.
 
 mod offer;
 mod resume;
@@ -16,11 +17,12 @@ use futures_util::future::{Either, select};
 use tokio::time::sleep;
 
 use self::offer::Offer;
+use super::fallback::refuse_if_damaged;
 use super::interface::FetchError;
 use super::part::Part;
 use super::prefix::Prefix;
 use super::select::Candidate;
-use super::session::{Arrived, Identity, Session, TransferError, refuse_if_damaged};
+use super::session::{Arrived, Identity, Session, TransferError};
 use crate::remote::SourceError;
 
 /// Over how long the speed of a source is measured.
@@ -35,7 +37,59 @@ impl Session<'_> {
         part: &Part,
     ) -> Result<Arrived, FetchError> {
         let verified_size = verified_size.or(candidate.signed_size());
-        let mut queue: VecDeque<usize> = (0..self.mirrors.len()).collect();
+        let queue = (0..self.mirrors.len()).collect();
+        if part.is_for_beginning() {
+            self.take_header_from_any(candidate, queue, verified_size, part)
+        } else {
+            self.download_from_any(candidate, queue, verified_size, part)
+        }
+    }
+
+    /// Describes the blob by the first acceptable offer, without downloading or verifying it.
+    fn take_header_from_any(
+        &self,
+        candidate: &Candidate,
+        mut queue: VecDeque<usize>,
+        verified_size: Option<u64>,
+        part: &Part,
+    ) -> Result<Arrived, FetchError> {
+        // This error counts only if no other source offers a better header.
+        let mut header_error = None;
+        let needs_all = false;
+
+        while let Some(offer) =
+            self.wait(self.next_offer(candidate, &mut queue, verified_size, needs_all))?
+        {
+            let header = match offer.header {
+                Ok(header) => header,
+                Err(error) => {
+                    header_error = Some(FetchError::unsound(candidate.blob_id, error));
+                    continue;
+                }
+            };
+            if let Err(error) = candidate.check(&header, self.options) {
+                header_error = Some(error);
+                continue;
+            }
+
+            return Ok(Arrived {
+                found: candidate.found(offer.size, header, false),
+                prefix: Prefix::new(part.file.try_clone()?, offer.size),
+                resumed: 0,
+                sources: Vec::new(),
+            });
+        }
+        Err(header_error.unwrap_or_else(|| self.undelivered(candidate)))
+    }
+
+    /// Downloads the blob from one source after another, until its blob ID is right.
+    fn download_from_any(
+        &self,
+        candidate: &Candidate,
+        mut queue: VecDeque<usize>,
+        verified_size: Option<u64>,
+        part: &Part,
+    ) -> Result<Arrived, FetchError> {
         let mut min_speed = self.options.min_speed;
         // These errors count only if no source delivers: another one may offer another header, or
         // another length.
@@ -43,37 +97,22 @@ impl Session<'_> {
         let mut space_error = None;
 
         loop {
-            let needs_all = !part.is_for_beginning() && part.file.metadata()?.len() == 0;
+            let needs_all = part.file.metadata()?.len() == 0;
             let offer = self.next_offer(candidate, &mut queue, verified_size, needs_all);
             let Some(offer) = self.wait(offer)? else {
                 break;
             };
 
+            // A header in a newer format cannot be checked. The blob ID shows whether it is real.
             if let Ok(header) = &offer.header
                 && let Err(error) = candidate.check(header, self.options)
             {
                 header_error = Some(error);
                 continue;
             }
-            if part.is_for_beginning() {
-                match offer.header {
-                    Ok(header) => {
-                        return Ok(Arrived {
-                            found: candidate.found(offer.size, header, false),
-                            prefix: Prefix::new(part.file.try_clone()?, offer.size),
-                            resumed: 0,
-                            sources: Vec::new(),
-                        });
-                    }
-                    Err(error) => {
-                        header_error = Some(FetchError::unsound(candidate.blob_id, error));
-                        continue;
-                    }
-                }
-            }
 
-            // The blob ID takes half the size for scratch files, and unverified bytes must never
-            // fill the disk.
+            // Computing the blob ID takes half the size for scratch files, and unverified bytes
+            // must never fill the disk.
             let extra_space = offer.size.max((self.options.extra_space)(offer.size));
             if let Err(error) = part.prepare(offer.size, extra_space) {
                 space_error = Some(error.into());
@@ -98,11 +137,16 @@ impl Session<'_> {
         if let Some(error) = space_error.or(header_error) {
             return Err(error);
         }
+        Err(self.undelivered(candidate))
+    }
+
+    /// The error after every source has failed.
+    fn undelivered(&self, candidate: &Candidate) -> FetchError {
         let error = FetchError::Sources {
             blob_id: candidate.blob_id,
             sources: self.mirrors.failures(),
         };
-        Err(refuse_if_damaged(candidate, error))
+        refuse_if_damaged(candidate, error)
     }
 
     /// Fetches the rest of a blob from one source, and verifies the blob ID of the entire file.
@@ -115,7 +159,7 @@ impl Session<'_> {
     ) -> Result<Arrived, TransferError> {
         loop {
             self.enter("fetching", offer.size);
-            let resumed = self.wait(self.receive_unless_slow(offer, part, min_speed))??;
+            let resumed = self.wait_for_result(self.receive_unless_slow(offer, part, min_speed))?;
 
             let shards = candidate.shards;
             let got = match self.identify(candidate, &part.file, shards, &part.path)? {

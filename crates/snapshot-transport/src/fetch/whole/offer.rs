@@ -1,5 +1,9 @@
 //! Asks sources for the length and the header of a blob whose rows cannot be verified individually,
 //! and rejects what cannot be that blob before anything is written.
+//!
+//! An aggregator is asked for the entire blob if all of it is needed: it then rebuilds the blob
+//! once, whereas each further request would miss a cache that is still filling. That answer stays
+//! open, and the download continues with it. Other sources are asked for the header's range.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -34,8 +38,14 @@ pub(super) struct Offer<'a> {
     /// The error is a newer format version. Only the blob ID can show whether the source is to
     /// blame for it.
     pub(super) header: Result<(Header, FormatVersion), ReadError>,
-    /// An answer with the entire blob: the bytes that were read, and the rest.
-    pub(super) stream: Cell<Option<(Bytes, Body)>>,
+    /// The answer that had the header, if it has the entire blob. The download takes it.
+    pub(super) stream: Cell<Option<OpenAnswer>>,
+}
+
+/// An answer whose first bytes were read.
+pub(super) struct OpenAnswer {
+    pub(super) beginning: Bytes,
+    pub(super) rest: Body,
 }
 
 impl Session<'_> {
@@ -46,15 +56,16 @@ impl Session<'_> {
         &'a self,
         candidate: &Candidate,
         queue: &mut VecDeque<usize>,
-        known: Option<u64>,
+        verified_size: Option<u64>,
         needs_all: bool,
     ) -> Option<Offer<'a>> {
         let ask = async |source| {
-            let offer = self.ask_for_offer(candidate, source, known, needs_all);
+            let offer = self.ask_for_offer(candidate, source, verified_size, needs_all);
             (source, offer.await)
         };
 
         let mut answers = FuturesUnordered::new();
+        // The sources that were asked and have not answered. They return to the queue.
         let mut silent = Vec::new();
         loop {
             if let Some(source) = queue.pop_front() {
@@ -82,20 +93,24 @@ impl Session<'_> {
         &'a self,
         candidate: &Candidate,
         source: usize,
-        known: Option<u64>,
+        verified_size: Option<u64>,
         needs_all: bool,
     ) -> Result<Offer<'a>, SourceError> {
         let place = self.place(candidate, source)?;
+        // Once this is cleared, retries do not request the entire blob either.
         let as_stream = Cell::new(needs_all && is_blob(&place.name));
         let ask = async || {
-            let (beginning, body) = open(&place, &as_stream).await?;
-            refuse_text(&place.name, &beginning)?;
-            let header = match header_in(&beginning) {
-                Err(error) if !is_newer_format(&error) => return Err(no_snapshot(&error)),
-                header => header,
-            };
-            let size = check_size(candidate, &place, &body, known).await?;
-            let stream = as_stream.get().then_some((beginning, body));
+            let answer = open(&place, &as_stream).await?;
+            refuse_text(&place.name, &answer.beginning)?;
+            let header = header_in(&answer.beginning);
+            if let Err(error) = &header
+                && !is_newer_format(error)
+            {
+                return Err(no_snapshot(error));
+            }
+
+            let size = check_size(candidate, &place, &answer.rest, verified_size).await?;
+            let stream = as_stream.get().then_some(answer);
             Ok((size, header, stream))
         };
 
@@ -109,18 +124,18 @@ impl Session<'_> {
     }
 }
 
-/// Reads the beginning of a blob. With `as_stream`, the request is for the entire blob: an
-/// aggregator then rebuilds it once, whereas each further request would miss a cache that is still
-/// filling. Clears `as_stream` if that does not work.
-async fn open(place: &Place<'_>, as_stream: &Cell<bool>) -> Result<(Bytes, Body), SourceError> {
+/// Reads the beginning of a blob. With `as_stream`, the request is for the entire blob. If that
+/// does not work, clears `as_stream` and requests a range.
+async fn open(place: &Place<'_>, as_stream: &Cell<bool>) -> Result<OpenAnswer, SourceError> {
     if as_stream.get() {
-        match head(place, None).await {
-            Ok((beginning, body)) if body.part.length.is_some() => return Ok((beginning, body)),
+        match read_beginning(place, None).await {
+            Ok(answer) if answer.rest.part.length.is_some() => return Ok(answer),
             Err(error) if fails_ranges_too(&error) => return Err(error),
+            // The request failed, or the answer does not state the blob's length.
             _ => as_stream.set(false),
         }
     }
-    head(place, Some(0..HEADER_LENGTH)).await
+    read_beginning(place, Some(0..HEADER_LENGTH)).await
 }
 
 /// Whether a range request would fail as the request for the entire blob did.
@@ -138,7 +153,10 @@ const fn fails_ranges_too(error: &SourceError) -> bool {
 }
 
 /// Requests a blob or a `range` at its start, and reads the bytes that contain the header.
-async fn head(place: &Place<'_>, range: Option<Range<u64>>) -> Result<(Bytes, Body), SourceError> {
+async fn read_beginning(
+    place: &Place<'_>,
+    range: Option<Range<u64>>,
+) -> Result<OpenAnswer, SourceError> {
     let mut body = place.get(range).await?;
     let read = async {
         let mut beginning = Vec::new();
@@ -152,60 +170,77 @@ async fn head(place: &Place<'_>, range: Option<Range<u64>>) -> Result<(Bytes, Bo
                 Err(error) => return Err(error),
             }
         }
-        Ok((beginning.into(), body))
+        Ok(OpenAnswer {
+            beginning: beginning.into(),
+            rest: body,
+        })
     };
-    (timeout(ANSWER_TIMEOUT, read).await).unwrap_or(Err(SourceError::Slow))
+    timeout(ANSWER_TIMEOUT, read)
+        .await
+        .unwrap_or(Err(SourceError::Slow))
 }
 
-/// The size of the blob of which `body` is a part. Fails if it is longer than the `known` size, or
-/// than its snapshot.
+/// The size of the file of which `body` is a part. Fails if that file is too long to be the blob.
 async fn check_size(
     candidate: &Candidate,
     place: &Place<'_>,
     body: &Body,
-    known: Option<u64>,
+    verified_size: Option<u64>,
 ) -> Result<u64, SourceError> {
-    let most = candidate.shards.max_length();
-    // A catalog is only a hint, so a longer file is not rejected unread.
-    let expected = candidate.size.unwrap_or(PLAUSIBLE).min(PLAUSIBLE);
-    match (body.part.length, known) {
-        (Some(size), _) if size > most => Err(body.unexpected(format!(
-            "a file of {size} bytes, but the largest possible blob has {most}"
-        ))),
-        (Some(size), Some(known)) if size > known => Err(SourceError::Wrong(format!(
-            "it sent a file of {size} bytes, but the blob has {known}"
-        ))),
-        (Some(size), None) if size > expected => {
-            decode(place, Some(0..size.min(SAMPLE)), most).await?;
-            Ok(size)
+    let max_size = candidate.shards.max_length();
+    let Some(size) = body.part.length else {
+        if let Some(verified_size) = verified_size {
+            return Ok(verified_size);
         }
-        (Some(size), _) | (None, Some(size)) => Ok(size),
-        // The blob is sent twice then, which is better than never.
-        (None, None) => decode(place, None, most).await,
+        // Only reading the blob gives its size. It is then sent twice, which is better than never.
+        return decode_and_count(place, None, max_size).await;
+    };
+
+    if size > max_size {
+        return Err(body.unexpected(format!(
+            "a file of {size} bytes, but the largest possible blob has {max_size}"
+        )));
     }
+    if let Some(verified_size) = verified_size {
+        if size > verified_size {
+            return Err(SourceError::Wrong(format!(
+                "it sent a file of {size} bytes, but the blob has {verified_size}"
+            )));
+        }
+        return Ok(size);
+    }
+
+    // A catalog is only a hint, so a longer file is rejected only if its start does not decode.
+    let expected_size = candidate.size.unwrap_or(PLAUSIBLE).min(PLAUSIBLE);
+    if size > expected_size {
+        decode_and_count(place, Some(0..size.min(SAMPLE)), max_size).await?;
+    }
+    Ok(size)
 }
 
 /// Counts the bytes of a blob or of a `range` at its start, and fails at the first byte that is not
 /// part of a snapshot.
-async fn decode(
+async fn decode_and_count(
     place: &Place<'_>,
     range: Option<Range<u64>>,
-    most: u64,
+    max_size: u64,
 ) -> Result<u64, SourceError> {
     let mut body = place.get(range).await?;
     let mut decoder = VersionedDecoder::new();
     let mut length = 0;
     while let Some(bytes) = body.next().await? {
         length += bytes.len() as u64;
-        // A newer format cannot be decoded, so only its length can show that it is no snapshot.
-        if let Err(error) = decoder.push(&bytes, |_| {}).map_err(ReadError::from)
-            && (!is_newer_format(&error) || length > PLAUSIBLE)
-        {
-            return Err(no_snapshot(&error));
+
+        if let Err(error) = decoder.push(&bytes, |_| {}).map_err(ReadError::from) {
+            // A newer format cannot be decoded, so only its length can show that it is no snapshot.
+            let may_be_snapshot = is_newer_format(&error) && length <= PLAUSIBLE;
+            if !may_be_snapshot {
+                return Err(no_snapshot(&error));
+            }
         }
-        if length > most {
+        if length > max_size {
             return Err(body.unexpected(format!(
-                "more than {most} bytes, the size of the largest possible blob"
+                "more than {max_size} bytes, the size of the largest possible blob"
             )));
         }
     }

@@ -8,17 +8,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::offer::{HEAD_START, Offer};
+use super::offer::{HEAD_START, Offer, OpenAnswer};
 use super::resume::missing_ranges;
 use crate::fetch::part::Part;
 use crate::fetch::session::{Session, TransferError};
-use crate::remote::{Body, SourceError};
+use crate::remote::SourceError;
 
 /// Fetches the missing parts of a blob, and returns the number of bytes that were not fetched
 /// again.
@@ -43,15 +42,24 @@ pub(super) async fn receive(
         stream: Cell::new(stream),
         gate: Semaphore::new(0),
     };
-    match transfer.receive_in_parallel().await {
-        Err(TransferError::Local(error)) => Err(error.into()),
-        _ if transfer.is_complete() => Ok(resumed),
-        Err(TransferError::Source(error)) if !lacks_ranges(&error) => Err(error.into()),
-        _ => {
-            transfer.receive_from_start().await?;
-            Ok(0)
-        }
+    let source_error = match transfer.receive_in_parallel().await {
+        Ok(()) => None,
+        Err(TransferError::Source(error)) => Some(error),
+        Err(local) => return Err(local),
+    };
+
+    // The error of one connection does not matter if the others have completed the blob.
+    if transfer.is_complete() {
+        return Ok(resumed);
     }
+    if let Some(error) = source_error
+        && !lacks_ranges(&error)
+    {
+        return Err(error.into());
+    }
+
+    transfer.receive_from_start().await?;
+    Ok(0)
 }
 
 fn lacks_ranges(error: &SourceError) -> bool {
@@ -74,8 +82,9 @@ struct Transfer<'a> {
     /// Whether the first connection receives the entire blob.
     is_streamed: bool,
     /// The answer with the entire blob, until the first connection takes it.
-    stream: Cell<Option<(Bytes, Body)>>,
-    /// Has no permits. Closing it wakes the connections that wait for the first one's answer.
+    stream: Cell<Option<OpenAnswer>>,
+    /// Holds back all connections but the first, until [`Self::end_head_start`]. It has no permits,
+    /// so only closing it ends the waiting.
     gate: Semaphore,
 }
 
@@ -131,22 +140,30 @@ impl Transfer<'_> {
         }
     }
 
+    /// Lets the other connections start.
+    fn end_head_start(&self) {
+        self.gate.close();
+    }
+
+    /// One connection to the source. The first one has the `number` 0.
     async fn connection(&self, number: usize, head_start: Duration) -> Result<(), TransferError> {
         if number > 0 {
             let _ = timeout(head_start, self.gate.acquire()).await;
-        } else if let Some((beginning, rest)) = self.stream.take() {
-            self.receive_stream(beginning, rest).await?;
-            self.gate.close();
+        } else if let Some(answer) = self.stream.take() {
+            self.receive_stream(answer).await?;
+            self.end_head_start();
         }
 
         let ended = self.receive_ranges().await;
-        self.gate.close();
+        self.end_head_start();
         ended
     }
 
     /// Takes ranges from an answer with the entire blob, until it fails or meets the ranges of
-    /// other connections. `bytes` were already read from `body`.
-    async fn receive_stream(&self, mut bytes: Bytes, mut body: Body) -> Result<(), TransferError> {
+    /// other connections.
+    async fn receive_stream(&self, answer: OpenAnswer) -> Result<(), TransferError> {
+        let mut bytes = answer.beginning;
+        let mut body = answer.rest;
         let mut position = 0;
         while let Some(end) = self.take_range_at(position) {
             while position < end {
@@ -183,7 +200,7 @@ impl Transfer<'_> {
             match received {
                 Ok(()) => {
                     self.unfinished.update(|unfinished| unfinished - 1);
-                    self.gate.close();
+                    self.end_head_start();
                 }
                 Err(TransferError::Source(error)) => {
                     self.put_back(position.get(), end);
