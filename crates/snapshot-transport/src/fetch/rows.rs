@@ -20,7 +20,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Scope};
 use std::time::Duration;
 
-use futures_util::future::{Either, select, try_join, try_join_all};
+use futures_util::TryStreamExt as _;
+use futures_util::future::{Either, select, try_join};
+use futures_util::stream::FuturesUnordered;
 use snapshot_file::publish::PublishError;
 use snapshot_trust::{BlobMetadata, RowError, RowVerifier};
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -188,6 +190,17 @@ fn threads(rows: &RowVerifier) -> usize {
     processors.min(fit_in_memory as usize).max(1)
 }
 
+/// Runs `jobs` concurrently, until all have ended or any one fails.
+///
+/// `try_join_all` may hold an error back until the earlier jobs have ended. Those would wait
+/// forever for the piece that the failed job had taken.
+async fn run_all<E>(
+    jobs: impl IntoIterator<Item = impl Future<Output = Result<(), E>>>,
+) -> Result<(), E> {
+    let running: FuturesUnordered<_> = jobs.into_iter().collect();
+    running.try_collect().await
+}
+
 impl Download<'_, '_> {
     /// Fetches the first piece and checks its header. Then fetches the others, unless the caller
     /// wants only the beginning.
@@ -246,7 +259,7 @@ impl Download<'_, '_> {
         });
 
         // The connections wait for further pieces, so `work` ends only if all sources are lost.
-        let work = try_join(try_join_all(verifications), try_join_all(connections));
+        let work = try_join(run_all(verifications), run_all(connections));
         let arrived = async {
             while self.verified() < end {
                 self.has_grown.notified().await;
@@ -520,5 +533,26 @@ impl<'a> Verifiers<'a> {
 
         self.idle().push(verifier);
         Ok(Verdict::Right(checksums))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use futures_util::FutureExt as _;
+
+    use super::run_all;
+
+    #[test]
+    fn fetch_ends_if_a_later_connection_fails_while_the_others_wait() {
+        const FAILING: usize = 39;
+        let connections = (0..=FAILING).map(|number| async move {
+            if number == FAILING {
+                return Err(number);
+            }
+            pending().await
+        });
+        assert_eq!(run_all(connections).now_or_never(), Some(Err(FAILING)));
     }
 }
