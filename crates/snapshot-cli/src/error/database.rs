@@ -192,6 +192,9 @@ fn advice_on_permission(path: &Path) -> String {
 
     let Some(db) = enclosing_database(path) else {
         let advice = advice_on_access(path, io::ErrorKind::PermissionDenied);
+        if advice.is_empty() {
+            return RUN.to_owned();
+        }
         return format!("{RUN}; {advice}");
     };
 

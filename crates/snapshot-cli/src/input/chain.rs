@@ -208,7 +208,11 @@ impl ChainArgs {
         out: &mut Output,
     ) -> Result<(ChainState, SnapshotState)> {
         let chain = self.or_default_config().trusted_chain(out)?;
-        let chain = chain.ok_or_else(no_network)?.until(deadline);
+        let Some(chain) = chain else {
+            let peers = "to trust other operators in place of the chain, pass --peer";
+            return Err(no_network().advise(Advice::with("peer", peers)));
+        };
+        let chain = chain.until(deadline);
         let mut state = read_chain(&chain, out)?;
 
         let cause = match state.snapshots.take() {

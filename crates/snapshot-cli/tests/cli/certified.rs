@@ -392,6 +392,22 @@ fn node_config_with_relative_storage_path_needs_the_directory() {
 }
 
 #[test]
+fn missing_node_config_gets_no_advice_about_users() {
+    let outcome = Network::new().run("verify good.bin --certified --config missing.yaml");
+    let hint = "hint: pass the node's walrus-node.yaml with --config";
+    outcome.refused(3, &["missing.yaml", hint]);
+}
+
+#[test]
+fn fetch_without_a_network_suggests_peers() {
+    let network = Network::new();
+    fs::write(network.path().join("node.yaml"), "storage_path: db\n").expect("written");
+    network
+        .run("fetch --certified --config node.yaml --output out.bin")
+        .refused(2, &["the network is unknown", "pass --peer"]);
+}
+
+#[test]
 fn node_config_errors_never_quote_the_file() {
     let network = Network::new();
     for (text, code, cause) in [
