@@ -393,9 +393,10 @@ fn node_config_with_relative_storage_path_needs_the_directory() {
 
 #[test]
 fn missing_node_config_gets_no_advice_about_users() {
-    let outcome = Network::new().run("verify good.bin --certified --config missing.yaml");
+    let network = Network::new();
+    let line = "verify good.bin --certified --config missing.yaml";
     let hint = "hint: pass the node's walrus-node.yaml with --config";
-    outcome.refused(3, &["missing.yaml", hint]);
+    command(network.path(), line).refused(3, &["missing.yaml", hint]);
 }
 
 #[test]
@@ -403,7 +404,7 @@ fn fetch_without_a_network_suggests_peers() {
     let network = Network::new();
     fs::write(network.path().join("node.yaml"), "storage_path: db\n").expect("written");
     network
-        .run("fetch --certified --config node.yaml --output out.bin")
+        .run("fetch --certified --output out.bin")
         .refused(2, &["the network is unknown", "pass --peer"]);
 }
 

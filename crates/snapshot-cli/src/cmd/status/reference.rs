@@ -12,7 +12,7 @@ use snapshot_trust::plain_text;
 
 pub(super) use self::line::Value;
 use self::line::{Line, Problem, classify};
-use crate::error::{CliError, Result};
+use crate::error::CliError;
 use crate::file_kind::{FileKind, WrongKind, read_limited};
 use crate::hint::advice_on_access;
 use crate::output::Escaped;
