@@ -2,8 +2,8 @@
 //!
 //! [`prune`] lists the rules. They are applied in two steps:
 //!
-//! 1. [`dispensable`] finds the *candidates*: the epochs that may go, judged by their age and by
-//!    which files they have.
+//! 1. [`dispensable`] finds the *candidates*: the epochs that may go, judged mainly by their age
+//!    and by which files they have.
 //! 2. [`Spared`] reads certificates and snapshots, and keeps the candidates that are still needed.
 //!
 //! The candidates that are not spared are *old*, and are removed.

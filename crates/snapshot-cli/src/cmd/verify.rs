@@ -4,7 +4,7 @@
 //!
 //! 1. It must be valid: it follows the format, and matches its checksum.
 //! 2. It must match the *claim*, if there is one: a blob ID from an option, a certificate or the
-//!    chain. Only a claim detects forgery.
+//!    chain.
 //! 3. It must match the `--expect-*` options.
 //!
 //! The result names the strongest *proof* that the file passed.

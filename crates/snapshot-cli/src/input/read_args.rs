@@ -55,8 +55,8 @@ impl ReadArgs {
         Ok(())
     }
 
-    /// Opens `source`. A database gets the version `like`, unless an option or its checkpoint names
-    /// another one.
+    /// Opens `source`. Without `--format-version`, a database gets the later of two versions:
+    /// `like`, and the version that its checkpoint records.
     pub(crate) fn open_like(
         &self,
         source: &Source,

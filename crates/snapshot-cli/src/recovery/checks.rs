@@ -1,9 +1,9 @@
 //! What rejects a valid snapshot before the switch (`docs/recovery.md`, "Checks before the
 //! switch"). Nothing here does I/O.
 //!
-//! The switch is the step that replaces the node's tables. A snapshot is rejected before it if the
-//! node cannot replay the events since its epoch, if its rows contradict themselves and nothing
-//! proves it, or if it seems to be from another network.
+//! The switch is the step that replaces the node's tables. A snapshot is rejected before it if its
+//! rows contradict themselves and nothing proves it, or if it seems to be from another network. A
+//! download is also rejected if the node cannot replay the events since its epoch.
 
 use snapshot_format::{Epoch, Versioned};
 use snapshot_store::restore::{RestoreReport, RestoreWarning};

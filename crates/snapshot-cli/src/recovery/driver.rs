@@ -28,7 +28,7 @@ use crate::input::{Blob, Claim, Source as Input, Summary};
 use crate::interrupt;
 use crate::output::{Escaped, OUTPUT_DISK, bytes, one_line};
 
-/// Restores a snapshot as `request` says. The database changes only in the last step, and only if
+/// Restores a snapshot as `request` says. The node's tables change only at the switch, and only if
 /// every check has passed.
 pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outcome> {
     let mut recovery = Recovery::new(request, reporter);

@@ -43,7 +43,7 @@ pub(super) fn warning(
         });
     }
 
-    // The list is complete, but some peers have more marks.
+    // The node has the marks that most peers have, but some peers may have more.
     if !marks.lacks_disputed_marks {
         return None;
     }

@@ -354,7 +354,7 @@ impl AtomicFile {
     /// # Errors
     ///
     /// If anything failed, now or before. The output is then removed, except after
-    /// [`PublishError::SyncDirectory`].
+    /// [`PublishError::SyncDirectory`] or [`Self::leave_unfinished`].
     pub fn commit(self) -> Result<Vec<PublishWarning>, PublishError> {
         self.commit_watched(|_| Ok(()))
     }

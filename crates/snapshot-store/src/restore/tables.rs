@@ -110,8 +110,9 @@ impl Built {
     /// # Errors
     ///
     /// If something cannot be written, or the installed tables are not those of the snapshot. A new
-    /// database then does not appear, and an existing one is as it was. After
-    /// [`RestoreError::NotDurable`] and [`RestoreError::Unfinished`] the tables are there.
+    /// database then does not appear, and an existing one has its old rows; only an end of its WAL
+    /// that the node would drop may have been cut off. After [`RestoreError::NotDurable`] and
+    /// [`RestoreError::Unfinished`] the tables are there.
     pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
         self.install_if(progress, |_, _| Ok(true))
     }

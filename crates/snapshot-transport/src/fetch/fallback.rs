@@ -1,10 +1,10 @@
 //! Tries one snapshot after another, newest first, until one is delivered.
 //!
-//! The proof decides which snapshots there are: one blob ID from the caller, the blob IDs that the
-//! chain has certified, or the epochs for which mirrors have a certificate.
+//! The proof decides which snapshots there are: one blob ID from the caller, the blob IDs in
+//! `FetchOptions::certified`, or the epochs for which mirrors have a certificate.
 //!
-//! The error [`FetchError::Unfit`] means that this snapshot is unusable, so the next older one is
-//! tried. Any other error ends the fetch.
+//! The error [`FetchError::Unfit`] means that this snapshot is unusable. If the options allow a
+//! fallback, the next older one is tried. No other error leads to an older snapshot.
 
 use snapshot_format::Epoch;
 use snapshot_trust::{Committee, ShardCount, Threshold};
@@ -39,7 +39,7 @@ impl Session<'_> {
         }
     }
 
-    /// Tries the blob IDs that the chain has certified.
+    /// Tries the blob IDs that the caller vouches for, on the word of the chain or of peers.
     fn with_certified_by_chain<T>(
         &self,
         shards: ShardCount,

@@ -3,7 +3,8 @@
 //! The result is a [`Candidate`]. There are two ways to get one:
 //!
 //! - If the blob ID is known, `locate` looks it up in the sources' catalogs, because a store names
-//!   its files by epoch. If no catalog lists it, the sources are asked as aggregators.
+//!   its files by epoch. If that gives no place to fetch from, the sources are asked as
+//!   aggregators.
 //! - If a certificate is the proof, `choices` lists the epochs to try, and `prove` takes the blob
 //!   ID from an epoch's certificate.
 

@@ -54,7 +54,7 @@ fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
         }
     }
 
-    // Within an epoch, a snapshot sorts after a checkpoint.
+    // Names sort by kind first, so this is a checkpoint only if there is no snapshot at all.
     let Some(name) = names.into_iter().max() else {
         return Ok(None);
     };

@@ -51,8 +51,9 @@ impl Other {
         options
     }
 
-    /// Whether this snapshot has the counted framing, which nodes write, and the format version of
-    /// the node's record `own`. Only then does another blob ID show that the rows differ.
+    /// Whether this snapshot's other blob ID shows that its rows differ from the node's record
+    /// `own`. That is so if the peers' catalogs state other rows in the same format version, or if
+    /// the header has that version and the counted framing, which nodes write.
     ///
     /// Fails if the header is needed, and does not arrive by `deadline`.
     pub(super) fn is_comparable(

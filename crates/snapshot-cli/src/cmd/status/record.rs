@@ -29,8 +29,8 @@ pub(super) struct DigestRecord {
     pub(super) has_cursor: bool,
     /// The other snapshots that were downloaded and compared row by row.
     pub(super) diffs: Vec<Diff>,
-    /// For each other snapshot whose header is known: whether it has the counted framing and this
-    /// format version.
+    /// For each other snapshot whose header or catalog entry was examined: whether its blob ID
+    /// shows that the rows differ.
     #[serde(default, rename = "alike")]
     pub(super) is_comparable: BTreeMap<BlobId, bool>,
 }
