@@ -353,13 +353,21 @@ impl SnapshotHook {
 
     /// Starts the pipeline, and waits until the checkpoint or view is taken or the time limit
     /// expires.
+    ///
+    /// The node processes no event while this handler waits, and continues when it returns. So the
+    /// worker's capture is valid only if its content was fixed before that. The shared [`Claim`]
+    /// decides this race: the worker takes it, or the handler leaves it, whichever comes first.
     async fn capture(&self, job: BoundaryJob) -> Result<Outcome, HookError> {
         scheduler::require_runtime()?;
-        let (config, epoch) = (self.pipeline.config, job.boundary.epoch);
+        let config = self.pipeline.config;
+        let epoch = job.boundary.epoch;
         let claim = Arc::new(Claim::default());
+        // This guard also leaves the claim if the node drops the future.
         let waiting = Waiting(Arc::clone(&claim));
+
         let (answer, mut answers) = unbounded_channel();
-        let (pipeline, store) = (Arc::clone(&self.pipeline), Arc::clone(&self.store));
+        let pipeline = Arc::clone(&self.pipeline);
+        let store = Arc::clone(&self.store);
         let work = move || {
             // Sending fails if the handler no longer waits.
             let resume_node = || _ = answer.send(Outcome::Taken);
@@ -376,13 +384,19 @@ impl SnapshotHook {
             // A checkpoint cannot be cancelled, so `shutdown` does not wait for it.
             _ => drop(spawn_blocking(work)),
         }
+
         let limit = Duration::from_secs(config.checkpoint_timeout_secs.get());
-        match timeout(limit, answers.recv()).await {
+        if let Ok(outcome) = timeout(limit, answers.recv()).await {
             // The job always answers, unless the runtime shuts down before it starts.
-            Ok(outcome) => outcome.ok_or(HookError::NoRuntime),
-            Err(_) if waiting.0.leave() => Ok(Outcome::Taken),
-            Err(_) => Err(HookError::Timeout { epoch, limit }),
+            return outcome.ok_or(HookError::NoRuntime);
         }
+
+        // The worker may have fixed the content in time, and only be slow to finish.
+        let was_captured_in_time = waiting.0.leave();
+        if was_captured_in_time {
+            return Ok(Outcome::Taken);
+        }
+        Err(HookError::Timeout { epoch, limit })
     }
 
     /// Waits at most `limit` until the snapshot file of `epoch` is durable. It does not wait for

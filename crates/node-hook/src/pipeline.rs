@@ -2,6 +2,17 @@
 //!
 //! Event processing waits only for the first two steps. Everything here blocks, and all errors end
 //! here.
+//!
+//! The later steps run in the background, so they can overlap with the next boundary and with
+//! shutdown. Each of these mechanisms prevents one conflict:
+//!
+//! | mechanism | prevents |
+//! | --- | --- |
+//! | [`Claim`] | using a capture that was taken after the event handler stopped waiting |
+//! | [`ArtifactLocks`] | removing a checkpoint that is being taken, or is still needed (*pinned*) |
+//! | `writing` | removing files while a snapshot or an attestation is written |
+//! | [`Token`] | continuing a job after shutdown, or after a newer job has replaced it |
+//! | `Scheduler::urgent` | digests and blob IDs competing with a checkpoint for the disk |
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -69,13 +80,15 @@ impl Pipeline {
 
     /// Skips the boundary at event `boundary` if a later event has changed the tables.
     fn skip_replay(boundary: u64, latest_handled: Option<u64>) -> Result<(), SkipReason> {
-        match latest_handled.filter(|latest| *latest >= boundary) {
-            Some(latest_handled) => Err(SkipReason::Reprocessing {
+        if let Some(latest_handled) = latest_handled
+            && latest_handled >= boundary
+        {
+            return Err(SkipReason::Reprocessing {
                 latest_handled,
                 boundary,
-            }),
-            None => Ok(()),
+            });
         }
+        Ok(())
     }
 
     // 2. Capture
@@ -173,11 +186,14 @@ impl Pipeline {
         job: &BoundaryJob,
         claim: &Claim,
     ) -> Result<()> {
-        let (artifacts, scheduler) = (&self.artifacts, &self.scheduler);
-        let (epoch, started) = (job.boundary.epoch, Instant::now());
+        let artifacts = &self.artifacts;
+        let scheduler = &self.scheduler;
+        let epoch = job.boundary.epoch;
+        let started = Instant::now();
         let _urgent = scheduler.urgent();
         let guard = self.locks.for_boundary(epoch);
         let guard = guard.map_err(HookError::StillRunning)?;
+
         let existing = artifacts.existing_checkpoint(&job.boundary);
         let existing = self.unless_corrupt(Stage::Checkpoint, checkpoint_name(epoch), existing)?;
         let is_mode_snapshot = self.config.mode == Mode::Snapshot;
@@ -193,7 +209,9 @@ impl Pipeline {
             artifacts.checkpoint(&job.boundary, job.version, store, claim)?;
             report::checkpoint_taken(epoch, started.elapsed());
         }
-        // An artifact that existed before has the right content, even if the handler has left.
+
+        // A new checkpoint has taken the claim already. An artifact that existed before has the
+        // right content even if the handler has left, so the result does not matter.
         claim.take();
         guard.pin();
         Ok(())
@@ -202,32 +220,42 @@ impl Pipeline {
     /// Verifies the new checkpoint in the background, and retires the older ones.
     fn verify_checkpoint(self: &Arc<Self>, job: &BoundaryJob) -> Result<()> {
         self.artifacts.close_build_directory();
-        let (mut job, epoch) = (job.clone(), job.boundary.epoch);
+        let mut job = job.clone();
+        let epoch = job.boundary.epoch;
         let is_mode_snapshot = self.config.mode == Mode::Snapshot;
-        match self.locks.pinned().filter(|pinned| *pinned != epoch) {
-            // The job of the later boundary removes this checkpoint.
-            Some(by) if is_mode_snapshot => return Err(HookError::Overtaken { epoch, by }),
-            Some(_) => return Ok(()),
-            None => {}
+
+        // If a later boundary has come meanwhile, its job removes this checkpoint.
+        if let Some(by) = self.locks.pinned()
+            && by != epoch
+        {
+            if is_mode_snapshot {
+                return Err(HookError::Overtaken { epoch, by });
+            }
+            return Ok(());
         }
-        match self.artifacts.existing_checkpoint(&job.boundary) {
+
+        let error = match self.artifacts.existing_checkpoint(&job.boundary) {
             Ok(Some(recorded)) => {
                 // A replayed boundary keeps the version of its checkpoint, as a restart does.
                 job.version = recorded;
-                let _writing = lock(&self.writing);
+                let writing = lock(&self.writing);
                 self.retire(&[(ArtifactKind::Checkpoint, epoch)]);
+                drop(writing);
+                return self.finish_checkpoint(&job);
             }
-            // The snapshot exists already. If it does not, `serialize` fails.
-            Ok(None) if is_mode_snapshot => {}
-            other => {
+            // No checkpoint was taken if the snapshot exists. If it does not, `serialize` fails.
+            Ok(None) if is_mode_snapshot => return self.finish_checkpoint(&job),
+            Ok(None) => {
                 let path = self.artifacts.path_of(checkpoint_name(epoch));
-                let missing = HookError::io("find", &path)(io::ErrorKind::NotFound.into());
-                self.stage(&job.file, Stage::Checkpoint, || other.and(Err(missing)));
-                self.retire_all_but_one_checkpoint(epoch);
-                return Ok(());
+                HookError::io("find", &path)(io::ErrorKind::NotFound.into())
             }
-        }
-        self.finish_checkpoint(&job)
+            Err(error) => error,
+        };
+
+        // The error is reported here, because the caller would attribute it to serializing.
+        self.stage(&job.file, Stage::Checkpoint, || Err(error));
+        self.retire_all_but_one_checkpoint(epoch);
+        Ok(())
     }
 
     /// Runs the remaining steps for a verified checkpoint. Startup enters the pipeline here. After
@@ -449,8 +477,8 @@ impl Pipeline {
         let (started, progress) = (Instant::now(), token.progress());
         match panics::caught(|| self.artifacts.content_digest(name, &progress)) {
             Ok(digest) => self.report.content_digest(name.epoch, &digest, started),
-            // The artifact may have been retired. `check` waits for that job, which cancels this
-            // one at its end.
+            // A newer boundary may have removed the artifact under this job, which is no failure.
+            // `check` pauses until that boundary's work is done, and then shows the cancellation.
             Err(_) if progress.check().is_err() => report::content_digest_cancelled(name.epoch),
             Err(error) => self.report.failed(Stage::Content, &error),
         }
@@ -501,7 +529,7 @@ impl Pipeline {
     }
 
     /// Runs `work`. Its error or panic is reported as a failure of `stage`, and becomes the result
-    /// of `file`.
+    /// of `file`. `Outcome::Taken` stands for success in every stage.
     pub(crate) fn stage(
         &self,
         file: &Promise,

@@ -192,26 +192,38 @@ impl Peers {
         earlier: &[Vote<InvalidBlobsDigest>],
     ) -> Vec<Vote<InvalidBlobsDigest>> {
         let present = self.votes_of_stores(|store| store.list(epoch));
-        let earlier_vote = |voter: &str| earlier.iter().find(|vote| vote.voter == voter);
 
         let mut votes = present.clone();
         for vote in votes.iter_mut().filter(|vote| self.has_failed(&vote.voter)) {
-            let Some(before) = earlier_vote(&vote.voter) else {
+            let Some(before) = earlier.iter().find(|before| before.voter == vote.voter) else {
                 continue;
             };
             vote.value = before.value;
-
-            // The numbers of nodes change from run to run. So the store takes the present number
-            // of a store that had the same number as it, preferably of one that has answered.
-            let had_same_node = |other: &&Vote<_>| {
-                earlier_vote(&other.voter).is_some_and(|theirs| theirs.node == before.node)
-            };
-            let siblings = present.iter().filter(had_same_node);
-            if let Some(sibling) = siblings.min_by_key(|other| self.has_failed(&other.voter)) {
-                vote.node = sibling.node;
+            if let Some(node) = self.present_number(before.node, earlier, &present) {
+                vote.node = node;
             }
         }
         votes
+    }
+
+    /// The number in the `present` votes of the node that had `earlier_number`.
+    ///
+    /// Suppose that the stores A and B were one node, and B fails now. B then looks like a separate
+    /// node, and must get A's number again. If both fail, both get the number of the first.
+    fn present_number<T>(
+        &self,
+        earlier_number: usize,
+        earlier: &[Vote<T>],
+        present: &[Vote<T>],
+    ) -> Option<usize> {
+        let was_of_that_node = |store: &&Vote<T>| {
+            let before = earlier.iter().find(|before| before.voter == store.voter);
+            before.is_some_and(|before| before.node == earlier_number)
+        };
+        let stores: Vec<&Vote<T>> = present.iter().filter(was_of_that_node).collect();
+
+        let answering = stores.iter().find(|store| !self.has_failed(&store.voter));
+        Some(answering.or(stores.first())?.node)
     }
 
     fn votes_of_stores<T>(&self, value_of: impl Fn(&Store) -> Option<T>) -> Vec<Vote<T>> {
@@ -255,14 +267,17 @@ impl Peers {
     }
 }
 
-/// Decides whom a store with several publishers speaks for: only the publishers that are neither
-/// the node `own` nor the only publisher of another store. Such a store often began as a copy of
-/// another node's store, and must not be grouped with that store.
+/// Decides whom a store with several publishers speaks for.
+///
+/// Suppose that B's operator began with a copy of A's store, so that B's catalog names A and B. If
+/// A's own store is named too, or A is this node, B's store speaks only for B. Otherwise the two
+/// stores would be grouped, and B would lose its vote.
 fn assign_shared_stores(stores: &mut [Store], own: Option<&NodeId>) {
-    let mut heard: Vec<NodeId> = own.into_iter().cloned().collect();
+    // The nodes that need no shared store: this node, and each that has a store to itself.
+    let mut represented: Vec<NodeId> = own.into_iter().cloned().collect();
     for store in stores.iter() {
         if let [only] = &store.publishers[..] {
-            heard.push(only.clone());
+            represented.push(only.clone());
         }
     }
 
@@ -271,10 +286,11 @@ fn assign_shared_stores(stores: &mut [Store], own: Option<&NodeId>) {
         if store.publishers.iter().any(NodeId::is_host_only) {
             continue;
         }
-        let mut unheard = store.publishers.clone();
-        unheard.retain(|id| !heard.iter().any(|other| other.is_same_node(id)));
-        if !unheard.is_empty() {
-            store.publishers = unheard;
+        let mut others = store.publishers.clone();
+        others.retain(|id| !represented.iter().any(|other| other.is_same_node(id)));
+        // A store that adds no node keeps its publishers, so that it is grouped with one of them.
+        if !others.is_empty() {
+            store.publishers = others;
         }
     }
 }

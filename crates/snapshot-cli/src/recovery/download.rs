@@ -1,7 +1,16 @@
 //! Keeps the download of `bootstrap` until the database is installed.
 //!
-//! The download keeps its partial name, `<db>.snapshot.part`. A file `<db>.snapshot` may be the
-//! operator's: it is read if it is the right snapshot, and never changed.
+//! A download never gets its final name. It is written to `NAME.part`, and `NAME` is one of these:
+//!
+//! | `NAME` | used if |
+//! | --- | --- |
+//! | `<db>.snapshot` | neither case below applies |
+//! | `<db>.blob-snapshot-bootstrap` | some other file is called `<db>.snapshot.part` |
+//! | `<db>/.blob-snapshot-bootstrap` | `<db>` is a mount point, or its parent is not writable |
+//!
+//! A file `NAME` next to the database may be the operator's: it is read if it is the right
+//! snapshot, and is never changed or deleted. Inside the database, only this program uses that
+//! name, and earlier releases left a complete download there. So that file may always be deleted.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -29,7 +38,8 @@ pub(super) struct Download {
     /// The path without `.part`.
     pub(super) path: PathBuf,
     part: PathBuf,
-    /// The path inside the database, which an earlier run may have used.
+    /// The `NAME` inside the database, which an earlier run may have used even if this one does
+    /// not.
     inside: PathBuf,
 }
 
@@ -108,6 +118,7 @@ impl Download {
             keep::keep(db, &Restored::Download(&self.part), reporter);
             self.remove(reporter);
         } else {
+            // Any other partial file belongs to a later repair, which can still resume.
             remove(&self.inside, reporter);
         }
     }

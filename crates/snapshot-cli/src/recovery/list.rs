@@ -154,7 +154,7 @@ fn for_download(
     };
     let search = mirrors.list(epoch, asked.expected, kept, reporter)?;
     marks.lacks_disputed_marks = search.lacks_disputed_marks;
-    for digest in search.with_more_marks {
+    for digest in search.lists_to_suggest {
         marks.adding_commands.push(adding_command(epoch, digest));
     }
 

@@ -87,40 +87,57 @@ fn newest_snapshots(catalog: &Catalog) -> String {
     joined(described, ", ")
 }
 
+/// The first of these that applies:
+///
+/// 1. Wait, if the peers that are late can still make a snapshot win.
+/// 2. Choose another epoch, if no peer lists a requested one.
+/// 3. Leave out the peers that do not have the epoch, and trust the others.
 fn advice(peers: &Peers, options: &FetchOptions, chain_epoch: Option<Epoch>) -> String {
     let mut listed = peers.epochs().into_iter();
     let newest_listed = listed.rfind(|epoch| is_requested(options, *epoch));
-    let awaited = options.epoch.or(chain_epoch).or(newest_listed);
 
-    if let Some(epoch) = awaited.or(options.min_epoch)
-        && peers.is_winner_due(epoch)
+    // The epoch that the operator wants, as well as it is known.
+    let wanted = options
+        .epoch
+        .or(chain_epoch)
+        .or(newest_listed)
+        .or(options.min_epoch);
+    if let Some(wanted) = wanted
+        && peers.is_winner_due(wanted)
     {
-        let mut late = peers.absent(epoch);
-        late.retain(|(_, absence)| *absence == Absence::Late);
-        let names = joined(late.iter().map(|(name, _)| Escaped(name)), ", ");
-        return format!("epoch {epoch} is not published yet by {names}: retry later");
+        return advice_to_wait(peers, wanted);
     }
 
-    let Some(epoch) = newest_listed else {
+    let Some(newest) = newest_listed else {
         return "no peer lists a requested epoch: choose another epoch, or name other operators \
                 that you trust with --peer"
             .to_owned();
     };
 
-    // The peer that publishes first must not become the only one that remains.
-    let previous = Epoch(epoch.0.saturating_sub(1));
+    // Just after a boundary, few peers have the newest epoch. Leaving out all others would trust
+    // whoever published first, so the advice is then about the epoch before.
+    let previous = Epoch(newest.0.saturating_sub(1));
     let answers = |epoch| peers.snapshots(epoch).values().count();
-    if is_requested(options, previous) && answers(previous) > answers(epoch) {
+    if is_requested(options, previous) && answers(previous) > answers(newest) {
         return advice_without_absent_peers(peers, previous);
     }
 
-    // Only the chain can tell peers that have retired from a peer that lists a false epoch.
-    let mut absent = peers.absent(epoch).into_iter();
-    let advice = advice_without_absent_peers(peers, epoch);
-    if chain_epoch.is_none() && absent.any(|(_, absence)| matches!(absence, Absence::Stopped(_))) {
-        return format!("first check that the network has reached epoch {epoch}; {advice}");
+    // If one peer lists a false, high epoch, the honest peers seem to have stopped publishing. Only
+    // the chain can tell that from peers that have really retired.
+    let advice = advice_without_absent_peers(peers, newest);
+    let mut absent = peers.absent(newest).into_iter();
+    let any_seems_retired = absent.any(|(_, absence)| matches!(absence, Absence::Stopped(_)));
+    if any_seems_retired && chain_epoch.is_none() {
+        return format!("first check that the network has reached epoch {newest}; {advice}");
     }
     advice
+}
+
+fn advice_to_wait(peers: &Peers, epoch: Epoch) -> String {
+    let mut late = peers.absent(epoch);
+    late.retain(|(_, absence)| *absence == Absence::Late);
+    let names = joined(late.iter().map(|(name, _)| Escaped(name)), ", ");
+    format!("epoch {epoch} is not published yet by {names}: retry later")
 }
 
 /// Offers the command with only the peers that list `epoch`, if a snapshot wins among them.

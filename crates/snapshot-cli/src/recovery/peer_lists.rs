@@ -22,8 +22,8 @@ pub(super) struct PeerLists {
     pub(super) list: Option<InvalidBlobs>,
     /// The shards that signed a certificate of exactly that list.
     pub(super) signed: Option<u16>,
-    /// The digests of the peers' lists that would add marks which the node does not get.
-    pub(super) with_more_marks: Vec<InvalidBlobsDigest>,
+    /// The digests of the peers' lists that the operator could add with a second command.
+    pub(super) lists_to_suggest: Vec<InvalidBlobsDigest>,
     /// Whether a peer has a mark that the node neither keeps nor gets.
     pub(super) lacks_disputed_marks: bool,
 }
@@ -52,21 +52,22 @@ pub(super) fn count(
     for warning in describe_disputes(&count.disputed) {
         reporter.warn(warning);
     }
-    let with_more_marks = lists_with_disputed_marks(&count.disputed, &digests, &downloads);
-    let mut result = PeerLists {
-        list: None,
-        signed: None,
-        lacks_disputed_marks: !with_more_marks.is_empty(),
-        with_more_marks,
-    };
+    let mut lists_to_suggest = lists_with_disputed_marks(&count.disputed, &digests, &downloads);
+    let lacks_disputed_marks = !lists_to_suggest.is_empty();
 
     let most_peers_have_list = lists.has_majority(|_| true);
     if !most_peers_have_list {
-        // The node gets no list. Adding any peer's list would at least confirm the node's marks.
-        if result.with_more_marks.is_empty() {
-            result.with_more_marks.extend(downloads.keys().next());
+        // Without a list, the node may be recorded as lacking marks, and then publishes no list.
+        // So a list is worth suggesting even if it has no mark that is new to the node.
+        if lists_to_suggest.is_empty() {
+            lists_to_suggest.extend(downloads.keys().next());
         }
-        return Ok(result);
+        return Ok(PeerLists {
+            list: None,
+            signed: None,
+            lists_to_suggest,
+            lacks_disputed_marks,
+        });
     }
 
     // An incomplete list has only the invalid blobs that still have objects.
@@ -79,9 +80,12 @@ pub(super) fn count(
 
     // A certificate applies only if the winners are exactly one peer's list.
     let same_list = downloads.get(&list.digest());
-    result.signed = same_list.and_then(|download| download.signed);
-    result.list = Some(list);
-    Ok(result)
+    Ok(PeerLists {
+        signed: same_list.and_then(|download| download.signed),
+        list: Some(list),
+        lists_to_suggest,
+        lacks_disputed_marks,
+    })
 }
 
 /// Downloads each distinct list once. A peer whose list cannot be downloaded counts as having no

@@ -4,8 +4,11 @@
 //! 1. [`WorkingCopy::ingest`] creates a *working copy* of the database, which starts with the
 //!    manifest alone. RocksDB ingests the SST files there, into new column families. The old ones
 //!    are dropped from the copy's manifest.
-//! 2. [`WorkingCopy::open`] lets the caller read the new tables back.
-//! 3. [`WorkingCopy::switch`] moves the copy's files into the database's directory, and one rename
+//! 2. If the database's own WAL ends in a torn record, or in corruption that the caller tolerates,
+//!    `ingest` also cuts that end off. The node would drop it too, but could no longer do so once
+//!    newer tables exist. This is the only change to the database before the switch.
+//! 3. [`WorkingCopy::open`] lets the caller read the new tables back.
+//! 4. [`WorkingCopy::switch`] moves the copy's files into the database's directory, and one rename
 //!    of `CURRENT` switches to them (ADR 0008).
 
 use std::collections::BTreeMap;
@@ -92,8 +95,9 @@ impl<'a> WorkingCopy<'a> {
         )?)
     }
 
-    /// Moves the new files into the database, and renames the stale files in `warnings` and then
-    /// `CURRENT`. Returns whether all files got the right owner.
+    /// Moves the new files into the database, renames the node's stale snapshots, which the
+    /// preflight's `warnings` name, and then renames `CURRENT`. Returns whether all files got the
+    /// right owner.
     pub(super) fn switch(
         self,
         mut staging: Staging,
@@ -111,12 +115,14 @@ impl<'a> WorkingCopy<'a> {
     }
 }
 
-/// Makes the working copy `copy` with the files that RocksDB needs to continue the manifest
-/// `before`. RocksDB numbers new files from the largest number that it sees, so an empty file makes
-/// it begin behind `first`. It removes that file.
+/// Creates the working copy `copy` with the files that RocksDB needs to continue the manifest
+/// `before`. `first` is a file number that is higher than every number in the database.
 fn copy_manifest(before: Option<&Manifest>, copy: &Path, first: u64) -> io::Result<()> {
     fs::create_dir(copy)?;
+    // The copy's new files will move into the database, so their numbers must be free there.
+    // RocksDB continues after the highest number in the directory, and then deletes this decoy.
     File::create_new(copy.join(format!("{first:06}.sst")))?;
+
     if let Some(before) = before {
         let dir = filesystem::parent(&before.path);
         let to = copy.join(manifest_name(before));

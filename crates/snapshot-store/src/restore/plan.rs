@@ -72,7 +72,7 @@ impl Destination {
     /// [`RestoreError::Refused`].
     pub fn require_clear(&mut self) -> Result<(), RestoreError> {
         let run = &mut self.0;
-        if !run.target.may_be_restored() {
+        if !run.target.looks_already_restored() {
             run.preflight.add_work_findings();
         }
         run.preflight.require_clear()

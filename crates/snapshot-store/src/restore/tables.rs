@@ -1,5 +1,10 @@
 //! The last stages of a restore: [`Tables`] adds the derived tables to the snapshot's, and
 //! [`Built`] installs all of them.
+//!
+//! To install, the tables are ingested into a working copy of the database and read back, and the
+//! database is switched to that copy. Three small steps go with the switch: writing the record of
+//! the restore, renaming the node's stale snapshots, and noting whether marks of invalid blobs are
+//! missing. A restore that finds its tables in place has no switch, and does only those steps.
 
 use std::path::Path;
 
@@ -10,7 +15,7 @@ use super::aggregate::{BlobCounts, Rebuilt};
 use super::build::{self, MarkSource, Scope, Written};
 use super::error::RestoreError;
 use super::install::WorkingCopy;
-use super::missing_marks::lacks_marks;
+use super::missing_marks::lacks_marks as database_lacks_marks;
 use super::report::{self, CHECKING, INSTALLING, RestoreReport};
 use super::staging::Staging;
 use super::verified::{Run, Verified};
@@ -254,9 +259,14 @@ fn finish_without_switch(verified: &Verified) -> Result<(), RestoreError> {
     if target.may_change(preflight.action) {
         renames::record(&target.path, &preflight.warnings, verified.record())?;
         renames::rename(&target.path, &preflight.warnings)?;
-        verified.note_missing_marks()?;
-    } else if verified.run.lacks_marks && lacks_marks(&target.path) {
-        // The restore that created this database may have ended before its last step.
+        return verified.note_missing_marks();
+    }
+
+    // The caller did not ask to change an existing database. But this may be the rerun of the
+    // restore that created the database, and was killed before its last step. Completing that step
+    // only repeats, in a safer place, what the database says already.
+    let snapshot_lacks_marks = verified.run.lacks_marks;
+    if snapshot_lacks_marks && database_lacks_marks(&target.path) {
         verified.note_missing_marks()?;
     }
     Ok(())

@@ -1,9 +1,13 @@
 //! The directory to which a snapshot is restored: its lock, and the database that is in it. Nothing
-//! here writes.
+//! here changes that database.
 //!
 //! [`Target::examine`] checks the directory first. If that holds a database, it takes the lock,
-//! reads the WAL once, checks the files, and opens the tables. Obstacles are collected in the
-//! [`Preflight`]; an `Err` means that the examination itself failed.
+//! reads the WAL once, checks the files, and opens the tables. An `Err` means that the examination
+//! itself failed. Obstacles to the restore are collected in the [`Preflight`], in two lists:
+//!
+//! - `findings` stop every restore. `Preflight::note` adds the error of a `Result` there.
+//! - `work_findings` stop only a restore that has to write tables. A restore that is repeated finds
+//!   its tables in place and succeeds, so an existing database is no obstacle to it.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -74,8 +78,8 @@ impl Target {
             let previous = Previous::open(&target.path, &target.logs(), &mut preflight.warnings);
             target.previous = preflight.note(previous);
         }
-        if !target.may_be_restored() {
-            // Only `open_restored` would need the extract again.
+        if !target.looks_already_restored() {
+            // The extract is needed again only to compare the tables with the snapshot.
             target.extract = None;
         }
 
@@ -112,7 +116,7 @@ impl Target {
 
     /// Whether the database has the status that a restore writes. Only then can it have the tables
     /// of a snapshot already.
-    pub(super) fn may_be_restored(&self) -> bool {
+    pub(super) fn looks_already_restored(&self) -> bool {
         self.previous.as_ref().is_some_and(Previous::is_catching_up)
     }
 
@@ -369,7 +373,7 @@ fn find_write_obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
 }
 
 /// Whether `database` has exactly the tables that a restore of this snapshot builds. That is so if
-/// a run was killed after the switch, and is repeated. Nothing is written.
+/// a run was killed after the switch, and is repeated. Only temporary files are written.
 fn holds_tables(
     database: &Database,
     summary: &Versioned<SnapshotSummary>,

@@ -1,4 +1,8 @@
 //! Carries out the `plan` in one store, and checks the store's copy of the node's snapshot.
+//!
+//! Withdrawing an epoch takes two steps, because `prune` also repairs a catalog: it lists each
+//! epoch again whose metadata file is in the store. So the entry is removed first, and then that
+//! file.
 
 use std::collections::BTreeSet;
 
@@ -26,8 +30,8 @@ pub(super) enum StoredCopy {
 /// Withdraws the snapshots that may be wrong, writes the node's present key into the catalog, and
 /// examines the copy of the node's newest snapshot.
 ///
-/// The key is written after the withdrawal is complete. So if this is interrupted, the next run
-/// withdraws again what `prune` may have listed again in between.
+/// The key is written after both steps of the withdrawal. So after an interruption, the catalog is
+/// still outdated, and the next run repeats them.
 pub(super) fn reconcile(
     store: &dyn Store,
     holdings: &Holdings,
@@ -82,8 +86,8 @@ fn updated(
     Ok(copy)
 }
 
-/// Removes the metadata and the list of each epoch that `catalog` does not have, because `prune`
-/// would list them again. The snapshot itself stays for a diagnosis.
+/// Removes the metadata and the list of each epoch that `catalog` does not have. The snapshot
+/// itself stays for a diagnosis.
 fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreError> {
     let names: BTreeSet<String> = store.list()?.into_iter().map(|(name, _)| name).collect();
     let epoch_of = |name: &String| name.split('/').next()?.parse().ok();
@@ -91,7 +95,8 @@ fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreErro
 
     for epoch in epochs {
         let files = Files::of(epoch);
-        // A certified snapshot is unlisted only if the catalog was lost.
+        // A certified epoch is never withdrawn. If it is not listed, the catalog was lost, and its
+        // files must stay so that `prune` can list it again.
         if catalog.get(epoch).is_none() && !names.contains(&files.certificate) {
             store.remove(&files.metadata)?;
             if catalog.invalid_blobs(epoch).is_none() {

@@ -5,6 +5,17 @@
 //! restore that produced the node's tables ([`NodeId`]). So a repair changes the key, and what the
 //! catalog has under the *former* key came from tables that may have been wrong.
 //!
+//! An example, in which node A is repaired in epoch 12:
+//!
+//! ```text
+//! before   key "A"             epoch 11, epoch 12 (wrong rows)
+//! after    key "A tables:7f"   epoch 12 (the restored snapshot)
+//! ```
+//!
+//! Both old epochs are *withdrawn*, unless one has a certificate, or another node that shares the
+//! store has published it too. With each epoch, a key has an *origin*: the time and digest of the
+//! node's file, by which the node recognizes that file without reading it.
+//!
 //! For each store, `publish` asks in this order:
 //!
 //! 1. [`Holdings::is_outdated`]: may the catalog have snapshots of former tables? It then removes
@@ -107,7 +118,8 @@ impl Holdings {
     }
 
     /// Whether the list of `epoch` in `catalog` may come from this node's former tables, and from
-    /// no other node. Such a list has stayed with a certified snapshot.
+    /// no other node. A certified snapshot is not withdrawn, and neither is the list next to it.
+    /// The certificate does not cover that list, so the node replaces it.
     pub(super) fn has_former_list(&self, catalog: &Catalog, epoch: Epoch) -> bool {
         self.restored.is_some() && !self.is_vouched_for(catalog, epoch)
     }
@@ -189,17 +201,18 @@ impl Holdings {
 
     /// Whether the node had its present tables when it published under the key `own`.
     fn has_present_tables(&self, own: &Publisher<'_>) -> bool {
-        if own.id.tables() == self.id.tables() {
-            return true;
-        }
+        own.id.tables() == self.id.tables() || self.is_current_in_release_0_3(own)
+    }
 
-        // A key of release 0.3 does not name the tables. But that release withdrew the snapshots
-        // of former tables before it published one that the node wrote after the restore.
+    /// A key of release 0.3 does not name the tables, so it looks like a former key on every
+    /// restored node. It is not, if a snapshot from after the restore was published under it: that
+    /// release withdrew the old snapshots before it published such a file.
+    fn is_current_in_release_0_3(&self, own: &Publisher<'_>) -> bool {
         let is_from_release_0_3 = own.id.is_host_only() && own.id.tables().is_none();
-        let is_written_after_restore = match (&self.restored, &self.snapshot) {
-            (Some(restore), Some(file)) => restore.precedes(file.epoch),
-            _ => false,
+        let (Some(restore), Some(file)) = (&self.restored, &self.snapshot) else {
+            return false;
         };
-        is_from_release_0_3 && is_written_after_restore && self.origin_of_snapshot(own).is_some()
+        let is_file_published = self.origin_of_snapshot(own).is_some();
+        is_from_release_0_3 && is_file_published && restore.precedes(file.epoch)
     }
 }

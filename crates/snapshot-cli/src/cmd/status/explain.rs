@@ -74,17 +74,28 @@ impl Explanation {
             diff: own.diff(id).cloned(),
             ..Self::default()
         };
-        if own.matches(id) || id == SnapshotId::Content(own.tables) {
+
+        // A node that still writes format version 1 has another content digest for the same tables.
+        let is_version_1_digest = id == SnapshotId::Content(own.tables);
+        if own.matches(id) || is_version_1_digest {
             explanation.advice = Some(SAME_ROWS.to_owned());
-        } else if !is_winner {
-            explanation.advice = Some(wording::no_winner(&check.facts, epoch));
-        } else {
-            // For the peers, `differs` already rests on the header.
-            let is_certain = explanation.diff.is_some() || !own.needs_header(id);
-            let advice = if is_certain { REPAIR } else { REPAIR_IF_ROWS };
-            explanation.advice = Some(advice.to_owned());
-            explanation.repair = repair(check, epoch, out);
+            return explanation;
         }
+        if !is_winner {
+            explanation.advice = Some(wording::no_winner(&check.facts, epoch));
+            return explanation;
+        }
+
+        // A certified blob ID gives `differs` even if no mirror has sent that snapshot's header. It
+        // may then be only the format version that differs.
+        let may_be_other_version = own.needs_header(id);
+        let advice = if may_be_other_version {
+            REPAIR_IF_ROWS
+        } else {
+            REPAIR
+        };
+        explanation.advice = Some(advice.to_owned());
+        explanation.repair = repair(check, epoch, out);
         explanation
     }
 

@@ -6,6 +6,11 @@
 //!
 //! Only files and records of the node's *present tables* count. A restore replaces the tables, and
 //! whatever the node wrote before it says nothing about them.
+//!
+//! While its file exists, a record is derived again whenever that file changes (`update`). After
+//! that, it is dropped if it is 60 epochs old, or if it belongs to another *history*: the node was
+//! restored, is on another network, has gone back to an earlier epoch (`forget_other_histories`),
+//! or has written other rows for an epoch that it had before (`update`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -273,8 +278,8 @@ fn keep_to_present_tables(
     db: &Path,
     restored: Option<RestoreRecord>,
 ) {
-    // A restore renames stale files only in the database's own directory of snapshots. Elsewhere, a
-    // file of the restored epoch may be stale too.
+    // A restore renames stale files only in the database's own directory of snapshots. In any other
+    // directory, a file of the restored epoch may be stale, so only later epochs count.
     if !is_same_file(dir, &db.join(SNAPSHOTS)) {
         present.retain(|epoch, _| restored.is_none_or(|record| *epoch > record.epoch));
         return;
@@ -288,6 +293,9 @@ fn keep_to_present_tables(
             present.entry(name.epoch).or_insert(dir.join(new_name));
         }
     }
+
+    // Here a file of the restored epoch counts too, if the restore left none of that epoch in
+    // place: the node must then have written it afterwards.
     present.retain(|epoch, _| restored.is_none_or(|record| record.precedes(*epoch)));
 }
 

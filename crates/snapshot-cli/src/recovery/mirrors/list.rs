@@ -18,8 +18,8 @@ use crate::recovery::peer_lists::{self, PeerLists};
 pub(crate) struct ListSearch {
     /// The list, or why there is none.
     pub(crate) found: Result<FetchedList, String>,
-    /// The digests of the peers' lists that would add marks which no majority holds.
-    pub(crate) with_more_marks: Vec<InvalidBlobsDigest>,
+    /// The digests of the peers' lists that the operator could add with a second command.
+    pub(crate) lists_to_suggest: Vec<InvalidBlobsDigest>,
     /// Whether a peer has a mark that the node neither keeps nor gets.
     pub(crate) lacks_disputed_marks: bool,
 }
@@ -71,7 +71,7 @@ impl Mirrors {
         };
         Ok(ListSearch {
             found: found.ok_or_else(|| self.why_no_list(epoch)),
-            with_more_marks: of_peers.with_more_marks,
+            lists_to_suggest: of_peers.lists_to_suggest,
             lacks_disputed_marks: of_peers.lacks_disputed_marks,
         })
     }

@@ -10,6 +10,17 @@
 //! 12:00:05 INFO epoch=11 blob_id=BLOB_ID             from a log
 //! node-b,7,11,BLOB_ID                                below a heading whose third column is `epoch`
 //! ```
+//!
+//! `#` starts a comment, but a spreadsheet also writes errors such as `#N/A` into cells, in the
+//! user's language. A value after such an error must not be lost. So `#` directly before a capital
+//! letter is treated with care:
+//!
+//! ```text
+//! 11 BLOB_ID # any text      a comment
+//! 11 #N/A BLOB_ID            an empty cell; the value counts
+//! #Old 10 BLOB_ID            a comment, because the line is complete without its first word
+//! #N/A BLOB_ID               an error, because the first word may have replaced the epoch
+//! ```
 
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
@@ -71,10 +82,9 @@ pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: boo
     let values = values(&words);
     let epoch = find_epoch(line, &words, epoch_column);
 
-    // `words` keeps a first word such as `#Mainnet` or `#N/A`. It starts a comment, unless it is a
-    // spreadsheet's error in place of the epoch. Such a line has values and no epoch.
-    let lacks_only_epoch = !values.is_empty() && epoch == Err(Problem::NoEpochWithDigest);
-    if first_word.starts_with('#') && !lacks_only_epoch {
+    // The last two examples in the module's documentation.
+    let may_be_error_cell = !values.is_empty() && epoch == Err(Problem::NoEpochWithDigest);
+    if first_word.starts_with('#') && !may_be_error_cell {
         return Line::Ignored;
     }
 
