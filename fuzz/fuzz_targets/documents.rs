@@ -15,7 +15,9 @@ use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use serde_json::{Map, Value};
 use snapshot_format::{ContentDigest, Epoch, PerTable};
 use snapshot_tools::fingerprint::{Fingerprint, RangeDigest, VersionedFingerprint};
-use snapshot_trust::{Certificate, Committee, EncodingType, Network, RootHash, blob_id_of};
+use snapshot_trust::{
+    Certificate, Committee, EncodingType, Network, RootHash, blob_id_of, plain_text,
+};
 
 use crate::catalog::Catalog;
 
@@ -41,7 +43,10 @@ fn check_seeds() {
 }
 
 fuzz_target!(init: check_seeds(), |data: &[u8]| {
-    let document: Value = serde_json::from_slice(data).unwrap_or_default();
+    let Ok(document) = serde_json::from_slice::<Value>(&plain_text(data)) else {
+        read_without_comparing(data);
+        return;
+    };
     let is_kept = |written: &[u8]| {
         let written = serde_json::from_slice(written).expect("written as JSON");
         assert!(says(&document, &written), "{document} {written}");
@@ -113,6 +118,16 @@ fuzz_target!(init: check_seeds(), |data: &[u8]| {
         );
     }
 });
+
+/// Checks only that no reader panics. A reader may accept bytes that are not a JSON value, because
+/// it skips an unknown field without decoding its strings and numbers.
+fn read_without_comparing(data: &[u8]) {
+    let _ = VersionedFingerprint::parse(data);
+    let _ = Certificate::from_json(data);
+    let _ = Committee::from_json(data);
+    let _ = Catalog::from_json(data);
+    let _ = Committee::from_walrus_info(data, Network::MAINNET, Epoch(7));
+}
 
 /// Whether `read` contains all that `written` does, in any order and with capitals in hex.
 fn says(read: &Value, written: &Value) -> bool {
