@@ -29,7 +29,7 @@ pub(crate) fn threads() -> impl TypedValueParser<Value = NonZeroUsize> {
     number.try_map(|threads| NonZeroUsize::try_from(usize::from(threads)))
 }
 
-/// Parses a nonzero number. The standard error for 0 names a Rust type.
+/// Parses a nonzero number. The standard library's message for 0 would name a Rust type.
 #[cfg(feature = "transport")]
 pub(crate) fn positive<T: FromStr>(text: &str) -> Result<T, &'static str> {
     text.parse()

@@ -50,6 +50,7 @@ pub(crate) fn clean_up_on_signals() {
         // If no thread can be spawned, a blocked job needs a second signal.
         let _ = thread::Builder::new().spawn(watchdog);
         ENDS_AT_ONCE.store(false, Ordering::SeqCst);
+        // `init` has already installed the handlers of process 1.
         if !is_init_process() {
             install_handlers();
         }

@@ -51,6 +51,7 @@ fn main() -> ExitCode {
     let exit = match parse() {
         Ok((cli, options)) => run(cli, options),
         Err(mut error) => {
+            // clap also returns `--help` and `--version` as errors, but for standard output.
             #[cfg(feature = "transport")]
             if error.use_stderr() {
                 cmd::status::withdraw_verdict(&mut Output::unparsed());
@@ -82,26 +83,38 @@ fn run(cli: Cli, options: CommandOptions) -> Exit {
         out.interrupted(signal, result.is_ok() && out.exit == Exit::Ok);
         interrupt::end_by(signal);
     }
-    result.map_or_else(|error| error.exit, |()| out.exit)
+    match result {
+        Ok(()) => out.exit,
+        Err(error) => error.exit,
+    }
 }
 
-/// Prints the help or version that clap made, or what is wrong with the command line.
+/// Prints clap's help or version, or the mistake in the command line.
 fn explain(error: &clap::Error) -> Exit {
     let mut out = Output::unparsed();
-    let failure = if let Some(not_built) = cmd::not_built(error) {
-        not_built
-    } else if !error.use_stderr() {
-        match out.help(&error.render()) {
-            Ok(()) => return Exit::Ok,
-            Err(error) => error,
-        }
-    } else if out.is_json {
+    if let Some(not_built) = cmd::not_built(error) {
+        return fail(&not_built, &out);
+    }
+
+    let is_help_or_version = !error.use_stderr();
+    if is_help_or_version {
+        return match out.help(&error.render()) {
+            Ok(()) => Exit::Ok,
+            Err(error) => fail(&error, &out),
+        };
+    }
+
+    if out.is_json {
         let message = error.render().to_string();
-        CliError::usage(message.trim_start_matches("error: "))
-    } else {
-        out.stderr(&error.render().ansi().to_string().trim_end());
-        return Exit::Usage;
-    };
-    out.error(&failure);
-    failure.exit
+        let usage = CliError::usage(message.trim_start_matches("error: "));
+        return fail(&usage, &out);
+    }
+    out.stderr(&error.render().ansi().to_string().trim_end());
+    Exit::Usage
+}
+
+/// Prints `error`, and returns its exit code.
+fn fail(error: &CliError, out: &Output) -> Exit {
+    out.error(error);
+    error.exit
 }

@@ -17,7 +17,7 @@ pub(crate) fn missing(path: &Path) -> Option<PathBuf> {
         .collect();
 
     for ancestor in resolved(path).ancestors() {
-        // A disk that is mounted here has `path`, whatever is missing further up.
+        // `path` is on the disk that is mounted here, even if another is missing further up.
         if is_mount_point(ancestor).unwrap_or(false) {
             return None;
         }

@@ -47,7 +47,10 @@ impl Source {
             Self::Database(path)
         } else if kind.is_file() {
             Self::File(path)
-        } else if !kind.is_char_device() && is_same_file(&path, Path::new("/dev/stdin")) {
+        } else if kind.is_char_device() {
+            // A device such as /dev/null keeps its name, even if it is standard input too.
+            Self::Special(path)
+        } else if is_same_file(&path, Path::new("/dev/stdin")) {
             Self::Stdin
         } else {
             Self::Special(path)
@@ -152,8 +155,8 @@ fn is_pipe(path: &Path) -> bool {
 pub(crate) enum Proof {
     Checksum,
     ExpectedDigest,
-    /// The rows have the expected content digest. Of a counted file, which has no checksum, that
-    /// does not prove the header.
+    /// The rows have the expected content digest. A counted file has no checksum, so its header is
+    /// not verified.
     ExpectedContent,
     ExpectedBlobId,
     Certificate,

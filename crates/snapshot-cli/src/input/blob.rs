@@ -28,7 +28,7 @@ use crate::error::{CliError, Result};
 use crate::input::{Input, Source, Summary};
 use crate::output::{CountingWriter, Meter, Output};
 
-/// The maximum number of threads: the node may need the other processors.
+/// The maximum number of threads: the node may need the other CPUs.
 const MAX_THREADS: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not 0");
 
 /// How much is copied of an input that should be a snapshot, but does not start like one. It is
@@ -171,6 +171,7 @@ impl Blob {
             });
             joined.map_err(CliError::from)
         })?;
+        // Messages name the joined file after its first chunk.
         let first = chunks.first().cloned().unwrap_or_default();
         Ok(Self::of(&Source::File(first), file))
     }
@@ -207,6 +208,7 @@ impl Blob {
     pub(crate) fn encode(&self, shards: ShardCount, meter: Meter) -> Result<BlobMetadata> {
         let threads = thread::available_parallelism()
             .map_or(NonZeroUsize::MIN, |threads| threads.min(MAX_THREADS));
+        // The encoder creates its own file. This call only finds a directory that is writable.
         let (_, scratch_dir) = temporary_file()?;
         let encoded = meter.during("encoding", Unit::Bytes, |progress| {
             encode_blob(&self.file, shards, &scratch_dir, threads, progress)

@@ -36,6 +36,7 @@ pub(crate) fn open_database(
 ) -> Result<Database> {
     let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
     if version.has_marks() {
+        // The marks of invalid blobs are read from this table.
         families.push(ColumnFamily::AggregateBlobInfo);
     }
     let opened = open_with(path, &families, out, |opener| {

@@ -108,7 +108,8 @@ impl ExpectArgs {
     pub(crate) fn differences(&self, name: &str, summary: &Summary) -> Vec<CliError> {
         let mut differences = Vec::new();
         differences.extend(self.content_difference(name, summary));
-        if self.expect_invalid_blobs.is_some() && !self.expects_snapshot() {
+        let expects_only_list = self.expect_invalid_blobs.is_some() && !self.expects_snapshot();
+        if expects_only_list {
             differences.push(snapshot_for_list(name));
         }
         differences.extend(self.file_difference(name, summary));
@@ -119,12 +120,8 @@ impl ExpectArgs {
     }
 
     fn content_difference(&self, name: &str, summary: &Summary) -> Option<CliError> {
-        let error = mismatch(
-            name,
-            "content digest",
-            self.expect_content,
-            summary.content?,
-        )?;
+        let content = summary.content?;
+        let error = mismatch(name, "content digest", self.expect_content, content)?;
         let version = summary.version;
         if version == FormatVersion::V1 {
             return Some(error);
@@ -148,7 +145,8 @@ impl ExpectArgs {
         let expected = self.expect_invalid_blobs;
         let mut differences = Vec::new();
         differences.extend(mismatch(name, LIST_DIGEST, expected, list.digest()));
-        if expected.is_none() && self.expects_snapshot() {
+        let expects_only_snapshot = expected.is_none() && self.expects_snapshot();
+        if expects_only_snapshot {
             differences.push(list_for_snapshot(name));
         }
         differences.extend(mismatch(name, "epoch", self.expect_epoch, list.epoch()));

@@ -72,6 +72,7 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
             let problem = unfinished_wipe(db).map(|finding| finding.to_string());
             FilesCheck::new(FilesCondition::Wiping, "", problem)
         }
+        // `Condition::Unnamed`. The enum is non-exhaustive.
         _ => {
             let text = "a restore was interrupted: run the same command again";
             FilesCheck::new(FilesCondition::Interrupted, text, None)
@@ -100,8 +101,8 @@ impl FilesCheck {
     }
 }
 
-/// Refuses a database with tables that this user may not read. Their names and sizes alone do not
-/// show that a node can.
+/// Rejects a database with data files that this user may not read. Their names and sizes alone do
+/// not show that a node can read them.
 fn require_readable(db: &Path) -> Result<()> {
     let Ok(files) = fs::read_dir(db) else {
         return Ok(());

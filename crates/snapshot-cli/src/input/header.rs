@@ -93,12 +93,16 @@ impl CursorArgs {
 impl HeaderArgs {
     /// Refuses options that contradict each other, before anything is opened.
     pub(crate) fn check(&self) -> Result<()> {
-        let may_be_recorded = !self.cursor.is_given() && self.prev_snapshot_blob_id.is_none();
-        if self.framing == Some(Framing::Counted) && may_be_recorded {
+        let only_cursor_is_missing = self.framing == Some(Framing::Counted)
+            && !self.cursor.is_given()
+            && self.prev_snapshot_blob_id.is_none();
+        if only_cursor_is_missing {
             // The counted format requires an event cursor, which the node may have recorded in its
             // checkpoint.
             return Ok(());
         }
+
+        // Building a header validates the options. The epoch does not affect that.
         self.header(Epoch::default())?;
         Ok(())
     }

@@ -10,12 +10,16 @@ use crate::mount::resolved;
 /// Stores that release 0.3 wrote have only this ID, so its value must not change.
 pub(crate) fn host_id(db: &Path) -> String {
     let read = |path: &Path| fs::read(path).unwrap_or_default();
-    let host = match read("/etc/machine-id".as_ref()) {
-        // A container usually has no machine ID.
-        id if id.is_empty() => read(&db.join("IDENTITY")),
-        // Hosts that were cloned from one image may share it.
-        id => [id, read("/proc/sys/kernel/hostname".as_ref())].concat(),
+    let machine_id = read("/etc/machine-id".as_ref());
+    let host = if machine_id.is_empty() {
+        // A container usually has no machine ID, so RocksDB's ID of the database is used.
+        read(&db.join("IDENTITY"))
+    } else {
+        // Hosts that were cloned from one image may share a machine ID.
+        let hostname = read("/proc/sys/kernel/hostname".as_ref());
+        [machine_id, hostname].concat()
     };
+
     let mut hasher = blake3::Hasher::new_derive_key("walrus blob info snapshots: node ID 1");
     hasher.update(&host);
     hasher.update(resolved(db).as_os_str().as_encoded_bytes());

@@ -61,25 +61,25 @@ pub(crate) struct NodeConfig {
 
 impl NodeConfig {
     pub(super) fn read(path: &Path) -> Result<Self> {
-        let unusable = |cause: &str| unusable(path, cause).expecting(path, FileKind::NodeConfig);
+        let reject = |cause: &str| unusable(path, cause).expecting(path, FileKind::NodeConfig);
         let file = File::open(path).map_err(|error| {
             let advice = if error.kind() == ErrorKind::NotFound {
                 "pass the node's walrus-node.yaml with --config"
             } else {
                 "run this as the node's user, or pass the node's walrus-node.yaml with --config"
             };
-            unusable(&error.to_string()).advise(advice)
+            reject(&error.to_string()).advise(advice)
         })?;
         let bytes = read_limited(&file, MAX_LEN, FileKind::NodeConfig)
-            .map_err(|error| unusable(&error.to_string()))?;
+            .map_err(|error| reject(&error.to_string()))?;
 
         let bytes = plain_text(&bytes);
-        let invalid = |error| unusable(&explain(&String::from_utf8_lossy(&bytes), &error));
+        let invalid = |error| reject(&explain(&String::from_utf8_lossy(&bytes), &error));
         let yaml = parse_yaml(&bytes).map_err(invalid)?;
         let keys = Keys::read(&yaml).map_err(invalid)?;
         // Without this check, any YAML file would stand for the default database.
         if keys.storage_path.is_none() && keys.system_object.is_none() && keys.rpc.is_none() {
-            return Err(unusable("it has no storage_path and no sui section"));
+            return Err(reject("it has no storage_path and no sui section"));
         }
 
         let storage_path = keys.storage_path.unwrap_or(DEFAULT_STORAGE_PATH);
@@ -88,7 +88,7 @@ impl NodeConfig {
             .system_object
             .map(str::parse)
             .transpose()
-            .map_err(|_| unusable("sui.system_object is not 0x and 64 hex digits"))?;
+            .map_err(|_| reject("sui.system_object is not 0x and 64 hex digits"))?;
         let endpoints = keys.rpc.into_iter().chain(keys.additional_rpc_endpoints);
         Ok(Self {
             path: path.to_owned(),
@@ -158,6 +158,7 @@ fn unusable(path: &Path, cause: &str) -> CliError {
     CliError::new("config", cause).context(context)
 }
 
+/// Whether `c` is a control character that YAML forbids. It allows tabs and line breaks.
 fn is_control(c: char) -> bool {
     c.is_control() && !"\t\r\n\u{85}".contains(c)
 }
@@ -181,7 +182,8 @@ fn explain(text: &str, error: &YamlError) -> String {
 
 /// Completes the sentence "line N ...", if `line` has a character that breaks the file.
 fn problem_with_characters(line: &str) -> Option<&'static str> {
-    // These two are errors in a comment too.
+    // The first two problems are errors in a comment too. U+FFFD has replaced any invalid UTF-8,
+    // and UTF-16 has NUL bytes.
     if line.contains(['\0', '\u{fffd}']) {
         return Some("is not UTF-8: save the file as UTF-8");
     }

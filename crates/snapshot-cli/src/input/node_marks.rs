@@ -24,7 +24,7 @@ pub(crate) struct NodeMarks {
 pub(crate) enum Gap {
     IncompleteHistory,
     RestoredWithoutList,
-    /// The node has still seen all events before a snapshot that it wrote or was restored from.
+    /// The node lags, but has seen all events before a snapshot that it wrote or was restored from.
     CatchingUp,
 }
 

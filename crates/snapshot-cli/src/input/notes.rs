@@ -1,4 +1,4 @@
-//! What commands say about an input that proves less than it seems to.
+//! Notes, warnings and errors about an input that proves less than it seems to.
 
 use snapshot_file::filesystem::is_same_file;
 use snapshot_format::{Framing, Header};

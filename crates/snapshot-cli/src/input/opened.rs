@@ -119,7 +119,7 @@ impl Input {
 
     /// An input whose first bytes are `prefix`.
     fn new(source: Source, medium: Medium, prefix: &[u8]) -> Self {
-        // A document may be UTF-16, which needs an even number of bytes.
+        // A full prefix has 9 bytes, but a document in UTF-16 needs an even number.
         let even_prefix = prefix.get(..8).unwrap_or(prefix);
         Self {
             source,

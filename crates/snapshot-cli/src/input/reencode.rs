@@ -40,6 +40,7 @@ impl Input {
         #[cfg(feature = "database")]
         if let Medium::Database(database, _) = &self.medium {
             let mut written = database.write(header, out, None, Hashing::File, progress)?;
+            // The rows are the same, so their digest is not computed again.
             written.base.content = summary.content;
             return Ok(written);
         }

@@ -67,7 +67,7 @@ pub(crate) struct FilterArgs {
     #[arg(
         long,
         value_name = "YES|NO",
-        value_parser = PossibleValuesParser::new(["yes", "no"]).map(|it| it == "yes")
+        value_parser = PossibleValuesParser::new(["yes", "no"]).map(|answer| answer == "yes")
     )]
     certified: Option<bool>,
     /// Format version in which to read a database [default: 2 with --table invalid_blobs, else from
@@ -93,6 +93,7 @@ impl FilterArgs {
 
     /// Returns a test for rows, which must also belong to one of `pools` if there are any.
     pub(crate) fn filter(&self, pools: &[ObjectId]) -> impl Fn(&Row) -> bool + use<'_> {
+        // `Filter` cannot select the table of marks, so tables are tested separately.
         let filter = Filter {
             tables: Vec::new(),
             pools: pools.to_vec(),
@@ -101,7 +102,8 @@ impl FilterArgs {
             certified: self.certified,
         };
         move |row| {
-            (self.tables.is_empty() || self.tables.contains(&row.table())) && filter.admits_row(row)
+            let is_selected_table = self.tables.is_empty() || self.tables.contains(&row.table());
+            is_selected_table && filter.admits_row(row)
         }
     }
 }

@@ -10,7 +10,7 @@ use snapshot_transport::{
 use crate::error::{Cause, CliError, Result};
 use crate::output::{Escaped, Output, quoted};
 
-/// Parses a location. What is not UTF-8 can only be a directory.
+/// Parses a location. A value that is not UTF-8 can only be a directory.
 pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
     OsStringValueParser::new().try_map(|text| -> Result<Location, Cause> {
         match text.into_string() {
@@ -40,10 +40,12 @@ fn is_list_of_locations(text: &str) -> bool {
     let authority = before_query.split('/').nth(2).unwrap_or_default();
     let host = authority.rsplit('@').next().unwrap_or_default();
     let has_several_hosts = is_url(&parts[0]) && host.contains(',');
+    let has_later_url = parts[1..].iter().any(is_url);
+    if has_several_hosts || has_later_url {
+        return true;
+    }
 
-    has_several_hosts
-        || parts[1..].iter().any(is_url)
-        || parts.iter().all(|part| is_url(part) || is_directory(part))
+    parts.iter().all(|part| is_url(part) || is_directory(part))
 }
 
 /// The option `name` for each of `locations`. A password is shown as ***, and a query is not shown

@@ -96,6 +96,7 @@ pub(crate) fn check_output(output: &Path, content: Content, inputs: &[Source]) -
     content.require_extension(output)?;
 
     let kind = Kind::of(output).map_err(|error| match error {
+        // Both messages end with "redirect standard output", which this continues.
         PublishError::Descriptor { .. } | PublishError::NotOpen { .. } => {
             CliError::usage(format!("{error} and use --output -"))
         }

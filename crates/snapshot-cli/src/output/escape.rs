@@ -21,13 +21,13 @@ pub(crate) struct Plain<'a>(pub(crate) &'a str);
 
 impl Render for Plain<'_> {
     fn render_to(&self, buffer: &mut String) {
-        let is_steering = |c: char| {
+        let changes_direction = |c: char| {
             matches!(
                 c,
                 '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
             )
         };
-        escaped(self.0, |c| c.is_control() || is_steering(c)).render_to(buffer);
+        escaped(self.0, |c| c.is_control() || changes_direction(c)).render_to(buffer);
     }
 }
 

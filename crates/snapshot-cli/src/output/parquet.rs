@@ -15,9 +15,12 @@ use parquet::schema::types::Type;
 use snapshot_tools::columns::{COLUMNS, Cell, ColumnKind, NAMES};
 use snapshot_tools::row::Row;
 
-/// Rows of a row group. Their text takes about 250 bytes each, so that a group and its pages stay
-/// below 24 MiB.
+/// The number of rows in a row group. A row's text takes about 250 bytes, so a group and its pages
+/// stay below 24 MiB.
 const GROUP_ROWS: usize = 32 * 1024;
+
+/// The number of leading columns that every row has: table and key.
+const REQUIRED_COLUMNS: usize = 2;
 
 pub(crate) struct ParquetWriter<W: Write + Send> {
     file: SerializedFileWriter<W>,
@@ -60,33 +63,41 @@ impl<W: Write + Send> ParquetWriter<W> {
         if self.group.is_empty() {
             return Ok(());
         }
+
         let mut group = self.file.next_row_group().map_err(failed)?;
         if let Some(mut column) = group.next_column().map_err(failed)? {
-            let writer = column.typed::<ByteArrayType>();
-            let written = writer.write_batch(&self.tables, None, None);
-            written.and_then(|_| column.close()).map_err(failed)?;
+            column
+                .typed::<ByteArrayType>()
+                .write_batch(&self.tables, None, None)
+                .map_err(failed)?;
+            column.close().map_err(failed)?;
         }
         for (index, (_, kind)) in NAMES.iter().enumerate().skip(1) {
             write_column(&mut group, *kind, &self.group, index).map_err(failed)?;
         }
         group.close().map_err(failed)?;
+
         self.tables.clear();
         self.group.clear();
         Ok(())
     }
 }
 
-/// Writes one column of the rows, other than the first. Every column but the first two may be
-/// empty.
+/// Writes the column at `index` in [`NAMES`], which must not be the first column.
 fn write_column<W: Write + Send>(
     group: &mut SerializedRowGroupWriter<'_, W>,
     kind: ColumnKind,
     rows: &[[Cell; COLUMNS - 1]],
     index: usize,
 ) -> Result<(), ParquetError> {
+    // `rows` do not include the first column.
     let cells = || rows.iter().filter_map(|row| row.get(index - 1));
+
+    // Only an optional column has definition levels: 1 for a value, and 0 for an empty cell.
     let has_value: Vec<i16> = cells().map(|cell| i16::from(!cell.is_empty())).collect();
-    let levels = (index >= REQUIRED).then_some(&has_value[..]);
+    let is_optional = index >= REQUIRED_COLUMNS;
+    let levels = is_optional.then_some(&has_value[..]);
+
     let Some(mut column) = group.next_column()? else {
         return Ok(());
     };
@@ -122,13 +133,10 @@ fn write<'a, T: DataType>(
     column.typed::<T>().write_batch(&values, levels, None)
 }
 
-/// Columns that every row has: table and key.
-const REQUIRED: usize = 2;
-
 fn schema() -> Result<Type, ParquetError> {
     let mut message = "message rows {".to_owned();
     for (index, (name, kind)) in NAMES.iter().enumerate() {
-        let repetition = if index < REQUIRED {
+        let repetition = if index < REQUIRED_COLUMNS {
             "REQUIRED"
         } else {
             "OPTIONAL"
@@ -144,7 +152,7 @@ fn schema() -> Result<Type, ParquetError> {
     parse_message_type(&(message + "}"))
 }
 
-/// The error of the output itself, if that is the cause.
+/// Converts `error` to an I/O error. An error of the output itself is unwrapped.
 fn failed(error: ParquetError) -> io::Error {
     match error {
         ParquetError::External(error) => match error.downcast::<io::Error>() {

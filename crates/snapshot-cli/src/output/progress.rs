@@ -184,7 +184,7 @@ fn update(bar: &ProgressBar, progress: &Progress, width: u16) {
     bar.set_position(done);
     bar.set_length(total.max(done));
 
-    // The figures beside the prefix take some 50 columns.
+    // 60 columns are reserved for the bar and the numbers after the prefix.
     let has_room = !detail.is_empty() && name.len() + detail.len() + 60 < usize::from(width);
     bar.set_prefix(if has_room {
         format!("{name} {detail}")

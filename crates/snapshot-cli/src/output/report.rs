@@ -42,7 +42,10 @@ pub(crate) struct Counts {
 impl Counts {
     /// The name and the number of rows of each table.
     pub(crate) fn named(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let tables = self.tables.iter().map(|(it, rows)| (it.name(), *rows));
+        let tables = self
+            .tables
+            .iter()
+            .map(|(table, rows)| (table.name(), *rows));
         tables.chain(self.invalid_blobs.map(|marks| (InvalidBlob::TABLE, marks)))
     }
 }
@@ -93,9 +96,8 @@ impl SnapshotReport {
     pub(crate) fn resume_fields(&self) -> [(&'static str, String); 3] {
         let cursor = self.header.event_cursor();
         let previous = match self.header {
-            Header::Sealed(header) => Some(header.prev_snapshot_blob_id)
-                .filter(|blob_id| *blob_id != BlobId::ZERO)
-                .map(|blob_id| blob_id.to_string()),
+            Header::Sealed(header) if header.prev_snapshot_blob_id == BlobId::ZERO => None,
+            Header::Sealed(header) => Some(header.prev_snapshot_blob_id.to_string()),
             Header::Counted(_) => Some("not part of this framing".to_owned()),
         };
         // Without an event ID, the index in the header is meaningless.

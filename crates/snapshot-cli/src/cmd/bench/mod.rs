@@ -155,6 +155,7 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
         database.write(&header, sink, None, Hashing::FileAndContent, progress)
     })?;
     if args.output.is_none() {
+        // `write` has recorded a complete output, but a temporary snapshot is not kept.
         out.if_interrupted("interrupted: unfinished output was removed");
     }
     let verify_time = written.read_back.unwrap_or_default();

@@ -142,12 +142,12 @@ impl Findings {
         let mut comparisons = Vec::new();
         let mut one_per_epoch = Vec::new();
         for epoch in epochs {
-            let all = EpochComparison::new(epoch.key, epoch.members, &inputs);
-            if all.epoch.is_some() {
-                one_per_epoch.push(all.representative(0));
+            let of_all_members = EpochComparison::new(epoch.key, epoch.members, &inputs);
+            if of_all_members.epoch.is_some() {
+                one_per_epoch.push(of_all_members.representative(0));
             }
 
-            for mut comparison in all.into_reported(&inputs) {
+            for mut comparison in of_all_members.into_reported(&inputs) {
                 if has_several_epochs && let Some(epoch) = comparison.epoch {
                     comparison
                         .check
@@ -321,6 +321,7 @@ impl EpochSeries {
     fn new(members: Vec<usize>, steps: Vec<PairComparison>, inputs: &[InputFindings]) -> Self {
         let causes = steps.iter().flat_map(|step| &step.causes.causes);
         let check = |cause: &CauseReport| match cause.cause {
+            // Every step is between two epochs.
             Cause::DifferentEpochs { .. } => None,
             Cause::DifferentVersions { .. } => Some(Check::new(Level::Doubt, &cause.text)),
             _ => Some(Check::new(Level::Bad, &cause.text)),
