@@ -58,10 +58,12 @@ pub(crate) fn require_for_reading() -> Result<(), LimitError> {
 /// thread can use it.
 pub(crate) fn require_for_writing(needed: u64) -> Result<(), LimitError> {
     require_address_space()?;
-    match getrlimit(Resource::Fsize).current {
-        Some(limit) if limit < needed => Err(LimitError::FileSize { limit, needed }),
-        _ => require_threads(ROCKSDB_THREADS + ROCKSDB_WRITE_THREADS + 1),
+    if let Some(limit) = getrlimit(Resource::Fsize).current
+        && limit < needed
+    {
+        return Err(LimitError::FileSize { limit, needed });
     }
+    require_threads(ROCKSDB_THREADS + ROCKSDB_WRITE_THREADS + 1)
 }
 
 fn require_address_space() -> Result<(), LimitError> {

@@ -119,9 +119,10 @@ impl MergeFailures {
     /// The latest failure in one column family.
     #[must_use]
     pub fn last_in(&self, column_family: ColumnFamily) -> Option<MergeFailure> {
-        let kept = self.lock();
-        let latest = kept.iter().rfind(|it| it.column_family == column_family);
-        latest.cloned()
+        self.lock()
+            .iter()
+            .rfind(|failure| failure.column_family == column_family)
+            .cloned()
     }
 
     /// Removes and returns the kept failures, each row once, the latest last.
@@ -132,8 +133,11 @@ impl MergeFailures {
 
     /// Keeps a failure. RocksDB may try a row several times; the row is kept once.
     fn record(&self, failure: MergeFailure) {
+        let is_same_row = |earlier: &MergeFailure| {
+            earlier.column_family == failure.column_family && earlier.key == failure.key
+        };
         let mut kept = self.lock();
-        kept.retain(|it| (it.column_family, &it.key) != (failure.column_family, &failure.key));
+        kept.retain(|earlier| !is_same_row(earlier));
         if kept.len() >= Self::CAPACITY {
             kept.pop_front();
         }

@@ -283,8 +283,9 @@ pub fn open_checkpoint(path: &Path) -> Result<Database, OpenError> {
 /// As [`open_checkpoint`], with `aggregate_blob_info`, which
 /// [`invalid_blobs`](crate::invalid_blobs) reads, too.
 pub fn open_checkpoint_for_invalid_blobs(path: &Path) -> Result<Database, OpenError> {
-    let [a, b, c] = Table::ALL.map(ColumnFamily::from);
-    open_families_of_checkpoint(path, &[ColumnFamily::AggregateBlobInfo, a, b, c])
+    let mut families = vec![ColumnFamily::AggregateBlobInfo];
+    families.extend(Table::ALL.map(ColumnFamily::from));
+    open_families_of_checkpoint(path, &families)
 }
 
 fn open_families_of_checkpoint(
@@ -377,6 +378,8 @@ fn no_links(database: &impl NodeDatabase, path: &Path, error: &io::Error) -> Sto
 fn mount_of(path: &Path) -> String {
     let path = path.canonicalize().unwrap_or_default();
     let is_point = |path: &&Path| filesystem::is_mount_point(path).unwrap_or(false);
-    let point = path.ancestors().find(is_point);
-    point.map_or_else(|| "unknown".to_owned(), |it| it.display().to_string())
+    match path.ancestors().find(is_point) {
+        Some(point) => point.display().to_string(),
+        None => "unknown".to_owned(),
+    }
 }

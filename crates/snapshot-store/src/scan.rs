@@ -347,6 +347,7 @@ fn property<D: NodeDatabase>(database: &D, name: &str) -> PerTable<u64> {
 
 /// Implements [`TableView::extents`] for the present rows of a database.
 fn extents<D: NodeDatabase>(database: &D) -> Result<PerTable<Vec<Extent>>, ScanError> {
+    // The list covers all tables, but an error must name one, so it names the first.
     let unreadable = |source| ScanError::from_rocksdb(Table::PerObjectBlobInfo.into(), source);
     let files = database.table_files().map_err(unreadable)?;
 

@@ -364,6 +364,7 @@ impl Spared {
             return Ok(());
         };
         if has_list(newest) {
+            // The newest complete snapshot is never a candidate.
             return Ok(());
         }
         let Some(with_list) = newest_first.find(|epoch| has_list(*epoch)) else {

@@ -529,6 +529,7 @@ impl Upload<'_> {
     fn unlist(&self) -> Result<(), StoreError> {
         let epoch = self.parcel.epoch;
         self.store.update(&mut |catalog| {
+            // `remove` would also drop a list of invalid blobs that was published on its own.
             if catalog.get(epoch).is_some() {
                 catalog.remove(epoch);
             }
@@ -541,6 +542,7 @@ impl Upload<'_> {
         let store = self.store;
         let epoch = self.parcel.epoch;
 
+        // The catalog is read before the update, so that the marker file can be written first.
         let mut known = store.catalog()?;
         let recovered = self.recover_if_lost(&known);
         known.add_missing(&recovered);

@@ -176,10 +176,13 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
             unreferenced,
         } => (manifest, unreferenced),
         // RocksDB does not open such a database either.
-        TableFiles::NotCompared {
-            manifest: path,
-            tag,
-        } => return Err(WalError::UnknownField { path, tag }.into()),
+        TableFiles::NotCompared { manifest, tag } => {
+            let error = WalError::UnknownField {
+                path: manifest,
+                tag,
+            };
+            return Err(error.into());
+        }
     };
     if files.is_empty() {
         return Ok(None);
@@ -187,7 +190,8 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
 
     // A checkpoint has only files that it needs. In other databases, a process that was killed
     // while it wrote table files leaves unknown ones, which RocksDB ignores.
-    if !is_live && rocksdb_logs::opened_for_writing(path).is_none() {
+    let is_checkpoint = !is_live && rocksdb_logs::opened_for_writing(path).is_none();
+    if is_checkpoint {
         return Err(OpenError::UnreferencedFiles { manifest, files });
     }
     Ok(Some(OpenWarning::UnreferencedFiles { manifest, files }))

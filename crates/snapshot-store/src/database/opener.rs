@@ -142,12 +142,13 @@ impl Opener<'_> {
         if !self.with_node_state {
             return Vec::new();
         }
-        let mut names = node_state::FAMILIES.to_vec();
-        names.retain(|name| {
+        let is_requested = |name: &str| {
             self.column_families
                 .iter()
-                .all(|table| table.name() != *name)
-        });
+                .any(|family| family.name() == name)
+        };
+        let mut names = node_state::FAMILIES.to_vec();
+        names.retain(|name| !is_requested(name));
         names
     }
 

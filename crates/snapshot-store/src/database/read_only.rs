@@ -118,6 +118,8 @@ fn make_links(
                 let source = File::open(&manifest.path)?;
                 rocksdb_logs::copy_manifest_untracked(&manifest.path, source, &link)?;
             } else if !is_trash(bytes) && !bytes.starts_with(b"OPTIONS-") {
+                // The node's options files are left out, because `options_with` creates a file
+                // here, and RocksDB loads only the newest.
                 symlink(real.join(name), link)?;
             }
         }
@@ -135,8 +137,9 @@ pub(super) fn temporary_dir<T>(
 ) -> Result<(TempDir, T), OpenError> {
     let others = [Path::new("/dev/shm")].into_iter().chain(spare);
     let made = in_temporary_dir(others.map(Path::to_path_buf), |parent| {
-        // The working directory can be the database. Only a restore writes there, as `spare`.
-        if spare != Some(parent) && is_same_file(parent, path) {
+        // The current directory can be the database. Only a restore writes there, as `spare`.
+        let is_spare = spare == Some(parent);
+        if !is_spare && is_same_file(parent, path) {
             return Err(io::Error::other("is the database"));
         }
         require_writable_dir(parent)?;

@@ -136,6 +136,7 @@ impl Opener<'_> {
 
         let files = HeldFiles::open(path, &self.opened()).map_err(|error| match error {
             WalError::Io { source, .. } if Errno::from_io_error(&source) == Some(Errno::MFILE) => {
+                // There is no estimate, so the error suggests twice the current limit.
                 too_many_files(path, 0)
             }
             error => error.into(),

@@ -131,6 +131,7 @@ impl Place {
 /// Sorts the places of items in `bytes` by blob ID.
 pub(super) fn sort(places: &mut [Place], bytes: &[u8]) {
     places.sort_unstable_by_key(|place| place.prefix);
+    // Items with the same prefix are ordered by their bytes, which start with the entire blob ID.
     for same in places.chunk_by_mut(|a, b| a.prefix == b.prefix) {
         same.sort_unstable_by_key(|place| &bytes[place.range()]);
     }

@@ -318,8 +318,8 @@ impl Feed {
     /// Adds a row. Breaks if no thread takes parts any more.
     #[inline]
     fn push(&mut self, table: Option<Table>, key: &ObjectId, value: &[u8]) -> ControlFlow<()> {
-        let is_full = self.part.table != table || self.part.rows.len() >= PART_BYTES;
-        if is_full && !self.hand_over(table) {
+        let needs_new_part = self.part.table != table || self.part.rows.len() >= PART_BYTES;
+        if needs_new_part && !self.hand_over(table) {
             return ControlFlow::Break(());
         }
         self.part.push(key, value);
@@ -332,7 +332,8 @@ impl Feed {
         self.hand_over(None);
     }
 
-    /// Sends the rows so far, and begins a part of `table`. Returns whether a thread took the rows.
+    /// Sends the rows so far, if any, and starts a part of `table`. Returns `false` if no thread is
+    /// left to take them.
     fn hand_over(&mut self, table: Option<Table>) -> bool {
         let before = self.part.before + self.part.rows.len() as u64;
         // Memory is used again, because the system would have to clear new pages.
@@ -354,6 +355,7 @@ pub(super) fn write_derived_tables(
     progress: &Progress,
 ) -> Result<Rebuilt, RestoreError> {
     progress.enter(AGGREGATING, written.sorted.objects());
+    // Taking the previous database closes it when this function returns.
     let previous = target.previous.take();
     let warnings = &mut preflight.warnings;
     let known = sort_known_blobs(marks, previous.as_ref(), warnings, path, progress);

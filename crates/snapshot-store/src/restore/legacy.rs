@@ -119,7 +119,7 @@ fn is_database(dir: &Path) -> io::Result<bool> {
 /// The ID that RocksDB gave the database in `dir`. Its copies have the same.
 fn identity(dir: &Path) -> Option<Vec<u8>> {
     let identity = fs::read(dir.join("IDENTITY")).ok();
-    identity.filter(|it| !it.is_empty())
+    identity.filter(|id| !id.is_empty())
 }
 
 fn manifest_number(dir: &Path) -> Option<u64> {
@@ -141,11 +141,12 @@ pub(super) fn obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
 /// Whether a run was killed between two renames, so that `target` does not exist and its database
 /// has another name.
 pub(super) fn is_unnamed(target: &Path) -> Result<bool, RestoreError> {
-    Ok(matches!(obstacle(target)?, Some(Finding::Path { .. })))
+    let leftover = find_leftover(target, false).map_err(cannot("read", target))?;
+    Ok(matches!(leftover, Leftover::Unnamed(_)))
 }
 
 /// Finishes what a killed run left beside `target`. An unknown database stays there. It is an error
-/// if the run still works.
+/// if that run is still active.
 pub(super) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> {
     let dir = working_dir(target);
     let read = cannot("read", &dir);
@@ -153,8 +154,8 @@ pub(super) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> 
     // NFS locks only files that are open for writing.
     let marker = if_exists(File::options().write(true).open(dir.join(UNFINISHED_FILE)));
     let Some(marker) = marker.map_err(&read)? else {
-        // A run that was killed before it made the marker left an empty directory. Only such a one
-        // is removed here.
+        // A run that was killed before it made the marker left an empty directory. A directory
+        // that is not empty stays, because `remove_dir` fails for it.
         let _ = fs::remove_dir(&dir);
         return Ok(());
     };

@@ -57,12 +57,13 @@ pub(super) fn cut(dir: &Path, loss: Option<&Loss>) -> Result<(), RestoreError> {
     // The last log is cut first, so that a node that starts in between drops the same writes.
     for (_, name) in logs.iter().rev() {
         let log = dir.join(name);
+        // A log without a cut is only synced.
         let length = cuts.iter().find(|cut| cut.path == log).map(|cut| cut.to);
         truncate_and_sync(&log, length).map_err(cannot("cut", &log))?;
     }
 
-    // The report shows that the node was killed. Without it, a run that begins again would refuse
-    // an incomplete record.
+    // This must come after the cuts. The report shows that the node was killed, and without it, a
+    // repeated run would reject an incomplete record that is still in the log.
     retire_report(dir).map_err(cannot("rename LOG in", dir))
 }
 

@@ -83,8 +83,9 @@ pub use self::verified::Verified;
 /// # Errors
 ///
 /// If the snapshot is damaged or not the expected one, if there is an obstacle, or if something
-/// cannot be written. The database is then as it was, except after [`RestoreError::NotDurable`]. A
-/// second call finishes a restore that was interrupted.
+/// cannot be written. The database then has its old rows, except after
+/// [`RestoreError::NotDurable`] and [`RestoreError::Unfinished`]. A second call finishes a restore
+/// that was interrupted.
 pub fn restore(
     files: &[PathBuf],
     target: &Path,

@@ -220,8 +220,9 @@ impl Plan {
         run.decide(snapshot, counts, progress)
     }
 
-    /// Reads and verifies the snapshot, and meanwhile builds its three tables as SST files beside
-    /// the target, and sorts the objects. `progress` advances in bytes of the snapshot's files.
+    /// Reads and verifies the snapshot, while it builds its three tables as SST files in a working
+    /// directory inside the target, and sorts the objects. `progress` advances in bytes of the
+    /// snapshot's files.
     ///
     /// # Errors
     ///

@@ -1,8 +1,8 @@
 //! Reads the database whose tables a restore replaces: its state, its marks, and its blobs.
 //!
 //! That database may be corrupt, which can be the reason for the restore. A table that cannot be
-//! read is left out with a warning. Each read is retried once, so that a transient I/O error does
-//! not lose marks.
+//! read is left out with a warning. Opening the tables and scanning the blobs are retried once, so
+//! that a transient I/O error does not lose marks.
 
 use std::io;
 use std::path::Path;
@@ -202,12 +202,14 @@ impl Previous {
         let collected = started.as_deref().and_then(started_epoch);
         let restored = self.restored.map(|record| record.epoch);
 
+        // `None` is below every epoch.
         let database = collected.max(restored)?;
         (database > snapshot).then_some(RestoreWarning::GoesBack { database, snapshot })
     }
 
     /// Whether the database has the state that a restore writes for a node to resume at `resume`.
     pub(super) fn has_state(&self, resume: Option<StoredEventCursor>) -> bool {
+        // Without `resume`, the rows below have no cursor, so they would not reveal an extra one.
         if self.cursor().is_some() != resume.is_some() {
             return false;
         }
@@ -233,6 +235,7 @@ impl Previous {
         for family in [AGGREGATE, METADATA] {
             let mut scanned = self.scan_blobs(family, &mut on_blob)?;
             if let Scanned::Failed(_) = scanned {
+                // The error may be transient.
                 scanned = self.scan_blobs(family, &mut on_blob)?;
             }
 
@@ -249,7 +252,7 @@ impl Previous {
         Ok(())
     }
 
-    /// Calls `on_blob` for each row of `family`. An error is one of `on_blob`.
+    /// Calls `on_blob` for each row of `family`. Only `on_blob` causes an `Err`.
     fn scan_blobs(
         &self,
         family: &str,

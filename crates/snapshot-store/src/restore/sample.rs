@@ -41,7 +41,8 @@ impl BlobSample {
         sampled.extend(pooled.filter_map(|(_, row)| pooled_blob(database, &row, epoch)));
 
         if sampled.len() < FEWEST {
-            // The tables of objects may be the corrupt ones. These rows have fewer end epochs.
+            // The tables of objects may be the corrupt ones. These rows are the second choice,
+            // because they lack the end epochs of some objects.
             let aggregate = first_rows(database, ColumnFamily::AggregateBlobInfo);
             sampled.extend(aggregate.filter_map(|(key, row)| aggregate_blob(&key, &row, epoch)));
         }
@@ -126,6 +127,8 @@ fn aggregate_blob(key: &[u8], row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)
     }
 
     let is_due = match row {
+        // This version has no end epoch for deletable or pooled objects, which `is_registered_at`
+        // would therefore count in every epoch.
         BlobInfo::V2(BlobInfoV2::Valid(row)) => row
             .permanent_total
             .is_some_and(|total| total.end_epoch > epoch),

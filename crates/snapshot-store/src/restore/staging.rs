@@ -195,15 +195,7 @@ impl Staging {
 
         let lock = match lock {
             Some(lock) => lock,
-            None => {
-                make_lock(target, owner).map_err(cannot("create", target))?;
-                let held = lock::hold(target).map_err(OpenError::from)?;
-                let held = held.map_err(|_| Obstacle::Busy.at(&path))?;
-                if exists(&target.join("CURRENT")).map_err(cannot("read", target))? {
-                    return Err(Obstacle::Started.at(target).into());
-                }
-                held
-            }
+            None => lock_new_database(target, owner)?,
         };
 
         clear(target)?;
@@ -275,7 +267,7 @@ impl Staging {
         write(&next, format!("{manifest}\n").as_bytes()).map_err(cannot("write", &next))?;
         if let Some(record) = record {
             let path = self.path.join(RestoreRecord::FILE);
-            let written = record.encode().and_then(|it| write(&path, &it));
+            let written = record.encode().and_then(|bytes| write(&path, &bytes));
             written.map_err(cannot("write", &path))?;
         }
 
@@ -318,13 +310,29 @@ impl Drop for Staging {
         }
         // The next run removes what cannot be removed now.
         let _ = clear(&self.target);
-        if matches!(exists(&self.target.join("CURRENT")), Ok(false)) {
+
+        let has_no_database = matches!(exists(&self.target.join("CURRENT")), Ok(false));
+        if has_no_database {
             let _ = fs::remove_file(self.target.join("LOCK"));
             if self.made_target {
                 let _ = fs::remove_dir(&self.target);
             }
         }
     }
+}
+
+/// Creates and takes the lock of a new database in `target`.
+fn lock_new_database(target: &Path, owner: Owner) -> Result<HeldLock, RestoreError> {
+    make_lock(target, owner).map_err(cannot("create", target))?;
+    let Ok(held) = lock::hold(target).map_err(OpenError::from)? else {
+        return Err(Obstacle::Busy.at(&target.join(WORKING)).into());
+    };
+
+    // The target was examined without a lock, so a node may have created a database since.
+    if exists(&target.join("CURRENT")).map_err(cannot("read", target))? {
+        return Err(Obstacle::Started.at(target).into());
+    }
+    Ok(held)
 }
 
 /// Makes a lock file in `target`, and that directory if it is missing. A node that starts before
@@ -448,6 +456,7 @@ fn obsolete_tables(target: &Path) -> Option<Vec<PathBuf>> {
     for (number, name) in numbered_files(target).ok()? {
         let is_table = *name == *format!("{number:06}.sst");
         let file = target.join(name);
+        // A file that the manifest never knew may show that the manifest was truncated. It stays.
         if is_table && !live.contains(&number) && !unreferenced.contains(&file) {
             obsolete.push(file);
         }
@@ -457,7 +466,10 @@ fn obsolete_tables(target: &Path) -> Option<Vec<PathBuf>> {
 
 fn live_tables(manifest: &Manifest) -> BTreeSet<u64> {
     let families = manifest.families.values();
-    families.flat_map(|it| it.tables.keys()).copied().collect()
+    families
+        .flat_map(|family| family.tables.keys())
+        .copied()
+        .collect()
 }
 
 /// The number in the first line of a [`MARKER`].
@@ -492,7 +504,7 @@ pub(super) fn bytes_to_keep(target: &Path, findings: &mut Vec<Finding>) -> io::R
 /// Links or copies the files of the database in `target` into the new directory `old`, durably.
 pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
     let read = cannot("read", target);
-    let like = fs::metadata(target).map_err(&read)?;
+    let target_metadata = fs::metadata(target).map_err(&read)?;
     let copy = |file: &Path, to: &Path| -> io::Result<()> {
         progress.check()?;
         let bytes = fs::copy(file, to)?;
@@ -518,7 +530,8 @@ pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(),
         }
     }
 
-    let given = File::open(old).and_then(|old| Owner::of(&like).give_if_permitted(&old));
+    let owner = Owner::of(&target_metadata);
+    let given = File::open(old).and_then(|dir| owner.give_if_permitted(&dir));
     let synced = given.and_then(|_| filesystem::sync_dir(old));
     synced.map_err(cannot("sync", old))
 }
@@ -526,8 +539,8 @@ pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(),
 /// Whether a kept database can share the file by a hard link, because the file never changes. Logs
 /// do change: RocksDB truncates the last one when it opens them.
 fn is_shared(file: &Path) -> bool {
-    let extension = file.extension();
-    extension.is_some_and(|it| it == "sst" || it == "blob")
+    file.extension()
+        .is_some_and(|extension| extension == "sst" || extension == "blob")
 }
 
 /// The files of a database except its lock and temporary files. Directories in it do not belong to

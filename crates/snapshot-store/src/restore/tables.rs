@@ -92,7 +92,7 @@ impl Tables {
     }
 }
 
-/// All tables as SST files beside the target. Dropping this removes the files.
+/// All tables as SST files in the working directory. Dropping this removes the files.
 #[derive(Debug)]
 pub struct Built {
     pub(super) verified: Verified,

@@ -253,8 +253,8 @@ impl Target {
             .any(|warning| matches!(warning, OpenWarning::DamagedWal { .. }));
 
         if examined.damage.is_torn_tail && self.options.wal_recovery == WalRecovery::Absolute {
-            // The node was killed in the midst of a write. The restore cuts the incomplete record
-            // off, which the node drops.
+            // This mode tolerates an incomplete record only if the node was killed while it wrote
+            // it. The node would drop that record, and the other mode lets the restore cut it off.
             self.options.wal_recovery = WalRecovery::TolerateTornTail;
         }
         let warnings = warnings.into_iter().map(RestoreWarning::Database);
@@ -405,8 +405,8 @@ pub fn unfinished_wipe(path: &Path) -> Option<Finding> {
         .then(|| Obstacle::Wiping.at(&marker))
 }
 
-/// Resolves the links in the path of the target, so that files made beside the target are on its
-/// file system.
+/// Resolves the symlinks in the path of the target, so that its parent is the directory that really
+/// contains it.
 pub(super) fn resolve(target: &Path) -> Result<PathBuf, RestoreError> {
     let error = match target.canonicalize() {
         Ok(resolved) => return Ok(resolved),

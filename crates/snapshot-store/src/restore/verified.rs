@@ -103,6 +103,7 @@ impl Verified {
         let preflight = &self.run.preflight;
         let has_owner =
             preflight.action == Action::Nothing || staging::may_give_owner(&preflight.target);
+        // The report has what was done, and not what is planned.
         self.report_of(Action::Nothing, has_owner)
     }
 

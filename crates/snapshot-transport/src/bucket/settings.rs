@@ -187,7 +187,8 @@ impl Settings {
         let bucket = self.url.host_str().unwrap_or_default();
         let is_in_host = domain.is_some_and(|domain| domain.starts_with(&format!("{bucket}.")));
         let is_in_path = endpoint.path().trim_matches('/') == bucket;
-        // The variable, unlike the profile's setting, may be meant in the library's sense.
+        // Unlike the profile's setting, the variable is the library's own. An operator who sets it
+        // may have added the bucket already, as the library expects.
         if self.is_true(VIRTUAL) && (is_in_host || is_in_path) {
             return;
         }
@@ -342,6 +343,7 @@ pub(super) fn is_true(value: &str) -> bool {
 /// Whether the library can use a setting: it panics for one that it cannot use.
 fn is_usable(name: &str, value: &str) -> bool {
     let is_address = name.ends_with("endpoint") || name.contains("endpoint_url");
+    // Despite its name, Azure's setting is a boolean.
     if is_address && name != "azure_use_fabric_endpoint" {
         return Url::parse(value)
             .is_ok_and(|url| ["http", "https"].contains(&url.scheme()) && url.has_host());

@@ -74,10 +74,15 @@ impl Failure {
 
     pub(super) fn of_grpc(status: u8) -> Self {
         let (fault, meaning) = match status {
+            // DEADLINE_EXCEEDED
             4 => (ChainFault::Unavailable, "the node timed out"),
+            // NOT_FOUND, UNIMPLEMENTED
             5 | 12 => NO_SERVICE,
+            // PERMISSION_DENIED, UNAUTHENTICATED
             7 | 16 => DENIED,
+            // RESOURCE_EXHAUSTED
             8 => RATE_LIMIT,
+            // INTERNAL
             13 => (ChainFault::Unavailable, "the node has an internal error"),
             14 => UNAVAILABLE,
             _ => (ChainFault::Other, "the call failed"),

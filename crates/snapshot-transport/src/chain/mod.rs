@@ -224,8 +224,9 @@ impl Chain {
     async fn read_endpoint(&self, url: &Url, headers: &HeaderMap) -> Result<ChainState, Failure> {
         let mut root = url.clone();
         root.set_path("/");
+        let has_path = root != *url;
         let failure = match self.read_from(url, headers).await {
-            Err(failure) if root != *url => failure,
+            Err(failure) if has_path => failure,
             result => return result,
         };
 

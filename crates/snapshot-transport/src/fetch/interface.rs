@@ -38,8 +38,8 @@ pub struct FetchOptions {
     pub parallel: NonZeroUsize,
     /// Bytes per second: a source below that loses what it is sending to one that is faster.
     pub min_speed: u64,
-    /// How often a source that fails is tried again without a byte in between, after longer and
-    /// longer pauses.
+    /// How often in a row a failing source is retried, after increasing pauses. The count restarts
+    /// when the source sends a byte.
     pub retries: u32,
     /// How long all of it may take.
     pub timeout: Option<Duration>,
@@ -117,8 +117,8 @@ pub enum Event<'a> {
     Waiting { source_name: &'a str },
     /// A source is not asked any more for this snapshot.
     Lost(&'a SourceFailure),
-    /// This snapshot is the right one. It is fetched now, or already there if all of it had to be
-    /// for that.
+    /// This snapshot is the right one. If its rows can be verified one by one, the rest of it is
+    /// downloaded next. Otherwise it is complete already, because verifying it took all its bytes.
     Found {
         found: &'a Found,
         /// How it can be read while it arrives.
@@ -135,8 +135,8 @@ pub struct Found {
     pub size: u64,
     pub header: Header,
     pub version: FormatVersion,
-    /// Whether rows can be verified one by one. If no source has the metadata for that, all of it
-    /// is proven at the end: what [`find`](crate::find) returns then is not.
+    /// Whether rows can be verified one by one. If not, the snapshot is verified only after its
+    /// download, so the result of [`find`](crate::find) is unverified.
     pub rows: bool,
     /// The weight of those who signed the certificate, if one is the proof.
     pub signed: Option<u16>,

@@ -19,7 +19,8 @@ use crate::remote::{Remote, SourceError};
 ///
 /// # Errors
 ///
-/// [`FetchError`]. Sources with different lists, none of which is proven, are one.
+/// [`FetchError::InvalidBlobs`] if sources have different lists, and no proof decides between them.
+/// Otherwise as [`fetch`](crate::fetch()).
 pub fn fetch_invalid_blobs(
     options: &FetchOptions,
     epoch: Epoch,
@@ -46,7 +47,8 @@ pub fn fetch_invalid_blobs(
         lists = fresh?;
     }
 
-    if expected.is_some() || lists.iter().any(is_proven) {
+    let needs_proof = expected.is_some() || lists.iter().any(is_proven);
+    if needs_proof {
         lists.retain(is_proven);
     }
     let lists_differ = lists.windows(2).any(|pair| pair[0].list != pair[1].list);

@@ -149,7 +149,9 @@ impl<'a> Mirrors<'a> {
         for mirror in &self.mirrors {
             if mirror.is_suspected_stale.take() {
                 mirror.is_lost.set(false);
-                suspects.extend(&mirror.remote);
+                if let Some(remote) = &mirror.remote {
+                    suspects.push(remote);
+                }
             }
         }
         if suspects.is_empty() {

@@ -220,7 +220,8 @@ impl Download<'_, '_> {
             }
             Err(error) => return Err(error),
         }
-        let found = session.describe(candidate, &self.prefix, self.metadata.length(), true)?;
+        let by_rows = true;
+        let found = session.describe(candidate, &self.prefix, self.metadata.length(), by_rows)?;
 
         if !self.part.is_for_beginning() {
             (session.on_event)(Event::Found {
@@ -261,7 +262,7 @@ impl Download<'_, '_> {
         // The connections wait for further pieces, so `work` ends only if all sources are lost.
         let work = try_join(run_all(verifications), run_all(connections));
         let arrived = async {
-            while self.verified() < end {
+            while self.first_unverified() < end {
                 self.has_grown.notified().await;
             }
         };
@@ -277,14 +278,14 @@ impl Download<'_, '_> {
         }
     }
 
-    /// Bytes that are verified, up to the first gap.
-    fn verified(&self) -> u64 {
+    /// The offset of the first byte that is not verified, or the blob's length if all are.
+    fn first_unverified(&self) -> u64 {
         let missing = self.missing.borrow().first().copied();
         missing.unwrap_or_else(|| self.metadata.length())
     }
 
     /// Verifies a piece in the unfinished file, which its sender sent or an earlier run left. A
-    /// wrong piece is fetched again, and no more from that sender.
+    /// wrong piece is fetched again, and its sender is given up.
     async fn verify(&self, piece: Piece) -> Result<(), FetchError> {
         match self.judge(piece.rows.clone()).await? {
             Verdict::Right(checksums) => {

@@ -162,8 +162,8 @@ impl Mirrors<'_> {
         }
     }
 
-    /// Asks the sources that `is_asked` selects for a blob as if they were aggregators: an address
-    /// need not show that.
+    /// Asks the sources that `is_asked` selects for a blob as if they were aggregators, because an
+    /// aggregator's URL need not start with `walrus+`. Returns the blob's names at each source.
     async fn aggregators(
         &self,
         blob_id: BlobId,
@@ -211,7 +211,7 @@ impl Mirrors<'_> {
         }
         epochs.retain(|epoch, _| self.options.accepts(*epoch));
 
-        // A catalog may list any number of epochs.
+        // A catalog may list any number of epochs, so only the newest without a committee stay.
         let mut choices = Vec::new();
         let mut unknown = 0;
         for (epoch, committee) in epochs.into_iter().rev() {
@@ -262,7 +262,8 @@ impl Mirrors<'_> {
             framing: statement.framing,
         };
 
-        // A mirror may have the certificate of the same rows in the other framing.
+        // Judging the certificates together detects a contradiction. A certificate in the other
+        // framing is left out, because it may be for the same rows.
         let comparable: Vec<Certificate> = valid
             .into_iter()
             .map(|(certificate, _)| certificate)

@@ -98,7 +98,8 @@ impl Http {
     /// The URL of the store that last sent the catalog, if a redirect led there.
     pub(super) fn redirected_to(&self) -> Option<Url> {
         let mut url = self.redirected_catalog.borrow().clone()?;
-        // A file with another name stands for its store, because one directory may have several.
+        // If the catalog has another file name, that name stays in the store's URL, because one
+        // directory may have the catalogs of several stores.
         let file = url.path().trim_end_matches('/');
         let store = file.strip_suffix(&format!("/{CATALOG}")).unwrap_or(file);
         let path = format!("{store}/");
@@ -430,7 +431,7 @@ async fn mentions(response: &mut Response, word: &[u8]) -> bool {
     };
     // After a timeout, the part that was received is searched.
     let _ = timeout(net::SILENCE, read).await;
-    page.windows(word.len()).any(|it| it == word)
+    page.windows(word.len()).any(|window| window == word)
 }
 
 /// Whether `name` is a snapshot. The other files of a store are small.

@@ -60,8 +60,10 @@ impl Remote {
             Location::Http(url) => Self::Http(Http::new(location, url, role)?),
             Location::Walrus(url) => Self::Walrus(Http::new(location, url, role)?),
             Location::Bucket(url) => {
+                // The caller retries.
+                let retries = 0;
                 let bucket =
-                    Bucket::open(url, 0).map_err(|error| SourceError::Open(error.into()))?;
+                    Bucket::open(url, retries).map_err(|error| SourceError::Open(error.into()))?;
                 Self::Bucket(Box::new(bucket))
             }
         })
@@ -134,6 +136,7 @@ impl Remote {
         match self {
             Self::Http(http) | Self::Walrus(http) => {
                 let body = http.get(asked).await?;
+                // `Mirrors::named` hides the secrets of the URL later.
                 body.refuse_page(|words| words).await
             }
             Self::Directory(root) => get_from_directory(root, asked),

@@ -317,6 +317,7 @@ fn check_root(root: &Path) -> io::Result<()> {
         return Err(io::ErrorKind::NotADirectory.into());
     }
 
+    // The name of a snapshot starts with its epoch's directory, so this looks inside `root`.
     let epoch = root
         .file_name()
         .and_then(|name| name.to_str()?.parse().ok());

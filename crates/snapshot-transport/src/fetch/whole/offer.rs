@@ -73,6 +73,7 @@ impl Session<'_> {
                 silent.push(source);
             }
             let Ok(answer) = timeout(HEAD_START, answers.next()).await else {
+                // No source has answered in time, so the next one is asked too.
                 continue;
             };
             // There is no answer left once every source has failed.

@@ -22,6 +22,7 @@ pub(super) fn missing_ranges(file: &File, size: u64) -> io::Result<BTreeMap<u64,
         if length < end {
             missing.insert(start.max(length), end);
         } else if end < length && has_hole_before(file, end)? {
+            // Only writing a later piece leaves a hole. A piece that ends with the file has none.
             missing.insert(end_of_data(file, start..end)?, end);
         }
     }
