@@ -41,6 +41,7 @@ mod version1;
 #[cfg(feature = "blob-id")]
 #[expect(deprecated, reason = "earlier programs use this name")]
 pub use blob_id::statement;
+#[cfg(feature = "blob-id")]
 pub use blob_id::{encode_blob, statement_versioned};
 pub use boundary::BoundaryRecord;
 pub use causes::with_causes;
