@@ -1,12 +1,14 @@
 //! Keeps the download of `bootstrap` until the database is installed.
 //!
-//! A download never gets its final name. It is written to `NAME.part`, and `NAME` is one of these:
+//! A download never gets its final name. It is written to `NAME.part`, and `NAME` is the first of
+//! these that applies:
 //!
 //! | `NAME` | used if |
 //! | --- | --- |
-//! | `<db>.snapshot` | neither case below applies |
-//! | `<db>.blob-snapshot-bootstrap` | some other file is called `<db>.snapshot.part` |
+//! | `<db>.snapshot`, next to a symlink or mount point | an earlier run began a download there |
 //! | `<db>/.blob-snapshot-bootstrap` | `<db>` is a mount point, or its parent is not writable |
+//! | `<db>.snapshot` | no other file is called `<db>.snapshot.part` |
+//! | `<db>.blob-snapshot-bootstrap` | in all other cases |
 //!
 //! A file `NAME` next to the database may be the operator's: it is read if it is the right
 //! snapshot, and is never changed or deleted. Inside the database, only this program uses that
@@ -85,9 +87,12 @@ impl Download {
         builder.into_inner().finish(downloaded.map(drop))
     }
 
-    /// The file that has the complete snapshot after [`Self::build`].
-    pub(super) fn as_restored(&self) -> Restored<'_> {
-        if self.part.exists() {
+    /// The file from which `db` was restored, after [`Self::build`].
+    pub(super) fn as_restored(&self, db: &Path) -> Restored<'_> {
+        // If the operator's file was used, a partial file is left over from an earlier run.
+        let is_downloaded =
+            self.part.exists() && (!self.path.exists() || keep::is_source_of(db, &self.part));
+        if is_downloaded {
             Restored::Download(&self.part)
         } else {
             Restored::File(&self.path)
@@ -111,16 +116,18 @@ impl Download {
     /// resumes at event `next`.
     pub(super) fn remove_leftover(&self, db: &Path, next: u64, reporter: Reporter<'_>) {
         // A restored database resumes with the last event before the snapshot's cursor.
-        let is_restored = |download: SnapshotReader| {
+        let has_same_cursor = SnapshotReader::open(&self.part).is_ok_and(|download| {
             download.header().event_cursor().element_index == next.saturating_add(1)
-        };
-        if SnapshotReader::open(&self.part).is_ok_and(is_restored) {
+        });
+        if has_same_cursor && keep::is_source_of(db, &self.part) {
             keep::keep(db, &Restored::Download(&self.part), reporter);
             self.remove(reporter);
-        } else {
-            // Any other partial file belongs to a later repair, which can still resume.
-            remove(&self.inside, reporter);
+            return;
         }
+
+        // Any other partial file stays, so that the repair that started it can resume. Only the
+        // complete download of an earlier release is removed.
+        remove(&self.inside, reporter);
     }
 
     fn remove(&self, reporter: Reporter<'_>) {

@@ -211,7 +211,7 @@ impl<'a> Recovery<'a> {
 
         let installed = tables.and_then(|tables| self.install(tables));
         if installed.is_ok() {
-            self.keep(&download.as_restored());
+            self.keep(&download.as_restored(request.db));
         }
         download.clean_up(installed.as_ref().err(), reporter);
         installed

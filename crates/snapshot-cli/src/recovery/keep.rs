@@ -35,6 +35,9 @@ pub(super) enum Restored<'a> {
 pub(super) fn keep(db: &Path, restored: &Restored<'_>, reporter: Reporter<'_>) {
     let path = restored_snapshot(db);
     if let Err(error) = put(restored, &path, db) {
+        // A file that is there now may be stale, or not durable. Without it, the same command keeps
+        // the snapshot again.
+        let _ = remove(&path);
         reporter.warn(format_args!(
             "cannot keep the snapshot as {}, so `publish --config` may have nothing to publish \
              until the next epoch boundary: {}",
@@ -51,6 +54,22 @@ pub(super) fn is_missing(db: &Path, content: Option<ContentDigest>) -> bool {
         return false;
     };
     content == Some(record.content) && !restored_snapshot(db).exists()
+}
+
+/// Whether `file` is the complete snapshot that `db` was restored from. This reads the entire file.
+#[cfg(feature = "transport")]
+pub(super) fn is_source_of(db: &Path, file: &Path) -> bool {
+    use snapshot_file::{Hashing, Progress, decode_file_versioned};
+
+    let decoded = decode_file_versioned(file, Hashing::FileAndContent, &Progress::new(), |_| {});
+    let Ok(summary) = decoded else {
+        return false;
+    };
+    match RestoreRecord::read(db) {
+        Ok(Some(record)) => summary.content == Some(record.content),
+        // The earliest releases wrote no record.
+        _ => true,
+    }
 }
 
 fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {

@@ -131,6 +131,28 @@ fn bootstrap_if_absent_removes_leftover_download_and_rejects_unfinished_wipe() {
     command(dir.path(), &bootstrap).refused(3, &["wipe-in-progress"]);
 }
 
+#[test]
+fn bootstrap_never_keeps_an_incomplete_download_as_the_restored_snapshot() {
+    let dir = with_snapshot();
+    let path = |name: &str| dir.path().join(name);
+    let bootstrap = publish(dir.path(), "s.bin");
+    let snapshot = fs::read(path("s.bin")).expect("read");
+    let first_half = &snapshot[..snapshot.len() / 2];
+    let kept = || fs::read(path("db/blob_info_snapshots/RESTORED_SNAPSHOT")).expect("kept");
+
+    // The operator's own copy is restored, and an interrupted download lies next to it.
+    fs::write(path("db.snapshot"), &snapshot).expect("written");
+    fs::write(path("db.snapshot.part"), first_half).expect("written");
+    command(dir.path(), &bootstrap).exits(0);
+    assert!(kept() == snapshot);
+
+    // A repair with the same snapshot is interrupted, and then the node's service starts.
+    fs::write(path("db.snapshot.part"), first_half).expect("written");
+    command(dir.path(), &format!("{bootstrap} --if-absent")).exits(0);
+    assert!(kept() == snapshot);
+    assert!(path("db.snapshot.part").exists());
+}
+
 /// Only root can give a directory to another user. For other users, the command must not give the
 /// advice.
 #[test]
