@@ -84,6 +84,7 @@ impl Tables {
         let work = work.then(|dir, written| {
             build::write_derived_tables(written, marks, target, preflight, dir, progress)
         })?;
+        verified.note_unread_marks();
         Ok(Built {
             verified,
             work,

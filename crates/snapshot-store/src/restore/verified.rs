@@ -107,6 +107,21 @@ impl Verified {
         self.report_of(Action::Nothing, has_owner)
     }
 
+    /// Corrects the plan if it relies on the target's own marks, and reading them has failed since.
+    pub(super) fn note_unread_marks(&mut self) {
+        let run = &mut self.run;
+        let is_given = self.snapshot.version.has_marks()
+            || run.list.as_ref().is_some_and(InvalidBlobs::is_complete);
+        let aggregate = node_tables::ColumnFamily::AggregateBlobInfo.name();
+        let is_unread = run.preflight.warnings.iter().any(|warning| match warning {
+            RestoreWarning::Unread { family, .. } => *family == aggregate,
+            _ => false,
+        });
+        if is_unread && !is_given {
+            run.lacks_marks = true;
+        }
+    }
+
     /// The record of this restore, if it happens now.
     pub(super) fn record(&self) -> Option<RestoreRecord> {
         let preflight = &self.run.preflight;

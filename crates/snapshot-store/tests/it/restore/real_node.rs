@@ -261,6 +261,21 @@ fn flushed(db: &Path, family: &str) -> PathBuf {
 }
 
 #[test]
+fn restore_records_that_the_marks_in_a_corrupt_table_are_lost() {
+    for is_corrupt in [false, true] {
+        let (_dir, db) = directory();
+        let table = flushed(&db, "aggregate_blob_info");
+        if is_corrupt {
+            let mut bytes = fs::read(&table).unwrap();
+            bytes[100..108].fill(0xa5);
+            fs::write(&table, bytes).unwrap();
+        }
+        restored(&db, true, None).unwrap();
+        assert_eq!(snapshot_store::restore::lacks_marks(&db), is_corrupt);
+    }
+}
+
+#[test]
 fn a_damaged_table_does_not_stop_its_own_replacement() {
     let (dir, healthy) = directory();
     let db = unpack("behind", dir.path());
