@@ -125,7 +125,12 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
         let mut claims = facts.claims_about(ours);
         claims.any(|claim| claim.is(Rows::Equal))
     });
-    let (problem, advice) = if has_support && !facts.peers.is_empty() {
+    let (problem, advice) = if facts.reference == Reference::Unread {
+        (
+            "the reference cannot be used in full",
+            "correct the other error, and run the command again",
+        )
+    } else if has_support && !facts.peers.is_empty() {
         (
             "too few answers confirm this node",
             "more than half of the nodes must agree, and every named peer counts: tell the \

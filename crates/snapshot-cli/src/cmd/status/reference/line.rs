@@ -82,9 +82,10 @@ pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: boo
     let values = values(&words);
     let epoch = find_epoch(line, &words, epoch_column);
 
-    // The last two examples in the module's documentation.
-    let may_be_error_cell = !values.is_empty() && epoch == Err(Problem::NoEpochWithDigest);
-    if first_word.starts_with('#') && !may_be_error_cell {
+    // `#Old 10 BLOB_ID` is a comment. In `#N/A BLOB_ID`, an error has replaced the epoch.
+    let lacks_only_epoch = !values.is_empty() && epoch == Err(Problem::NoEpochWithDigest);
+    let is_comment = first_word.starts_with('#') && !lacks_only_epoch;
+    if is_comment {
         return Line::Ignored;
     }
 
@@ -137,7 +138,15 @@ fn cells(line: &str) -> impl Iterator<Item = &str> {
 }
 
 fn values(words: &[&str]) -> Vec<Value> {
-    let mut values: Vec<Value> = words.iter().filter_map(|word| parse_value(word)).collect();
+    // A time in microseconds has 16 digits, as a file digest does. So such a number counts only if
+    // the line has no other value.
+    let may_be_time = |word: &str| word.len() == 16 && word.parse::<u64>().is_ok();
+    let certain = words.iter().filter(|word| !may_be_time(word));
+    let mut values: Vec<Value> = certain.filter_map(|word| parse_value(word)).collect();
+    if values.is_empty() {
+        values = words.iter().filter_map(|word| parse_value(word)).collect();
+    }
+
     // `digest` prints the file digest too, which differs between the framings of the same rows.
     let is_content = |value: &Value| matches!(value, Value::Content(_));
     if values.iter().any(is_content) {
@@ -178,10 +187,19 @@ fn is_mistyped(word: &str) -> bool {
     }
 }
 
-/// The epoch of a line. `column` is the position of the heading `epoch`.
+/// The epoch of a line, which is the first of these that the line has:
+///
+/// 1. the cell in the `column` with the heading `epoch`;
+/// 2. the field `epoch=N` of a log;
+/// 3. the only number before the values, or of several the one after the word `epoch`;
+/// 4. the number after the word `epoch`, or else the first number after the values;
+/// 5. the epoch in a file name.
 fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch, Problem> {
     let cell = column.and_then(|column| cells(line).nth(column));
     if let Some(epoch) = cell.and_then(parse_epoch) {
+        return Ok(epoch);
+    }
+    if let Some(epoch) = epoch_field(line) {
         return Ok(epoch);
     }
 
@@ -192,11 +210,10 @@ fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch
         .collect();
     match before_values[..] {
         [only] => Ok(only),
-        [] => {
-            let after_values = words.iter().find_map(|word| parse_epoch(word));
-            let epoch = after_values.or_else(|| epoch_in_path(words.last()?));
-            epoch.ok_or(Problem::NoEpochWithDigest)
-        }
+        [] => labeled_epoch(words)
+            .or_else(|| words.iter().find_map(|word| parse_epoch(word)))
+            .or_else(|| epoch_in_path(words.last()?))
+            .ok_or(Problem::NoEpochWithDigest),
         // The other numbers may be a time, for example.
         _ => labeled_epoch(words).ok_or(Problem::SeveralNumbers),
     }
@@ -212,6 +229,18 @@ fn parse_epoch(word: &str) -> Option<Epoch> {
     digits.parse().ok().map(Epoch)
 }
 
+/// The value of the field `epoch=N` before any comment. Walrus calls the field `walrus.epoch`.
+fn epoch_field(line: &str) -> Option<Epoch> {
+    let mut fields = line
+        .split_whitespace()
+        .take_while(|it| !it.starts_with('#'));
+    fields.find_map(|field| {
+        let (name, value) = field.split_once('=')?;
+        let is_epoch = name == "epoch" || name == "walrus.epoch";
+        parse_epoch(value.trim_end_matches(',')).filter(|_| is_epoch)
+    })
+}
+
 /// The number after the word `epoch`.
 fn labeled_epoch(words: &[&str]) -> Option<Epoch> {
     let label = words
@@ -224,4 +253,27 @@ fn labeled_epoch(words: &[&str]) -> Option<Epoch> {
 fn epoch_in_path(path: &str) -> Option<Epoch> {
     let file_name = path.rsplit('/').next()?;
     Some(ArtifactName::parse(file_name)?.epoch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reference_takes_no_other_number_of_a_log_for_the_epoch_or_a_digest() {
+        let id = "CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
+        for line in [
+            format!("INFO blob_id={id} size=41207 epoch=11"),
+            format!("INFO rows=318 blob_id={id} walrus.epoch=11"),
+            format!("{id} with 318 rows in epoch 11"),
+            format!("11 {id} 1799000000000000"),
+            format!("11 {id} # epoch=10 differed"),
+        ] {
+            let Line::Values(epoch, values) = classify(&line, None, false) else {
+                panic!("no values in {line}");
+            };
+            assert_eq!(epoch, Epoch(11), "{line}");
+            assert!(matches!(values[..], [Value::Blob(_)]), "{line}");
+        }
+    }
 }
