@@ -16,8 +16,8 @@ use snapshot_file::{BoundaryRecord, Hashing, Progress, Unit};
 use snapshot_format::{Epoch, Framing, Header};
 
 use crate::args::{ByteSize, DatabaseArg, OpenArgs};
-use crate::cmd::split::{ChunkOutput, not_sealed, warn_of_chunks};
-use crate::error::{Result, with_exit_codes};
+use crate::cmd::split::{ChunkOutput, warn_of_chunks};
+use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{HeaderArgs, Input, Source, open_database};
 use crate::output::{
     Content, Destination, Escaped, OUTPUT_DISK, Output, WriteArgs, WrittenReport, seconds,
@@ -96,7 +96,10 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     });
     if let Some(chunks) = &chunks {
         if header.framing() == Framing::Counted {
-            return Err(not_sealed(&source.name()));
+            return Err(CliError::usage(
+                "only sealed snapshots can be split, not counted files: pass --framing sealed, or \
+                 omit --max-chunk-size",
+            ));
         }
         chunks.prepare(&source, out)?;
     } else {

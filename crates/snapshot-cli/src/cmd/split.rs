@@ -307,7 +307,7 @@ impl ChunkReport {
     }
 }
 
-pub(crate) fn not_sealed(name: &str) -> CliError {
+fn not_sealed(name: &str) -> CliError {
     CliError::usage(format!(
         "cannot split {name}: it is a counted file, and only sealed snapshots can be split; \
          convert it first with `blob-snapshot convert`"

@@ -29,12 +29,6 @@ pub(crate) enum VerifyOptions {
     Certified,
 }
 
-impl VerifyOptions {
-    const fn is_blob_id(self) -> bool {
-        matches!(self, Self::BlobId(..) | Self::BlobIdOfPeers)
-    }
-}
-
 impl Display for VerifyOptions {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
@@ -114,7 +108,7 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOption
 
     let is_partial = |reason: &SourceError| matches!(reason, SourceError::Partial { .. });
     if failures.iter().any(|failure| is_partial(&failure.reason)) {
-        return advice_on_incomplete_copy(error);
+        return advice_on_incomplete_copy(error, proof);
     }
 
     for failure in &failures {
@@ -263,9 +257,10 @@ fn failures_in(error: &FetchError) -> Option<Vec<&SourceFailure>> {
     }
 }
 
-fn advice_on_incomplete_copy(error: &FetchError) -> String {
+fn advice_on_incomplete_copy(error: &FetchError, proof: VerifyOptions) -> String {
     let alternative = match error {
-        FetchError::Refused(refusals) => {
+        // An older snapshot may be complete, but can be used only with its own committee.
+        FetchError::Refused(refusals) if proof == VerifyOptions::Certificate => {
             let oldest = refusals.iter().map(|(epoch, _)| epoch.0).min();
             let older = oldest.unwrap_or_default().saturating_sub(1);
             format!("add the --committee of epoch {older}")
@@ -292,16 +287,13 @@ fn advice_on_missing_files(
     let has_aggregator = failed
         .iter()
         .any(|location| matches!(location, Location::Walrus(_)));
-    if has_aggregator && proof.is_blob_id() {
+    let is_blob_id_known = proof != VerifyOptions::Certificate;
+    if has_aggregator && is_blob_id_known {
         return "Walrus does not have this blob, or it has expired: check its ID, or use another \
                 mirror with --from";
     }
-    // The operator may have left out `walrus+`.
-    if has_aggregator
-        || failures
-            .iter()
-            .any(|failure| failure.source_name.contains("aggregator"))
-    {
+    let seems_aggregator = |failure: &&SourceFailure| failure.source_name.contains("aggregator");
+    if !is_blob_id_known && (has_aggregator || failures.iter().any(seems_aggregator)) {
         return "an aggregator serves no certificates: pass the blob ID with --expect-blob-id; if \
                 the URL is a store that `publish` wrote, remove walrus+";
     }

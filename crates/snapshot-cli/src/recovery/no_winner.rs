@@ -45,7 +45,7 @@ pub(super) fn error(peers: &Peers, options: &FetchOptions, chain: Option<&ChainS
              operators that you trust with --peer",
         );
     }
-    let advice = advice(peers, options, chain.map(|chain| chain.epoch));
+    let advice = advice(peers, options, chain);
     error.exiting(Exit::CheckFailed).advise(advice)
 }
 
@@ -90,9 +90,10 @@ fn newest_snapshots(catalog: &Catalog) -> String {
 /// The first of these that applies:
 ///
 /// 1. Wait, if the peers that are late can still make a snapshot win.
-/// 2. Choose another epoch, if no peer lists a requested one.
+/// 2. Choose another epoch, if no peer lists a requested one, or its certificate has expired.
 /// 3. Leave out the peers that do not have the epoch, and trust the others.
-fn advice(peers: &Peers, options: &FetchOptions, chain_epoch: Option<Epoch>) -> String {
+fn advice(peers: &Peers, options: &FetchOptions, chain: Option<&ChainState>) -> String {
+    let chain_epoch = chain.map(|chain| chain.epoch);
     let mut listed = peers.epochs().into_iter();
     let newest_listed = listed.rfind(|epoch| is_requested(options, *epoch));
 
@@ -103,6 +104,8 @@ fn advice(peers: &Peers, options: &FetchOptions, chain_epoch: Option<Epoch>) -> 
         .or(newest_listed)
         .or(options.min_epoch);
     if let Some(wanted) = wanted
+        && is_requested(options, wanted)
+        && peers.snapshots(wanted).winner().is_none()
         && peers.is_winner_due(wanted)
     {
         return advice_to_wait(peers, wanted);
@@ -113,6 +116,13 @@ fn advice(peers: &Peers, options: &FetchOptions, chain_epoch: Option<Epoch>) -> 
                 that you trust with --peer"
             .to_owned();
     };
+
+    if chain.is_some_and(|chain| has_expired(chain, newest)) {
+        return format!(
+            "the certified snapshot of epoch {newest} has expired, so the peers' copies do not \
+             count: choose a newer epoch"
+        );
+    }
 
     // Just after a boundary, few peers have the newest epoch. Leaving out all others would trust
     // whoever published first, so the advice is then about the epoch before.
@@ -131,6 +141,12 @@ fn advice(peers: &Peers, options: &FetchOptions, chain_epoch: Option<Epoch>) -> 
         return format!("first check that the network has reached epoch {newest}; {advice}");
     }
     advice
+}
+
+/// Whether the chain has certified a snapshot of `epoch`, and its blob has expired.
+pub(super) fn has_expired(chain: &ChainState, epoch: Epoch) -> bool {
+    let mut certified = chain.snapshots.iter().flat_map(|state| &state.certified);
+    certified.any(|snapshot| snapshot.epoch == epoch && snapshot.end_epoch <= chain.epoch)
 }
 
 fn advice_to_wait(peers: &Peers, epoch: Epoch) -> String {

@@ -137,8 +137,7 @@ fn add_winners(choices: &mut Choices, peers: &Peers) {
 /// Lets the chain decide each epoch that it has certified.
 fn add_certified(choices: &mut Choices, chain: &ChainState) {
     for snapshot in chain.snapshots.iter().flat_map(|state| &state.certified) {
-        let has_expired = snapshot.end_epoch <= chain.epoch;
-        if has_expired {
+        if no_winner::has_expired(chain, snapshot.epoch) {
             // The events that follow it may be gone, so the peers' copy is of no use either.
             choices.remove(&snapshot.epoch);
             continue;
