@@ -39,7 +39,15 @@ pub(crate) fn hide_secrets(error: &mut clap::Error) {
 
     let (credentials, address) = rest.rsplit_once('@').unwrap_or(("", rest));
     let hidden = if credentials.is_empty() { "" } else { "***@" };
-    let without_query = address.split('?').next().unwrap_or_default();
+    // If the `@` is inside the query, what seems to be the address is the rest of the query.
+    let is_inside_query = credentials
+        .split_once('?')
+        .is_some_and(|(_, query)| query.contains('='));
+    let without_query = if is_inside_query {
+        "***"
+    } else {
+        address.split('?').next().unwrap_or_default()
+    };
     let shown = format!("{scheme}://{hidden}{without_query}");
     error.insert(ContextKind::InvalidValue, ContextValue::String(shown));
 }
