@@ -109,7 +109,8 @@ fn can_look_up(args: &GetArgs) -> bool {
 /// Passes the rows whose keys are among `ids` to `on_row`.
 fn look_up(database: &Input, ids: &Ids, mut on_row: impl FnMut(Row) -> Result<()>) -> Result<()> {
     for table in Table::ALL {
-        for key in &ids.objects {
+        let mut seen = BTreeSet::new();
+        for key in ids.objects.iter().filter(|key| seen.insert(*key)) {
             if let Some(record) = database.row(table, key)? {
                 on_row(Row::Object(*key, record))?;
             }

@@ -212,13 +212,19 @@ fn advice_on_permission(path: &Path) -> String {
 /// it must never be a directory above the database.
 fn enclosing_database(path: &Path) -> Option<PathBuf> {
     // A directory named `db` counts even if it is empty, or if this user cannot see its `CURRENT`.
-    let is_named_db = (path.ends_with("db") && path.exists())
-        || (path.ends_with("db/CURRENT") && parent(path).exists());
+    let dir = if path.ends_with("CURRENT") {
+        parent(path)
+    } else {
+        path
+    };
+    if dir.ends_with("db") && dir.is_dir() {
+        return dir.canonicalize().ok();
+    }
 
     let existing = nearest_existing(path).unwrap_or_default();
     existing
         .ancestors()
-        .find(|dir| dir.join("CURRENT").exists() || (is_named_db && dir.is_dir()))
+        .find(|dir| dir.join("CURRENT").exists())
         .map(Path::to_path_buf)
 }
 

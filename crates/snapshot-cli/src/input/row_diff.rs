@@ -193,7 +193,8 @@ fn outdated(
 
         // A snapshot is taken at the start of its epoch, so its last registration is normally from
         // the epoch before.
-        let is_too_old = |last: &Epoch| epoch.is_some_and(|epoch| last.0 + 1 < epoch.0);
+        let is_too_old =
+            |last: &Epoch| epoch.is_some_and(|epoch| last.0.saturating_add(1) < epoch.0);
         outdated[side] = last_registration(inputs[side], progress)?.filter(is_too_old);
     }
     Ok(outdated)
