@@ -123,22 +123,34 @@ impl Pipeline {
             let taken = Instant::now();
             Self::skip_replay(job.boundary.event_index, view.latest_handled_event_index()?)?;
             resume_node();
+
+            // The node has resumed, so a failure goes to `job.file`, and not into the outcome.
             self.stage(&job.file, Stage::Serialize, || {
                 let written = self.write_snapshot(job, Rows::View(view), &token);
-                written.map_err(|error| match (error, self.scheduler.latest_view()) {
-                    (HookError::Stopped, by) if by != epoch => HookError::Overtaken { epoch, by },
-                    (HookError::Stopped, _) => HookError::GivenUp { epoch },
-                    (error, _) => error,
-                })
+                written.map_err(|error| self.explain_stopped_view(error, epoch))
             });
             self.report.view_held(taken.elapsed());
             Ok(())
         };
+
         self.stage(&job.file, Stage::Checkpoint, || {
+            // This result stays only if the store never provides a view.
             let mut result = Err(HookError::Abandoned);
             store.with_view(&mut |view| result = use_view(view))?;
             result
         })
+    }
+
+    /// Replaces [`HookError::Stopped`] by the reason why writing the view of `epoch` was cancelled.
+    fn explain_stopped_view(&self, error: HookError, epoch: Epoch) -> HookError {
+        if !matches!(error, HookError::Stopped) {
+            return error;
+        }
+        let by = self.scheduler.latest_view();
+        if by == epoch {
+            return HookError::GivenUp { epoch };
+        }
+        HookError::Overtaken { epoch, by }
     }
 
     /// Modes `checkpoint` and `snapshot`: takes a checkpoint, and queues the remaining steps.
@@ -234,28 +246,35 @@ impl Pipeline {
             return Ok(());
         }
 
-        let error = match self.artifacts.existing_checkpoint(&job.boundary) {
+        match self.artifacts.existing_checkpoint(&job.boundary) {
             Ok(Some(recorded)) => {
                 // A replayed boundary keeps the version of its checkpoint, as a restart does.
                 job.version = recorded;
                 let writing = lock(&self.writing);
                 self.retire(&[(ArtifactKind::Checkpoint, epoch)]);
                 drop(writing);
-                return self.finish_checkpoint(&job);
+                self.finish_checkpoint(&job)
             }
             // No checkpoint was taken if the snapshot exists. If it does not, `serialize` fails.
-            Ok(None) if is_mode_snapshot => return self.finish_checkpoint(&job),
+            Ok(None) if is_mode_snapshot => self.finish_checkpoint(&job),
             Ok(None) => {
                 let path = self.artifacts.path_of(checkpoint_name(epoch));
-                HookError::io("find", &path)(io::ErrorKind::NotFound.into())
+                let error = HookError::io("find", &path)(io::ErrorKind::NotFound.into());
+                self.fail_checkpoint(&job, error);
+                Ok(())
             }
-            Err(error) => error,
-        };
+            Err(error) => {
+                self.fail_checkpoint(&job, error);
+                Ok(())
+            }
+        }
+    }
 
-        // The error is reported here, because the caller would attribute it to serializing.
+    /// Reports `error` as a failure of the checkpoint. If it were returned, the caller would
+    /// attribute it to serializing.
+    fn fail_checkpoint(self: &Arc<Self>, job: &BoundaryJob, error: HookError) {
         self.stage(&job.file, Stage::Checkpoint, || Err(error));
-        self.retire_all_but_one_checkpoint(epoch);
-        Ok(())
+        self.retire_all_but_one_checkpoint(job.boundary.epoch);
     }
 
     /// Runs the remaining steps for a verified checkpoint. Startup enters the pipeline here. After
@@ -529,7 +548,8 @@ impl Pipeline {
     }
 
     /// Runs `work`. Its error or panic is reported as a failure of `stage`, and becomes the result
-    /// of `file`. `Outcome::Taken` stands for success in every stage.
+    /// of `file`, unless the boundary was skipped or abandoned. `Outcome::Taken` stands for success
+    /// in every stage.
     pub(crate) fn stage(
         &self,
         file: &Promise,

@@ -198,6 +198,7 @@ fn advice_on_owner(path: &Path) -> Option<String> {
         .ancestors()
         .take(2)
         .find(|candidate| candidate.is_dir() || owner_of(candidate) != user)?;
+    // The search stops below this user's first directory, or else at the root.
     let topmost_foreign = denied
         .ancestors()
         .take_while(|ancestor| owner_of(ancestor) != user)

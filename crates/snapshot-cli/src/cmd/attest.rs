@@ -154,7 +154,7 @@ fn attest_list(
 /// Reads a secret key. The text of the file is erased from memory afterwards.
 fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
     let file = File::open(path).map_err(|error| unusable(path, error))?;
-    // This comes first, so that `chmod` is never advised for a file that is not a key.
+    // This comes first, so that `chmod` is not advised for a snapshot or another known file.
     if let Some(wrong) = WrongKind::new(path, FileKind::of(path), FileKind::Key) {
         return Err(unusable(path, "").or_wrong_kind(Some(wrong)));
     }

@@ -80,7 +80,9 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
         // Without --framing, only the version changes.
         options.framing.get_or_insert(input.framing);
     }
-    if options.framing != Some(Framing::Counted) {
+    // Without a framing, the output gets the one that the input does not have.
+    let is_kept_counted = options.framing == Some(Framing::Counted);
+    if !is_kept_counted {
         warn_if_unverified(&input, &args.expect, out);
     }
 

@@ -269,8 +269,11 @@ fn download_list(
     out: &mut Output,
 ) -> Result<Option<FetchedList>> {
     let expected = args.expect_invalid_blobs;
+    // `fetch` has no database, whose own marks would be kept.
+    let no_kept_marks = Vec::new;
+    // This fails if the expected list cannot be found.
     let search: ListSearch =
-        out.reporting(|reporter| mirrors.list(epoch, expected, Vec::new, reporter))?;
+        out.reporting(|reporter| mirrors.list(epoch, expected, no_kept_marks, reporter))?;
     let fetched = match search.found {
         Ok(fetched) => fetched,
         Err(cause) => {

@@ -132,7 +132,8 @@ impl FetchingArgs {
         let start = Instant::now();
         let timeout = self.timeout.map(Duration::from_secs);
         // A full node and a peer that hang must leave time for the download.
-        let limit = timeout.map_or(ask::TIME_LIMIT, |timeout| ask::TIME_LIMIT.min(timeout / 3));
+        let query_limit =
+            timeout.map_or(ask::TIME_LIMIT, |timeout| ask::TIME_LIMIT.min(timeout / 3));
         self.require_authenticated_peers()?;
 
         let authority = self.authority(out)?;
@@ -143,15 +144,16 @@ impl FetchingArgs {
             let aggregator = self.chain.chain()?.and_then(|chain| chain.aggregator());
             // Another authority decides, but a restore and the peers' answers are compared with the
             // chain if it can be read.
+            let is_restore = db.is_some();
             let mut state = None;
-            if db.is_some() || matches!(authority, Authority::Peers) {
-                state = self.read_chain_if_possible(start + limit, out);
+            if is_restore || matches!(authority, Authority::Peers) {
+                state = self.read_chain_if_possible(start + query_limit, out);
             }
             ChainSource { state, aggregator }
         };
 
         let own = self.own_node(db)?;
-        let (mut peers, warnings) = ask::catalogs(&self.peer, own.as_ref(), limit);
+        let (mut peers, warnings) = ask::catalogs(&self.peer, own.as_ref(), query_limit);
         out.warn_all(warnings.into_iter().map(Escaped));
 
         let options = self.fetch_options(first_available_event, timeout);

@@ -73,8 +73,10 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     } else {
         args.partial_list(out)?
     };
+    // A partial list has only blobs of the snapshot, so one entry shows that the networks match.
+    let may_be_foreign = args.all || list.blobs().is_empty();
     if let Some(snapshot) = &args.snapshot
-        && (args.all || list.blobs().is_empty())
+        && may_be_foreign
         && is_foreign(&database, snapshot, out)?
     {
         out.warn(format_args!(
@@ -135,20 +137,26 @@ fn require_epoch(database: &Database, epoch: Epoch, out: &mut Output) -> Result<
     let path = database.path();
     let collected = database.node_state().collection_epoch()?;
     let checkpoint = epoch_of_checkpoint(path);
-    // At the boundary itself, the garbage collector may still have the previous epoch.
-    let may_be_at_boundary = checkpoint.is_none()
-        && collected.is_some_and(|collected| collected.0.checked_add(1) == Some(epoch.0))
-        && !matches!(lock::holder(path), Ok(LockState::Held { .. }));
-
-    match collected.max(checkpoint) {
-        Some(reached) if reached >= epoch => {}
-        Some(_) if !may_be_at_boundary => return Err(not_reached(path, epoch)),
-        _ => out.warn(format_args!(
-            "cannot confirm that the node that uses {} has reached epoch {epoch}, so the list may \
-             be incomplete: pass the node's snapshot of that epoch with --snapshot",
-            Escaped(path.display())
-        )),
+    // `None` is below every epoch.
+    let reached = collected.max(checkpoint);
+    if reached >= Some(epoch) {
+        return Ok(());
     }
+
+    // In a node that stopped at the boundary itself, the garbage collector may still have the
+    // previous epoch. A running node would have moved on.
+    let is_in_previous_epoch = collected.is_some_and(|it| it.0.checked_add(1) == Some(epoch.0));
+    let is_running = || matches!(lock::holder(path), Ok(LockState::Held { .. }));
+    let may_be_at_boundary = checkpoint.is_none() && is_in_previous_epoch && !is_running();
+    if reached.is_some() && !may_be_at_boundary {
+        return Err(not_reached(path, epoch));
+    }
+
+    out.warn(format_args!(
+        "cannot confirm that the node that uses {} has reached epoch {epoch}, so the list may be \
+         incomplete: pass the node's snapshot of that epoch with --snapshot",
+        Escaped(path.display())
+    ));
     Ok(())
 }
 
@@ -169,6 +177,7 @@ impl InvalidBlobsArgs {
             }
             None => self.epoch(&database, out)?,
         };
+        // Without an event cursor, `require_reached` has had nothing to compare.
         let has_cursor = header.is_some_and(|header| header.event_cursor().event_id.is_some());
         if !has_cursor {
             require_epoch(&database, epoch, out)?;

@@ -65,11 +65,12 @@ pub(crate) fn add_hyphen_tip(
 
     let words: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
     for (option, value) in words.iter().zip(words.iter().skip(1)) {
-        // Clap takes `-final.bin` for short flags. If `-f` exists, the error names not that word,
-        // but the option before it.
+        // Clap takes `-value.bin` for short flags, and rejects `-v`. If that flag exists, the error
+        // does not name the word, so only its shape shows that it may be the cause.
+        let is_named_in_error = value.starts_with(rejected.as_str());
         let looks_like_flags =
             value.len() > 2 && value.starts_with('-') && !value.starts_with("--");
-        let may_be_cause = value.starts_with(rejected.as_str()) || looks_like_flags;
+        let may_be_cause = is_named_in_error || looks_like_flags;
 
         if may_be_cause && rejects_hyphen_values(cli, option) {
             let tip =

@@ -77,7 +77,7 @@ struct FileReport {
     /// read.
     sound: Option<bool>,
     proof: Option<Proof>,
-    /// Computed only if `--expect-blob-id` or a certificate says what it must be.
+    /// Computed only if `--expect-blob-id`, a certificate or the chain says what it must be.
     blob_id: Option<BlobId>,
     #[serde(flatten)]
     snapshot: Option<SnapshotReport>,

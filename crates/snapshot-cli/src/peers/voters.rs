@@ -206,7 +206,8 @@ impl Peers {
         votes
     }
 
-    /// The number in the `present` votes of the node that had `earlier_number`.
+    /// The number in the `present` votes of the node that had `earlier_number`. A node's number is
+    /// valid for one run only, so the node is recognized by the names of its stores.
     ///
     /// Suppose that the stores A and B were one node, and B fails now. B then looks like a separate
     /// node, and must get A's number again. If both fail, both get the number of the first.
@@ -263,7 +264,8 @@ impl Peers {
         };
 
         // The late peers may vote for any listed snapshot, or for one that no peer lists yet.
-        count.values().any(|listed| can_win(Some(*listed))) || can_win(None)
+        let late_peers_win_alone = can_win(None);
+        late_peers_win_alone || count.values().any(|listed| can_win(Some(*listed)))
     }
 }
 

@@ -25,8 +25,8 @@ pub(super) struct Builder<Planner> {
     plan: Planner,
     /// The build of the snapshot that was found last.
     latest: Build,
-    /// Set if the rest of the download is of no use.
-    has_failed: Arc<AtomicBool>,
+    /// Set if the build has failed by itself, so that the rest of the download is of no use.
+    cancels_download: Arc<AtomicBool>,
 }
 
 enum Build {
@@ -44,15 +44,15 @@ impl<Planner: FnMut(Source, Found) -> Result<Plan>> Builder<Planner> {
         Self {
             plan,
             latest: Build::NotStarted,
-            has_failed: Arc::default(),
+            cancels_download: Arc::default(),
         }
     }
 
     /// The progress for the download, which a signal or a failed build cancels.
     pub(super) fn download_progress(&self) -> Progress {
-        let has_failed = Arc::clone(&self.has_failed);
+        let cancels_download = Arc::clone(&self.cancels_download);
         Progress::cancelled_when(move || {
-            has_failed.load(Ordering::Relaxed) || interrupt::received().is_some()
+            cancels_download.load(Ordering::Relaxed) || interrupt::received().is_some()
         })
     }
 
@@ -63,9 +63,9 @@ impl<Planner: FnMut(Source, Found) -> Result<Plan>> Builder<Planner> {
             drop(thread.join());
         }
 
-        self.has_failed.store(false, Ordering::Relaxed);
+        self.cancels_download.store(false, Ordering::Relaxed);
         self.latest = self.spawn(found, verified).unwrap_or_else(|error| {
-            self.has_failed.store(true, Ordering::Relaxed);
+            self.cancels_download.store(true, Ordering::Relaxed);
             Build::Refused(error)
         });
     }
@@ -75,9 +75,9 @@ impl<Planner: FnMut(Source, Found) -> Result<Plan>> Builder<Planner> {
         let plan = (self.plan)(source, found)?;
         let needed = plan.preflight().needed + found.size;
 
-        let has_failed = Arc::clone(&self.has_failed);
+        let cancels_download = Arc::clone(&self.cancels_download);
         let thread = thread::Builder::new()
-            .spawn(move || build(plan, feeder, &has_failed))
+            .spawn(move || build(plan, feeder, &cancels_download))
             .map_err(failed("start a thread for"))?;
         Ok(Build::Running { thread, needed })
     }
@@ -89,20 +89,26 @@ impl<Planner: FnMut(Source, Found) -> Result<Plan>> Builder<Planner> {
             Build::Running { thread, needed } => (thread, needed),
             Build::Refused(error) => return Err(error),
             Build::NotStarted => {
+                // A download that succeeds has found a snapshot, and so has started a build.
                 download?;
                 return Err(RestoreError::Thread.into());
             }
         };
 
         let built = thread.join().unwrap_or(Err(RestoreError::Thread));
-        if !self.has_failed.load(Ordering::Relaxed) {
+        // A download that the build has cancelled has no error of its own.
+        if !self.cancels_download.load(Ordering::Relaxed) {
             download?;
         }
         built.map_err(|error| CliError::restoring(error, bytes(needed)))
     }
 }
 
-fn build(plan: Plan, feeder: Feeder, has_failed: &AtomicBool) -> Result<Tables, RestoreError> {
+fn build(
+    plan: Plan,
+    feeder: Feeder,
+    cancels_download: &AtomicBool,
+) -> Result<Tables, RestoreError> {
     let built = plan.build(&interrupt::cancellable_progress());
     let fed = feeder.finish();
 
@@ -111,7 +117,7 @@ fn build(plan: Plan, feeder: Feeder, has_failed: &AtomicBool) -> Result<Tables, 
         .as_ref()
         .is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof);
     if built.is_err() && !download_has_ended {
-        has_failed.store(true, Ordering::Relaxed);
+        cancels_download.store(true, Ordering::Relaxed);
     }
 
     fed.map_err(failed("read"))?;

@@ -141,8 +141,8 @@ impl<'a> Recovery<'a> {
             return;
         }
 
-        // A restore that finds its tables in place changes nothing without --replace-tables. The
-        // exception is the rerun of a restore that was killed just before this step.
+        // The snapshot is kept if this run may change the database, or if an earlier run was killed
+        // just before this step. Otherwise the node's directory is left alone.
         let may_change_directory =
             self.outcome.action == restore::Action::Create || self.request.options.replace_tables;
         let is_unfinished = keep::is_missing(self.request.db, self.content);
@@ -175,6 +175,7 @@ impl<'a> Recovery<'a> {
         let summary = blob.verify(meter)?;
         let metadata = blob.encode(claim.shards, meter)?;
 
+        // Only one difference is reported, and any of them rejects the snapshot.
         let differences = claim.differences(&blob.source.name(), &summary, &metadata);
         if let Some(difference) = differences.into_iter().next_back() {
             return Err(difference);
@@ -297,6 +298,7 @@ impl<'a> Recovery<'a> {
     fn verify(&mut self, plan: Plan) -> Result<()> {
         let mut verified = self.stage(|progress| plan.verify(progress))?;
         self.outcome.seconds.verify = self.lap();
+        // `map` puts the report in place of the summary, and keeps the format version.
         let report = verified.snapshot_versioned().map(|_| verified.report());
         self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
         let rejections = checks::rejections(self.request, self.outcome.proof, &report);

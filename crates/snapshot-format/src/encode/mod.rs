@@ -271,6 +271,7 @@ impl<S: Sink> Encoder<S> {
             encoder.enter(block.table())?;
             encoder.flush_pending()?;
             encoder.write_block(block)?;
+            // `pending` checks the order too, so that `entry` fails at once, and not at a flush.
             if let Some(last) = block.last_key() {
                 encoder.pending.continue_after(last);
             }
@@ -328,7 +329,9 @@ impl<S: Sink> Encoder<S> {
         if self.poisoned {
             return Err(EncodeError::Poisoned);
         }
-        self.advance_to(MARKS - usize::from(!self.counts.version.has_marks()))?;
+        let has_marks = self.counts.version.has_marks();
+        let last_section = if has_marks { MARKS } else { MARKS - 1 };
+        self.advance_to(last_section)?;
         self.close_section()?;
         let mut digest = self.digest.current();
         match &self.count_position {

@@ -73,10 +73,12 @@ impl Inspection {
             });
         }
 
-        let wal_recovery = match rocksdb_logs::opened_for_writing(&path) {
-            Some(_) => WalRecovery::Absolute,
+        let is_checkpoint = rocksdb_logs::opened_for_writing(&path).is_none();
+        let wal_recovery = if is_checkpoint {
             // A checkpoint has all rows in its tables, and may end within the node's next record.
-            None => WalRecovery::TolerateTornTail,
+            WalRecovery::TolerateTornTail
+        } else {
+            WalRecovery::Absolute
         };
         let options = OpenOptions {
             wal_recovery,
@@ -107,7 +109,8 @@ impl Inspection {
     }
 }
 
-/// The condition of `path` if it has no database to examine.
+/// The condition of `path` if it has no database. `None` if it has a database or stray files, which
+/// the caller must examine.
 fn without_database(path: &Path) -> Result<Option<Condition>, RestoreError> {
     if staging::is_held(path)? {
         return Ok(Some(Condition::Restoring));

@@ -138,8 +138,7 @@ fn copy_manifest(before: Option<&Manifest>, copy: &Path, first: u64) -> io::Resu
 ///
 /// Each `drop_cf` and `create_cf` rewrites the options of all column families, which takes time
 /// quadratic in the number of shards. With the old names free, opening the copy creates all new
-/// column families at once. Overwriting a shard's status in place would be wrong: the node would
-/// replay an older status from its write-ahead log on top of it.
+/// column families at once.
 fn old_names(before: &Manifest) -> BTreeMap<u32, String> {
     let replaced = before
         .families
@@ -173,6 +172,9 @@ fn replace_families(
             let name = old_names.get(id).unwrap_or(&family.name);
             let options = existing_family_options(family, restore);
             descriptors.push(ColumnFamilyDescriptor::new(name, options));
+            // Each shard of the node has a column family with its status, which a restore resets.
+            // If the status were overwritten in place, the node would replay an older one from its
+            // write-ahead log on top of it.
             if state::is_shard_status(&family.name) {
                 new_families.push(&family.name);
             }

@@ -365,7 +365,8 @@ impl Store for BucketStore<'_> {
                 return Ok(());
             }
 
-            // If no other writer has replaced the catalog, the store rejected the condition itself.
+            // The previous attempt's change is missing. If the version is still the same, no other
+            // writer is the cause: the store rejected the condition itself.
             let was_rejected = attempt > 0 && last_version == version;
             rejections = if was_rejected { rejections + 1 } else { 0 };
             if rejections == MAX_REJECTIONS {

@@ -53,9 +53,12 @@ impl Inputs {
         accepts_chunk: bool,
         out: &mut Output,
     ) -> Self {
-        // All inputs are opened first: the documents decide which keys the other inputs must cover.
-        let open = |source: &Source, like| OpenedInput::new(options.open_like(source, like, out)?);
+        // A database is read in the newest format version among the other inputs.
+        let open = |source: &Source, newest_version: Option<FormatVersion>| {
+            OpenedInput::new(options.open_like(source, newest_version, out)?)
+        };
         let opened = open_each(sources, open, OpenedInput::version);
+        // The documents decide which keys the other inputs must cover.
         let focus = common_focus(&opened);
 
         let mut inputs = Self::default();

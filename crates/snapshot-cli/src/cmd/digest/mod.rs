@@ -102,7 +102,8 @@ fn read_all(
     out: &mut Output,
 ) -> Result<Vec<InputReport>> {
     let sources = &args.inputs.sources;
-    // A database has no format version. It is read in the newest version among the other inputs.
+    // Unless a checkpoint records its format version, a database is read in the newest version
+    // among the other inputs.
     let mut newest_version = sources.iter().filter_map(known_version).max();
     let mut reports = Vec::new();
     // The reports that wait for an earlier argument to be read, by their position.
@@ -164,19 +165,15 @@ fn read_input(
     let without_cursor = args
         .expect
         .match_without_cursor(&mut input, &summary, out)?;
+    let is_database = input.origin() == Origin::Assumed;
     if let Some(without_cursor) = without_cursor
-        && input.origin() == Origin::Assumed
+        && is_database
     {
         summary = without_cursor;
     }
 
     let mismatches = args.expect.differences(&name, &summary);
-    let requested_version = args.inputs.read.header.format_version;
-    let is_version_assumed = newest_version.is_none() && requested_version.is_none();
-    if let Source::Database(path) = source
-        && is_version_assumed
-        && (epoch_of_checkpoint(path).is_none() || !mismatches.is_empty())
-    {
+    if is_assumed_version_doubtful(args, source, newest_version, !mismatches.is_empty()) {
         out.note(ASSUMED_VERSION);
     }
     differences.extend(mismatches);
@@ -194,6 +191,25 @@ fn read_input(
     })
 }
 
+/// Whether `source` is a database whose format version was assumed, and the operator should know.
+fn is_assumed_version_doubtful(
+    args: &DigestArgs,
+    source: &Source,
+    newest_version: Option<FormatVersion>,
+    has_mismatch: bool,
+) -> bool {
+    let Source::Database(path) = source else {
+        return false;
+    };
+    if newest_version.is_some() || args.inputs.read.header.format_version.is_some() {
+        return false;
+    }
+
+    // For an epoch's checkpoint, the assumption is mentioned only as a cause of a mismatch.
+    let is_checkpoint = epoch_of_checkpoint(path).is_some();
+    has_mismatch || !is_checkpoint
+}
+
 /// The digests of one snapshot or database.
 struct Hashed {
     summary: Summary,
@@ -203,7 +219,7 @@ struct Hashed {
 
 /// Reads `input` to its end, and computes only the digests that are needed.
 fn hash(args: &DigestArgs, input: &mut Input, out: &Output) -> Result<Hashed> {
-    let hashing = if args.files && args.expect.expect_content.is_none() {
+    let hashing = if args.files {
         Hashing::File
     } else {
         Hashing::FileAndContent

@@ -26,7 +26,7 @@ pub(super) struct InputReport {
     #[serde(skip)]
     pub(super) epoch: Option<Epoch>,
     /// The content digest in version 1, which covers the three tables that both versions have.
-    /// `None` if all inputs have version 2.
+    /// `None` if it was not computed, because no comparison needs it.
     #[serde(skip)]
     pub(super) tables_digest: Option<ContentDigest>,
 }

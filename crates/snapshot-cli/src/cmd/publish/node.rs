@@ -185,7 +185,9 @@ impl<'a> Node<'a> {
 fn needs_list_replaced(holdings: &Holdings, catalog: &Catalog, new: &Publication<'_>) -> bool {
     let listed = catalog.get(new.epoch());
     let has_same_snapshot = listed.is_some_and(|entry| entry.blob_id == new.metadata.blob_id());
-    has_same_snapshot && holdings.has_former_list(catalog, new.epoch())
+    // A certified snapshot is not withdrawn after a restore, and neither is the list next to it.
+    // The certificate does not cover that list, so the node replaces it.
+    has_same_snapshot && holdings.may_be_from_former_tables(catalog, new.epoch())
 }
 
 fn has_list_certificate(location: &Location, epoch: Epoch, out: &mut Output) -> Result<bool> {

@@ -118,9 +118,8 @@ impl Holdings {
     }
 
     /// Whether the list of `epoch` in `catalog` may come from this node's former tables, and from
-    /// no other node. A certified snapshot is not withdrawn, and neither is the list next to it.
-    /// The certificate does not cover that list, so the node replaces it.
-    pub(super) fn has_former_list(&self, catalog: &Catalog, epoch: Epoch) -> bool {
+    /// no other node.
+    pub(super) fn may_be_from_former_tables(&self, catalog: &Catalog, epoch: Epoch) -> bool {
         self.restored.is_some() && !self.is_vouched_for(catalog, epoch)
     }
 
@@ -204,9 +203,10 @@ impl Holdings {
         own.id.tables() == self.id.tables() || self.is_current_in_release_0_3(own)
     }
 
-    /// A key of release 0.3 does not name the tables, so it looks like a former key on every
-    /// restored node. It is not, if a snapshot from after the restore was published under it: that
-    /// release withdrew the old snapshots before it published such a file.
+    /// Whether `own` is a key of release 0.3, under which the node has published since its restore.
+    ///
+    /// Such a key does not name the tables. But that release withdrew the old snapshots before it
+    /// published one from after a restore, so all that is left is from the present tables.
     fn is_current_in_release_0_3(&self, own: &Publisher<'_>) -> bool {
         let is_from_release_0_3 = own.id.is_host_only() && own.id.tables().is_none();
         let (Some(restore), Some(file)) = (&self.restored, &self.snapshot) else {

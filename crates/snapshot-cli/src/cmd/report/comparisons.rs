@@ -64,6 +64,7 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
     };
     // The groups are called A, B, C and so on; all groups after the 25th are Z.
     let letter = |group: usize| char::from(b'A' + u8::try_from(group).unwrap_or(25).min(25));
+    let versions_differ = compared.versions.is_some();
     let has_marks = inputs.iter().any(|input| input.overview.marks.is_some());
     html! {
         div.scroll { table {
@@ -72,15 +73,15 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
                 th.n { "pools" }
                 @if has_marks { th.n { "marks" } } th { "file digest" }
             }
-            @for (group, members) in compared.divergence.groups.iter().enumerate() {
-                @if let Some(content) = inputs[members[0]].snapshot.content {
+            @for (group, positions) in compared.divergence.groups.iter().enumerate() {
+                @if let Some(content) = inputs[positions[0]].snapshot.content {
                     tr.group { td colspan=(6 + u8::from(has_marks)) {
                         span class=(badge(group)) { (letter(group)) }
-                        @if compared.versions.is_some() { " the same three tables" }
+                        @if versions_differ { " the same three tables" }
                         @else { " content digest " code { (content.to_string()) } }
                     } }
                 }
-                @for input in members.iter().map(|index| inputs[*index]) {
+                @for input in positions.iter().map(|position| inputs[*position]) {
                     tr {
                         td { (Plain(&input.path)) }
                         td.n { (grouped(input.snapshot.rows)) }

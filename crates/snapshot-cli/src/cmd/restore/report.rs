@@ -172,7 +172,8 @@ fn findings(outcome: &Outcome) -> Vec<String> {
 }
 
 impl RestoreResult {
-    /// The result of `request`; `None` if the snapshot was not read.
+    /// The result of `request`; `None` if the snapshot was not read. If the tables were installed,
+    /// this also tells `out`, so that a failure to print does not look like a failed restore.
     pub(crate) fn new(request: &Request<'_>, outcome: &Outcome, out: &mut Output) -> Option<Self> {
         let report = outcome.report.as_ref()?;
         let options = &request.options;
@@ -180,7 +181,9 @@ impl RestoreResult {
 
         let (proven_by, mut proof) = describe_proof(outcome.proof, snapshot.header.framing());
         let expects_digest = options.expect_digest.is_some() || options.expect_content.is_some();
-        if expects_digest && outcome.proof.is_none() {
+        // An expected digest that matches would have become the proof.
+        let is_digest_mismatch = expects_digest && outcome.proof.is_none();
+        if is_digest_mismatch {
             proof = "the snapshot does not have the expected digest";
         }
 

@@ -103,8 +103,9 @@ impl<'a> Check<'a> {
             && let Some(kept) = self.node.kept.get_mut(&epoch)
         {
             // A source that has failed in this run counts with what it claimed in the last one.
+            // The result is what the next run will recall.
             let earlier = mem::take(&mut kept.claims);
-            kept.claims = recall::weigh_claims(&mut self.facts, epoch, &kept.record, earlier);
+            kept.claims = recall::recall_claims(&mut self.facts, epoch, &kept.record, earlier);
         }
 
         self.read_headers(epoch);

@@ -107,7 +107,7 @@ impl Node {
         let mut present = list(&dir).map_err(|error| unreadable(&dir, args, error))?;
         require_same_network(&present, facts)?;
         present.retain(|epoch, _| facts.is_possible(*epoch));
-        keep_to_present_tables(&mut present, &dir, &db, restored);
+        match_present_tables(&mut present, &dir, &db, restored);
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
@@ -152,6 +152,7 @@ impl Node {
         let is_other_network = |kept: &Kept| {
             self.network.is_some() && kept.network.is_some() && self.network != kept.network
         };
+        // A record whose file exists stays, but not what another network has claimed about it.
         for kept in self.kept.values_mut().filter(|kept| is_other_network(kept)) {
             kept.claims.clear();
         }
@@ -272,7 +273,7 @@ fn require_same_network(present: &BTreeMap<Epoch, PathBuf>, facts: &Facts) -> Re
 
 /// Corrects `present`, the artifacts in `dir`, so that it has exactly the artifacts that were
 /// written from the present tables of `db`.
-fn keep_to_present_tables(
+fn match_present_tables(
     present: &mut BTreeMap<Epoch, PathBuf>,
     dir: &Path,
     db: &Path,
@@ -295,7 +296,7 @@ fn keep_to_present_tables(
     }
 
     // Here a file of the restored epoch counts too, if the restore left none of that epoch in
-    // place: the node must then have written it afterwards.
+    // place (`awaits_snapshot`): the node must then have written it afterwards.
     present.retain(|epoch, _| restored.is_none_or(|record| record.precedes(*epoch)));
 }
 

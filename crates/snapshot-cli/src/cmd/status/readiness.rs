@@ -1,6 +1,6 @@
 //! Whether the node could be rebuilt if it lost its disk now. Nothing here does I/O.
 //!
-//! This counts as `bootstrap` does, without the node's own vote. It changes no verdict.
+//! This uses the count of `bootstrap`, without the node's own vote. It changes no verdict.
 
 use snapshot_format::Epoch;
 

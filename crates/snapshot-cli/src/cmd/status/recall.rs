@@ -1,6 +1,6 @@
 //! What `status` remembers of sources that fail. Nothing here does I/O.
 //!
-//! A source that fails for one run must not resolve an alert, nor raise one. A peer that answers
+//! A source that fails for one run must neither start nor end `differs`. A peer that answers
 //! and no longer lists a snapshot has withdrawn it, and is not remembered.
 
 use snapshot_format::Epoch;
@@ -10,7 +10,7 @@ use super::record::DigestRecord;
 
 /// Adds to `facts` each `earlier` claim about `epoch` that still counts. Then compares all
 /// claims about that epoch with the node's `record`, and returns them for the next run.
-pub(super) fn weigh_claims(
+pub(super) fn recall_claims(
     facts: &mut Facts,
     epoch: Epoch,
     record: &DigestRecord,

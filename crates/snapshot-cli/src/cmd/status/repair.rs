@@ -88,7 +88,12 @@ impl Repair {
     }
 }
 
-/// The options with which `bootstrap` takes the snapshot that won in `epoch`, or a later winner.
+/// The options with which `bootstrap` takes the snapshot that won in `epoch`, or a later winner:
+///
+/// - `--certified`, if the chain has certified it;
+/// - the node's own blob ID, if its rows are right but do not win among the peers alone;
+/// - `--epoch`, if a later epoch is a tie;
+/// - otherwise none, because the peers are the proof.
 pub(super) fn proof_options(facts: &Facts, epoch: Epoch) -> String {
     if facts.is_certified(epoch) {
         return " --certified".to_owned();

@@ -10,7 +10,7 @@ use snapshot_transport::Catalog;
 
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
 use super::readiness::{Readiness, readiness};
-use super::recall::weigh_claims;
+use super::recall::recall_claims;
 use super::record::DigestRecord;
 use super::verdict::{Difference, Status, Verdict, verdict};
 use crate::peers::Peers;
@@ -321,7 +321,7 @@ impl World {
                 let record = Self::record(own, epoch);
                 state.insert(
                     epoch,
-                    weigh_claims(&mut facts, Epoch(epoch), &record, earlier),
+                    recall_claims(&mut facts, Epoch(epoch), &record, earlier),
                 );
             }
         }

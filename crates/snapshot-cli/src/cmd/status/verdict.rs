@@ -162,7 +162,7 @@ pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
     // A claim of the chain or of the reference is binding: it cannot be outvoted.
     let (of_peers, binding): (Vec<&Claim>, Vec<&Claim>) =
         claims.iter().partition(|claim| claim.is_of_peer());
-    if binding.iter().any(|claim| claim.is(Rows::Different)) || is_outnumbered(&of_peers) {
+    if binding.iter().any(|claim| claim.is(Rows::Different)) || lacks_majority(&of_peers) {
         return Rows::Different;
     }
     if !binding.iter().all(|claim| claim.is(Rows::Equal)) {
@@ -176,9 +176,9 @@ pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
     }
 }
 
-/// Whether the node lacks a majority among itself and the peers that have the epoch. A snapshot
-/// that cannot be compared may be on the node's side, so it counts for the node.
-fn is_outnumbered(of_peers: &[&Claim]) -> bool {
+/// Whether the node lacks a majority among itself and the peers that have the epoch, as in a
+/// tie. A snapshot that cannot be compared may be on the node's side, so it counts for the node.
+fn lacks_majority(of_peers: &[&Claim]) -> bool {
     let votes = of_peers.iter().enumerate().map(|(node, claim)| Vote {
         node,
         voter: claim.source.to_string(),
@@ -309,8 +309,10 @@ fn can_compare_next_answer(facts: &Facts, previous: Epoch) -> bool {
     }
 
     // If the answers about the previous epoch could not be compared, neither can the next ones.
+    // That matters only if the remaining answers did not decide that epoch.
     let claims = facts.deciding(previous);
     let had_incomparable_answer = claims.iter().any(|claim| claim.is(Rows::Unknown));
     let stayed_undecided = compare_with_network(facts, previous) == Rows::Unknown;
-    !(had_incomparable_answer && stayed_undecided)
+    let would_stay_undecided = had_incomparable_answer && stayed_undecided;
+    !would_stay_undecided
 }

@@ -31,9 +31,11 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
     }
 
     let has_source = !check.facts.claims.is_empty() || check.facts.chain.is_some();
-    if errors.is_empty() && has_source {
-        errors = judge(&mut check, out);
+    let can_judge = errors.is_empty() && has_source;
+    if can_judge {
+        errors.extend(judge(&mut check, out));
     } else if let Some(reason) = overdue(&check.facts) {
+        // A missed boundary is reported even without a verdict.
         let message = format!("this node is behind: {reason}");
         errors.push(CliError::unexpected(message));
     }
@@ -78,9 +80,9 @@ fn examine(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -
     let equal = ids_with(Rows::Equal);
     let different = ids_with(Rows::Different);
 
-    let was_derived = read_digest_file(&check.node, epoch) == Some(content);
+    let is_saved = read_digest_file(&check.node, epoch) == Some(content);
     let file_digest = equal.iter().find(|id| matches!(id, SnapshotId::File(_)));
-    if !was_derived || file_digest.is_some() {
+    if !is_saved || file_digest.is_some() {
         write_digest_file(&check.node, epoch, content, file_digest, out)?;
     }
 
@@ -96,7 +98,7 @@ fn examine(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -
     } else {
         ""
     };
-    let before = if was_derived { " (derived before)" } else { "" };
+    let before = if is_saved { " (derived before)" } else { "" };
     out.line(format_args!("epoch {epoch}: {content}{compared}{before}"))
 }
 

@@ -62,19 +62,19 @@ impl Digests {
         // A sealed snapshot with an event cursor has two more forms: the file without the cursor,
         // and the counted file, which nodes certify.
         let mut files = vec![summary.digest];
-        let mut counted_ids = BlobIds::new();
+        let mut converted_ids = BlobIds::new();
         if let Header::Sealed(header) = summary.header
             && header.event_cursor.event_id.is_some()
         {
             if let Some(without_cursor) = input.summarize_without_cursor(header, &summary, out)? {
                 files.push(without_cursor.digest);
             }
-            counted_ids = blob_ids_as_counted(&mut input, &summary, shards, out.meter())?;
+            converted_ids = blob_ids_as_counted(&mut input, &summary, shards, out.meter())?;
         }
 
         let mut blob_ids = BTreeMap::new();
         for count in shards {
-            let ids = [counted_ids.get(count), own_ids.get(count)];
+            let ids = [converted_ids.get(count), own_ids.get(count)];
             blob_ids.insert(count.get(), ids.into_iter().flatten().copied().collect());
         }
         Ok(Self {
@@ -147,6 +147,7 @@ fn blob_ids_as_counted(
         return Ok(BlobIds::new());
     }
 
+    // Without options, a conversion yields the other framing.
     let counted = HeaderArgs::default().converted(&summary.header)?;
     let (file, _) = temporary_file()?;
     meter.stage(input.stage(), |progress| -> Result<()> {
@@ -195,6 +196,7 @@ impl ContentHashers {
     /// The content digest of the tables and the marks, in `version`.
     fn content_digest(&self, version: FormatVersion) -> ContentDigest {
         let mut hasher = self.with_marks.as_ref().unwrap_or(&self.tables).clone();
+        // Version 2 hashes a section of marks even if it is empty, so this may follow the rows.
         hasher.item(&Item::Version(version));
         hasher.finish()
     }
