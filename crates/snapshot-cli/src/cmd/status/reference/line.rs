@@ -22,6 +22,8 @@
 //! #N/A BLOB_ID               an error, because the first word may have replaced the epoch
 //! ```
 
+use std::ops::Range;
+
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
 
@@ -31,6 +33,10 @@ use crate::decimal;
 const PUNCTUATION: &str = ",;:|\"'=()[]{}<>`";
 /// The characters that separate the columns of a table.
 const COLUMN_SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
+/// The words that name the epoch, best first. Walrus's log uses the first one.
+const EPOCH_LABELS: [&str; 2] = ["walrus.epoch", "epoch"];
+/// The years 2020 to 2049, in microseconds since 1970.
+const TIMES: Range<u64> = 1_577_836_800_000_000..2_524_608_000_000_000;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Value {
@@ -138,10 +144,10 @@ fn cells(line: &str) -> impl Iterator<Item = &str> {
 }
 
 fn values(words: &[&str]) -> Vec<Value> {
-    // A time in microseconds has 16 digits, as a file digest does. So such a number counts only if
-    // the line has no other value.
-    let may_be_time = |word: &str| word.len() == 16 && word.parse::<u64>().is_ok();
-    let certain = words.iter().filter(|word| !may_be_time(word));
+    // Any number of 16 digits looks like a file digest. It counts only if the line has no other
+    // value.
+    let is_long_number = |word: &str| word.len() == 16 && word.parse::<u64>().is_ok();
+    let certain = words.iter().filter(|word| !is_long_number(word));
     let mut values: Vec<Value> = certain.filter_map(|word| parse_value(word)).collect();
     if values.is_empty() {
         values = words.iter().filter_map(|word| parse_value(word)).collect();
@@ -160,6 +166,7 @@ fn parse_value(word: &str) -> Option<Value> {
     let lower = word.to_ascii_lowercase();
     let hex = lower.strip_prefix("0x").unwrap_or(&lower);
     match hex.len() {
+        16 if word.parse().is_ok_and(|number| TIMES.contains(&number)) => None,
         16 => hex.parse().ok().map(Value::File),
         64 => hex.parse().ok().map(Value::Content),
         // The chain shows a blob ID as a decimal number, and Walrus's tools show it in Base64.
@@ -190,33 +197,57 @@ fn is_mistyped(word: &str) -> bool {
 /// The epoch of a line, which is the first of these that the line has:
 ///
 /// 1. the cell in the `column` with the heading `epoch`;
-/// 2. the field `epoch=N` of a log;
-/// 3. the only number before the values, or of several the one after the word `epoch`;
-/// 4. the number after the word `epoch`, or else the first number after the values;
-/// 5. the epoch in a file name.
+/// 2. the field `epoch` of a log;
+/// 3. a number before the values;
+/// 4. a number after the values.
+///
+/// A remark can name another epoch, as in `6 BLOB_ID until epoch 7`. So the word `epoch` never
+/// overrides a number in the usual place.
 fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch, Problem> {
     let cell = column.and_then(|column| cells(line).nth(column));
     if let Some(epoch) = cell.and_then(parse_epoch) {
         return Ok(epoch);
     }
-    if let Some(epoch) = epoch_field(line) {
+
+    let first_value = words.iter().position(|word| parse_value(word).is_some());
+    let (before, from_values) = words.split_at(first_value.unwrap_or(words.len()));
+    let labeled = labeled_epoch(words);
+
+    // In a log, the values are fields too. Its other numbers are times, sizes and the like.
+    let is_log = from_values
+        .first()
+        .is_some_and(|value| is_field(line, value));
+    if is_log
+        && let Some(epoch) = labeled
+        && is_field(line, &epoch.0.to_string())
+    {
         return Ok(epoch);
     }
 
-    let before_values: Vec<Epoch> = words
-        .iter()
-        .take_while(|word| parse_value(word).is_none())
-        .filter_map(|word| parse_epoch(word))
-        .collect();
-    match before_values[..] {
-        [only] => Ok(only),
-        [] => labeled_epoch(words)
-            .or_else(|| words.iter().find_map(|word| parse_epoch(word)))
-            .or_else(|| epoch_in_path(words.last()?))
-            .ok_or(Problem::NoEpochWithDigest),
+    let numbers: Vec<Epoch> = before.iter().filter_map(|word| parse_epoch(word)).collect();
+    match numbers[..] {
+        [] => epoch_after_values(from_values, labeled).ok_or(Problem::NoEpochWithDigest),
+        [only] => {
+            let begins_line = before.first().and_then(|word| parse_epoch(word)).is_some();
+            let is_contradicted = labeled.is_some_and(|labeled| labeled != only);
+            if is_contradicted && !begins_line {
+                return Err(Problem::SeveralNumbers);
+            }
+            Ok(only)
+        }
         // The other numbers may be a time, for example.
-        _ => labeled_epoch(words).ok_or(Problem::SeveralNumbers),
+        _ => labeled.ok_or(Problem::SeveralNumbers),
     }
+}
+
+/// The epoch in `words`, which begin with a value: the number that directly follows the values, the
+/// `labeled` one, any other number, or the epoch in a file name.
+fn epoch_after_values(words: &[&str], labeled: Option<Epoch>) -> Option<Epoch> {
+    let next_word = words.iter().find(|word| parse_value(word).is_none())?;
+    parse_epoch(next_word)
+        .or(labeled)
+        .or_else(|| words.iter().find_map(|word| parse_epoch(word)))
+        .or_else(|| epoch_in_path(words.last()?))
 }
 
 fn parse_epoch(word: &str) -> Option<Epoch> {
@@ -229,24 +260,22 @@ fn parse_epoch(word: &str) -> Option<Epoch> {
     digits.parse().ok().map(Epoch)
 }
 
-/// The value of the field `epoch=N` before any comment. Walrus calls the field `walrus.epoch`.
-fn epoch_field(line: &str) -> Option<Epoch> {
-    let mut fields = line
-        .split_whitespace()
-        .take_while(|it| !it.starts_with('#'));
-    fields.find_map(|field| {
-        let (name, value) = field.split_once('=')?;
-        let is_epoch = name == "epoch" || name == "walrus.epoch";
-        parse_epoch(value.trim_end_matches(',')).filter(|_| is_epoch)
+/// Whether `word` is the value of a named field, as in `name=word` or `"name": "word"`.
+fn is_field(line: &str, word: &str) -> bool {
+    line.match_indices(word).any(|(start, _)| {
+        let name = line[..start].trim_end_matches([' ', '"']);
+        name.ends_with('=') || name.ends_with("\":")
     })
 }
 
-/// The number after the word `epoch`.
+/// The number after one of the [`EPOCH_LABELS`].
 fn labeled_epoch(words: &[&str]) -> Option<Epoch> {
-    let label = words
-        .iter()
-        .position(|word| word.eq_ignore_ascii_case("epoch"))?;
-    parse_epoch(words.get(label + 1)?)
+    EPOCH_LABELS.iter().find_map(|label| {
+        let labeled = words
+            .windows(2)
+            .filter(|pair| pair[0].eq_ignore_ascii_case(label));
+        labeled.filter_map(|pair| parse_epoch(pair[1])).next()
+    })
 }
 
 /// `blob-id` prints the epoch only as a part of the path.
@@ -259,21 +288,62 @@ fn epoch_in_path(path: &str) -> Option<Epoch> {
 mod tests {
     use super::*;
 
+    /// Classifies `line`, with a blob ID in place of `@`.
+    fn classified(line: &str) -> Line {
+        let id = "CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
+        classify(&line.replace('@', id), None, false)
+    }
+
+    fn assert_blob_id_of_epoch_11(line: &str) {
+        let Line::Values(epoch, values) = classified(line) else {
+            panic!("no values in {line}");
+        };
+        assert_eq!(epoch, Epoch(11), "{line}");
+        assert!(matches!(values[..], [Value::Blob(_)]), "{line}");
+    }
+
     #[test]
     fn reference_takes_no_other_number_of_a_log_for_the_epoch_or_a_digest() {
-        let id = "CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
         for line in [
-            format!("INFO blob_id={id} size=41207 epoch=11"),
-            format!("INFO rows=318 blob_id={id} walrus.epoch=11"),
-            format!("{id} with 318 rows in epoch 11"),
-            format!("11 {id} 1799000000000000"),
-            format!("11 {id} # epoch=10 differed"),
+            "INFO blob_id=@ size=41207 epoch=11",
+            "INFO rows=318 blob_id=@ walrus.epoch=11",
+            "2026-12-26T09:00:01Z INFO blob_id=@ epoch=11",
+            "INFO change{epoch=12}: encoded walrus.epoch=11 walrus.blob_id=@",
+            "new epoch began rows=318 blob_id=@ epoch=11",
+            r#"rows=318 blob_id=@ epoch="11""#,
+            "rows=318,blob_id=@,epoch=11",
+            r#"{"rows": 318, "blob_id": "@", "epoch": 11}"#,
+            "@ with 318 rows in epoch 11",
+            "11 @ 1799000000000000",
+            "1799000000000000,11,@",
         ] {
-            let Line::Values(epoch, values) = classify(&line, None, false) else {
-                panic!("no values in {line}");
-            };
-            assert_eq!(epoch, Epoch(11), "{line}");
-            assert!(matches!(values[..], [Value::Blob(_)]), "{line}");
+            assert_blob_id_of_epoch_11(line);
+        }
+    }
+
+    #[test]
+    fn reference_ignores_the_epoch_of_a_remark() {
+        for line in [
+            "11 @ # epoch=10 differed",
+            "11,@,# epoch=10 agreed",
+            "11,b=@,# epoch=10 agreed",
+            "11 @ replaced at epoch=12",
+            "11 b=@ until epoch 12",
+            "@ 11 same as before epoch 12",
+        ] {
+            assert_blob_id_of_epoch_11(line);
+        }
+    }
+
+    #[test]
+    fn reference_rejects_a_line_that_it_would_have_to_guess() {
+        for (line, problem) in [
+            ("node-b 11 @ replaced at epoch=12", Problem::SeveralNumbers),
+            ("node 3 has @ in epoch 11", Problem::SeveralNumbers),
+            ("11,,1799000000000001", Problem::NoEpochWithDigest),
+        ] {
+            let is_rejected = matches!(classified(line), Line::Invalid(it) if it == problem);
+            assert!(is_rejected, "{line}");
         }
     }
 }
