@@ -40,10 +40,8 @@ pub(crate) fn hide_secrets(error: &mut clap::Error) {
     let (credentials, address) = rest.rsplit_once('@').unwrap_or(("", rest));
     let hidden = if credentials.is_empty() { "" } else { "***@" };
     // If the `@` is inside the query, what seems to be the address is the rest of the query.
-    let is_inside_query = credentials
-        .split_once('?')
-        .is_some_and(|(_, query)| query.contains('='));
-    let without_query = if is_inside_query {
+    let may_be_inside_query = credentials.contains('?');
+    let without_query = if may_be_inside_query {
         "***"
     } else {
         address.split('?').next().unwrap_or_default()

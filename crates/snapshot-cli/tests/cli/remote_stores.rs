@@ -248,6 +248,7 @@ fn errors_hide_secrets_of_mistyped_urls() {
         format!("{FETCH}=http://user:{SECRET}/x@127.0.0.1:9/"),
         format!("{FETCH} 127.0.0.1:9/?key={SECRET}"),
         format!("{FETCH} ftp://127.0.0.1:9/?key=a@{SECRET}"),
+        format!("{FETCH} ftp://127.0.0.1:9/?a@{SECRET}"),
         format!("{FETCH} user:{SECRET}@127.0.0.1:9"),
         format!("{FETCH} store http://{SECRET}@127.0.0.1:9"),
         format!("verify http://127.0.0.1:9/a.bin?sig={SECRET}"),
