@@ -91,7 +91,8 @@ impl<'a> Node<'a> {
         } = with_store(location, out, |store| reconcile(store, holdings, dry_run))?;
         if !withdrawn.is_empty() {
             out.warn(format_args!(
-                "{}: withdrawing the epochs from before the restore, which may be wrong: {}",
+                "{}: withdrawing the epochs from before the restore, which may be wrong: {}; this \
+                 is normal after any restore",
                 Escaped(location),
                 joined(&withdrawn, ", ")
             ));

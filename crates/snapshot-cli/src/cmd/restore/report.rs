@@ -363,8 +363,8 @@ impl RestoreResult {
         }
         f.write_str(if self.has_cursor {
             "start the node, wait until its status is Active (`nodeStatus` in \
-             https://<NODE>:9185/v1/health), and run `blob-snapshot status` after the next epoch \
-             boundary"
+             https://<NODE>:9185/v1/health), and run `blob-snapshot status` with your \
+             configuration and peers after the next epoch boundary"
         } else {
             "restore again with --replace-tables and the event cursor, to make a node resume from \
              these tables"

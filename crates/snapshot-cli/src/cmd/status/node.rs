@@ -104,7 +104,7 @@ impl Node {
         }
         let state_dir = StateDir::find(args.state.clone())?;
 
-        let mut present = list(&dir).map_err(|error| unreadable(&dir, args, error))?;
+        let mut present = list(&dir).map_err(|error| unreadable(&dir, args, facts, error))?;
         require_same_network(&present, facts)?;
         present.retain(|epoch, _| facts.is_possible(*epoch));
         match_present_tables(&mut present, &dir, &db, restored);
@@ -237,16 +237,11 @@ impl Node {
     }
 }
 
-fn unreadable(dir: &Path, args: &StatusArgs, error: io::Error) -> CliError {
+fn unreadable(dir: &Path, args: &StatusArgs, facts: &Facts, error: io::Error) -> CliError {
     let advice = if error.kind() == ErrorKind::NotFound && args.snapshot_dir.is_none() {
-        let mut proof = location_options("--peer", &args.peer);
-        if proof.is_empty() {
-            proof += " --certified";
-        }
         format!(
-            "check storage_path and that the disk is mounted; on a new disk, run `sudo -u walrus \
-             blob-snapshot bootstrap{}{proof}`, or see docs/recovery.md",
-            args.chain.as_options()
+            "check storage_path and that the disk is mounted; on a new disk, {}",
+            recovery_advice(args, facts)
         )
     } else {
         "pass the directory blob_info_snapshots in the node's storage path, and run as the node's \
@@ -257,6 +252,25 @@ fn unreadable(dir: &Path, args: &StatusArgs, error: io::Error) -> CliError {
         .context(format!("cannot read the snapshots in {}", dir.display()))
         .advise(advice)
         .expecting(dir, FileKind::Directory)
+}
+
+/// How to create the database on a new disk, with a proof that is available to this operator.
+fn recovery_advice(args: &StatusArgs, facts: &Facts) -> String {
+    let options = args.chain.as_options();
+    let bootstrap = format!("sudo -u walrus blob-snapshot bootstrap{options}");
+    if !args.peer.is_empty() {
+        let peers = location_options("--peer", &args.peer);
+        return format!("run `{bootstrap}{peers}`, or see docs/recovery.md");
+    }
+
+    let chain = facts.chain.as_ref();
+    if chain.is_some_and(|chain| chain.last_certified_epoch.is_some()) {
+        return format!("run `{bootstrap} --certified`, or see docs/recovery.md");
+    }
+    format!(
+        "run `{bootstrap} --peer URL --peer URL` with the stores of two other operators, or see \
+         \"Without peers\" in docs/recovery.md"
+    )
 }
 
 /// Fails if the chain has not reached any of the node's epochs.

@@ -73,6 +73,26 @@ fn status_follows_the_majority_of_peers() {
 }
 
 #[test]
+fn status_advises_only_an_available_proof_for_a_lost_disk() {
+    let node = Node::new();
+    node.publish("11.bin", "peer");
+    fs::remove_dir_all(node.dir().join("db")).expect("removed");
+
+    node.status("--peer peer")
+        .refused(3, &["bootstrap --config node.yaml --peer peer`"]);
+    let (_certifying, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    node.status(&chain).refused(3, &["--certified`"]);
+
+    let (_not_certifying, chain) = node.serve(node.chain(11, &[]));
+    for options in [chain.as_str(), ""] {
+        let outcome = node
+            .status(options)
+            .refused(3, &["--peer URL", "Without peers"]);
+        assert!(!outcome.stderr.contains("--certified"), "{outcome:?}");
+    }
+}
+
+#[test]
 fn status_does_not_guess_without_the_header() {
     let node = Node::new();
     node.publish("wrong.bin", "peer");
