@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
-use snapshot_format::{ContentDigest, Epoch};
+use snapshot_format::{ContentDigest, Digest, Epoch};
 
 use crate::boundary::read_record;
 use crate::filesystem::if_exists;
@@ -24,6 +24,10 @@ pub struct RestoreRecord {
     pub epoch: Epoch,
     /// The content digest of the restored snapshot.
     pub content: ContentDigest,
+    /// The file digest of the restored snapshot, which also covers its header. Releases before 0.4
+    /// did not record it.
+    #[serde(default)]
+    pub digest: Option<Digest>,
     /// When the tables were installed.
     pub time: SystemTime,
     /// The chain's epoch at that time, if it was known.
@@ -57,6 +61,7 @@ impl RestoreRecord {
         Self {
             epoch,
             content,
+            digest: None,
             time: SystemTime::now(),
             chain_epoch,
             lacks_marks: false,

@@ -20,7 +20,11 @@ use std::io::Read as _;
 use std::path::{self, Path, PathBuf};
 
 use snapshot_file::publish::Replace;
-use snapshot_file::{SnapshotReader, filesystem};
+use snapshot_file::{
+    Hashing, Progress, RestoreRecord, SnapshotReader, SnapshotSummary, decode_file_versioned,
+    filesystem,
+};
+use snapshot_format::Digest;
 use snapshot_format::limits::MAGIC;
 use snapshot_store::restore::{Plan, RestoreError, Source, Tables, needed_space};
 use snapshot_transport::{Event, Found, fetch_undecoded};
@@ -87,12 +91,14 @@ impl Download {
         builder.into_inner().finish(downloaded.map(drop))
     }
 
-    /// The file from which `db` was restored, after [`Self::build`].
-    pub(super) fn as_restored(&self, db: &Path) -> Restored<'_> {
+    /// The file from which [`Self::build`] has read the snapshot with the file digest `digest`.
+    pub(super) fn as_restored(&self, digest: Digest) -> Restored<'_> {
+        if !self.path.exists() {
+            return Restored::Download(&self.part);
+        }
+
         // If the operator's file was used, a partial file is left over from an earlier run.
-        let is_downloaded =
-            self.part.exists() && (!self.path.exists() || keep::is_source_of(db, &self.part));
-        if is_downloaded {
+        if decode(&self.part).is_some_and(|download| download.digest == digest) {
             Restored::Download(&self.part)
         } else {
             Restored::File(&self.path)
@@ -119,10 +125,20 @@ impl Download {
         let has_same_cursor = SnapshotReader::open(&self.part).is_ok_and(|download| {
             download.header().event_cursor().element_index == next.saturating_add(1)
         });
-        if has_same_cursor && keep::is_source_of(db, &self.part) {
-            keep::keep(db, &Restored::Download(&self.part), reporter);
-            self.remove(reporter);
-            return;
+        if has_same_cursor && let Some(leftover) = decode(&self.part) {
+            // The earliest releases wrote no record.
+            let record = RestoreRecord::read(db).unwrap_or_default();
+            let has_same_rows = record.is_none_or(|it| leftover.content == Some(it.content));
+            // Equal rows do not prove the header, and peers would get a kept file.
+            let is_restored_file = record.is_some_and(|it| it.digest == Some(leftover.digest));
+
+            if is_restored_file {
+                keep::keep(db, &Restored::Download(&self.part), reporter);
+            }
+            if has_same_rows {
+                self.remove(reporter);
+                return;
+            }
         }
 
         // Any other partial file stays, so that the repair that started it can resume. Only the
@@ -177,6 +193,12 @@ fn is_available(path: &Path) -> bool {
     let mut start = Vec::new();
     let _ = File::open(part).and_then(|file| file.take(4).read_to_end(&mut start));
     MAGIC.to_be_bytes().starts_with(&start) || start == [0; 4]
+}
+
+/// Reads all of `file`. `None` if it is not a complete snapshot.
+fn decode(file: &Path) -> Option<SnapshotSummary> {
+    let decoded = decode_file_versioned(file, Hashing::FileAndContent, &Progress::new(), |_| {});
+    decoded.ok().map(|summary| summary.base)
 }
 
 fn remove(path: &Path, reporter: Reporter<'_>) {

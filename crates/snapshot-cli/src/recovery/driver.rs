@@ -210,10 +210,12 @@ impl<'a> Recovery<'a> {
         });
         self.outcome.seconds.build = self.lap();
 
-        let installed = tables.and_then(|tables| self.install(tables));
-        if installed.is_ok() {
-            self.keep(&download.as_restored(request.db));
-        }
+        let installed = tables.and_then(|tables| {
+            let digest = tables.snapshot_versioned().digest;
+            self.install(tables)?;
+            self.keep(&download.as_restored(digest));
+            Ok(())
+        });
         download.clean_up(installed.as_ref().err(), reporter);
         installed
     }

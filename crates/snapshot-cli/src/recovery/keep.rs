@@ -56,22 +56,6 @@ pub(super) fn is_missing(db: &Path, content: Option<ContentDigest>) -> bool {
     content == Some(record.content) && !restored_snapshot(db).exists()
 }
 
-/// Whether `file` is the complete snapshot that `db` was restored from. This reads the entire file.
-#[cfg(feature = "transport")]
-pub(super) fn is_source_of(db: &Path, file: &Path) -> bool {
-    use snapshot_file::{Hashing, Progress, decode_file_versioned};
-
-    let decoded = decode_file_versioned(file, Hashing::FileAndContent, &Progress::new(), |_| {});
-    let Ok(summary) = decoded else {
-        return false;
-    };
-    match RestoreRecord::read(db) {
-        Ok(Some(record)) => summary.content == Some(record.content),
-        // The earliest releases wrote no record.
-        _ => true,
-    }
-}
-
 fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {
     let dir = filesystem::parent(path);
     match *restored {

@@ -129,6 +129,7 @@ impl Verified {
         let keeps_snapshot = renames::keeps_snapshot(&preflight.target, epoch, &preflight.warnings);
 
         let mut record = RestoreRecord::now(epoch, self.snapshot.content?, self.run.chain_epoch);
+        record.digest = Some(self.snapshot.digest);
         record.lacks_marks = self.run.lacks_marks;
         record.awaits_snapshot = !keeps_snapshot;
         Some(record)

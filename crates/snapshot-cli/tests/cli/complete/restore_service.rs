@@ -153,6 +153,40 @@ fn bootstrap_never_keeps_an_incomplete_download_as_the_restored_snapshot() {
     assert!(path("db.snapshot.part").exists());
 }
 
+#[test]
+fn bootstrap_keeps_a_leftover_download_only_if_it_is_the_restored_file() {
+    let dir = with_snapshot();
+    let path = |name: &str| dir.path().join(name);
+    let bootstrap = publish(dir.path(), "s.bin");
+    let if_absent = format!("{bootstrap} --if-absent");
+    let snapshot = fs::read(path("s.bin")).expect("read");
+    let kept = path("db/blob_info_snapshots/RESTORED_SNAPSHOT");
+
+    // Both files have the right rows. Byte 30 is in the event ID of the header's cursor.
+    let mut corrupt_cursor = snapshot.clone();
+    corrupt_cursor[30] ^= 1;
+    command(dir.path(), "convert s.bin --framing sealed -o sealed.bin").exits(0);
+    let sealed = fs::read(path("sealed.bin")).expect("read");
+
+    fs::write(path("db.snapshot"), &snapshot).expect("written");
+    for leftover in [corrupt_cursor, sealed] {
+        fs::write(path("db.snapshot.part"), &leftover).expect("written");
+        command(dir.path(), &bootstrap).exits(0);
+        assert!(fs::read(&kept).expect("kept") == snapshot);
+
+        fs::remove_file(&kept).expect("removed");
+        fs::write(path("db.snapshot.part"), &leftover).expect("written");
+        command(dir.path(), &if_absent).exits(0);
+        assert!(!kept.exists());
+
+        // The restore was killed before it had moved its download.
+        fs::write(path("db.snapshot.part"), &snapshot).expect("written");
+        command(dir.path(), &if_absent).exits(0);
+        assert!(fs::read(&kept).expect("kept") == snapshot);
+        fs::remove_dir_all(path("db")).expect("removed");
+    }
+}
+
 /// Only root can give a directory to another user. For other users, the command must not give the
 /// advice.
 #[test]
