@@ -110,10 +110,10 @@ impl<'a> Node<'a> {
         }
 
         let mut publication = self.read(holdings, file, holdings.key(&catalog), out)?;
-        if needs_list_replaced(holdings, &catalog, &publication) {
-            // A list that others have signed is not this node's to replace.
-            publication.may_replace |= !has_list_certificate(location, file.epoch, out)?;
-        }
+        // A list that others have signed is not this node's to replace.
+        let may_replace_list = needs_list_replaced(holdings, &catalog, &publication)
+            && !has_list_certificate(location, file.epoch, out)?;
+        publication.may_replace |= may_replace_list;
         if copy == StoredCopy::Corrupt {
             out.warn(format_args!(
                 "{}: the snapshot of epoch {} is corrupt, and is sent again; check the disk",
@@ -124,6 +124,9 @@ impl<'a> Node<'a> {
         if dry_run && withdrawn.contains(&file.epoch) {
             // The store still has the entry, which would look like a conflict.
             return Ok(publication.all_files());
+        }
+        if may_replace_list && has_other_list(&catalog, &publication) {
+            return replace_list(publication, location, out);
         }
         publication.send(location, out)
     }
@@ -189,6 +192,30 @@ fn needs_list_replaced(holdings: &Holdings, catalog: &Catalog, new: &Publication
     // A certified snapshot is not withdrawn after a restore, and neither is the list next to it.
     // The certificate does not cover that list, so the node replaces it.
     has_same_snapshot && holdings.may_be_from_former_tables(catalog, new.epoch())
+}
+
+/// Whether `catalog` has a list for the snapshot's epoch that is not the node's present one.
+fn has_other_list(catalog: &Catalog, new: &Publication<'_>) -> bool {
+    let listed = catalog.invalid_blobs(new.epoch());
+    let present = new.list.as_ref().map(|present| present.list.digest());
+    !new.summary.version.has_marks() && listed.is_some() && listed != present
+}
+
+/// Sends the node's list first, and its origin only if that has succeeded. With the origin, later
+/// runs would take the former list for the node's present one.
+fn replace_list(
+    mut publication: Publication<'_>,
+    location: &Location,
+    out: &mut Output,
+) -> Result<Published> {
+    let origin = publication.origin.take();
+    let published = publication.send(location, out)?;
+
+    if publication.list.is_some() {
+        publication.origin = origin;
+        publication.send(location, out)?;
+    }
+    Ok(published)
 }
 
 fn has_list_certificate(location: &Location, epoch: Epoch, out: &mut Output) -> Result<bool> {

@@ -212,8 +212,22 @@ fn publish_config_replaces_the_list_of_a_certified_snapshot_after_a_repair() {
     fleet
         .run("restore 6.bin --db db --replace-tables --invalid-blobs list")
         .exits(0);
+
+    // A run that cannot read the node's list must not leave the former one for good.
+    let current = fs::read(fleet.path("db/CURRENT")).expect("a database");
+    fs::write(fleet.path("db/CURRENT"), "MANIFEST-999999\n").expect("written");
+    let failed = fleet
+        .run(publish)
+        .refused(3, &["cannot list the invalid blobs"]);
+    assert!(!failed.stderr.contains("withdrawing"), "{failed:?}");
+    fs::write(fleet.path("db/CURRENT"), current).expect("written");
+
     let outcome = fleet.run(publish).exits(0);
     assert!(!outcome.stderr.contains("withdrawing"), "{outcome:?}");
     let published = fs::read(fleet.path("store/6/snapshot_epoch_6.invalid-blobs"));
     assert_eq!(published.ok(), fs::read(fleet.path("list")).ok());
+
+    // The origin is recorded, so the snapshot is not read again.
+    let again = fleet.run(publish).exits(0).text();
+    assert!(!again.contains("blob ID"), "{again}");
 }
