@@ -368,6 +368,20 @@ fn publish_prints_a_list_command_that_works_inside_a_database() {
 }
 
 #[test]
+fn publish_of_standard_input_advises_the_option_for_the_list() {
+    let dir = with_store(&[]);
+    of_epoch(dir.path(), 11);
+    let outcome = script(
+        dir.path(),
+        &[],
+        "blob-snapshot publish - --to store <11.bin",
+    )
+    .exits(0);
+    let advice = "publish again with --invalid-blobs snapshot_epoch_11.invalid-blobs";
+    assert!(outcome.stderr.contains(advice), "{outcome:?}");
+}
+
+#[test]
 fn files_of_root_do_not_block_the_owner_of_a_store() {
     let dir = with_store(&[]);
     let dir = dir.path();

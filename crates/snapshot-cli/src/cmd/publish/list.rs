@@ -89,8 +89,10 @@ impl ListAdvice {
             None => invalid_blobs_path(&usual_name),
         };
 
+        let is_file = matches!(args.file, Some(Source::File(_)));
+        let is_found_without_option = is_file && list == next_to_snapshot;
         let mut option = String::new();
-        if list != next_to_snapshot {
+        if !is_found_without_option {
             option = format!(" with --invalid-blobs {}", quoted_path(&list));
         }
         let is_database = |dir: &&Path| dir.join("CURRENT").is_file();

@@ -60,7 +60,8 @@ fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     };
     if name.kind == ArtifactKind::Checkpoint {
         return Err(io::Error::other(
-            "it has only checkpoints: set the hook's mode to snapshot or live",
+            "it has only checkpoints: wait until the first snapshot is written, or set the hook's \
+             mode to snapshot or live",
         ));
     }
     describe(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)

@@ -118,6 +118,9 @@ impl Mirrors {
         if offering.is_empty() {
             return format!("no peer has a {list}");
         }
+        if lists.has_majority(|_| true) {
+            return format!("too few peers have delivered their {list}");
+        }
         let names = Escaped(joined(offering, ", "));
         format!("no majority of the peers has a {list} (only these list one: {names})")
     }
