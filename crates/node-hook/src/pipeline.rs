@@ -34,6 +34,7 @@ use crate::durable::{DurableSnapshot, Promise};
 use crate::error::{HookError, Result, SnapshotFileError};
 use crate::locks::{ArtifactLocks, Claim};
 use crate::panics::{self, lock};
+use crate::probe::Step;
 use crate::report::{self, Report};
 use crate::retention::{self, Doubt};
 use crate::scheduler::{Queue, Scheduler, Token};
@@ -300,7 +301,7 @@ impl Pipeline {
         let epoch = job.boundary.epoch;
         let _writing = lock(&self.writing);
         let snapshot = self.serialize(job, rows, token)?;
-        self.publish(&snapshot, &job.file);
+        self.publish(&snapshot, &job.file)?;
         if !snapshot.summary.version.has_marks() {
             self.list_invalid_blobs(epoch, rows, token)?;
         }
@@ -371,24 +372,29 @@ impl Pipeline {
 
     // 4. Publish
 
-    /// Hands the file to the node.
-    pub(crate) fn publish(&self, snapshot: &SnapshotFile, file: &Promise) {
+    /// Hands the file to the node, once it is durable.
+    pub(crate) fn publish(&self, snapshot: &SnapshotFile, file: &Promise) -> Result<()> {
         let SnapshotFile { summary, took, .. } = *snapshot;
-        if took.is_none() {
-            // The process that wrote this file may have been killed before it synced the file's
-            // name.
-            self.stage(file, Stage::Serialize, || self.artifacts.sync());
-        }
         let epoch = summary.header.epoch();
+        let path = self.artifacts.path_of(snapshot_name(epoch));
+
+        // The process that wrote an existing file may have been killed before it synced the name.
+        let has_existed = took.is_none();
+        if has_existed {
+            self.artifacts.step(Step::SyncSnapshotName, "sync", &path)?;
+            self.artifacts.sync()?;
+        }
+
         file.resolve(Ok(DurableSnapshot {
             epoch,
-            path: self.artifacts.path_of(snapshot_name(epoch)),
+            path,
             framing: summary.header.framing(),
             version: summary.version,
             size: summary.size,
             digest: summary.digest.0,
             took,
         }));
+        Ok(())
     }
 
     /// Writes the list that accompanies a version 1 snapshot. If that fails, the snapshot stays

@@ -91,7 +91,7 @@ pub(crate) fn run(
             pipeline.finish_checkpoint(&job)
         });
     } else if let Some(snapshot) = snapshots.pop() {
-        pipeline.publish(&snapshot, file);
+        pipeline.stage(file, Stage::Serialize, || pipeline.publish(&snapshot, file));
         let summary = snapshot.summary;
         let exported = lock(&pipeline.exported);
         if *exported <= plan.snapshot {

@@ -84,6 +84,23 @@ async fn a_snapshot_that_is_missing_is_made_of_the_checkpoint_that_is_there() {
 }
 
 #[tokio::test]
+async fn retention_waits_until_an_existing_snapshot_is_durable() {
+    let node = Node::new();
+    assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
+    let older = node.path("snapshot_epoch_3.bin");
+    fs::write(&older, "old").expect("written");
+
+    let probe = Recorder::failing(Step::SyncSnapshotName, 1);
+    let hook = node.hook_with_probe(Mode::Snapshot, probe);
+    hook.boundary(7).await;
+    assert_eq!(hook.failures_in("serialize"), 1.0);
+    assert!(older.exists());
+
+    assert_eq!(hook.boundary(7).await, Outcome::Taken);
+    assert_eq!(node.names(), written(7));
+}
+
+#[tokio::test]
 async fn older_ones_go_when_the_boundary_comes_again() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
