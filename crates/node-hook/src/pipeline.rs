@@ -97,7 +97,10 @@ impl Pipeline {
     /// Flushes the memtables ahead of a checkpoint, which would otherwise do so while event
     /// processing waits.
     pub(crate) fn flush(&self, store: &dyn NodeStore, event_index: u64) -> Result<()> {
-        let is_wanted = || !self.scheduler.is_stopped() && self.locks.boundary().is_none();
+        // Once a checkpoint has begun, it flushes whatever is left.
+        let checkpoint_has_begun = || self.locks.boundary().is_some();
+        let is_wanted = || !self.scheduler.is_stopped() && !checkpoint_has_begun();
+
         if Self::skip_replay(event_index, store.latest_handled_event_index()?).is_ok() {
             store.begin_flush(&is_wanted)?;
         }
@@ -424,15 +427,19 @@ impl Pipeline {
             Ok(present) => present,
             Err(error) => return self.report.failed(Stage::Retention, &error),
         };
-        let newest = self.locks.boundary().max(self.locks.pinned());
+
+        // A later boundary may be taking or holding a checkpoint. Its artifacts are not suspect.
+        let latest_boundary = self.locks.boundary().max(self.locks.pinned());
         let mut names = retention::unfinished(&present);
-        for &(kind, epoch) in before {
-            names.extend(retention::older(&present, kind, epoch));
-            let epoch = newest.unwrap_or_default().max(epoch);
-            for name in retention::newer(&present, kind, epoch) {
-                self.report_suspect(Stage::Retention, name, Doubt::NotYet { epoch });
+        for &(kind, keep_from) in before {
+            names.extend(retention::older(&present, kind, keep_from));
+
+            let reached = latest_boundary.unwrap_or_default().max(keep_from);
+            for name in retention::newer(&present, kind, reached) {
+                self.report_suspect(Stage::Retention, name, Doubt::NotYet { epoch: reached });
             }
         }
+
         self.remove(Stage::Retention, &names);
         self.remove_orphaned_lists(Stage::Retention);
     }

@@ -126,7 +126,7 @@ impl NodeId {
 
     /// Keeps the oldest host ID of the node's `former` key. A late copy of its store may still have
     /// only that ID.
-    pub(crate) fn succeeding(mut self, former: &Self) -> Self {
+    pub(crate) fn with_oldest_host_of(mut self, former: &Self) -> Self {
         if let Some(oldest) = former.hosts.first()
             && !self.hosts.contains(oldest)
         {

@@ -33,7 +33,7 @@ pub(crate) struct MarkCount {
     pub(crate) missing: Vec<InvalidBlob>,
     /// Each peer that has one of the `missing` marks, with that mark's blob.
     pub(crate) holders_of_missing: Vec<(String, BlobId)>,
-    /// All other marks. A node keeps those that it has, and gains none.
+    /// The marks of blobs without a winner. A node keeps those that it has, and gains none.
     pub(crate) disputed: Vec<Dispute>,
 }
 

@@ -133,7 +133,7 @@ fn count_needs_more_than_half_of_all_named_peers() {
 #[test]
 fn count_takes_a_late_copy_for_the_same_node() {
     // The copy is from before the node was upgraded and renamed.
-    let key = node(Some("0xb"), None, 9185, "renamed").succeeding(&NodeId::parse("b"));
+    let key = node(Some("0xb"), None, 9185, "renamed").with_oldest_host_of(&NodeId::parse("b"));
     let answers = vec![
         store("copy", "b", &[(5, WRONG)]),
         store("b", &key.to_string(), &[(5, WRONG), (6, WRONG)]),

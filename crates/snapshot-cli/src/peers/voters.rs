@@ -284,8 +284,11 @@ fn assign_shared_stores(stores: &mut [Store], own: Option<&NodeId>) {
     }
 
     for store in stores {
-        // Several host IDs may be one node, whose host was renamed.
-        if store.publishers.iter().any(NodeId::is_host_only) {
+        // Host IDs do not tell nodes apart: a store that names two hosts may be one node that was
+        // renamed. Without one of those IDs, it would be separated from that node's other store,
+        // and the node would have two votes.
+        let may_be_one_renamed_node = store.publishers.iter().any(NodeId::is_host_only);
+        if may_be_one_renamed_node {
             continue;
         }
         let mut others = store.publishers.clone();
@@ -328,14 +331,15 @@ impl Store {
     /// another node's store, whose old entries must not give that node a second vote.
     fn catalog_for(&self, epoch: Epoch) -> Option<&Catalog> {
         let catalog = self.answer.catalog.as_ref().ok()?;
-        let mut keys = catalog
+        let authors: Vec<NodeId> = catalog
             .nodes()
             .filter(|(_, origins)| origins.contains_key(&epoch))
-            .peekable();
-        let names_no_node = keys.peek().is_none();
-        let is_own_word =
-            names_no_node || keys.any(|(key, _)| self.speaks_for(&NodeId::parse(key)));
-        is_own_word.then_some(catalog)
+            .map(|(key, _)| NodeId::parse(key))
+            .collect();
+
+        let is_from_its_publisher =
+            authors.is_empty() || authors.iter().any(|author| self.speaks_for(author));
+        is_from_its_publisher.then_some(catalog)
     }
 
     fn snapshot(&self, epoch: Epoch) -> Option<Snapshot> {

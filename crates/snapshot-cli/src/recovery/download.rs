@@ -114,41 +114,61 @@ impl Download {
             None => error.is_rejection,
         };
         if error.is_none_or(is_final) {
-            self.remove(reporter);
+            self.remove_all(reporter);
         }
     }
 
     /// Moves or removes the download of a run that was killed after it had installed `db`, which
     /// resumes at event `next`.
     pub(super) fn remove_leftover(&self, db: &Path, next: u64, reporter: Reporter<'_>) {
-        // A restored database resumes with the last event before the snapshot's cursor.
-        let has_same_cursor = SnapshotReader::open(&self.part).is_ok_and(|download| {
-            download.header().event_cursor().element_index == next.saturating_add(1)
-        });
-        if has_same_cursor && let Some(leftover) = decode(&self.part) {
-            // The earliest releases wrote no record.
-            let record = RestoreRecord::read(db).unwrap_or_default();
-            let has_same_rows = record.is_none_or(|it| leftover.content == Some(it.content));
-            // Equal rows do not prove the header, and peers would get a kept file.
-            let is_restored_file = record.is_some_and(|it| it.digest == Some(leftover.digest));
-
-            if is_restored_file {
+        match Leftover::of(&self.part, db, next) {
+            Leftover::RestoredFile => {
                 keep::keep(db, &Restored::Download(&self.part), reporter);
+                self.remove_all(reporter);
             }
-            if has_same_rows {
-                self.remove(reporter);
-                return;
-            }
+            Leftover::Redundant => self.remove_all(reporter),
+            // Only the complete download of an earlier release is removed.
+            Leftover::Resumable => remove(&self.inside, reporter),
         }
-
-        // Any other partial file stays, so that the repair that started it can resume. Only the
-        // complete download of an earlier release is removed.
-        remove(&self.inside, reporter);
     }
 
-    fn remove(&self, reporter: Reporter<'_>) {
+    fn remove_all(&self, reporter: Reporter<'_>) {
         for path in [&self.part, &partial(&self.inside), &self.inside] {
             remove(path, reporter);
+        }
+    }
+}
+
+/// How a partial file relates to the database that was restored.
+enum Leftover {
+    /// The database was restored from this very file.
+    RestoredFile,
+    /// The database has its rows. Nothing proves its header, so peers must not get it.
+    Redundant,
+    /// An interrupted repair may need it, or there is no such file.
+    Resumable,
+}
+
+impl Leftover {
+    /// Examines the file `part`. The database `db` resumes at event `next`.
+    fn of(part: &Path, db: &Path, next: u64) -> Self {
+        // A restored database resumes with the last event before the snapshot's cursor.
+        let has_same_cursor = SnapshotReader::open(part).is_ok_and(|download| {
+            download.header().event_cursor().element_index == next.saturating_add(1)
+        });
+        if !has_same_cursor {
+            return Self::Resumable;
+        }
+        let Some(download) = decode(part) else {
+            return Self::Resumable;
+        };
+
+        match RestoreRecord::read(db) {
+            Ok(Some(record)) if record.digest == Some(download.digest) => Self::RestoredFile,
+            Ok(Some(record)) if Some(record.content) == download.content => Self::Redundant,
+            // The earliest releases wrote no record.
+            Ok(None) => Self::Redundant,
+            Ok(Some(_)) | Err(_) => Self::Resumable,
         }
     }
 }

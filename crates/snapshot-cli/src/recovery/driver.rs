@@ -4,7 +4,7 @@
 //! 2. `Plan`: read the snapshot's header, from files or from a download, and add the list of
 //!    invalid blobs.
 //! 3. `Tables`: verify the snapshot, and meanwhile build its tables apart from the database. A dry
-//!    run only verifies it, and ends here.
+//!    run ends here: it only verifies a file, and reads just the header of a download.
 //! 4. Run the checks that need the rows, build the aggregate table, and switch the database to the
 //!    new tables. Only this step changes what the node sees.
 //! 5. Keep the snapshot, so that the node can publish it.

@@ -57,10 +57,11 @@ pub(super) fn count(
 
     let most_peers_have_list = lists.has_majority(|_| true);
     if !most_peers_have_list {
-        // Without a list, the node may be recorded as lacking marks, and then publishes no list.
-        // So a list is worth suggesting even if it has no mark that is new to the node.
+        // A node that is restored without a list cannot publish its own. Adding a peer's list ends
+        // that. If no list has a mark that is new to the node, any of them will do.
         if lists_to_suggest.is_empty() {
-            lists_to_suggest.extend(downloads.keys().next());
+            let any_list = downloads.keys().next();
+            lists_to_suggest.extend(any_list);
         }
         return Ok(PeerLists {
             list: None,

@@ -89,7 +89,7 @@ impl<S: Sink> LaterCounts<S> {
     }
 
     /// Takes in the next bytes that were written to the sink, with zeros instead of the counts.
-    pub(super) fn update(&mut self, bytes: &[u8]) {
+    pub(super) fn add_to_checksum(&mut self, bytes: &[u8]) {
         self.written.write(bytes);
     }
 

@@ -364,8 +364,8 @@ impl<S: Sink> Encoder<S> {
     fn put(&mut self, bytes: &[u8]) -> Result<(), EncodeError<S::Error>> {
         self.sink.write(bytes).map_err(EncodeError::Sink)?;
         match &mut self.count_position {
-            // The digest covers the counts, so it is computed when they are known.
-            CountPosition::Later(later) => later.update(bytes),
+            // The digest must wait for the counts. The checksum only verifies the later read-back.
+            CountPosition::Later(later) => later.add_to_checksum(bytes),
             CountPosition::After | CountPosition::Before(_) => self.digest.update(bytes),
         }
         self.size += bytes.len() as u64;
@@ -375,6 +375,7 @@ impl<S: Sink> Encoder<S> {
     /// Opens the section of `table`, and closes those before it.
     #[inline]
     fn enter(&mut self, table: Table) -> Result<(), EncodeError<S::Error>> {
+        // A tag is the number of its section, counted from 1.
         let wanted = usize::from(self.framing().tag(table)) - 1;
         if wanted < self.section {
             return Err(match self.open_table() {

@@ -165,21 +165,17 @@ fn replace_families(
     let old_names = before.map(old_names).unwrap_or_default();
 
     // All existing column families must be opened, the replaced ones under their temporary names.
+    // Their own names are then free for the new ones.
     let mut descriptors = Vec::new();
-    let mut new_families: Vec<&str> = state::replaced().collect();
     if let Some(before) = before {
         for (id, family) in &before.families {
             let name = old_names.get(id).unwrap_or(&family.name);
             let options = existing_family_options(family, restore);
             descriptors.push(ColumnFamilyDescriptor::new(name, options));
-            // Each shard of the node has a column family with its status, which a restore resets.
-            // If the status were overwritten in place, the node would replay an older one from its
-            // write-ahead log on top of it.
-            if state::is_shard_status(&family.name) {
-                new_families.push(&family.name);
-            }
         }
     }
+
+    let new_families = families_to_create(before);
     // These options only ingest files. A block cache would keep the first and the last block of
     // each.
     for name in &new_families {
@@ -205,6 +201,19 @@ fn replace_families(
 
     rocksdb_logs::drop_column_families(copy, old_names.into_keys())
         .map_err(cannot("drop the previous tables of", copy))
+}
+
+/// The column families that a restore creates: the node-wide ones, and the status of each shard
+/// that the database had `before`.
+fn families_to_create(before: Option<&Manifest>) -> Vec<&str> {
+    let mut names: Vec<&str> = state::node_wide_families().collect();
+    // If a shard's status were overwritten in place, the node would replay an older one from its
+    // write-ahead log on top of it.
+    if let Some(before) = before {
+        let existing = before.families.values().map(|family| family.name.as_str());
+        names.extend(existing.filter(|name| state::is_shard_status(name)));
+    }
+    names
 }
 
 /// The options to open the working copy `copy` for writing. `is_new` if it has no manifest yet.

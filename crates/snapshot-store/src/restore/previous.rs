@@ -19,7 +19,7 @@ use snapshot_format::{BlobId, Epoch, InvalidBlob};
 
 use super::missing_marks::lacks_marks;
 use super::report::RestoreWarning;
-use super::state::{self, StateRow, is_shard_status, replaced};
+use super::state::{self, StateRow, is_shard_status, node_wide_families};
 use crate::database::node_state::{next_index, open_as_node, started_epoch};
 use crate::database::{self, Logs, OpenError, ReadOnlyDb, UNFINISHED_FAMILY};
 use crate::objects::Known;
@@ -66,7 +66,7 @@ impl Previous {
     /// The column families that are read. Only the keys of the large `metadata` matter.
     pub(super) fn families() -> Vec<(&'static str, Keep)> {
         let others = [(SLIVER_BACKEND, Keep::Rows), (METADATA, Keep::Keys)];
-        replaced()
+        node_wide_families()
             .map(|name| (name, Keep::Rows))
             .chain(others)
             .collect()
@@ -301,7 +301,7 @@ fn open_intact_tables(
 ) -> Result<(ReadOnlyDb, Vec<Unreadable>), OpenError> {
     let mut unreadable = Vec::new();
     let mut with_all_files = Vec::new();
-    for name in replaced() {
+    for name in node_wide_families() {
         let Some(family) = manifest.family(name) else {
             continue;
         };

@@ -26,7 +26,7 @@ impl StateRow {
 }
 
 /// The column families that a restore replaces, except those of single shards.
-pub(super) fn replaced<'a>() -> impl Iterator<Item = &'a str> {
+pub(super) fn node_wide_families<'a>() -> impl Iterator<Item = &'a str> {
     let tables = ColumnFamily::ALL.into_iter();
     let tables = tables.map(|family| -> &'a str { family.name() });
     tables.chain([NODE_STATUS_FAMILY, GARBAGE_COLLECTOR_FAMILY])
@@ -34,7 +34,9 @@ pub(super) fn replaced<'a>() -> impl Iterator<Item = &'a str> {
 
 /// Whether a restore replaces or removes the column family.
 pub(super) fn is_replaced(family: &str) -> bool {
-    replaced().any(|name| name == family) || is_shard_status(family) || family == UNFINISHED_FAMILY
+    node_wide_families().any(|name| name == family)
+        || is_shard_status(family)
+        || family == UNFINISHED_FAMILY
 }
 
 /// Whether the column family is `shard-N/status`, which says how far a shard is filled.

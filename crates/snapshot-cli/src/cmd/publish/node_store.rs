@@ -99,7 +99,10 @@ fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreErro
         // files must stay so that `prune` can list it again.
         if catalog.get(epoch).is_none() && !names.contains(&files.certificate) {
             store.remove(&files.metadata)?;
-            if catalog.invalid_blobs(epoch).is_none() {
+            // A withdrawal takes the list out of the catalog too. So a list that is still there was
+            // published without a snapshot, and stays.
+            let is_list_in_catalog = catalog.invalid_blobs(epoch).is_some();
+            if !is_list_in_catalog {
                 store.remove(&files.list)?;
             }
         }

@@ -132,8 +132,10 @@ impl Holdings {
 
     /// The node's present key in `catalog`.
     pub(super) fn key(&self, catalog: &Catalog) -> String {
+        // A late copy of the store may know the node only by the ID of an earlier host, so the new
+        // key carries that ID on. There is normally one former key, because `adopt` leaves one.
         match self.own_publishers(catalog).first() {
-            Some(former) => self.id.clone().succeeding(&former.id).to_string(),
+            Some(former) => self.id.clone().with_oldest_host_of(&former.id).to_string(),
             None => self.id.to_string(),
         }
     }

@@ -293,14 +293,27 @@ fn match_present_tables(
     db: &Path,
     restored: Option<RestoreRecord>,
 ) {
-    // A restore renames stale files only in the database's own directory of snapshots. In any other
-    // directory, a file of the restored epoch may be stale, so only later epochs count.
-    if !is_same_file(dir, &db.join(SNAPSHOTS)) {
-        present.retain(|epoch, _| restored.is_none_or(|record| *epoch > record.epoch));
-        return;
+    let is_own_dir = is_same_file(dir, &db.join(SNAPSHOTS));
+    if is_own_dir {
+        add_prematurely_renamed(present, dir, db);
     }
 
-    // A restore that was killed before its switch has renamed files that are not stale after all.
+    let Some(restore) = restored else {
+        return;
+    };
+    if is_own_dir {
+        // The restore has renamed the stale files here. So even a file of the restored epoch can
+        // be from after the restore.
+        present.retain(|epoch, _| restore.precedes(*epoch));
+    } else {
+        // In a copy of the directory, a file of the restored epoch may be stale.
+        present.retain(|epoch, _| *epoch > restore.epoch);
+    }
+}
+
+/// A restore renames the node's stale snapshots just before its switch. If it was killed between
+/// the two, those snapshots still describe the tables, so this adds them under their new names.
+fn add_prematurely_renamed(present: &mut BTreeMap<Epoch, PathBuf>, dir: &Path, db: &Path) {
     for (old_name, new_name) in RestoreRecord::premature_renames(db).unwrap_or_default() {
         if let Some(name) = ArtifactName::parse(&old_name)
             && name.kind == ArtifactKind::Snapshot
@@ -308,10 +321,6 @@ fn match_present_tables(
             present.entry(name.epoch).or_insert(dir.join(new_name));
         }
     }
-
-    // Here a file of the restored epoch counts too, if the restore left none of that epoch in
-    // place (`awaits_snapshot`): the node must then have written it afterwards.
-    present.retain(|epoch, _| restored.is_none_or(|record| record.precedes(*epoch)));
 }
 
 fn written_at(artifact: &Path) -> Option<SystemTime> {

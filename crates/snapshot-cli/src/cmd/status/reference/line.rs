@@ -194,49 +194,53 @@ fn is_mistyped(word: &str) -> bool {
     }
 }
 
-/// The epoch of a line, which is the first of these that the line has:
-///
-/// 1. the cell in the `column` with the heading `epoch`;
-/// 2. the field `epoch` of a log;
-/// 3. a number before the values;
-/// 4. a number after the values.
-///
-/// A remark can name another epoch, as in `6 BLOB_ID until epoch 7`. So the word `epoch` never
-/// overrides a number in the usual place.
+/// The epoch of a line. The most reliable place is tried first.
 fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch, Problem> {
     let cell = column.and_then(|column| cells(line).nth(column));
     if let Some(epoch) = cell.and_then(parse_epoch) {
         return Ok(epoch);
     }
-
-    let first_value = words.iter().position(|word| parse_value(word).is_some());
-    let (before, from_values) = words.split_at(first_value.unwrap_or(words.len()));
-    let labeled = labeled_epoch(words);
-
-    // In a log, the values are fields too. Its other numbers are times, sizes and the like.
-    let is_log = from_values
-        .first()
-        .is_some_and(|value| is_field(line, value));
-    if is_log
-        && let Some(epoch) = labeled
-        && is_field(line, &epoch.0.to_string())
-    {
+    if let Some(epoch) = epoch_of_log(line, words) {
         return Ok(epoch);
     }
 
-    let numbers: Vec<Epoch> = before.iter().filter_map(|word| parse_epoch(word)).collect();
-    match numbers[..] {
-        [] => epoch_after_values(from_values, labeled).ok_or(Problem::NoEpochWithDigest),
-        [only] => {
-            let begins_line = before.first().and_then(|word| parse_epoch(word)).is_some();
-            let is_contradicted = labeled.is_some_and(|labeled| labeled != only);
-            if is_contradicted && !begins_line {
-                return Err(Problem::SeveralNumbers);
-            }
-            Ok(only)
-        }
-        // The other numbers may be a time, for example.
-        _ => labeled.ok_or(Problem::SeveralNumbers),
+    let first_value = words.iter().position(|word| parse_value(word).is_some());
+    let (before_values, from_values) = words.split_at(first_value.unwrap_or(words.len()));
+    let labeled = labeled_epoch(words);
+    if let Some(epoch) = epoch_before_values(before_values, labeled)? {
+        return Ok(epoch);
+    }
+    epoch_after_values(from_values, labeled).ok_or(Problem::NoEpochWithDigest)
+}
+
+/// The epoch of a line such as `rows=318 blob_id=BLOB_ID epoch=11`. Both the value and the epoch
+/// must be fields, because `11 BLOB_ID replaced at epoch=12` is no log.
+fn epoch_of_log(line: &str, words: &[&str]) -> Option<Epoch> {
+    let value = words.iter().find(|word| parse_value(word).is_some())?;
+    let epoch = labeled_epoch(words)?;
+    let is_log = is_field(line, value) && is_field(line, &epoch.0.to_string());
+    is_log.then_some(epoch)
+}
+
+/// The epoch of a line that has these `words` before its values; `None` if they have no number.
+fn epoch_before_values(words: &[&str], labeled: Option<Epoch>) -> Result<Option<Epoch>, Problem> {
+    let numbers: Vec<Epoch> = words.iter().filter_map(|word| parse_epoch(word)).collect();
+    let begins_with_number = words
+        .first()
+        .is_some_and(|word| parse_epoch(word).is_some());
+
+    match (&numbers[..], labeled) {
+        ([], _) => Ok(None),
+        // `node-b 11 BLOB_ID`
+        ([only], None) => Ok(Some(*only)),
+        // `11 BLOB_ID until epoch 12` is the usual form with a remark.
+        ([only], Some(_)) if begins_with_number => Ok(Some(*only)),
+        // `node 3 has BLOB_ID in epoch 11` looks like `node-b 11 BLOB_ID until epoch 12`.
+        ([only], Some(labeled)) if *only != labeled => Err(Problem::SeveralNumbers),
+        // `09:00:01 epoch 11: BLOB_ID`
+        (_, Some(labeled)) => Ok(Some(labeled)),
+        // `3 11 BLOB_ID`
+        (_, None) => Err(Problem::SeveralNumbers),
     }
 }
 
