@@ -35,6 +35,8 @@ const PUNCTUATION: &str = ",;:|\"'=()[]{}<>`";
 const COLUMN_SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
 /// The words that name the epoch, best first. Walrus's log uses the first one.
 const EPOCH_LABELS: [&str; 2] = ["walrus.epoch", "epoch"];
+/// The ends of the names of fields whose values only look like a digest or a blob ID.
+const OTHER_IDS: [&str; 2] = ["object_id", "tx_digest"];
 /// The years 2020 to 2049, in microseconds since 1970.
 const TIMES: Range<u64> = 1_577_836_800_000_000..2_524_608_000_000_000;
 
@@ -81,7 +83,7 @@ impl Problem {
 /// Classifies `line`. `epoch_column` is the position of `epoch` in an earlier heading, and
 /// `has_entries` says whether an earlier line had values.
 pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: bool) -> Line {
-    let words = words(line);
+    let words = without_other_ids(&words(line));
     let Some(first_word) = words.first() else {
         return Line::Ignored;
     };
@@ -131,6 +133,21 @@ fn words(line: &str) -> Vec<&str> {
         .filter(|word| !word.is_empty())
         .take_while(|word| !starts_comment(word))
         .collect()
+}
+
+/// Drops each word that follows the name of one of the [`OTHER_IDS`], if it could be a value.
+fn without_other_ids<'a>(words: &[&'a str]) -> Vec<&'a str> {
+    let mut kept = Vec::new();
+    let mut previous = "";
+    for &word in words {
+        let follows_name = OTHER_IDS.iter().any(|name| previous.ends_with(name));
+        let resembles_value = || parse_value(word).is_some() || is_mistyped(word);
+        if !(follows_name && resembles_value()) {
+            kept.push(word);
+        }
+        previous = word;
+    }
+    kept
 }
 
 /// The columns of a table. With separators, they can be empty or contain spaces.
@@ -320,6 +337,8 @@ mod tests {
             "@ with 318 rows in epoch 11",
             "11 @ 1799000000000000",
             "1799000000000000,11,@",
+            &format!("epoch=11 blob_id=@ object_id=0x{}", "ab".repeat(32)),
+            "sui.tx_digest=4QpVzX8m7CkYh2RtN5bWd3JfLs9GaEu6HyTqKcPxMnBv epoch=11 blob_id=@",
         ] {
             assert_blob_id_of_epoch_11(line);
         }
