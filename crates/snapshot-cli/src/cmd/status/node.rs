@@ -195,7 +195,6 @@ impl Node {
             return Ok(());
         }
 
-        let old = self.kept.remove(&epoch);
         let mut kept = Kept {
             record: derive(path, epoch, shards, out)?,
             stamp,
@@ -208,7 +207,8 @@ impl Node {
             return Err(Source::File(path.clone()).changed("it was replaced"));
         }
 
-        if let Some(old) = old {
+        // The old entry stays until here, so that a failed read loses no remembered claim.
+        if let Some(old) = self.kept.remove(&epoch) {
             let has_other_rows =
                 old.stamp != kept.stamp && old.record.content != kept.record.content;
             if has_other_rows {

@@ -270,6 +270,9 @@ pub(super) fn overdue(facts: &Facts) -> Option<String> {
         Some(chain) if chain.epoch.0.saturating_sub(ours.0) >= 2 => {
             Some(format!("the chain is in epoch {}", chain.epoch))
         }
+        None if facts.age > MAX_AGE && facts.epoch.is_none() => {
+            Some(format!("the restore was {} days ago", facts.age))
+        }
         None if facts.age > MAX_AGE => {
             Some(format!("its newest snapshot is {} days old", facts.age))
         }

@@ -93,7 +93,8 @@ pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
 /// Why a node that differs in `epoch` gets no repair, and how to find out which side is wrong.
 pub(super) fn no_winner(facts: &Facts, epoch: Epoch) -> String {
     let mut claims = facts.claims_about(epoch);
-    if !claims.any(|claim| claim.is_of_peer() && claim.is(Rows::Different)) {
+    // The reference cannot be outvoted, so the count among the peers may not be the cause.
+    if claims.any(|claim| claim.is_of_reference() && claim.is(Rows::Different)) {
         return "the lines of a reference are not votes, so either side may be wrong: ask for the \
                 other snapshot, and compare the two (docs/operations.md, \"Without peers\")"
             .to_owned();

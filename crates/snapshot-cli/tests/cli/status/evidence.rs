@@ -73,6 +73,35 @@ fn status_follows_the_majority_of_peers() {
 }
 
 #[test]
+fn status_remembers_a_claim_across_a_failed_read_of_its_own_snapshot() {
+    let node = Node::new();
+    node.write("reference", format!("11 {WRONG}"));
+    node.is("differs", "--reference reference");
+
+    node.write("db/blob_info_snapshots/snapshot_epoch_11.bin", "corrupt");
+    node.is("unchecked", "--reference reference");
+
+    node.has(11, "11.bin");
+    fs::remove_file(node.dir().join("reference")).expect("removed");
+    node.is("differs", "--reference reference");
+}
+
+#[test]
+fn status_names_the_reference_if_the_node_wins_among_its_peers() {
+    let node = Node::new();
+    for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
+        node.publish(file, peer);
+    }
+    node.write("reference", format!("11 {WRONG}"));
+
+    let report = node.is(
+        "differs",
+        "--peer b --peer c --peer liar --reference reference",
+    );
+    assert!(text(&report["advice"]).contains("not votes"), "{report}");
+}
+
+#[test]
 fn status_advises_only_an_available_proof_for_a_lost_disk() {
     let node = Node::new();
     node.publish("11.bin", "peer");
