@@ -60,8 +60,24 @@ pub(crate) fn is_unsupported(error: &Error) -> bool {
 
 /// Whether the store has no space left, or its quota is used up.
 pub(crate) fn is_full(error: &Error) -> bool {
-    let answer = answer(error).to_ascii_lowercase();
-    answer.starts_with("507") || answer.contains("quota") || answer.contains("cap exceeded")
+    says_full(&answer(error))
+}
+
+/// An answer may repeat the bucket's name, such as `quota-snapshots`. So only its code and the
+/// whole words of its message count.
+fn says_full(answer: &str) -> bool {
+    let code = element(answer, "Code").to_ascii_lowercase();
+    let message = if code.is_empty() {
+        answer.to_ascii_lowercase()
+    } else {
+        element(answer, "Message").to_ascii_lowercase()
+    };
+
+    let is_quota = |word: &str| word.trim_matches(['.', ',', ':', '"']) == "quota";
+    answer.starts_with("507")
+        || code.contains("quota")
+        || message.split_whitespace().any(is_quota)
+        || message.contains("cap exceeded")
 }
 
 /// The provider's own words if it answered, else the last cause. The library's other messages
@@ -127,4 +143,30 @@ fn last_cause(error: &Error) -> &(dyn StdError + 'static) {
 fn element<'a>(xml: &'a str, name: &str) -> &'a str {
     let (_, rest) = xml.split_once(&format!("<{name}>")).unwrap_or_default();
     rest.split('<').next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn forbidden(code: &str, message: &str) -> String {
+        format!(
+            "403 Forbidden: <Error><Code>{code}</Code><Message>{message}</Message>\
+             <BucketName>quota</BucketName></Error>"
+        )
+    }
+
+    #[test]
+    fn bucket_is_full_only_if_the_provider_says_so() {
+        assert!(says_full("507 Insufficient Storage"));
+        assert!(says_full("403 Forbidden: Storage quota exceeded."));
+        assert!(says_full(&forbidden("QuotaExceeded", "")));
+        assert!(says_full(&forbidden(
+            "AccessDenied",
+            "storage cap exceeded"
+        )));
+
+        let denied = "not authorized on arn:aws:s3:::quota-snapshots/catalog.json";
+        assert!(!says_full(&forbidden("AccessDenied", denied)));
+    }
 }
