@@ -141,6 +141,7 @@ fn section(file: &[u8], name: &str) -> BTreeMap<String, String> {
     let mut is_inside = false;
     // Empty outside a group, and like `s3.` inside.
     let mut group = String::new();
+    let mut indentation_of_group = 0;
 
     for line in String::from_utf8_lossy(file).lines() {
         if let Some(header) = line.trim().strip_prefix('[') {
@@ -156,14 +157,15 @@ fn section(file: &[u8], name: &str) -> BTreeMap<String, String> {
             continue;
         };
 
-        let is_indented = line.starts_with([' ', '\t']);
-        if !is_indented {
+        let indentation = line.len() - line.trim_start().len();
+        if indentation <= indentation_of_group {
             group.clear();
         }
         if !value.is_empty() {
             settings.insert(format!("{group}{key}"), value.to_owned());
         } else if group.is_empty() {
             group = format!("{key}.");
+            indentation_of_group = indentation;
         }
     }
     settings
@@ -198,5 +200,14 @@ mod tests {
         );
         assert_eq!(text("profile backup"), r#"{"region": "us-west-2"}"#);
         assert_eq!(text("none"), "{}");
+    }
+
+    #[test]
+    fn profile_group_ends_in_an_indented_section() {
+        let file = b"[default]\n  s3 =\n    endpoint_url = x\n  region = eu-west-1\n";
+        assert_eq!(
+            format!("{:?}", section(file, "default")),
+            r#"{"region": "eu-west-1", "s3.endpoint_url": "x"}"#
+        );
     }
 }
