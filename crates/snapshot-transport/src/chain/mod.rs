@@ -295,9 +295,10 @@ fn unquoted(text: &str) -> &str {
 }
 
 fn is_public_full_node(url: &Url) -> bool {
+    let is_same_host = |full_node: Url| full_node.host_str() == url.host_str();
     PUBLIC_NETWORKS
         .iter()
-        .any(|public| Url::parse(public.full_node).is_ok_and(|full_node| full_node == *url))
+        .any(|public| Url::parse(public.full_node).is_ok_and(is_same_host))
 }
 
 fn public(network: Network) -> Option<&'static PublicNetwork> {
@@ -401,4 +402,18 @@ fn package_of_key(package: &[u8]) -> Result<Option<ObjectId>, Failure> {
         }
     }
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn public_full_node_is_recognized_with_any_path() {
+        let with_path = Url::parse(PUBLIC_NETWORKS[0].full_node).and_then(|url| url.join("/v2"));
+        assert!(is_public_full_node(&with_path.expect("valid")));
+
+        let provider = Url::parse("https://sui.example.com/v2").expect("valid");
+        assert!(!is_public_full_node(&provider));
+    }
 }
