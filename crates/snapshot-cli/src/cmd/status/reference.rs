@@ -116,5 +116,7 @@ fn invalid_line(name: &str, quoted: Option<&str>, problem: Problem) -> CliError 
         None => "this line".to_owned(),
     };
     let problem = problem.text();
-    CliError::usage(format!("{name}: {subject} {problem}, or put # before it"))
+    CliError::usage(format!(
+        "{name}: {subject} {problem}, or put # and a space before it"
+    ))
 }

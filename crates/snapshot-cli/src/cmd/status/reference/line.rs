@@ -18,8 +18,9 @@
 //! ```text
 //! 11 BLOB_ID # any text      a comment
 //! 11 #N/A BLOB_ID            an empty cell; the value counts
+//! #N/A 11 BLOB_ID            an empty cell; an error has no lower case, and has `/`, `!` or `?`
 //! #Old 10 BLOB_ID            a comment, because the line is complete without its first word
-//! #N/A BLOB_ID               an error, because the first word may have replaced the epoch
+//! #NV BLOB_ID                invalid, because the first word may have replaced the epoch
 //! ```
 
 use std::ops::Range;
@@ -90,23 +91,28 @@ pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: boo
     let values = values(&words);
     let epoch = find_epoch(line, &words, epoch_column);
 
-    // `#Old 10 BLOB_ID` is a comment. In `#N/A BLOB_ID`, an error has replaced the epoch.
-    let lacks_only_epoch = !values.is_empty() && epoch == Err(Problem::NoEpochWithDigest);
-    let is_comment = first_word.starts_with('#') && !lacks_only_epoch;
+    let lacks_epoch = epoch == Err(Problem::NoEpochWithDigest);
+    let may_begin_with_error = !values.is_empty() && (is_cell_error(first_word) || lacks_epoch);
+    let is_comment = first_word.starts_with('#') && !may_begin_with_error;
     if is_comment {
         return Line::Ignored;
     }
 
-    if values.is_empty() {
-        return classify_without_values(line, &words, has_entries);
-    }
     if words.iter().any(|word| is_mistyped(word)) {
         return Line::Invalid(Problem::Mistyped);
+    }
+    if values.is_empty() {
+        return classify_without_values(line, &words, has_entries);
     }
     match epoch {
         Ok(epoch) => Line::Values(epoch, values),
         Err(problem) => Line::Invalid(problem),
     }
+}
+
+/// Whether `word` is certainly an error of a spreadsheet, such as `#N/A`, `#REF!` or `#NAME?`.
+fn is_cell_error(word: &str) -> bool {
+    word.starts_with('#') && word.contains(['/', '!', '?']) && word == word.to_uppercase()
 }
 
 /// A line without values must be a title or a heading, and must come before the first entry.
@@ -220,6 +226,10 @@ fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch
     if let Some(epoch) = epoch_of_log(line, words) {
         return Ok(epoch);
     }
+    // No other column may stand in for the epoch. A line in another layout has other text there.
+    if cell.is_some_and(|cell| cell.is_empty() || cell.starts_with('#')) {
+        return Err(Problem::NoEpochWithDigest);
+    }
 
     let first_value = words.iter().position(|word| parse_value(word).is_some());
     let (before_values, from_values) = words.split_at(first_value.unwrap_or(words.len()));
@@ -285,7 +295,9 @@ fn parse_epoch(word: &str) -> Option<Epoch> {
 fn is_field(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(start, _)| {
         let name = line[..start].trim_end_matches([' ', '"']);
-        name.ends_with('=') || name.ends_with("\":")
+        let has_name = name.ends_with('=') || name.ends_with("\":");
+        let is_whole_word = !line[start + word.len()..].starts_with(char::is_alphanumeric);
+        has_name && is_whole_word
     })
 }
 
@@ -352,6 +364,7 @@ mod tests {
             "11,b=@,# epoch=10 agreed",
             "11 @ replaced at epoch=12",
             "11 b=@ until epoch 12",
+            "11 b=@ size=1234 until epoch 12",
             "@ 11 same as before epoch 12",
         ] {
             assert_blob_id_of_epoch_11(line);
@@ -364,9 +377,26 @@ mod tests {
             ("node-b 11 @ replaced at epoch=12", Problem::SeveralNumbers),
             ("node 3 has @ in epoch 11", Problem::SeveralNumbers),
             ("11,,1799000000000001", Problem::NoEpochWithDigest),
+            ("11 @x", Problem::Mistyped),
         ] {
             let is_rejected = matches!(classified(line), Line::Invalid(it) if it == problem);
             assert!(is_rejected, "{line}");
+        }
+    }
+
+    #[test]
+    fn reference_neither_loses_nor_guesses_a_row_with_a_cell_error() {
+        assert_blob_id_of_epoch_11("#N/A,11,@");
+        assert_blob_id_of_epoch_11("#REF!;11;@");
+        assert!(matches!(classified("#Old 11 @"), Line::Ignored));
+
+        for epoch in ["", "#N/A"] {
+            let row = format!("node-b,7,{epoch},{}", "ab".repeat(32));
+            let line = classify(&row, Some(2), false);
+            assert!(
+                matches!(line, Line::Invalid(Problem::NoEpochWithDigest)),
+                "{row}"
+            );
         }
     }
 }
