@@ -79,7 +79,8 @@ impl Pipeline {
         }
     }
 
-    /// Skips the boundary at event `boundary` if a later event has changed the tables.
+    /// Skips the boundary at event `boundary` if the node has handled that event before. Later
+    /// events may have changed the tables since.
     fn skip_replay(boundary: u64, latest_handled: Option<u64>) -> Result<(), SkipReason> {
         if let Some(latest_handled) = latest_handled
             && latest_handled >= boundary
@@ -174,9 +175,12 @@ impl Pipeline {
             Self::skip_replay(job.boundary.event_index, latest_handled?)?;
             Ok(())
         });
-        if decision != Outcome::Taken {
+        // `stage` returns `Taken` for any work that has succeeded.
+        let may_proceed = decision == Outcome::Taken;
+        if !may_proceed {
             return decision;
         }
+
         let outcome = self.stage(&job.file, Stage::Checkpoint, || {
             match self.take_checkpoint(store, &job, claim) {
                 Err(error) if claim.is_abandoned() => {
@@ -188,7 +192,9 @@ impl Pipeline {
         });
         if outcome == Outcome::Taken {
             self.enqueue(Queue::Files, move |this| {
-                this.stage(&job.file, Stage::Serialize, || this.verify_checkpoint(&job));
+                this.stage(&job.file, Stage::Serialize, || {
+                    this.continue_after_checkpoint(&job)
+                });
             });
         }
         outcome
@@ -233,49 +239,50 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Verifies the new checkpoint in the background, and retires the older ones.
-    fn verify_checkpoint(self: &Arc<Self>, job: &BoundaryJob) -> Result<()> {
+    /// The background work after a capture: verifies the checkpoint, retires the older ones, and
+    /// runs the remaining steps.
+    ///
+    /// The caller reports a returned error as a failure to serialize. So a failure of the
+    /// checkpoint is reported here instead.
+    fn continue_after_checkpoint(self: &Arc<Self>, job: &BoundaryJob) -> Result<()> {
         self.artifacts.close_build_directory();
         let mut job = job.clone();
         let epoch = job.boundary.epoch;
-        let is_mode_snapshot = self.config.mode == Mode::Snapshot;
+        let owes_snapshot = self.config.mode == Mode::Snapshot;
 
-        // If a later boundary has come meanwhile, its job removes this checkpoint.
+        // If a later boundary has come meanwhile, its job removes this checkpoint. That is a
+        // failure only if a snapshot had to be written from it.
         if let Some(by) = self.locks.pinned()
             && by != epoch
         {
-            if is_mode_snapshot {
+            if owes_snapshot {
                 return Err(HookError::Overtaken { epoch, by });
             }
             return Ok(());
         }
 
-        match self.artifacts.existing_checkpoint(&job.boundary) {
+        let error = match self.artifacts.existing_checkpoint(&job.boundary) {
             Ok(Some(recorded)) => {
                 // A replayed boundary keeps the version of its checkpoint, as a restart does.
                 job.version = recorded;
                 let writing = lock(&self.writing);
                 self.retire(&[(ArtifactKind::Checkpoint, epoch)]);
                 drop(writing);
-                self.finish_checkpoint(&job)
+                return self.finish_checkpoint(&job);
             }
             // No checkpoint was taken if the snapshot exists. If it does not, `serialize` fails.
-            Ok(None) if is_mode_snapshot => self.finish_checkpoint(&job),
+            Ok(None) if owes_snapshot => return self.finish_checkpoint(&job),
             Ok(None) => {
                 let path = self.artifacts.path_of(checkpoint_name(epoch));
-                let error = HookError::io("find", &path)(io::ErrorKind::NotFound.into());
-                self.fail_checkpoint(&job, error);
-                Ok(())
+                HookError::io("find", &path)(io::ErrorKind::NotFound.into())
             }
-            Err(error) => {
-                self.fail_checkpoint(&job, error);
-                Ok(())
-            }
-        }
+            Err(error) => error,
+        };
+        self.fail_checkpoint(&job, error);
+        Ok(())
     }
 
-    /// Reports `error` as a failure of the checkpoint. If it were returned, the caller would
-    /// attribute it to serializing.
+    /// Reports `error` as a failure of the checkpoint.
     fn fail_checkpoint(self: &Arc<Self>, job: &BoundaryJob, error: HookError) {
         self.stage(&job.file, Stage::Checkpoint, || Err(error));
         self.retire_all_but_one_checkpoint(job.boundary.epoch);

@@ -59,8 +59,8 @@ pub(crate) fn runtime() -> io::Result<Runtime> {
 /// else. Without a choice, the first encrypted connection would fail.
 #[expect(
     deprecated,
-    reason = "ring lacks post-quantum algorithms, which keep secrets for decades; what is sent \
-        here is public"
+    reason = "ring lacks post-quantum algorithms, which keep secrets for decades; snapshots are \
+        public, and tokens can be revoked"
 )]
 pub(crate) fn provide_cryptography() {
     // An error says that the program has chosen a provider already.
@@ -130,12 +130,13 @@ pub(crate) fn client(options: ClientBuilder) -> reqwest::Result<Client> {
         }
     }
 
-    // Merging makes the library load the machine's certificates, which it must not try in these
-    // cases.
-    if is_too_large || lacks_authorities() {
-        options.tls_certs_only(certificates).build()
-    } else {
+    // When it merges, the library reads that file again without a limit, or else the machine's
+    // certificates. It fails if it finds none.
+    let library_may_load = !is_too_large && !lacks_authorities();
+    if library_may_load {
         options.tls_certs_merge(certificates).build()
+    } else {
+        options.tls_certs_only(certificates).build()
     }
 }
 

@@ -45,6 +45,7 @@ pub struct Pruned {
 ///
 /// - an epoch that has a [`PIN`];
 /// - a certified snapshot, until all its signers have signed a newer snapshot that is valid;
+/// - the newest snapshot that has a certificate, even if this release cannot read that certificate;
 /// - the newest snapshots down to the first valid one, which are verified before any is removed;
 /// - in format version 1, the newest snapshot that has a list of invalid blobs;
 /// - epochs that were published after the highest one, because the network may have been reset.
@@ -150,6 +151,7 @@ impl<'a> Plan<'a> {
             spared.add_unreadable(epoch, error)?;
         }
         let mut certified = spared.read_certificates(listing)?;
+        // An epoch that is out of order may be from another network, so it supersedes nothing.
         certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
 
         let candidates = dispensable(listing, catalog, &certified, keep);
@@ -523,9 +525,10 @@ fn kept_for_certificates(
         (Some(entry), Some(certificate)) => certificate.statement().blob_id() == entry.blob_id,
         _ => false,
     };
-    let can_be_fetched = |epoch: Epoch| {
-        let entry = catalog.get(epoch);
-        entry.is_none_or(|entry| listing.has_full_length(entry))
+    let can_be_fetched = |epoch: Epoch| match catalog.get(epoch) {
+        Some(entry) => listing.has_full_length(entry),
+        // Without an entry, no length is known that could show a truncated file.
+        None => true,
     };
 
     let newest_first = || epochs.iter().rev().copied();

@@ -250,6 +250,8 @@ impl Endpoints<'_> {
             .collect();
 
         // An empty list would select the public full node, and hide that every URL is invalid.
+        // Invalid URLs are the only possible cause: `trusted_chain` asks for `Hosts::Authenticated`
+        // only after it has found such a host.
         if usable.is_empty() {
             return self.urls.to_vec();
         }

@@ -284,9 +284,9 @@ fn assign_shared_stores(stores: &mut [Store], own: Option<&NodeId>) {
     }
 
     for store in stores {
-        // Host IDs do not tell nodes apart: a store that names two hosts may be one node that was
-        // renamed. Without one of those IDs, it would be separated from that node's other store,
-        // and the node would have two votes.
+        // The removal below is unsafe for keys of release 0.3, which name only a host. Hosts H1 and
+        // H2 may be one renamed node. If store X names both and store Y names H1, then removing H1
+        // from X would give that node two votes.
         let may_be_one_renamed_node = store.publishers.iter().any(NodeId::is_host_only);
         if may_be_one_renamed_node {
             continue;

@@ -33,6 +33,7 @@ pub enum OpenWarning {
         manifest: PathBuf,
         files: Vec<PathBuf>,
     },
+    /// Never returned: an unknown field is an error.
     #[error(
         "cannot check whether {manifest} was truncated: it has the unknown field {tag}, perhaps \
          from a RocksDB newer than 8.10"

@@ -123,6 +123,7 @@ fn has_bytes_after_torn_record(error: &WalError) -> bool {
     };
     match fault {
         Fault::Overwritten => true,
+        // For this fault, `offset` is the end of the record's last fragment.
         Fault::Unfinished { .. } => fs::metadata(path).is_ok_and(|log| log.len() > *offset),
         _ => false,
     }
@@ -207,13 +208,13 @@ fn verify_logs(
 ) -> Result<Examined, OpenError> {
     let manifest = rocksdb_logs::read_manifest(path)?;
     let mut tolerate = |error| tolerate(path, error, wal_recovery, warnings);
-    // A missing log is rejected before the long pass.
-    let missing_log = match rocksdb_logs::require_logs(path, &manifest) {
+    // A missing log, or one with an invalid name, is found before the long pass.
+    let listing_damage = match rocksdb_logs::require_logs(path, &manifest) {
         Ok(()) => None,
         Err(error) => Some(tolerate(error)?),
     };
 
-    let wal = match (Wal::list(path), missing_log) {
+    let wal = match (Wal::list(path), listing_damage) {
         (Ok(wal), _) => wal,
         // The tolerated fault is a log with an invalid name. RocksDB decides what to do with it.
         (Err(WalError::FileName { .. }), Some(damage)) => {
@@ -228,7 +229,7 @@ fn verify_logs(
     };
 
     let scan = scan_wal(&wal, &manifest, wanted, progress)?;
-    let damage = match (missing_log, scan.verified) {
+    let damage = match (listing_damage, scan.verified) {
         (Some(damage), _) => damage,
         (None, Err(error)) => tolerate(error)?,
         (None, Ok(summary)) if summary.uneven_ends > 0 => Damage::UNEVEN_END,

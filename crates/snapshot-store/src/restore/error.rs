@@ -238,7 +238,7 @@ impl From<OpenError> for Finding {
 }
 
 impl Finding {
-    /// Whether the snapshot is not the expected one. Other findings are about the target.
+    /// Whether the snapshot is not the expected one. Other findings are obstacles to this restore.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         matches!(self, Self::Unexpected { .. })

@@ -92,7 +92,7 @@ impl Destination {
         let length = source.length().unwrap_or_default();
 
         preflight.check_header(&source, &target.options);
-        preflight.check_size(0, length);
+        preflight.add_space_for(length);
         preflight.check_work(&target.options, length);
         // Without the state that a restore writes, the database cannot have these tables already.
         if target.restored_at(preflight.resume).is_none() {
@@ -164,7 +164,7 @@ impl Plan {
 
         if blobs.is_complete() {
             let size = marks_size(Framing::Counted, blobs.blobs().len() as u64);
-            self.run.preflight.check_size(0, size);
+            self.run.preflight.add_space_for(size);
             self.run.lacks_marks = false;
         }
 
@@ -216,7 +216,7 @@ impl Plan {
         })?;
 
         // A compressed file or a stream has more bytes than its length shows.
-        run.preflight.check_size(length, snapshot.size);
+        run.preflight.correct_space(length, snapshot.size);
         run.decide(snapshot, counts, progress)
     }
 

@@ -156,9 +156,14 @@ impl Preflight {
         }
     }
 
+    /// Adds the space for `size` more bytes of rows to what is needed, and checks the free space.
+    pub(super) fn add_space_for(&mut self, size: u64) {
+        self.correct_space(0, size);
+    }
+
     /// Checks the free space again if `actual` bytes of rows are restored, and only `estimated`
     /// bytes were known before.
-    pub(super) fn check_size(&mut self, estimated: u64, actual: u64) {
+    pub(super) fn correct_space(&mut self, estimated: u64, actual: u64) {
         let more = needed_space(actual).saturating_sub(needed_space(estimated));
         if more > 0 {
             self.needed += more;

@@ -264,8 +264,8 @@ fn finish_without_switch(verified: &Verified) -> Result<(), RestoreError> {
     }
 
     // The caller did not ask to change an existing database. But this may be the rerun of the
-    // restore that created the database, and was killed before its last step. Completing that step
-    // only repeats, in a safer place, what the database says already.
+    // restore that created it, and that was killed before it wrote the file `MARKS_MISSING-*`. That
+    // file only repeats what the restore record says, so writing it changes no fact.
     let snapshot_lacks_marks = verified.run.lacks_marks;
     if snapshot_lacks_marks && database_lacks_marks(&target.path) {
         verified.note_missing_marks()?;

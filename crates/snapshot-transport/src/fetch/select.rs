@@ -37,7 +37,7 @@ pub(super) struct Candidate {
     signed: Option<Signed>,
     /// The size that the certificate states, or else a catalog.
     pub(super) size: Option<u64>,
-    /// The names of its files at each source, none for a source that does not have it.
+    /// The names to try at each source; `None` for a source that is not worth asking.
     places: Vec<Option<Files>>,
 }
 
@@ -47,6 +47,9 @@ struct Signed {
     weight: u16,
     framing: Framing,
 }
+
+/// An aggregator finds a blob by its ID, so the epoch in the names of its files does not matter.
+const ANY_EPOCH: Epoch = Epoch(0);
 
 /// An acceptable epoch, and the committee whose signatures prove its snapshot, if one was given.
 type Choice<'a> = (Epoch, Option<&'a Committee>);
@@ -94,6 +97,7 @@ impl Mirrors<'_> {
 
         let mut places = self.places_by_catalogs(&entries);
         if places.iter().all(Option::is_none) {
+            // No epoch is known, so no store can be asked. But a source may be an aggregator.
             places = self.aggregators(blob_id, |_| true).await;
         }
         if places.iter().all(Option::is_none) {
@@ -132,15 +136,17 @@ impl Mirrors<'_> {
         let newest = entries.iter().flatten().map(|entry| entry.epoch).max();
         let likely_epoch = self.options.epoch.or(newest);
 
-        let place = |(index, entry): (usize, &Option<&CatalogEntry>)| {
-            if let Some(epoch) = entry.map(|entry| entry.epoch).or(likely_epoch) {
-                return Some(Files::of(epoch));
-            }
-            // An aggregator finds a blob by its ID, so the epoch does not matter.
+        let mut places = Vec::new();
+        for (index, entry) in entries.iter().enumerate() {
+            let epoch = entry.map(|entry| entry.epoch).or(likely_epoch);
             let is_aggregator = self.get(index).is_some_and(Remote::has_only_blobs);
-            is_aggregator.then(|| Files::of(Epoch(0)))
-        };
-        entries.iter().enumerate().map(place).collect()
+            places.push(match epoch {
+                Some(epoch) => Some(Files::of(epoch)),
+                None if is_aggregator => Some(Files::of(ANY_EPOCH)),
+                None => None,
+            });
+        }
+        places
     }
 
     /// Finds where sources have the blob that the chain has certified for `epoch`.
@@ -171,7 +177,7 @@ impl Mirrors<'_> {
     ) -> Vec<Option<Files>> {
         let files = Files {
             snapshot: blob_name(blob_id),
-            ..Files::of(Epoch(0))
+            ..Files::of(ANY_EPOCH)
         };
         let ask = async |index, remote: &Remote| {
             if !is_asked(remote) {

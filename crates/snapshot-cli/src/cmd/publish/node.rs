@@ -35,6 +35,7 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     let db = chain.config()?.expect("it is given").storage_path()?;
     for location in &args.to {
         if let Location::Directory(store) = location {
+            // The store is both the path that the error names, and the directory that is checked.
             require_outside(store, store, "--to")?;
         }
     }
@@ -109,11 +110,7 @@ impl<'a> Node<'a> {
             return Ok(Published::default());
         }
 
-        let mut publication = self.read(holdings, file, holdings.key(&catalog), out)?;
-        // A list that others have signed is not this node's to replace.
-        let may_replace_list = needs_list_replaced(holdings, &catalog, &publication)
-            && !has_list_certificate(location, file.epoch, out)?;
-        publication.may_replace |= may_replace_list;
+        let publication = self.read(holdings, file, holdings.key(&catalog), out)?;
         if copy == StoredCopy::Corrupt {
             out.warn(format_args!(
                 "{}: the snapshot of epoch {} is corrupt, and is sent again; check the disk",
@@ -125,8 +122,12 @@ impl<'a> Node<'a> {
             // The store still has the entry, which would look like a conflict.
             return Ok(publication.all_files());
         }
-        if may_replace_list && has_other_list(&catalog, &publication) {
-            return replace_list(publication, location, out);
+
+        // A list that others have signed is not this node's to replace.
+        if may_have_former_list(holdings, &catalog, &publication)
+            && !has_list_certificate(location, file.epoch, out)?
+        {
+            return send_over_former_list(publication, &catalog, location, out);
         }
         publication.send(location, out)
     }
@@ -186,7 +187,7 @@ impl<'a> Node<'a> {
 
 /// Whether `catalog` has the right snapshot, with a list that may come from the node's former
 /// tables.
-fn needs_list_replaced(holdings: &Holdings, catalog: &Catalog, new: &Publication<'_>) -> bool {
+fn may_have_former_list(holdings: &Holdings, catalog: &Catalog, new: &Publication<'_>) -> bool {
     let listed = catalog.get(new.epoch());
     let has_same_snapshot = listed.is_some_and(|entry| entry.blob_id == new.metadata.blob_id());
     // A certified snapshot is not withdrawn after a restore, and neither is the list next to it.
@@ -194,20 +195,25 @@ fn needs_list_replaced(holdings: &Holdings, catalog: &Catalog, new: &Publication
     has_same_snapshot && holdings.may_be_from_former_tables(catalog, new.epoch())
 }
 
-/// Whether `catalog` has a list for the snapshot's epoch that is not the node's present one.
-fn has_other_list(catalog: &Catalog, new: &Publication<'_>) -> bool {
-    let listed = catalog.invalid_blobs(new.epoch());
-    let present = new.list.as_ref().map(|present| present.list.digest());
-    !new.summary.version.has_marks() && listed.is_some() && listed != present
-}
-
-/// Sends the node's list first, and its origin only if that has succeeded. With the origin, later
-/// runs would take the former list for the node's present one.
-fn replace_list(
+/// Sends `publication` to a store whose `catalog` may have a list of the node's former tables.
+fn send_over_former_list(
     mut publication: Publication<'_>,
+    catalog: &Catalog,
     location: &Location,
     out: &mut Output,
 ) -> Result<Published> {
+    publication.may_replace = true;
+
+    let needs_list = !publication.summary.version.has_marks();
+    let listed = catalog.invalid_blobs(publication.epoch());
+    let present = publication.list.as_ref().map(|it| it.list.digest());
+    let has_wrong_list = needs_list && listed.is_some() && listed != present;
+    if !has_wrong_list {
+        return publication.send(location, out);
+    }
+
+    // Once the catalog has the origin, later runs take its list for the node's present one. So the
+    // origin is sent only after the list has been replaced.
     let origin = publication.origin.take();
     let published = publication.send(location, out)?;
 

@@ -5,6 +5,9 @@
 //! restore that produced the node's tables ([`NodeId`]). So a repair changes the key, and what the
 //! catalog has under the *former* key came from tables that may have been wrong.
 //!
+//! A key names the node by its configuration, and also by *host IDs*, which are hashes of the hosts
+//! that it has run on. A key of release 0.3 has only a host ID.
+//!
 //! An example, in which node A is repaired in epoch 12:
 //!
 //! ```text
@@ -132,8 +135,8 @@ impl Holdings {
 
     /// The node's present key in `catalog`.
     pub(super) fn key(&self, catalog: &Catalog) -> String {
-        // A late copy of the store may know the node only by the ID of an earlier host, so the new
-        // key carries that ID on. There is normally one former key, because `adopt` leaves one.
+        // A mirror that lags may still show the former key. Peers count the mirror and this store
+        // as one node only if their keys share an ID, so the new key keeps the oldest host ID.
         match self.own_publishers(catalog).first() {
             Some(former) => self.id.clone().with_oldest_host_of(&former.id).to_string(),
             None => self.id.to_string(),

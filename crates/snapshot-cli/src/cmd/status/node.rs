@@ -96,6 +96,7 @@ impl Node {
     /// and their age to `facts`.
     pub(super) fn open(args: &StatusArgs, db: PathBuf, facts: &mut Facts) -> Result<Self> {
         let dir = args.snapshot_dir()?;
+        // The watch script of release 0.1 knew nothing of restores, and compared every file.
         let mut restored = None;
         if !args.as_watch && db.join("CURRENT").exists() {
             restored = restore_record(&db).map_err(|error| {
@@ -124,6 +125,8 @@ impl Node {
 
         facts.epoch = node.newest_epoch();
         facts.age = node.age_in_days();
+        // A node may have been restored from an older snapshot. It owes no snapshot of its own
+        // before the first boundary after the restore, so the chain's epoch at that time counts.
         facts.restored =
             restored.map(|record| record.epoch.max(record.chain_epoch.unwrap_or(record.epoch)));
         Ok(node)
