@@ -121,15 +121,13 @@ fn range_options(table: AnyTable, prefix: Prefix) -> String {
 /// for the second. After `a.json` come `a.2.json` and `a.3.json`; after `a.2.json` comes
 /// `a.3.json`.
 fn next_file_name(inputs: &[InputReport], index: usize, compare_number: usize) -> String {
-    let name = file_name(&inputs[index].path);
-    let (stem, number) = stem_and_number(name);
+    let stem_and_number_of = |index: usize| stem_and_number(file_name(&inputs[index].path));
+    let (stem, number) = stem_and_number_of(index);
+    let is_taken = (0..index).any(|earlier| stem_and_number_of(earlier) == (stem, number));
     let number = number.saturating_add(compare_number);
 
-    // Inputs in different directories can have the same file name; their fingerprints must not
-    // overwrite each other.
-    let is_taken = inputs[..index]
-        .iter()
-        .any(|earlier| file_name(&earlier.path) == name);
+    // The fingerprints of `a.json` and `a.bin`, or of `x/a.json` and `y/a.json`, must not overwrite
+    // each other.
     if is_taken {
         return format!("{stem}-{}.{number}.json", index + 1);
     }

@@ -247,6 +247,14 @@ fn compare_suggests_commands_that_lead_to_a_mark() {
     };
     take(&format!("fingerprint {DB} --format-version 2 > a.json"));
     take("fingerprint later.bin > b.json");
+    fs::copy(dir.path().join("later.bin"), dir.path().join("a.bin")).expect("copied");
+    prints(
+        &dir,
+        "compare a.json a.bin",
+        1,
+        &["compare a.2.json a-2.2.json"],
+    );
+
     let id = marks[2].blob_id;
     let text = prints(
         &dir,
