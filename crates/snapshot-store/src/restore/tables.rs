@@ -186,6 +186,7 @@ impl Built {
         };
 
         // Also without work: an earlier run may have been killed between its switch and this step.
+        // The tables are complete then, even if `approve` has found violations in them.
         legacy::remove_markers(&target.path)?;
         Ok(report)
     }
