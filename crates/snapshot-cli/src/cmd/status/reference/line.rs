@@ -34,10 +34,10 @@ use crate::decimal;
 const PUNCTUATION: &str = ",;:|\"'=()[]{}<>`";
 /// The characters that separate the columns of a table.
 const COLUMN_SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
-/// The words that name the epoch, best first. Walrus's log uses the first one.
+/// The words that name the epoch. Walrus's log uses the first one.
 const EPOCH_LABELS: [&str; 2] = ["walrus.epoch", "epoch"];
 /// The ends of the names of fields whose values only look like a digest or a blob ID.
-const OTHER_IDS: [&str; 2] = ["object_id", "tx_digest"];
+const OTHER_IDS: [&str; 3] = ["object_id", "tx_digest", "TransactionDigest"];
 /// The years 2020 to 2049, in microseconds since 1970.
 const TIMES: Range<u64> = 1_577_836_800_000_000..2_524_608_000_000_000;
 
@@ -74,8 +74,8 @@ impl Problem {
             }
             Self::Mistyped => "has an invalid digest or blob ID: copy it again",
             Self::SeveralNumbers => {
-                "has several numbers that could be the epoch: add the heading `epoch` above its \
-                 column"
+                "has several numbers that could be the epoch: remove the others, add the heading \
+                 `epoch` above its column"
             }
         }
     }
@@ -223,62 +223,78 @@ fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch
     if let Some(epoch) = cell.and_then(parse_epoch) {
         return Ok(epoch);
     }
-    if let Some(epoch) = epoch_of_log(line, words) {
-        return Ok(epoch);
-    }
     // No other column may stand in for the epoch. A line in another layout has other text there.
     if cell.is_some_and(|cell| cell.is_empty() || cell.starts_with('#')) {
         return Err(Problem::NoEpochWithDigest);
     }
 
     let first_value = words.iter().position(|word| parse_value(word).is_some());
-    let (before_values, from_values) = words.split_at(first_value.unwrap_or(words.len()));
-    let labeled = labeled_epoch(words);
-    if let Some(epoch) = epoch_before_values(before_values, labeled)? {
+    let (mut before, from_values) = words.split_at(first_value.unwrap_or(words.len()));
+    let has_named_value = from_values
+        .first()
+        .is_some_and(|value| is_field(line, value));
+    // In `11 blob_id=BLOB_ID`, the name belongs to the value.
+    if has_named_value
+        && let [rest @ .., name] = before
+        && parse_epoch(name).is_none()
+    {
+        before = rest;
+    }
+    if let Some(epoch) = epoch_in_usual_place(line, before) {
         return Ok(epoch);
     }
-    epoch_after_values(from_values, labeled).ok_or(Problem::NoEpochWithDigest)
-}
 
-/// The epoch of a line such as `rows=318 blob_id=BLOB_ID epoch=11`. Both the value and the epoch
-/// must be fields, because `11 BLOB_ID replaced at epoch=12` is no log.
-fn epoch_of_log(line: &str, words: &[&str]) -> Option<Epoch> {
-    let value = words.iter().find(|word| parse_value(word).is_some())?;
-    let epoch = labeled_epoch(words)?;
-    let is_log = is_field(line, value) && is_field(line, &epoch.0.to_string());
-    is_log.then_some(epoch)
-}
-
-/// The epoch of a line that has these `words` before its values; `None` if they have no number.
-fn epoch_before_values(words: &[&str], labeled: Option<Epoch>) -> Result<Option<Epoch>, Problem> {
-    let numbers: Vec<Epoch> = words.iter().filter_map(|word| parse_epoch(word)).collect();
-    let begins_with_number = words
-        .first()
-        .is_some_and(|word| parse_epoch(word).is_some());
-
-    match (&numbers[..], labeled) {
-        ([], _) => Ok(None),
-        // `node-b 11 BLOB_ID`
-        ([only], None) => Ok(Some(*only)),
-        // `11 BLOB_ID until epoch 12` is the usual form with a remark.
-        ([only], Some(_)) if begins_with_number => Ok(Some(*only)),
-        // `node 3 has BLOB_ID in epoch 11` looks like `node-b 11 BLOB_ID until epoch 12`.
+    let numbers: Vec<Epoch> = before.iter().filter_map(|word| parse_epoch(word)).collect();
+    match (&numbers[..], labeled_epoch(words)) {
+        // `BLOB_ID 11`
+        ([], labeled) => epoch_after_values(from_values, labeled),
+        // `rows=318 blob_id=BLOB_ID epoch=11`, from a log
+        (_, Some(labeled)) if has_named_value => Ok(labeled),
+        // `node 3 has BLOB_ID in epoch 11` looks like `in 11 we had BLOB_ID, until epoch 12`.
         ([only], Some(labeled)) if *only != labeled => Err(Problem::SeveralNumbers),
-        // `09:00:01 epoch 11: BLOB_ID`
-        (_, Some(labeled)) => Ok(Some(labeled)),
+        // `09:00:01 BLOB_ID epoch 11`
+        (_, Some(labeled)) => Ok(labeled),
+        // `node-b,11,agreed,BLOB_ID`
+        ([only], None) => Ok(*only),
         // `3 11 BLOB_ID`
         (_, None) => Err(Problem::SeveralNumbers),
     }
 }
 
-/// The epoch in `words`, which begin with a value: the number that directly follows the values, the
-/// `labeled` one, any other number, or the epoch in a file name.
-fn epoch_after_values(words: &[&str], labeled: Option<Epoch>) -> Option<Epoch> {
-    let next_word = words.iter().find(|word| parse_value(word).is_none())?;
-    parse_epoch(next_word)
-        .or(labeled)
+/// The epoch, if the words `before` the values leave no doubt. It then wins over any other epoch
+/// that the line mentions, as in `11 BLOB_ID until epoch 12`.
+fn epoch_in_usual_place(line: &str, before: &[&str]) -> Option<Epoch> {
+    // `... epoch 11 BLOB_ID`
+    if let [.., label, number] = before
+        && let Some(epoch) = labeled_epoch(&[label, number])
+    {
+        return Some(epoch);
+    }
+
+    // `11 node-b BLOB_ID` or `node-b 11 BLOB_ID`, but not `rows=318 BLOB_ID`
+    let numbers = before.iter().filter_map(|word| parse_epoch(word));
+    if numbers.count() != 1 {
+        return None;
+    }
+    [before.first()?, before.last()?]
+        .into_iter()
+        .filter(|word| !is_field(line, word))
+        .find_map(|word| parse_epoch(word))
+}
+
+/// The epoch in `words`, which begin with a value.
+fn epoch_after_values(words: &[&str], labeled: Option<Epoch>) -> Result<Epoch, Problem> {
+    let next_word = words.iter().find(|word| parse_value(word).is_none());
+    let adjacent = next_word.and_then(|word| parse_epoch(word));
+
+    // `BLOB_ID, 318 rows, epoch 11` looks like `BLOB_ID 11, unlike epoch 10`.
+    if adjacent.is_some() && labeled.is_some() && adjacent != labeled {
+        return Err(Problem::SeveralNumbers);
+    }
+    labeled
         .or_else(|| words.iter().find_map(|word| parse_epoch(word)))
         .or_else(|| epoch_in_path(words.last()?))
+        .ok_or(Problem::NoEpochWithDigest)
 }
 
 fn parse_epoch(word: &str) -> Option<Epoch> {
@@ -291,24 +307,21 @@ fn parse_epoch(word: &str) -> Option<Epoch> {
     digits.parse().ok().map(Epoch)
 }
 
-/// Whether `word` is the value of a named field, as in `name=word` or `"name": "word"`.
+/// Whether `word`, a slice of `line`, is the value of a named field, as in `name=word` or
+/// `"name": "word"`.
 fn is_field(line: &str, word: &str) -> bool {
-    line.match_indices(word).any(|(start, _)| {
-        let name = line[..start].trim_end_matches([' ', '"']);
-        let has_name = name.ends_with('=') || name.ends_with("\":");
-        let is_whole_word = !line[start + word.len()..].starts_with(char::is_alphanumeric);
-        has_name && is_whole_word
-    })
+    let start = word.as_ptr().addr() - line.as_ptr().addr();
+    let name = line[..start].trim_end_matches([' ', '"']);
+    name.ends_with('=') || name.ends_with("\":")
 }
 
-/// The number after one of the [`EPOCH_LABELS`].
+/// The first number that follows one of the [`EPOCH_LABELS`].
 fn labeled_epoch(words: &[&str]) -> Option<Epoch> {
-    EPOCH_LABELS.iter().find_map(|label| {
-        let labeled = words
-            .windows(2)
-            .filter(|pair| pair[0].eq_ignore_ascii_case(label));
-        labeled.filter_map(|pair| parse_epoch(pair[1])).next()
-    })
+    let is_label = |word: &str| EPOCH_LABELS.iter().any(|it| word.eq_ignore_ascii_case(it));
+    words
+        .windows(2)
+        .filter(|pair| is_label(pair[0]))
+        .find_map(|pair| parse_epoch(pair[1]))
 }
 
 /// `blob-id` prints the epoch only as a part of the path.
@@ -342,6 +355,8 @@ mod tests {
             "INFO rows=318 blob_id=@ walrus.epoch=11",
             "2026-12-26T09:00:01Z INFO blob_id=@ epoch=11",
             "INFO change{epoch=12}: encoded walrus.epoch=11 walrus.blob_id=@",
+            "INFO event{walrus.epoch=10}: encoded walrus.epoch=11 walrus.blob_id=@",
+            "tx=Some(TransactionDigest(ieAGkWat6FptnDaRqMFLnov712trAgWYHFNoBFPjp7A)) epoch=11 b=@",
             "new epoch began rows=318 blob_id=@ epoch=11",
             r#"rows=318 blob_id=@ epoch="11""#,
             "rows=318,blob_id=@,epoch=11",
@@ -365,7 +380,12 @@ mod tests {
             "11 @ replaced at epoch=12",
             "11 b=@ until epoch 12",
             "11 b=@ size=1234 until epoch 12",
-            "@ 11 same as before epoch 12",
+            "11 blob_id=@ (epoch=10 agreed)",
+            "11,node-b,b=@,since epoch=10",
+            "node-b,11,@,restored in epoch 5",
+            "- 11 @ until epoch 12",
+            "epoch 11: @ (the log had walrus.epoch=10)",
+            "epoch 10 was fine, here is epoch=11 blob_id=@",
         ] {
             assert_blob_id_of_epoch_11(line);
         }
@@ -374,7 +394,8 @@ mod tests {
     #[test]
     fn reference_rejects_a_line_that_it_would_have_to_guess() {
         for (line, problem) in [
-            ("node-b 11 @ replaced at epoch=12", Problem::SeveralNumbers),
+            ("@ 11 same as before epoch 12", Problem::SeveralNumbers),
+            ("@, 318 rows, epoch 11", Problem::SeveralNumbers),
             ("node 3 has @ in epoch 11", Problem::SeveralNumbers),
             ("11,,1799000000000001", Problem::NoEpochWithDigest),
             ("11 @x", Problem::Mistyped),
