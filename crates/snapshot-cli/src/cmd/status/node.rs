@@ -67,11 +67,17 @@ impl Kept {
         // What others have said does not depend on the node's file.
         self.claims = old.claims;
 
-        // The same file is read again if a source uses another number of shards.
-        if old.stamp == self.stamp {
+        // The same bytes are read again if a source uses another number of shards, or if only the
+        // file's metadata has changed, as after `chown`.
+        let has_same_bytes =
+            old.record.content == self.record.content && old.record.digests == self.record.digests;
+        if old.stamp == self.stamp || has_same_bytes {
             self.record.blob_ids.extend(old.record.blob_ids);
             self.record.is_comparable = old.record.is_comparable;
             self.record.diffs = old.record.diffs;
+        }
+        // The marks are not in the file, so equal bytes say nothing about them.
+        if old.stamp == self.stamp {
             self.marks = old.marks;
         }
     }

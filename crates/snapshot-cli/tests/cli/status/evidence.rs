@@ -87,6 +87,20 @@ fn status_remembers_a_claim_across_a_failed_read_of_its_own_snapshot() {
 }
 
 #[test]
+fn status_remembers_a_peer_if_its_own_snapshot_is_written_again() {
+    let node = Node::new();
+    node.publish("wrong.bin", "b");
+    node.is("differs", "--peer b");
+
+    node.write("db/blob_info_snapshots/snapshot_epoch_11.bin", "corrupt");
+    node.is("unchecked", "--peer b");
+
+    node.has(11, "11.bin");
+    fs::rename(node.dir().join("b"), node.dir().join("away")).expect("renamed");
+    node.is("differs", "--peer b");
+}
+
+#[test]
 fn status_names_the_reference_if_the_node_wins_among_its_peers() {
     let node = Node::new();
     for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
