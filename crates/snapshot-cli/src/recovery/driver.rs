@@ -13,8 +13,8 @@ use std::mem;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use snapshot_file::{Progress, filesystem};
-use snapshot_format::{ContentDigest, FormatVersion, Versioned};
+use snapshot_file::{Progress, SnapshotSummary, filesystem};
+use snapshot_format::{FormatVersion, Versioned};
 use snapshot_store::restore::{
     self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, Source, Tables,
 };
@@ -58,8 +58,6 @@ struct Recovery<'a> {
     /// When the current stage began.
     start: Instant,
     marks: Marks,
-    /// The content digest of the snapshot, once it is verified.
-    content: Option<ContentDigest>,
     outcome: Outcome,
 }
 
@@ -88,7 +86,6 @@ impl<'a> Recovery<'a> {
             reporter,
             start: Instant::now(),
             marks: Marks::default(),
-            content: None,
             outcome,
         }
     }
@@ -123,21 +120,22 @@ impl<'a> Recovery<'a> {
             return Err(blob.source.changed("it was written to"));
         }
 
-        let header = tables.snapshot_versioned().header;
+        let snapshot = tables.snapshot_versioned().base;
         self.install(tables)?;
 
         // No other node can resume from a snapshot without an event cursor.
-        let has_cursor = header.event_cursor().event_id.is_some();
-        match files {
-            [file] if has_cursor && is_regular_file(file) => self.keep(&Restored::File(file)),
-            _ => self.keep(&Restored::NotKept),
-        }
+        let has_cursor = snapshot.header.event_cursor().event_id.is_some();
+        let restored = match files {
+            [file] if has_cursor && is_regular_file(file) => Restored::File(file),
+            _ => Restored::NotKept,
+        };
+        self.keep(&snapshot, &restored);
         Ok(())
     }
 
     /// Keeps the snapshot for `publish --config`, if the database was restored from it.
-    fn keep(&self, restored: &Restored<'_>) {
-        if self.has_violations() {
+    fn keep(&self, snapshot: &SnapshotSummary, restored: &Restored<'_>) {
+        if self.has_violations() || keep::has_other_file(self.request.db, snapshot) {
             return;
         }
 
@@ -145,7 +143,7 @@ impl<'a> Recovery<'a> {
         // just before this step. Otherwise the node's directory is left alone.
         let may_change_directory =
             self.outcome.action == restore::Action::Create || self.request.options.replace_tables;
-        let is_unfinished = keep::is_missing(self.request.db, self.content);
+        let is_unfinished = keep::is_missing(self.request.db, snapshot);
         if may_change_directory || is_unfinished {
             keep::keep(self.request.db, restored, self.reporter);
         }
@@ -211,9 +209,9 @@ impl<'a> Recovery<'a> {
         self.outcome.seconds.build = self.lap();
 
         let installed = tables.and_then(|tables| {
-            let digest = tables.snapshot_versioned().digest;
+            let snapshot = tables.snapshot_versioned().base;
             self.install(tables)?;
-            self.keep(&download.as_restored(digest));
+            self.keep(&snapshot, &download.as_restored(snapshot.digest));
             Ok(())
         });
         download.clean_up(installed.as_ref().err(), reporter);
@@ -325,7 +323,6 @@ impl<'a> Recovery<'a> {
     /// to them.
     fn install(&mut self, tables: Tables) -> Result<()> {
         let snapshot = *tables.snapshot_versioned();
-        self.content = snapshot.content;
 
         // The database is still untouched. A rejection must come before the switch below.
         let report = snapshot.map(|_| tables.report());

@@ -7,10 +7,9 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
-use snapshot_file::RestoreRecord;
 use snapshot_file::filesystem::{self, Owner};
 use snapshot_file::publish::{AtomicFile, Replace};
-use snapshot_format::ContentDigest;
+use snapshot_file::{RestoreRecord, SnapshotSummary};
 
 use super::Reporter;
 use crate::error::Cause;
@@ -47,13 +46,24 @@ pub(super) fn keep(db: &Path, restored: &Restored<'_>, reporter: Reporter<'_>) {
     }
 }
 
-/// Whether `db` was restored from the snapshot with this `content`, by a run that ended before it
-/// had kept that snapshot.
-pub(super) fn is_missing(db: &Path, content: Option<ContentDigest>) -> bool {
-    let Ok(Some(record)) = RestoreRecord::read(db) else {
-        return false;
-    };
-    content == Some(record.content) && !restored_snapshot(db).exists()
+/// Whether `db` was restored from the rows of `snapshot`, by a run that ended before it had kept
+/// its file.
+pub(super) fn is_missing(db: &Path, snapshot: &SnapshotSummary) -> bool {
+    record_of(db, snapshot).is_some() && !restored_snapshot(db).exists()
+}
+
+/// Whether `db` was restored from the same rows in another file, which is kept. That file may be
+/// published already, and its replacement would conflict with it.
+pub(super) fn has_other_file(db: &Path, snapshot: &SnapshotSummary) -> bool {
+    let recorded_digest = record_of(db, snapshot).and_then(|record| record.digest);
+    let is_other_file = recorded_digest.is_some_and(|digest| digest != snapshot.digest);
+    is_other_file && restored_snapshot(db).exists()
+}
+
+/// The record of the restore of `db`, if that installed the rows of `snapshot`.
+fn record_of(db: &Path, snapshot: &SnapshotSummary) -> Option<RestoreRecord> {
+    let record = RestoreRecord::read(db).ok()??;
+    (snapshot.content == Some(record.content)).then_some(record)
 }
 
 fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {

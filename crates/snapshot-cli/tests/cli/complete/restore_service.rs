@@ -187,6 +187,25 @@ fn bootstrap_keeps_a_leftover_download_only_if_it_is_the_restored_file() {
     }
 }
 
+#[test]
+fn restore_that_changes_nothing_leaves_the_kept_snapshot() {
+    let dir = with_snapshot();
+    let read = |name: &str| fs::read(dir.path().join(name)).expect("read");
+    let convert = format!(
+        "convert s.bin --framing sealed -o sealed.bin {}",
+        cursor().join(" ")
+    );
+    command(dir.path(), &convert).exits(0);
+    command(dir.path(), "restore sealed.bin --db db").exits(0);
+
+    let outcome = command(dir.path(), "restore s.bin --db db --replace-tables").exits(0);
+    assert!(
+        outcome.text().contains("nothing was changed"),
+        "{outcome:?}"
+    );
+    assert!(read("db/blob_info_snapshots/RESTORED_SNAPSHOT") == read("sealed.bin"));
+}
+
 /// Only root can give a directory to another user. For other users, the command must not give the
 /// advice.
 #[test]
