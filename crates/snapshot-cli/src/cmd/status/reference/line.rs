@@ -224,7 +224,7 @@ fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch
         return Ok(epoch);
     }
     // No other column may stand in for the epoch. A line in another layout has other text there.
-    if cell.is_some_and(|cell| cell.is_empty() || cell.starts_with('#')) {
+    if cell.is_some_and(|cell| cell.is_empty() || is_cell_error(cell)) {
         return Err(Problem::NoEpochWithDigest);
     }
 
@@ -410,6 +410,9 @@ mod tests {
         assert_blob_id_of_epoch_11("#N/A,11,@");
         assert_blob_id_of_epoch_11("#REF!;11;@");
         assert!(matches!(classified("#Old 11 @"), Line::Ignored));
+
+        let comment = format!("#Old 10 {}", "ab".repeat(32));
+        assert!(matches!(classify(&comment, Some(0), false), Line::Ignored));
 
         for epoch in ["", "#N/A"] {
             let row = format!("node-b,7,{epoch},{}", "ab".repeat(32));
