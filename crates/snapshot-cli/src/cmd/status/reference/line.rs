@@ -12,14 +12,14 @@
 //! ```
 //!
 //! `#` starts a comment, but a spreadsheet also writes errors such as `#N/A` into cells, in the
-//! user's language. A value after such an error must not be lost. So `#` directly before a capital
-//! letter is treated with care:
+//! user's language. A value after such an error must not be lost. So `#` directly before a word in
+//! capital letters is treated with care:
 //!
 //! ```text
-//! 11 BLOB_ID # any text      a comment
-//! 11 #N/A BLOB_ID            an empty cell; the value counts
-//! #N/A 11 BLOB_ID            an empty cell; an error has no lower case, and has `/`, `!` or `?`
-//! #Old 10 BLOB_ID            a comment, because the line is complete without its first word
+//! 11 BLOB_ID #Any text       a comment
+//! 11 #NV BLOB_ID             an empty cell; the value counts
+//! #N/A 11 BLOB_ID            an empty cell, because `/`, `!` or `?` show that it is an error
+//! #OLD 10 BLOB_ID            a comment, because the line is complete without its first word
 //! #NV BLOB_ID                invalid, because the first word may have replaced the epoch
 //! ```
 
@@ -91,10 +91,7 @@ pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: boo
     let values = values(&words);
     let epoch = find_epoch(line, &words, epoch_column);
 
-    let lacks_epoch = epoch == Err(Problem::NoEpochWithDigest);
-    let may_begin_with_error = !values.is_empty() && (is_cell_error(first_word) || lacks_epoch);
-    let is_comment = first_word.starts_with('#') && !may_begin_with_error;
-    if is_comment {
+    if is_commented_out(first_word, &values, epoch) {
         return Line::Ignored;
     }
 
@@ -108,6 +105,19 @@ pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: boo
         Ok(epoch) => Line::Values(epoch, values),
         Err(problem) => Line::Invalid(problem),
     }
+}
+
+/// Whether a line whose `first_word` may be an error of a spreadsheet is a comment after all.
+fn is_commented_out(first_word: &str, values: &[Value], epoch: Result<Epoch, Problem>) -> bool {
+    if !first_word.starts_with('#') {
+        return false;
+    }
+    if values.is_empty() {
+        return true;
+    }
+
+    let may_have_replaced_epoch = epoch == Err(Problem::NoEpochWithDigest);
+    !is_cell_error(first_word) && !may_have_replaced_epoch
 }
 
 /// Whether `word` is certainly an error of a spreadsheet, such as `#N/A`, `#REF!` or `#NAME?`.
@@ -130,9 +140,12 @@ fn classify_without_values(line: &str, words: &[&str], has_entries: bool) -> Lin
 
 /// The words before a comment. `#N/A` and the other errors of spreadsheets do not start one.
 fn words(line: &str) -> Vec<&str> {
+    let is_in_capitals = |text: &str| {
+        text.starts_with(|c: char| c.is_ascii_uppercase()) && !text.contains(char::is_lowercase)
+    };
     let starts_comment = |word: &str| {
-        let rest = word.strip_prefix('#');
-        rest.is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_uppercase()))
+        word.strip_prefix('#')
+            .is_some_and(|rest| !is_in_capitals(rest))
     };
     line.split(|c: char| c.is_whitespace() || PUNCTUATION.contains(c))
         .map(|word| word.trim_end_matches('.'))
@@ -376,6 +389,7 @@ mod tests {
         for line in [
             "11 @ # epoch=10 differed",
             "11,@,# epoch=10 agreed",
+            &format!("11 @ #Was {}", "ab".repeat(32)),
             "11,b=@,# epoch=10 agreed",
             "11 @ replaced at epoch=12",
             "11 b=@ until epoch 12",
@@ -409,9 +423,12 @@ mod tests {
     fn reference_neither_loses_nor_guesses_a_row_with_a_cell_error() {
         assert_blob_id_of_epoch_11("#N/A,11,@");
         assert_blob_id_of_epoch_11("#REF!;11;@");
-        assert!(matches!(classified("#Old 11 @"), Line::Ignored));
+        assert_blob_id_of_epoch_11("11 #NV @");
+        for comment in ["#Old 11 @", "#OLD 11 @", "#Node-b @"] {
+            assert!(matches!(classified(comment), Line::Ignored), "{comment}");
+        }
 
-        let comment = format!("#Old 10 {}", "ab".repeat(32));
+        let comment = format!("#OLD 10 {}", "ab".repeat(32));
         assert!(matches!(classify(&comment, Some(0), false), Line::Ignored));
 
         for epoch in ["", "#N/A"] {
