@@ -110,6 +110,9 @@ impl Pipeline {
 
     /// Mode `live`: takes a view, calls `resume_node`, and runs the remaining steps on this thread.
     /// The view is not durable, so the snapshot is lost if writing is cancelled.
+    ///
+    /// The outcome covers only the work until the node resumes. All of the work runs inside the
+    /// store's callback, because the view lives only that long.
     pub(crate) fn capture_view(
         self: &Arc<Self>,
         store: &dyn NodeStore,
@@ -224,7 +227,8 @@ impl Pipeline {
         } else if is_mode_snapshot && artifacts.is_complete(&job.boundary, &scheduler.token()) {
             report::snapshot_exists(epoch);
         } else {
-            // Mode `snapshot` keeps the previous checkpoint, whose snapshot may not be written yet.
+            // Without room for two checkpoints, the previous one goes first. Mode `snapshot` must
+            // keep it, because its snapshot may not be written yet.
             if !is_mode_snapshot && !artifacts.has_room_for_checkpoint() {
                 self.retire(&[(ArtifactKind::Checkpoint, epoch)]);
             }
@@ -320,9 +324,12 @@ impl Pipeline {
         self.report
             .export(&snapshot.summary, snapshot.time, snapshot.took);
         self.locks.unpin(epoch);
-        // Retirement precedes derivation, because computing a blob ID needs disk space.
+
+        // Retirement precedes derivation, because computing a blob ID needs disk space. The
+        // snapshot replaces the checkpoint of its own epoch too.
+        let next_epoch = Epoch(epoch.0.saturating_add(1));
         self.retire(&[
-            (ArtifactKind::Checkpoint, Epoch(epoch.0.saturating_add(1))),
+            (ArtifactKind::Checkpoint, next_epoch),
             (ArtifactKind::Snapshot, epoch),
             (ArtifactKind::Attestation, epoch),
         ]);

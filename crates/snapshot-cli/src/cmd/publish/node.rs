@@ -190,8 +190,8 @@ impl<'a> Node<'a> {
 fn may_have_former_list(holdings: &Holdings, catalog: &Catalog, new: &Publication<'_>) -> bool {
     let listed = catalog.get(new.epoch());
     let has_same_snapshot = listed.is_some_and(|entry| entry.blob_id == new.metadata.blob_id());
-    // A certified snapshot is not withdrawn after a restore, and neither is the list next to it.
-    // The certificate does not cover that list, so the node replaces it.
+    // An entry of the former tables is still listed only if it is certified. The certificate does
+    // not cover the list next to it, so the node replaces that list.
     has_same_snapshot && holdings.may_be_from_former_tables(catalog, new.epoch())
 }
 
@@ -216,11 +216,13 @@ fn send_over_former_list(
     // origin is sent only after the list has been replaced.
     let origin = publication.origin.take();
     let published = publication.send(location, out)?;
-
-    if publication.list.is_some() {
-        publication.origin = origin;
-        publication.send(location, out)?;
+    if publication.list.is_none() {
+        // The node's list could not be read. Without the origin, the next run tries again.
+        return Ok(published);
     }
+
+    publication.origin = origin;
+    publication.send(location, out)?;
     Ok(published)
 }
 

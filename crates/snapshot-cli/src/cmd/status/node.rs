@@ -310,14 +310,9 @@ fn match_present_tables(
     let Some(restore) = restored else {
         return;
     };
-    if is_own_dir {
-        // The restore has renamed the stale files here. So even a file of the restored epoch can
-        // be from after the restore.
-        present.retain(|epoch, _| restore.precedes(*epoch));
-    } else {
-        // In a copy of the directory, a file of the restored epoch may be stale.
-        present.retain(|epoch, _| *epoch > restore.epoch);
-    }
+    // `precedes` also accepts a file of the restored epoch that the node has written since. That is
+    // safe only in the node's own directory, where the restore has renamed a stale one.
+    present.retain(|&epoch, _| epoch > restore.epoch || (is_own_dir && restore.precedes(epoch)));
 }
 
 /// A restore renames the node's stale snapshots just before its switch. If it was killed between

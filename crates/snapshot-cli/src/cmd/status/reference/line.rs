@@ -230,47 +230,56 @@ fn is_mistyped(word: &str) -> bool {
     }
 }
 
-/// The epoch of a line. The most reliable place is tried first.
+/// The epoch of a line, from the first of these places that has one:
+///
+/// 1. the cell in the `column` with the heading `epoch`;
+/// 2. the usual place, which is before the values;
+/// 3. anywhere else, if the line leaves no doubt.
 fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch, Problem> {
-    let cell = column.and_then(|column| cells(line).nth(column));
-    if let Some(epoch) = cell.and_then(parse_epoch) {
-        return Ok(epoch);
-    }
-    // No other column may stand in for the epoch. A line in another layout has other text there.
-    if cell.is_some_and(|cell| cell.is_empty() || is_cell_error(cell)) {
-        return Err(Problem::NoEpochWithDigest);
-    }
-
-    let first_value = words.iter().position(|word| parse_value(word).is_some());
-    let (mut before, from_values) = words.split_at(first_value.unwrap_or(words.len()));
-    let has_named_value = from_values
-        .first()
-        .is_some_and(|value| is_field(line, value));
-    // In `11 blob_id=BLOB_ID`, the name belongs to the value.
-    if has_named_value
-        && let [rest @ .., name] = before
-        && parse_epoch(name).is_none()
-    {
-        before = rest;
-    }
-    if let Some(epoch) = epoch_in_usual_place(line, before) {
-        return Ok(epoch);
+    if let Some(cell) = column.and_then(|column| cells(line).nth(column)) {
+        if let Some(epoch) = parse_epoch(cell) {
+            return Ok(epoch);
+        }
+        // No other column may stand in for the epoch. Only a line in another layout, which has
+        // other text there, is searched further.
+        if cell.is_empty() || is_cell_error(cell) {
+            return Err(Problem::NoEpochWithDigest);
+        }
     }
 
-    let numbers: Vec<Epoch> = before.iter().filter_map(|word| parse_epoch(word)).collect();
-    match (&numbers[..], labeled_epoch(words)) {
-        // `BLOB_ID 11`
-        ([], labeled) => epoch_after_values(from_values, labeled),
-        // `rows=318 blob_id=BLOB_ID epoch=11`, from a log
-        (_, Some(labeled)) if has_named_value => Ok(labeled),
-        // `node 3 has BLOB_ID in epoch 11` looks like `in 11 we had BLOB_ID, until epoch 12`.
-        ([only], Some(labeled)) if *only != labeled => Err(Problem::SeveralNumbers),
-        // `09:00:01 BLOB_ID epoch 11`
-        (_, Some(labeled)) => Ok(labeled),
-        // `node-b,11,agreed,BLOB_ID`
-        ([only], None) => Ok(*only),
-        // `3 11 BLOB_ID`
-        (_, None) => Err(Problem::SeveralNumbers),
+    let layout = Layout::new(line, words);
+    if let Some(epoch) = epoch_in_usual_place(line, layout.before) {
+        return Ok(epoch);
+    }
+    epoch_elsewhere(&layout, labeled_epoch(words))
+}
+
+/// The words of a line, split at its first value.
+struct Layout<'a> {
+    before: &'a [&'a str],
+    from_values: &'a [&'a str],
+    /// Whether that value is a field, as in a log. Its name is then not in `before`.
+    has_named_value: bool,
+}
+
+impl<'a> Layout<'a> {
+    fn new(line: &str, words: &'a [&'a str]) -> Self {
+        let first_value = words.iter().position(|word| parse_value(word).is_some());
+        let (before, from_values) = words.split_at(first_value.unwrap_or(words.len()));
+        let has_named_value = from_values
+            .first()
+            .is_some_and(|value| is_field(line, value));
+
+        // In `11=BLOB_ID`, the name is the epoch, so it stays.
+        let before = match before {
+            [rest @ .., name] if has_named_value && parse_epoch(name).is_none() => rest,
+            _ => before,
+        };
+        Self {
+            before,
+            from_values,
+            has_named_value,
+        }
     }
 }
 
@@ -293,6 +302,30 @@ fn epoch_in_usual_place(line: &str, before: &[&str]) -> Option<Epoch> {
         .into_iter()
         .filter(|word| !is_field(line, word))
         .find_map(|word| parse_epoch(word))
+}
+
+/// The epoch of a line that has none in the usual place. The numbers before the values are weighed
+/// against the `labeled` epoch.
+fn epoch_elsewhere(layout: &Layout<'_>, labeled: Option<Epoch>) -> Result<Epoch, Problem> {
+    let numbers: Vec<Epoch> = layout
+        .before
+        .iter()
+        .filter_map(|word| parse_epoch(word))
+        .collect();
+    match (&numbers[..], labeled) {
+        // `BLOB_ID 11`
+        ([], _) => epoch_after_values(layout.from_values, labeled),
+        // `rows=318 blob_id=BLOB_ID epoch=11`, from a log
+        (_, Some(labeled)) if layout.has_named_value => Ok(labeled),
+        // `node 3 has BLOB_ID in epoch 11` looks like `in 11 we had BLOB_ID, until epoch 12`.
+        ([only], Some(labeled)) if *only != labeled => Err(Problem::SeveralNumbers),
+        // `09:00:01 BLOB_ID epoch 11`
+        (_, Some(labeled)) => Ok(labeled),
+        // `node-b,11,agreed,BLOB_ID`
+        ([only], None) => Ok(*only),
+        // `3 11 BLOB_ID`
+        (_, None) => Err(Problem::SeveralNumbers),
+    }
 }
 
 /// The epoch in `words`, which begin with a value.
