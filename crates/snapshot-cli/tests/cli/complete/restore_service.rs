@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use snapshot_format::{Epoch, InvalidBlobs};
 
 use super::support::{make_database, make_large_database};
 use crate::common::{
@@ -196,9 +197,15 @@ fn restore_that_changes_nothing_leaves_the_kept_snapshot() {
         cursor().join(" ")
     );
     command(dir.path(), &convert).exits(0);
-    command(dir.path(), "restore sealed.bin --db db").exits(0);
 
-    let outcome = command(dir.path(), "restore s.bin --db db --replace-tables").exits(0);
+    // After a restore without a list, any repair counts as a new restore.
+    let list = InvalidBlobs::complete(Epoch(11), Vec::new()).expect("a list");
+    fs::write(dir.path().join("list"), list.encode()).expect("written");
+    let options = "--db db --invalid-blobs list --unproven-invalid-blobs";
+    command(dir.path(), &format!("restore sealed.bin {options}")).exits(0);
+
+    let repair = format!("restore s.bin {options} --replace-tables");
+    let outcome = command(dir.path(), &repair).exits(0);
     assert!(
         outcome.text().contains("nothing was changed"),
         "{outcome:?}"
