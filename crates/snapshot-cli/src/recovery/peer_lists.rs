@@ -58,7 +58,7 @@ pub(super) fn count(
     let most_peers_have_list = lists.has_majority(|_| true);
     if !most_peers_have_list {
         // A node that is restored without a list cannot publish its own. Adding a peer's list ends
-        // that. If no list has a mark that is new to the node, any of them will do.
+        // that. If no list has a mark that is new to the node, any list is sufficient.
         if lists_to_suggest.is_empty() {
             let any_list = downloads.keys().next();
             lists_to_suggest.extend(any_list);
