@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use snapshot_trust::BlobMetadata;
 
-use crate::common::{
+use crate::support::{
     Outcome, blob_snapshot, fixture, fixture_bytes, names, run, run_with_input, temp_dir,
 };
 

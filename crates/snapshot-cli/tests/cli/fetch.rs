@@ -13,9 +13,9 @@ use std::{fs, thread};
 
 use serde_json::json;
 
-use crate::common::{blob_snapshot, names, run, temp_dir};
 use crate::server::{Fault, Request, Server};
-use crate::snapshots::{Made, made};
+use crate::support::stores::{Made, made};
+use crate::support::{blob_snapshot, names, run, temp_dir};
 
 /// How many runs are killed, unless the variable says another number.
 const SEEDS: u64 = 12;

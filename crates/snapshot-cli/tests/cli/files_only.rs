@@ -1,6 +1,6 @@
 //! What a build without databases and Parquet says of them.
 
-use crate::common::{blob_snapshot, fixture, run, temp_dir};
+use crate::support::{blob_snapshot, fixture, run, temp_dir};
 
 #[test]
 fn what_is_missing_is_refused_with_how_to_get_it() {

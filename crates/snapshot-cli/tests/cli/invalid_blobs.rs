@@ -1,14 +1,21 @@
-//! Lists of invalid blobs as files: recognised by every command, signed and certified, and never
-//! taken for a snapshot.
+//! `invalid-blobs`, and its lists as files: restored, signed and certified, and never taken for a
+//! snapshot.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::path::{Path, PathBuf};
 
+use node_tables::{BlobInfo, ColumnFamily, NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus};
 use snapshot_format::{BlobId, Epoch, EventId, InvalidBlob, InvalidBlobs, TransactionDigest};
+#[cfg(feature = "database")]
+use snapshot_store::merge::MergeFailures;
+#[cfg(feature = "database")]
+use snapshot_store::rocksdb::{ColumnFamilyDescriptor, IteratorMode, Options};
+#[cfg(feature = "database")]
+use snapshot_store::{Db, options};
 
-#[cfg(feature = "transport")]
-use crate::common::fixture;
-use crate::common::{TempDir, command, temp_dir};
-use crate::trust::attested;
+use crate::certify::attested;
+use crate::support::{TempDir, checkpoint, command, fixture, names, temp_dir};
 
 /// A list of one blob, for the snapshot of `epoch`.
 pub(crate) fn list(epoch: u32) -> InvalidBlobs {
@@ -198,4 +205,282 @@ fn a_list_is_published_and_fetched_with_its_snapshot() {
     fs::remove_file(dir.join("new.invalid-blobs")).expect("written");
     let digest = other.digest();
     command(dir, &format!("{fetch} --expect-invalid-blobs {digest}")).refused(3, &["epoch 11"]);
+}
+
+/// The snapshot of epoch 6 that the real node wrote, whose database is `healthy`.
+#[cfg(feature = "database")]
+fn real_node(name: &str) -> PathBuf {
+    fixture("../real-node").join(name)
+}
+
+/// Unpacks the database of a real node into `dir`.
+#[cfg(feature = "database")]
+fn unpack(name: &str, dir: &Path) {
+    test_support::unpack(&real_node(&format!("{name}.tar.zst")), dir);
+}
+
+#[cfg(feature = "database")]
+fn read(dir: &Path, name: &str) -> InvalidBlobs {
+    InvalidBlobs::decode(&fs::read(dir.join(name)).expect("written")).expect("a list")
+}
+
+/// The invalid blobs in a copy of a database.
+#[cfg(feature = "database")]
+fn invalid_rows(dir: &Path, name: &str) -> BTreeSet<BlobId> {
+    let copy = dir.join("copy");
+    fs::create_dir(&copy).expect("created");
+    for file in fs::read_dir(dir.join(name)).expect("a database") {
+        let file = file.expect("a file");
+        if file.path().is_file() {
+            fs::copy(file.path(), copy.join(file.file_name())).expect("copied");
+        }
+    }
+    let (family, failures) = (ColumnFamily::AggregateBlobInfo, MergeFailures::new());
+    let options = options::writer_options(family, &failures);
+    let families = [
+        ColumnFamilyDescriptor::new(family.name(), options),
+        ColumnFamilyDescriptor::new("default", Options::default()),
+    ];
+    let db = Db::open_cf_descriptors_read_only(&Options::default(), &copy, families, false);
+    let db = db.expect("a database");
+    let family = db.cf_handle(family.name()).expect("there");
+    let rows = db
+        .iterator_cf(family, IteratorMode::Start)
+        .map(|row| row.expect("a row"));
+    let invalid = rows.filter(|(_, value)| BlobInfo::decode(value).expect("a value").is_invalid());
+    let ids = invalid.map(|(key, _)| BlobId::new((*key).try_into().expect("a blob ID")));
+    let ids = ids.collect();
+    drop(db);
+    fs::remove_dir_all(copy).expect("removed");
+    ids
+}
+
+#[cfg(feature = "database")]
+fn prepared() -> TempDir {
+    let dir = temp_dir();
+    unpack("healthy", dir.path());
+    fs::copy(real_node("snapshot.bin"), dir.path().join("snapshot.bin")).expect("copied");
+    dir
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn a_healthy_node_gives_the_list_by_itself_and_for_a_snapshot() {
+    let dir = prepared();
+    let dir = dir.path();
+    let text = command(dir, "invalid-blobs healthy -o own").exits(0).text();
+    assert!(text.starts_with("digest of invalid blobs "), "{text}");
+    let own = read(dir, "own");
+    assert_eq!(own.epoch(), Epoch(6));
+    let listed: BTreeSet<BlobId> = own.blobs().iter().map(|blob| blob.blob_id).collect();
+    assert!(!listed.is_empty());
+    assert_eq!(listed, invalid_rows(dir, "healthy"));
+
+    let line = "invalid-blobs healthy --snapshot snapshot.bin -o - --json";
+    let outcome = command(dir, line).exits(0);
+    assert_eq!(outcome.stdout, own.encode());
+    assert!(
+        outcome.stderr.contains(&own.digest().to_string()),
+        "{}",
+        outcome.stderr
+    );
+
+    // One that is an epoch ahead makes the same file.
+    unpack("unfinished", dir);
+    command(
+        dir,
+        "invalid-blobs unfinished --snapshot snapshot.bin -o later",
+    )
+    .exits(0);
+    assert_eq!(read(dir, "later"), own);
+
+    // One that is behind does not know them all.
+    unpack("behind", dir);
+    command(dir, "invalid-blobs behind --snapshot snapshot.bin -o less")
+        .refused(2, &["behind has not reached epoch 6"]);
+
+    command(dir, "invalid-blobs healthy -o own").refused(3, &["own", "--force"]);
+    command(dir, "invalid-blobs healthy -o healthy/list").refused(2, &["healthy"]);
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn the_epoch_is_that_of_the_checkpoint_or_has_to_be_told() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    checkpoint(dir);
+    command(dir, "invalid-blobs checkpoint_epoch_11 -o a").exits(0);
+    assert_eq!(read(dir, "a").epoch(), Epoch(11));
+    fs::rename(dir.join("checkpoint_epoch_11"), dir.join("db")).expect("renamed");
+    // What a hook recorded in a checkpoint names the epoch too.
+    let _ = fs::remove_file(dir.join("db/BOUNDARY"));
+    command(dir, "invalid-blobs db -o b").refused(2, &["--epoch", "--snapshot"]);
+    command(dir, "invalid-blobs db -o b --epoch 12").exits(0);
+    assert_eq!(read(dir, "b").epoch(), Epoch(12));
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn a_restored_database_knows_the_blobs_of_the_list() {
+    let dir = prepared();
+    let dir = dir.path();
+    command(dir, "invalid-blobs healthy -o list").exits(0);
+    let list = read(dir, "list");
+    let digest = list.digest();
+    let restore = "restore snapshot.bin --db db --invalid-blobs list";
+    let line = format!("{restore} --expect-invalid-blobs {}", "0".repeat(64));
+    command(dir, &line).refused(1, &[&digest.to_string()]);
+    let line = format!("restore snapshot.bin --db db --expect-invalid-blobs {digest}");
+    command(dir, &line).refused(2, &["--invalid-blobs"]);
+    assert!(!dir.join("db").exists());
+    command(dir, &format!("{restore} --expect-invalid-blobs {digest}")).exits(0);
+    let listed: BTreeSet<BlobId> = list.blobs().iter().map(|blob| blob.blob_id).collect();
+    assert_eq!(invalid_rows(dir, "db"), listed);
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn a_proven_snapshot_takes_a_proven_list_only() {
+    let dir = temp_dir();
+    attested(dir.path());
+    let dir = dir.path();
+    fs::write(dir.join("list"), list(11).encode()).expect("written");
+    command(
+        dir,
+        "certify a0.json a1.json --committee committee.json -o c.json",
+    )
+    .exits(0);
+    let restore = "restore c.bin --db db --certificate c.json --committee committee.json \
+                   --invalid-blobs list";
+    command(dir, restore).refused(1, &["list is unverified", "--unproven-invalid-blobs"]);
+    // Nor one that the certificate of the snapshot is passed for, or that too few signed.
+    command(dir, "attest list --key k1 --network testnet -o l1.json").exits(0);
+    for (certificate, code) in [("c.json", 3), ("l1.json", 1)] {
+        let line = format!("{restore} --invalid-blobs-certificate {certificate}");
+        command(dir, &line).refused(code, &[]);
+    }
+    assert!(!names(dir).contains(&"db".to_owned()));
+
+    command(dir, "attest list --key k0 --network testnet -o l0.json").exits(0);
+    command(
+        dir,
+        "certify l0.json l1.json --committee committee.json -o l.json",
+    )
+    .exits(0);
+    command(
+        dir,
+        &format!("{restore} --invalid-blobs-certificate l.json"),
+    )
+    .exits(0);
+    fs::remove_dir_all(dir.join("db")).expect("removed");
+    command(dir, &format!("{restore} --unproven-invalid-blobs")).exits(0);
+    fs::remove_dir_all(dir.join("db")).expect("removed");
+    let digest = list(11).digest();
+    command(dir, &format!("{restore} --expect-invalid-blobs {digest}")).exits(0);
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn a_database_that_was_restored_and_never_started_gives_its_list_with_a_warning() {
+    let dir = prepared();
+    let dir = dir.path();
+    let warning = "has not caught up after a restore";
+    let healthy = command(dir, "invalid-blobs healthy --snapshot snapshot.bin -o list").exits(0);
+    assert!(!healthy.stderr.contains(warning), "{}", healthy.stderr);
+    command(
+        dir,
+        "invalid-blobs healthy --all --snapshot snapshot.bin -o all",
+    )
+    .exits(0);
+    command(dir, "restore snapshot.bin --db new --invalid-blobs all").exits(0);
+    for how in ["--snapshot snapshot.bin", "--epoch 6"] {
+        let outcome = command(dir, &format!("invalid-blobs new {how} -o list -f")).exits(0);
+        assert!(outcome.stderr.contains(warning), "{}", outcome.stderr);
+    }
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn invalid_blobs_warns_of_incomplete_event_history() {
+    let dir = prepared();
+    let dir = dir.path();
+    command(dir, "restore snapshot.bin --db new").exits(0);
+    let status = NodeStatus::RecoveryCatchUpWithIncompleteHistory {
+        first_complete_epoch: Epoch(3),
+        epoch_at_start: Epoch(6),
+    };
+    let (path, options) = (dir.join("new"), Options::default());
+    let families = Db::list_cf(&options, &path).expect("a database");
+    let db = Db::open_cf(&options, &path, families).expect("a database");
+    let family = db.cf_handle(NODE_STATUS_FAMILY).expect("restored");
+    db.put_cf(family, NODE_STATUS_KEY, status.encode())
+        .expect("written");
+    drop(db);
+    let line = "invalid-blobs new --all --snapshot snapshot.bin -o list";
+    let stderr = command(dir, line).exits(0).stderr;
+    assert!(
+        stderr.contains("never saw the network's oldest"),
+        "{stderr}"
+    );
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn the_command_that_a_restore_without_a_list_advises_writes_the_list() {
+    let dir = prepared();
+    let dir = dir.path();
+    let told = command(dir, "restore snapshot.bin --db db").exits(0).stderr;
+    let advised = told
+        .split('`')
+        .find_map(|text| text.strip_prefix("blob-snapshot invalid-blobs "));
+    let advised = advised
+        .expect("a command")
+        .replace("/path/to/db", "healthy");
+    fs::rename(dir.join("snapshot.bin"), dir.join("snapshot_epoch_6.bin")).expect("renamed");
+    command(dir, &format!("invalid-blobs {advised}")).exits(0);
+    assert_eq!(
+        read(dir, "snapshot_epoch_6.invalid-blobs").epoch(),
+        Epoch(6)
+    );
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn a_snapshot_of_another_network_gives_its_empty_list_with_a_warning() {
+    let dir = prepared();
+    let dir = dir.path();
+    fs::copy(fixture("sealed.bin"), dir.join("other.bin")).expect("copied");
+    checkpoint(dir);
+    // The other database is of the same network, which has no invalid blob either.
+    for (db, is_foreign) in [("healthy", true), ("checkpoint_epoch_11", false)] {
+        let line = format!("invalid-blobs {db} --snapshot other.bin -o list -f");
+        let outcome = command(dir, &line).exits(0);
+        assert!(outcome.text().contains("0 blobs"), "{}", outcome.text());
+        let warned = outcome.stderr.contains("from different networks");
+        assert_eq!(warned, is_foreign, "{}", outcome.stderr);
+    }
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn a_snapshot_that_is_older_than_the_database_is_restored_with_a_warning() {
+    let dir = prepared();
+    let dir = dir.path();
+    let warning = "the node was in epoch 7: the node goes back by 1 epoch";
+    for (name, goes_back) in [("unfinished", true), ("healthy", false), ("behind", false)] {
+        if name != "healthy" {
+            unpack(name, dir);
+        }
+        for end in [" --dry-run", "", ""] {
+            let line = format!("restore snapshot.bin --db {name} --replace-tables{end}");
+            let outcome = command(dir, &line).exits(0);
+            let is_done = outcome.text().contains("already has exactly these tables");
+            assert_eq!(
+                outcome.stderr.contains(warning),
+                goes_back && !is_done,
+                "{name}{end}: {}",
+                outcome.stderr
+            );
+        }
+    }
 }

@@ -1,50 +1,64 @@
 //! The real binary over real files and databases: what it prints, what it writes, how it ends.
 //!
-//! One test program, since each would link RocksDB anew. `common` runs the binary and judges how it
-//! ended; the other modules have one subject each. What is not in `complete` holds in every build.
+//! Each command has a module with its name; `attest` is in `certify`, `join` in `split`, and `man`
+//! in `completions`. The other modules test what several commands share, and `support` runs the
+//! binary. They are one test program, because each program would link RocksDB again.
 
 #![allow(deprecated, reason = "tests may call the adapters")]
+#![cfg_attr(
+    not(all(feature = "database", feature = "parquet", feature = "transport")),
+    allow(unused, reason = "the tests of the missing features use it")
+)]
 
+#[cfg(feature = "database")]
+mod bench;
 mod blob_id;
+#[cfg(all(feature = "database", feature = "transport"))]
+mod bootstrap;
+mod certify;
 #[cfg(feature = "transport")]
-mod certified;
-mod common;
+mod chain;
+#[cfg(feature = "database")]
+mod check;
 mod compare;
-#[cfg(all(feature = "database", feature = "parquet"))]
-mod complete;
+mod completions;
+mod convert;
+#[cfg(feature = "database")]
+mod create;
 mod diff;
 mod digest;
+mod dump;
 #[cfg(feature = "transport")]
 mod fetch;
-mod file;
 #[cfg(not(any(feature = "database", feature = "parquet")))]
 mod files_only;
 mod fingerprint;
+#[cfg(feature = "database")]
+mod get;
+#[cfg(all(feature = "database", feature = "parquet", feature = "transport"))]
+mod help;
+mod inputs;
 mod inspect;
 mod invalid_blobs;
-mod look;
-mod outlets;
+#[cfg(all(feature = "database", feature = "parquet", feature = "transport"))]
+mod manual;
+mod outputs;
+mod process;
+#[cfg(feature = "transport")]
+mod prune;
 #[cfg(feature = "transport")]
 mod publish;
-#[cfg(feature = "transport")]
-mod random_texts;
-#[cfg(feature = "transport")]
-mod remote_stores;
-mod replace;
+mod released;
 mod report;
-#[cfg(feature = "transport")]
-mod retention;
-mod same_node;
-mod shell;
-#[cfg(feature = "transport")]
-mod snapshots;
-#[cfg(feature = "transport")]
-mod stand_in;
+#[cfg(feature = "database")]
+mod restore;
+mod split;
 #[cfg(feature = "transport")]
 mod status;
-mod trust;
+mod support;
 mod verify;
-mod zst;
+#[cfg(feature = "database")]
+mod version_2;
 
 #[cfg(feature = "transport")]
 use test_support::{scripted, server};

@@ -1,14 +1,18 @@
 //! `publish` to directories: what lies where, what is sent again, and what is refused.
 
+#[cfg(feature = "database")]
+mod node;
+mod remote_stores;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::process::Command;
 
-use crate::common::{
+use crate::certify::attested;
+use crate::support::{
     Outcome, blob_snapshot, cleaned, fixture, fixture_bytes, names, run, temp_dir,
 };
-use crate::trust::attested;
 
 /// Of the counted fixture, for 1000 shards.
 const COUNTED: &str = "CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";

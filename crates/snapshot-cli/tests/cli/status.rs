@@ -1,6 +1,7 @@
 //! `status`, and the watch script around it.
 
 mod evidence;
+mod random_texts;
 mod textfile;
 
 use std::fs;
@@ -9,12 +10,12 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::common::{
+use crate::report::variant;
+use crate::support::stand_in::StandIn;
+use crate::support::{
     Outcome, TempDir, cleaned, command, content_digest, fixture, fixture_bytes, names, run,
     temp_dir,
 };
-use crate::report::variant;
-use crate::stand_in::StandIn;
 
 const WRONG: &str = "abababababababababababababababababababababababababababababababab";
 
@@ -31,7 +32,7 @@ impl Node {
             node.write(&format!("{epoch}.bin"), bytes);
         }
         node.write("sealed.bin", variant(11, Some(100)));
-        let cursor = crate::common::cursor().join(" ");
+        let cursor = crate::support::cursor().join(" ");
         node.run(&format!("convert sealed.bin -o wrong.bin {cursor}"))
             .exits(0);
         let db = node.dir().join("db");
@@ -365,7 +366,7 @@ fn status_compares_checkpoint_with_certified_snapshot() {
     let node = Node::new();
     let dir = node.dir().join("db/blob_info_snapshots");
     fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
-    crate::common::checkpoint(&dir);
+    crate::support::checkpoint(&dir);
     let (servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
     // This checkpoint has no event cursor, so only the rows can be compared.
     node.is("unchecked", &format!("{chain} --no-diff"));
@@ -556,10 +557,10 @@ fn status_keeps_the_version_that_a_checkpoint_records() {
     let node = Node::new();
     let dir = node.dir().join("db/blob_info_snapshots");
     fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
-    let event = json!({ "tx_digest": crate::common::cursor()[1], "event_seq": 1 });
+    let event = json!({ "tx_digest": crate::support::cursor()[1], "event_seq": 1 });
     let boundary = json!({ "epoch": 11, "event_id": event, "event_index": 35938 });
     fs::write(
-        crate::common::checkpoint(&dir).join("BOUNDARY"),
+        crate::support::checkpoint(&dir).join("BOUNDARY"),
         boundary.to_string(),
     )
     .expect("written");

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use snapshot_format::{ChunkPosition, Encoder, Epoch, SealedHeader};
 
-use crate::common::{
+use crate::support::{
     Outcome, blob_snapshot, checkpoint, content_digest, counted_digest, fixture, fixture_bytes,
     run, run_with_input, sealed_digest, temp_dir,
 };

@@ -155,14 +155,14 @@ fn status_takes_buckets_of_two_services_for_two_peers() {
         "client_email": "", "private_key": "", "private_key_id": "",
     });
     let line = "status --config node.yaml --state state --peer s3://x/p --peer gs://x/p";
-    let mut command = crate::common::blob_snapshot();
+    let mut command = crate::support::blob_snapshot();
     command.env_clear().current_dir(node.dir()).envs([
         ("AWS_ENDPOINT_URL", server.url()),
         ("AWS_ACCESS_KEY_ID", "key".to_owned()),
         ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
         ("GOOGLE_SERVICE_ACCOUNT_KEY", key.to_string()),
     ]);
-    crate::common::run(command.args(line.split(' '))).refused(3, &["2 of 2 answers are missing"]);
+    crate::support::run(command.args(line.split(' '))).refused(3, &["2 of 2 answers are missing"]);
 }
 
 #[cfg(feature = "database")]
@@ -365,7 +365,7 @@ fn status_forgets_the_tables_that_a_restore_has_replaced() {
 #[test]
 fn status_does_not_count_the_store_of_its_own_node() {
     let node = Node::new();
-    let v2 = crate::common::fixture("counted-v2.bin");
+    let v2 = crate::support::fixture("counted-v2.bin");
     node.run(&format!("restore {} --db db", v2.display()))
         .exits(0);
     node.has(11, "11.bin");
@@ -402,7 +402,7 @@ fn status_ignores_a_peer_with_more_shards_than_the_network() {
 #[test]
 fn status_does_not_differ_by_a_format_version_that_the_catalog_states() {
     let (node, peer) = (Node::new(), Node::new());
-    let v2 = fs::read(crate::common::fixture("counted-v2.bin")).expect("a fixture");
+    let v2 = fs::read(crate::support::fixture("counted-v2.bin")).expect("a fixture");
     fs::write(peer.dir().join("v2.bin"), v2).expect("written");
     peer.has(11, "v2.bin");
     let store = node.dir().join("store");

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use super::Node;
-use crate::common::{cleaned, run};
 use crate::scripted::{Scripted, file};
+use crate::support::{cleaned, run};
 
 fn verdict(metrics: &str) -> &str {
     let mut lines = metrics.lines().filter(|line| line.ends_with("} 1"));

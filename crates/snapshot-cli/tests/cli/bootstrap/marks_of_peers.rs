@@ -1,0 +1,233 @@
+//! `status` and `bootstrap` count the marks of invalid blobs one by one.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+use snapshot_format::{BlobId, Epoch, InvalidBlob, InvalidBlobs};
+
+use crate::bootstrap::peers::follow;
+use crate::support::{Outcome, TempDir, command, fixture, temp_dir};
+
+/// The real node's snapshot of epoch 6, its two marks, and a false mark.
+struct Fleet {
+    dir: TempDir,
+    marks: [InvalidBlob; 3],
+}
+
+impl Fleet {
+    fn new() -> Self {
+        let dir = temp_dir();
+        let path = dir.path();
+        test_support::unpack(&fixture("../real-node/healthy.tar.zst"), path);
+        fs::copy(fixture("../real-node/snapshot.bin"), path.join("6.bin")).expect("copied");
+        let config = format!("storage_path: {}/db\n", path.display());
+        fs::write(path.join("node.yaml"), config).expect("written");
+
+        command(path, "invalid-blobs healthy --all --epoch 6 -o list").exits(0);
+        let list = InvalidBlobs::decode(&fs::read(path.join("list")).expect("written"));
+        let [first, second] = list.expect("a list").blobs().try_into().expect("two marks");
+        let false_mark = InvalidBlob {
+            blob_id: BlobId::new([0xff; 32]),
+            ..first
+        };
+        let marks = [first, second, false_mark];
+        Self { dir, marks }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn run(&self, line: &str) -> Outcome {
+        command(self.dir.path(), line)
+    }
+
+    /// Writes the file `list` with the marks at these positions.
+    fn write_list(&self, positions: &[usize]) {
+        let marks = positions.iter().map(|index| self.marks[*index]).collect();
+        let list = InvalidBlobs::complete(Epoch(6), marks).expect("a list");
+        fs::write(self.path("list"), list.encode()).expect("written");
+    }
+
+    fn peer(&self, name: &str, marks: &[usize]) {
+        self.write_list(marks);
+        fs::create_dir(self.path(name)).expect("created");
+        let line = format!("publish 6.bin --invalid-blobs list --n-shards 10 --to {name}");
+        self.run(&line).exits(0);
+    }
+
+    /// Gives the node these marks, and its own snapshot of the epoch.
+    fn node(&self, marks: &[usize]) {
+        self.write_list(marks);
+        self.run("restore 6.bin --db db --invalid-blobs list")
+            .exits(0);
+        let own = self.path("db/blob_info_snapshots/snapshot_epoch_6.bin");
+        fs::copy(self.path("6.bin"), own).expect("copied");
+    }
+
+    fn marks_of_node(&self) -> Vec<usize> {
+        self.run("invalid-blobs db --all --epoch 6 -o own --force")
+            .exits(0);
+        let list = InvalidBlobs::decode(&fs::read(self.path("own")).expect("written"));
+        let list = list.expect("a list");
+        let has = |index: &usize| list.blobs().contains(&self.marks[*index]);
+        (0..self.marks.len()).filter(has).collect()
+    }
+
+    #[track_caller]
+    fn status(&self, expected: &str, peers: &str) -> Value {
+        let peers = peers.replace(' ', " --peer ");
+        let line = format!("--json status --config node.yaml --state state --peer {peers}");
+        let report = self.run(&line).json();
+        assert_eq!(report["status"], expected, "{report}");
+        report
+    }
+
+    fn repair(&self, report: &Value) -> Outcome {
+        let line = report["repair"][1].as_str().expect("a repair");
+        self.run(
+            line.strip_prefix("sudo -u walrus blob-snapshot ")
+                .expect("ours"),
+        )
+    }
+
+    fn dispute(&self, mark: usize, holders: &str) -> String {
+        let blob_id = self.marks[mark].blob_id;
+        format!("{blob_id} is disputed, because it is held only by {holders}: ")
+    }
+}
+
+#[test]
+fn bootstrap_installs_each_mark_that_wins_and_offers_the_others() {
+    let fleet = Fleet::new();
+    fleet.peer("old", &[0, 1]);
+    fleet.peer("late", &[1]);
+    fleet.peer("liar", &[0, 2]);
+
+    // No two lists are equal.
+    let outcome = fleet.run("bootstrap --db db --peer old --peer late --peer liar");
+    assert!(outcome.exits(0).stderr.contains(&fleet.dispute(2, "liar")));
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
+
+    fs::remove_dir_all(fleet.path("db")).expect("removed");
+    let outcome = fleet
+        .run("bootstrap --db db --peer old --peer late")
+        .exits(0);
+    assert!(outcome.stderr.contains("walrus blob-status --blob-id"));
+    assert_eq!(fleet.marks_of_node(), [1]);
+    follow(fleet.dir.path(), &outcome.text()).exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
+}
+
+#[test]
+fn status_differs_without_a_mark_that_wins_and_its_repair_removes_no_mark() {
+    let fleet = Fleet::new();
+    fleet.node(&[1, 2]);
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("c", &[0, 1]);
+
+    // One peer is only half of the nodes.
+    let report = fleet.status("agrees", "b");
+    let warnings = report["warnings"].to_string();
+    assert!(warnings.contains(&fleet.dispute(0, "b")), "{warnings}");
+    assert!(
+        warnings.contains(&fleet.dispute(2, "this node")),
+        "{warnings}"
+    );
+
+    let report = fleet.status("differs", "b c");
+    assert_eq!(report["missing_marks"], json!([fleet.marks[0].blob_id]));
+    let comparisons = report["comparisons"].as_array().expect("a list").iter();
+    let unequal: Vec<_> = comparisons
+        .filter(|it| it["equal"] == false)
+        .map(|it| &it["source"])
+        .collect();
+    assert_eq!(unequal, ["b", "c"]);
+
+    // A peer that fails does not clear the verdict, and justifies no repair.
+    fs::rename(fleet.path("c"), fleet.path("aside")).expect("renamed");
+    assert_eq!(fleet.status("differs", "b c")["repair"], json!([]));
+    fs::rename(fleet.path("aside"), fleet.path("c")).expect("renamed");
+
+    let outcome = fleet.repair(&report).exits(0);
+    assert!(outcome.stderr.contains(&fleet.dispute(2, "this node")));
+    assert_eq!(fleet.marks_of_node(), [0, 1, 2]);
+    fleet.status("pending", "b c");
+}
+
+#[test]
+fn status_repairs_marks_if_the_rows_win_only_with_its_own_vote() {
+    let fleet = Fleet::new();
+    fleet.node(&[1]);
+    fleet.peer("b", &[0, 1]);
+    // This changes the event cursor in the header.
+    let mut other = fs::read(fleet.path("6.bin")).expect("copied");
+    other[20] ^= 1;
+    fs::write(fleet.path("6.bin"), other).expect("written");
+    fleet.peer("c", &[0, 1]);
+
+    fleet.repair(&fleet.status("differs", "b c")).exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
+    fleet.run("digest db b/6/snapshot_epoch_6.bin").exits(0);
+}
+
+#[test]
+fn status_reads_the_marks_once_and_downloads_no_equal_list() {
+    let fleet = Fleet::new();
+    fleet.node(&[0, 1]);
+    fleet.peer("b", &[0, 1]);
+    fs::remove_file(fleet.path("b/6/snapshot_epoch_6.invalid-blobs")).expect("published");
+    assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
+
+    fs::write(fleet.path("db/CURRENT"), "MANIFEST-999999\n").expect("written");
+    assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
+    fs::remove_dir_all(fleet.path("state")).expect("removed");
+    let warnings = fleet.status("agrees", "b")["warnings"].to_string();
+    assert!(warnings.contains("only the rows are judged"), "{warnings}");
+}
+
+#[test]
+fn status_warns_of_a_restore_without_a_list() {
+    let fleet = Fleet::new();
+    fleet.peer("b", &[0, 1]);
+    fleet.run("restore 6.bin --db db").exits(0);
+    let warnings = fleet.status("pending", "b")["warnings"].to_string();
+    assert!(warnings.contains("without a complete list"), "{warnings}");
+}
+
+#[test]
+fn publish_config_replaces_the_list_of_a_certified_snapshot_after_a_repair() {
+    let fleet = Fleet::new();
+    fleet.node(&[1]);
+    fs::create_dir(fleet.path("store")).expect("created");
+    let publish = "publish --config node.yaml --to store";
+    fleet.run(publish).exits(0);
+    let path = fleet.path("store/catalog.json");
+    let mut catalog: Value = serde_json::from_slice(&fs::read(&path).expect("read")).expect("JSON");
+    catalog["snapshots"][0]["certified"] = json!(true);
+    fs::write(&path, catalog.to_string()).expect("written");
+
+    fleet.write_list(&[0, 1]);
+    fleet
+        .run("restore 6.bin --db db --replace-tables --invalid-blobs list")
+        .exits(0);
+
+    // A run that cannot read the node's list must not leave the former one for good.
+    let current = fs::read(fleet.path("db/CURRENT")).expect("a database");
+    fs::write(fleet.path("db/CURRENT"), "MANIFEST-999999\n").expect("written");
+    let failed = fleet
+        .run(publish)
+        .refused(3, &["cannot list the invalid blobs"]);
+    assert!(!failed.stderr.contains("withdrawing"), "{failed:?}");
+    fs::write(fleet.path("db/CURRENT"), current).expect("written");
+
+    let outcome = fleet.run(publish).exits(0);
+    assert!(!outcome.stderr.contains("withdrawing"), "{outcome:?}");
+    let published = fs::read(fleet.path("store/6/snapshot_epoch_6.invalid-blobs"));
+    assert_eq!(published.ok(), fs::read(fleet.path("list")).ok());
+
+    // The origin is recorded, so the snapshot is not read again.
+    let again = fleet.run(publish).exits(0).text();
+    assert!(!again.contains("blob ID"), "{again}");
+}

@@ -1,0 +1,360 @@
+//! `bootstrap` and `fetch` with peers as the proof.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+
+use serde_json::json;
+
+use crate::scripted::{Scripted, file, with_header};
+use crate::support::stand_in::StandIn;
+use crate::support::{Outcome, TempDir, blob_snapshot, command, fixture, run, temp_dir};
+
+const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
+
+/// The stores `b` and `c` have the real node's snapshot of epoch 6 with its list. `liar` and
+/// `liar-2` have another snapshot with that list, `ahead` also has epoch 7, and `unlisted` has no
+/// list.
+fn stores() -> TempDir {
+    let dir = temp_dir();
+    let path = dir.path();
+    test_support::unpack(&fixture("../real-node/healthy.tar.zst"), path);
+    fs::copy(fixture("../real-node/counted-v2.bin"), path.join("v2.bin")).expect("copied");
+    let good = fs::read(fixture("../real-node/snapshot.bin")).expect("a fixture");
+    let (mut wrong, mut later) = (good.clone(), good.clone());
+    // The header has the epoch, and then the event's transaction digest.
+    (wrong[20], later[9]) = (!good[20], 7);
+    for (name, bytes) in [("good", good), ("wrong", wrong), ("later", later)] {
+        fs::write(path.join(format!("{name}.bin")), bytes).expect("written");
+    }
+    command(
+        path,
+        "invalid-blobs healthy --all --snapshot good.bin -o list",
+    )
+    .exits(0);
+    for (store, files) in [
+        ("b", "good.bin --invalid-blobs list"),
+        ("c", "good.bin --invalid-blobs list"),
+        ("ahead", "good.bin --invalid-blobs list"),
+        ("ahead", "later.bin"),
+        ("liar", "wrong.bin --invalid-blobs list"),
+        ("liar-2", "wrong.bin --invalid-blobs list"),
+        ("unlisted", "good.bin"),
+    ] {
+        fs::create_dir_all(path.join(store)).expect("created");
+        command(path, &format!("publish {files} --n-shards 10 --to {store}")).exits(0);
+    }
+    dir
+}
+
+/// Bootstraps a new database `db` from `peers`, which are separated by spaces and may be followed
+/// by options.
+fn bootstrap(dir: &Path, peers: &str, options: &str) -> Outcome {
+    let _ = fs::remove_dir_all(dir.join("db"));
+    let peers = peers.replace(' ', " --peer ");
+    let outcome = command(dir, &format!("bootstrap --db db --peer {peers}{options}"));
+    assert_eq!(
+        dir.join("db/CURRENT").exists(),
+        outcome.code == Some(0),
+        "{outcome:?}"
+    );
+    outcome
+}
+
+#[track_caller]
+fn assert_complete(dir: &Path, outcome: Outcome) -> Outcome {
+    let outcome = outcome.exits(0);
+    command(dir, "digest db v2.bin").exits(0);
+    outcome
+}
+
+#[test]
+fn peers_in_the_majority_prove_snapshot_and_list() {
+    let dir = &stores();
+    for (peers, trusted, warning) in [
+        ("b c", "2 of 2 peers: b, c", None),
+        ("ahead b c", "3 of 3 peers: ahead, b, c", None),
+        (
+            "liar b c",
+            "2 of 3 peers: b, c",
+            Some("the peer liar disagrees"),
+        ),
+        (
+            "gone b c",
+            "2 of 3 peers: b, c",
+            Some("the peer gone cannot be read"),
+        ),
+        ("b", "1 of 1 peer: b", Some("one peer")),
+    ] {
+        let outcome = assert_complete(dir.path(), bootstrap(dir.path(), peers, ""));
+        assert!(outcome.text().contains(trusted), "{outcome:?}");
+        let warnings: Vec<_> = outcome
+            .stderr
+            .lines()
+            .filter(|it| it.starts_with("warning"))
+            .collect();
+        assert_eq!(
+            warnings.len(),
+            usize::from(warning.is_some()),
+            "{outcome:?}"
+        );
+        assert!(
+            warning.is_none_or(|it| warnings[0].contains(it)),
+            "{outcome:?}"
+        );
+    }
+    let json = bootstrap(dir.path(), "liar b c", " --json").json();
+    assert_eq!(
+        (&json["peers"], &json["restore"]["proven_by"]),
+        (&json!(["b", "c"]), &json!("peers"))
+    );
+}
+
+#[test]
+fn peers_without_a_majority_prove_nothing() {
+    let dir = &stores();
+    std::os::unix::fs::symlink("liar", dir.path().join("link")).expect("linked");
+    for peers in ["b liar", "b liar ./liar/ link", "liar gone gone-2"] {
+        bootstrap(dir.path(), peers, "").refused(1, &["more than half", "- liar: "]);
+    }
+    bootstrap(dir.path(), "gone gone-2", "").refused(3, &["no peer can be read"]);
+    bootstrap(dir.path(), "b c", " --epoch 5").refused(1, &["in epoch 6", "another epoch"]);
+    // One spelling of a URL is as good as another. Nothing listens on this port.
+    let spellings = "b http://localhost:9/a http://user:pw@127.0.0.1:9//%61/?x=1";
+    let stderr = bootstrap(dir.path(), spellings, "")
+        .refused(1, &["named twice"])
+        .stderr;
+    assert_eq!(stderr.matches("\n  - ").count(), 2, "{stderr}");
+
+    let outcome = bootstrap(dir.path(), "b unlisted", "").exits(0);
+    let cause = "has a list of invalid blobs for epoch 6 (only these list one: b)";
+    assert!(outcome.stderr.contains(cause), "{outcome:?}");
+    assert!(outcome.text().contains("next: add the list"), "{outcome:?}");
+    assert_complete(dir.path(), follow(dir.path(), &outcome.text()));
+}
+
+/// Runs the first command that the last line of `advice` quotes.
+#[track_caller]
+pub(super) fn follow(dir: &Path, advice: &str) -> Outcome {
+    let last_line = advice.lines().last().expect("advice");
+    let quoted = last_line.split('`').nth(1).expect("a command");
+    command(dir, quoted.strip_prefix("blob-snapshot ").expect("ours"))
+}
+
+#[test]
+fn peers_without_a_majority_are_awaited_only_if_an_answer_is_due() {
+    let dir = &stores();
+    bootstrap(dir.path(), "ahead b", " --min-epoch 7").refused(1, &["not published yet by b"]);
+    let tie = bootstrap(dir.path(), "b liar", "").refused(1, &["either side may be wrong"]);
+    assert!(!tie.stderr.contains('`'), "{tie:?}");
+
+    let outcome = bootstrap(dir.path(), "b gone", "").refused(1, &["only 1 peer (b)"]);
+    assert!(!outcome.stderr.contains("retry"), "{outcome:?}");
+    assert_complete(dir.path(), follow(dir.path(), &outcome.stderr));
+}
+
+#[test]
+fn peers_count_once_if_one_redirects_to_the_other() {
+    let dir = &stores();
+    let store = dir.path().join("liar");
+    let new = Scripted::start(move |request| file(request, &store.join(&request.path)));
+    let target = new.url().trim_end_matches('/').to_owned();
+    let old = Scripted::start(move |request| {
+        with_header(301, &format!("Location: {target}/{}", request.path))
+    });
+    let peers = format!("{} {} b", old.url(), new.url());
+    bootstrap(dir.path(), &peers, "").refused(1, &["count as one node"]);
+}
+
+#[test]
+fn peers_in_one_option_are_rejected_with_advice() {
+    let dir = &stores();
+    for list in [
+        "b,c",
+        "https://b.invalid,https://c.invalid",
+        "https://b.invalid,c.invalid",
+    ] {
+        bootstrap(dir.path(), list, "").refused(2, &["repeat the option"]);
+    }
+    fs::rename(dir.path().join("b"), dir.path().join("c,liar")).expect("renamed");
+    bootstrap(dir.path(), "c,liar", "").exits(0);
+}
+
+#[test]
+fn peers_need_an_authenticated_channel() {
+    let dir = &stores();
+    bootstrap(dir.path(), "b c http://peer.invalid", "").refused(2, &["https://"]);
+    bootstrap(dir.path(), "walrus+http://localhost:9", "").refused(2, &["--from"]);
+}
+
+#[test]
+fn peers_that_hang_or_send_wrong_bytes_do_not_stop_a_majority() {
+    let dir = &stores();
+    for name in ["bin", "invalid-blobs"] {
+        let file = dir.path().join(format!("b/6/snapshot_epoch_6.{name}"));
+        let mut bytes = fs::read(&file).expect("published");
+        *bytes.last_mut().expect("bytes") ^= 1;
+        fs::write(file, bytes).expect("written");
+    }
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let peers = format!("http://{} b c", silent.local_addr().expect("an address"));
+    let outcome = assert_complete(dir.path(), bootstrap(dir.path(), &peers, " --timeout 40"));
+    assert!(outcome.stderr.contains("cannot be read"), "{outcome:?}");
+}
+
+#[test]
+fn peers_supply_only_the_list_for_a_certified_epoch() {
+    let dir = &stores();
+    let path = dir.path();
+    let blob_id =
+        |name| command(path, &format!("-q blob-id {name} --n-shards 10")).text()[..43].to_owned();
+    let chain = StandIn::start(
+        path,
+        json!({ "epoch": 6, "shards": [10], "certified": null }),
+    );
+    let options = format!(
+        " --system-object {TESTNET} --sui-rpc {} --from b",
+        chain.url
+    );
+    // The chain has not reached the epoch on which these two agree.
+    fs::create_dir(path.join("ahead-2")).expect("created");
+    command(
+        path,
+        "publish good.bin --invalid-blobs list --n-shards 10 --to ahead-2",
+    )
+    .exits(0);
+    command(path, "publish later.bin --n-shards 10 --to ahead-2").exits(0);
+    let outcome = assert_complete(path, bootstrap(path, "ahead ahead-2", &options));
+    assert!(
+        outcome.stderr.contains("lists epoch 7, which is ignored"),
+        "{outcome:?}"
+    );
+    bootstrap(path, "b c", &format!("{options} --certified"))
+        .refused(3, &["no certified snapshot"]);
+
+    let entry = |epoch, name| json!({ "epoch": epoch, "blob_id": blob_id(name), "end_epoch": 59 });
+    let certified = [entry(6, "good.bin"), entry(7, "later.bin")];
+    chain.describe(json!({ "epoch": 7, "shards": [10], "certified": certified }));
+    // No peer has the list of epoch 7 yet.
+    let options = format!("{options} --from ahead --json");
+    let json = assert_complete(path, bootstrap(path, "liar liar-2 b", &options)).json();
+    assert_eq!(
+        (&json["blob_id"], &json["restore"]["proven_by"]),
+        (&json!(blob_id("good.bin")), &json!("chain"))
+    );
+    let json = bootstrap(path, "b", &format!("{options} --no-fallback")).json();
+    assert_eq!(json["blob_id"], blob_id("later.bin"));
+    // A peer's older epoch that the chain has not certified does not win against the chain.
+    chain.describe(json!({ "epoch": 7, "shards": [10], "certified": [entry(7, "later.bin")] }));
+    let json = bootstrap(path, "liar", &options).json();
+    assert_eq!(json["blob_id"], blob_id("later.bin"));
+
+    chain.describe(json!({ "epoch": 6, "shards": [10], "certified": [entry(6, "good.bin")] }));
+    let given = format!(
+        "{options} --n-shards 10 --expect-blob-id={}",
+        blob_id("wrong.bin")
+    );
+    let stderr = bootstrap(path, "liar", &given).exits(0).stderr;
+    assert!(stderr.contains("certified another snapshot"), "{stderr}");
+
+    chain.describe(json!({ "fail": 3 }));
+    let outcome = assert_complete(path, bootstrap(path, "b c", &options));
+    assert!(
+        outcome.stderr.contains("not compared with the chain"),
+        "{outcome:?}"
+    );
+}
+
+#[test]
+fn fetch_from_peers_writes_snapshot_and_verified_list() {
+    let dir = &stores();
+    let outcome = command(dir.path(), "fetch --peer b --peer c -o new.bin").exits(0);
+    assert!(
+        outcome.text().contains("listed by 2 of 2 peers: b, c") && outcome.stderr.is_empty(),
+        "{outcome:?}"
+    );
+    for (fetched, original) in [("new.bin", "good.bin"), ("new.invalid-blobs", "list")] {
+        assert_eq!(
+            fs::read(dir.path().join(fetched)).ok(),
+            fs::read(dir.path().join(original)).ok()
+        );
+    }
+}
+
+#[test]
+fn peers_count_once_for_each_node_and_never_for_the_own_node() {
+    let dir = &stores();
+    let path = dir.path();
+    let snapshots = path.join("healthy/blob_info_snapshots");
+    fs::create_dir_all(&snapshots).expect("created");
+    fs::copy(
+        path.join("wrong.bin"),
+        snapshots.join("snapshot_epoch_6.bin"),
+    )
+    .expect("copied");
+    let config = format!("storage_path: {}/healthy/\n", path.display());
+    fs::write(path.join("node.yaml"), config).expect("written");
+    for store in ["one", "two"] {
+        fs::create_dir(path.join(store)).expect("created");
+        command(
+            path,
+            &format!("publish --config node.yaml --n-shards 10 --to {store}"),
+        )
+        .exits(0);
+    }
+    bootstrap(path, "one two b", "").refused(1, &["two and one are stores of the same node"]);
+
+    fs::remove_dir_all(path.join("healthy")).expect("removed");
+    for name in ["bootstrap", "fetch -o new.bin"] {
+        command(path, &format!("{name} --config node.yaml --peer one")).refused(2, &["own store"]);
+    }
+}
+
+#[test]
+fn peers_on_loopback_are_not_asked_through_a_proxy() {
+    let dir = &stores();
+    let [peer, proxy] = ["b", "liar"].map(|store| {
+        let store = dir.path().join(store);
+        Scripted::start(move |request| {
+            let name = request.path.rsplit("/store/").next().unwrap_or_default();
+            file(request, &store.join(name.trim_start_matches("store/")))
+        })
+    });
+    let mut fetch = blob_snapshot();
+    fetch.args([
+        "fetch",
+        "-o",
+        "new.bin",
+        "--from=b",
+        "--peer",
+        &format!("{}/store", peer.url().trim_end_matches('/')),
+    ]);
+    run(fetch.env("http_proxy", proxy.url()).current_dir(dir.path())).exits(0);
+    let [fetched, good] = ["new.bin", "good.bin"].map(|name| fs::read(dir.path().join(name)).ok());
+    assert!(fetched == good);
+}
+
+#[test]
+fn peers_that_leave_a_newer_epoch_without_a_winner_are_named() {
+    let dir = &stores();
+    let mut newest = fs::read(dir.path().join("good.bin")).expect("read");
+    newest[9] = 8;
+    fs::write(dir.path().join("newest.bin"), newest).expect("written");
+    command(dir.path(), "publish newest.bin --n-shards 10 --to ahead").exits(0);
+
+    let outcome = bootstrap(dir.path(), "ahead b", "").exits(0);
+    let warning = "epoch 6 is used, because no snapshot of epoch 8 has more than half of the \
+                   peers: b has epoch 6 and has stopped publishing;";
+    assert!(outcome.stderr.contains(warning), "{outcome:?}");
+    let outcome = bootstrap(dir.path(), "ahead b", " --epoch 6").exits(0);
+    assert!(!outcome.stderr.contains("warning"), "{outcome:?}");
+}
+
+#[test]
+fn peers_that_remain_are_not_only_the_one_that_publishes_first() {
+    let dir = &stores();
+    command(dir.path(), "publish later.bin --n-shards 10 --to liar").exits(0);
+    let outcome = bootstrap(dir.path(), "liar b c gone gone-2 gone-3", "")
+        .refused(1, &["only 2 peers (b, c)"]);
+    assert_complete(dir.path(), follow(dir.path(), &outcome.stderr));
+}

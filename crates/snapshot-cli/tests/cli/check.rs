@@ -1,0 +1,178 @@
+//! `check`: whether tables agree, and each place where they do not.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use node_tables::{COLLECTION_STARTED_KEY, ColumnFamily, GARBAGE_COLLECTOR_FAMILY};
+use snapshot_store::Db;
+
+use crate::outputs::unwritable::{as_nobody, set_mode};
+use crate::support::databases::{make_database, tables};
+use crate::support::{
+    Outcome, blob_snapshot, checkpoint, content_digest, fixture, names, run, temp_dir,
+};
+
+fn check(db: &Path, args: &[&str]) -> Outcome {
+    run(blob_snapshot().args(["check", "--db"]).arg(db).args(args))
+}
+
+/// A database in `dir` that was restored from a node's snapshot.
+fn restored(dir: &Path) -> PathBuf {
+    let db = dir.join("db");
+    run(blob_snapshot()
+        .arg("restore")
+        .arg(fixture("counted.bin"))
+        .arg("--db")
+        .arg(&db))
+    .exits(0);
+    db
+}
+
+/// Opens a database for writing.
+fn open(db: &Path) -> Db {
+    make_database(db, &ColumnFamily::ALL)
+}
+
+#[test]
+fn a_node_s_database_is_in_order_and_stays_as_it_is() {
+    let dir = temp_dir();
+    let db = checkpoint(dir.path());
+    let before = names(&db);
+    let outcome = check(&db, &["--epoch", "11"]).exits(0);
+    let expected = format!(
+        "content digest {} (318 rows)\n\
+         {}: ok, 300 objects, 18 storage pools, 284 aggregate rows (6 invalid, 30 pending garbage \
+         collection)\n",
+        content_digest(),
+        db.display()
+    );
+    assert_eq!(outcome.text(), expected);
+    assert_eq!(outcome.stderr, "");
+    assert_eq!(names(&db), before);
+    let json = check(&db, &["--json"]).exits(0).json();
+    assert_eq!(
+        (&json["ok"], &json["violations"]),
+        (&true.into(), &0.into())
+    );
+    assert_eq!(json["rows"]["per_object_blob_info"], 234);
+    assert_eq!(json["content"], content_digest());
+    assert_eq!(json["latest_handled_event_index"], 35_937);
+}
+
+#[test]
+fn check_and_digest_note_an_assumed_format_version() {
+    let dir = temp_dir();
+    let db = restored(dir.path());
+    for command in ["check", "digest"] {
+        let notes = |args: &[&str]| {
+            run(blob_snapshot().arg(command).arg(&db).args(args))
+                .exits(0)
+                .stderr
+        };
+        assert!(notes(&[]).contains("read as format version 1"), "{command}");
+        assert!(
+            !notes(&["--format-version=1"]).contains("format version"),
+            "{command}"
+        );
+    }
+}
+
+#[test]
+fn whether_a_node_can_start_is_told_without_opening_the_database() {
+    let dir = temp_dir();
+    let db = checkpoint(dir.path());
+    let before = names(&db);
+    let text = check(&db, &["--files"]).exits(0).text();
+    assert_eq!(text, format!("{}: complete\n", db.display()));
+    assert_eq!(names(&db), before);
+    let absent = check(&dir.path().join("none"), &["--files"]).exits(1);
+    assert!(absent.text().contains("there is no database"));
+    let table = before.iter().find(|name| name.ends_with(".sst"));
+    let table = table.expect("a table");
+    fs::remove_file(db.join(table)).expect("removed");
+    let json = check(&db, &["--files", "--json"]).exits(1).json();
+    assert_eq!(json["condition"], "damaged");
+    assert!(json["problem"].to_string().contains(table), "{json}");
+    check(&db, &["--files", "--epoch", "11"]).refused(2, &["--epoch"]);
+}
+
+#[test]
+fn a_table_that_this_user_may_not_read_is_named() {
+    let dir = temp_dir();
+    set_mode(dir.path(), 0o755);
+    let db = checkpoint(dir.path());
+    let table = names(&db).into_iter().find(|name| name.ends_with(".sst"));
+    let table = table.expect("a table");
+    let check_files = |mode| {
+        set_mode(&db.join(&table), mode);
+        run(as_nobody(dir.path()).args(["check", "--files"]).arg(&db))
+    };
+    check_files(0o000).refused(3, &[&table, "Permission denied", "the node's user"]);
+    check_files(0o644).exits(0);
+}
+
+#[test]
+fn each_violation_has_a_line_with_its_key() {
+    let dir = temp_dir();
+    let db = restored(dir.path());
+    {
+        let open = open(&db);
+        let family = open.cf_handle("per_object_blob_info").expect("a table");
+        open.put_cf(family, [0xab; 32], b"\x00").expect("put");
+        let family = open.cf_handle("aggregate_blob_info").expect("a table");
+        open.put_cf(family, b"key", b"\x00").expect("put");
+    }
+    let outcome = check(&db, &[]).exits(1);
+    let text = outcome.text();
+    let lines: Vec<&str> = text.lines().collect();
+    let object = format!(
+        "per_object_blob_info 0x{}: the value is not canonical",
+        "ab".repeat(32)
+    );
+    assert!(lines[0].starts_with(&object), "{text}");
+    assert_eq!(
+        lines[1],
+        "aggregate_blob_info 0x6b6579: the key has 3 bytes, expected 32"
+    );
+    assert!(lines[2].contains("2 violations"), "{text}");
+    let json = check(&db, &["--json"]).exits(1).json();
+    assert_eq!(
+        (&json["ok"], &json["violations"]),
+        (&false.into(), &2.into())
+    );
+    assert_eq!(json["listed"][1]["table"], "aggregate_blob_info");
+    assert_eq!(json["listed"][1]["key"], "0x6b6579");
+}
+
+#[test]
+fn pools_that_garbage_collection_removed_are_no_lasting_violation() {
+    let dir = temp_dir();
+    let db = restored(dir.path());
+    let node = open(&db);
+    let pools = node.cf_handle("storage_pool_info").expect("a table");
+    node.delete_range_cf(pools, [0; 32], [0xff; 32])
+        .expect("deleted");
+    drop(node);
+    let note = "stopped during garbage collection";
+    let stderr = check(&db, &[]).exits(1).stderr;
+    assert!(!stderr.contains(note), "{stderr}");
+
+    let node = open(&db);
+    let collector = node.cf_handle(GARBAGE_COLLECTOR_FAMILY).expect("restored");
+    node.put_cf(collector, COLLECTION_STARTED_KEY, [99, 0, 0, 0])
+        .expect("put");
+    drop(node);
+    let stderr = check(&db, &[]).exits(1).stderr;
+    assert!(stderr.contains(note), "{stderr}");
+}
+
+#[test]
+fn what_cannot_be_checked_is_refused() {
+    let dir = temp_dir();
+    check(dir.path(), &[]).refused(3, &["is not a RocksDB database"]);
+    let db = dir.path().join("db");
+    drop(make_database(&db, &tables()));
+    check(&db, &[]).refused(3, &["no column family", "aggregate_blob_info"]);
+    let db = checkpoint(dir.path());
+    check(&db, &["--scratch-dir", "/nonexistent"]).refused(3, &["/nonexistent", "No such file"]);
+}

@@ -1,0 +1,15 @@
+//! What all commands do with unusual, corrupt or wrong inputs.
+
+#[cfg(all(feature = "database", feature = "transport"))]
+mod busy_node;
+pub(crate) mod compressed;
+#[cfg(feature = "database")]
+mod corrupt_databases;
+mod corrupt_files;
+#[cfg(feature = "database")]
+mod locked_databases;
+mod same_node;
+#[cfg(feature = "database")]
+mod unusable_databases;
+#[cfg(feature = "database")]
+mod wrong_kind;

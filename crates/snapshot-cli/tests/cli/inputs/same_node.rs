@@ -1,0 +1,125 @@
+//! Commands that count nodes: a file with several names is one node, and advice fits the number of
+//! nodes.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use snapshot_format::{Epoch, PerObjectBlobInfo, Record};
+
+use crate::report::{altered, variant};
+use crate::support::{TempDir, command, temp_dir};
+
+/// `a.bin` and `b.bin` agree. `bad.bin` has a corrupt row, and `less.bin` lacks one.
+fn nodes() -> TempDir {
+    let dir = temp_dir();
+    let corrupt = altered(11, |index, row| match *row {
+        Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(mut info)) if index == 100 => {
+            info.registered_epoch = Epoch(info.registered_epoch.0 ^ 1);
+            Some(Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(info)))
+        }
+        row => Some(row),
+    });
+    for (name, bytes) in [
+        ("a.bin", variant(11, None)),
+        ("b.bin", variant(11, None)),
+        ("less.bin", variant(11, Some(7))),
+        ("bad.bin", corrupt),
+    ] {
+        fs::write(dir.path().join(name), bytes).expect("written");
+    }
+    dir
+}
+
+#[test]
+fn file_with_several_names_counts_as_one_node() {
+    let dir = nodes();
+    let dir = dir.path();
+    symlink("bad.bin", dir.join("symlink")).expect("linked");
+    fs::hard_link(dir.join("bad.bin"), dir.join("hardlink")).expect("linked");
+    for name in ["bad.bin", "./bad.bin", "symlink", "hardlink"] {
+        let warning = format!("{name} is the same file as bad.bin");
+        for tool in ["compare", "report --output page.html --force"] {
+            let outcome = command(dir, &format!("{tool} a.bin bad.bin {name}")).exits(1);
+            assert!(outcome.text().contains("no majority"), "{}", outcome.text());
+            assert!(outcome.stderr.contains(&warning), "{}", outcome.stderr);
+        }
+        let line = format!("digest bad.bin {name} {name} a.bin b.bin");
+        let outcome = command(dir, &line).refused(1, &[&warning]);
+        assert_eq!(outcome.text().lines().count(), 5);
+        assert!(
+            outcome.stderr.ends_with(": bad.bin\n"),
+            "{}",
+            outcome.stderr
+        );
+    }
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn status_counts_peer_with_two_names_once() {
+    let dir = nodes();
+    let dir = dir.path();
+    fs::create_dir(dir.join("node")).expect("created");
+    fs::create_dir(dir.join("peer")).expect("created");
+    fs::copy(dir.join("a.bin"), dir.join("node/snapshot_epoch_11.bin")).expect("copied");
+    symlink("peer", dir.join("link")).expect("linked");
+    command(dir, "publish bad.bin --to peer").exits(0);
+    let line =
+        "status --json --snapshot-dir node --state state --peer peer --peer link --peer peer";
+    let report = command(dir, line).exits(1).json();
+    assert_eq!(report["comparisons"].as_array().map(Vec::len), Some(1));
+    let diff = report["diff"].to_string();
+    assert!(
+        diff.contains("likely cause") && !diff.contains("third node"),
+        "{diff}"
+    );
+}
+
+#[test]
+fn report_asks_for_third_node_only_if_it_has_two() {
+    let dir = nodes();
+    for (inputs, advice) in [
+        ("a.bin bad.bin", "third node"),
+        ("a.bin bad.bin b.bin", "replace the tables of bad.bin"),
+        ("a.bin bad.bin less.bin", "compare with more nodes"),
+    ] {
+        let line = format!("report {inputs} --output page.html --force");
+        let text = command(dir.path(), &line).exits(1).text();
+        assert!(text.contains(advice), "{text}");
+        let page = fs::read_to_string(dir.path().join("page.html")).expect("a page");
+        assert_eq!(
+            (text + &page).contains("third node"),
+            advice == "third node"
+        );
+    }
+}
+
+#[test]
+fn compare_counts_snapshot_and_its_fingerprint_once() {
+    let dir = nodes();
+    let dir = dir.path();
+    let fingerprint = |of: &str| {
+        let document = command(dir, &format!("fingerprint {of}")).exits(0).text();
+        fs::write(dir.join("own.json"), document).expect("written");
+    };
+    fingerprint("./bad.bin");
+    for inputs in ["bad.bin own.json a.bin", "own.json a.bin bad.bin"] {
+        let outcome = command(dir, &format!("compare {inputs}")).exits(1);
+        assert!(
+            outcome.text().contains("2 inputs differ, with no majority"),
+            "{}",
+            outcome.text()
+        );
+        assert!(
+            outcome.stderr.contains("count as one node"),
+            "{}",
+            outcome.stderr
+        );
+    }
+    // Another node uses the same path for other rows.
+    fs::copy(dir.join("b.bin"), dir.join("bad.bin")).expect("copied");
+    let text = command(dir, "compare bad.bin own.json a.bin")
+        .exits(1)
+        .text();
+    assert!(text.contains("2 of 3 inputs"), "{text}");
+}

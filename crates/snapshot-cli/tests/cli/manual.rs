@@ -1,0 +1,38 @@
+//! The operator's manual and the program's hints work as printed.
+//!
+//! `runbooks` runs every command block of the manual, and `hints` every command that a message
+//! suggests. Both use `host`, a copy of the official installation. `quotes` checks the messages and
+//! options that the pages mention. `REWRITE_DOCS=1` updates the console output in the pages.
+
+mod hints;
+mod host;
+mod page;
+mod quotes;
+mod runbooks;
+mod scripts;
+mod source;
+
+use std::path::{Path, PathBuf};
+
+/// The pages that operators read.
+const PAGES: [&str; 10] = [
+    "README.md",
+    "docs/bootstrap.md",
+    "docs/certificates.md",
+    "docs/chain.md",
+    "docs/divergence.md",
+    "docs/operations.md",
+    "docs/publishing.md",
+    "docs/recovery.md",
+    "docs/troubleshooting.md",
+    "ops/README.md",
+];
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// The text between each pair of backticks in `line`.
+fn code_spans(line: &str) -> impl Iterator<Item = &str> {
+    line.split('`').skip(1).step_by(2)
+}

@@ -1,0 +1,214 @@
+//! The official installation of a Testnet node, below a temporary directory, with a chain that has
+//! certified epoch 11.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use node_tables::ColumnFamily;
+use serde_json::{Value, json};
+use snapshot_format::{PerObjectBlobInfo, Table};
+use snapshot_store::rocksdb::IteratorMode;
+
+use super::repository;
+use crate::support::databases::{database_with_wal, make_database};
+use crate::support::stand_in::StandIn;
+use crate::support::{TempDir, cleaned, cursor, fixture, run_unjudged, temp_dir};
+
+pub(super) const TESTNET: &str =
+    "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
+
+/// The blob ID of the fixture `counted-v2.bin`.
+const CERTIFIED: &str = "pTkVKWSvL_9qta77yV9Oans8z_Vq7bqWzWUXjnJ4C8c";
+
+/// The store that the package's timer publishes to.
+pub(super) const STORE: &str = "/var/lib/blob-snapshot-store";
+
+/// The directories in the manual that are moved below the temporary directory.
+const DIRECTORIES: [&str; 7] = [
+    "/opt/walrus",
+    STORE,
+    "/srv",
+    "/mnt/disk",
+    "/mnt/old",
+    "/etc/prometheus",
+    "/usr/local/bin",
+];
+
+/// The manual's peers, `https://NAME.example.com`, which are directories here.
+const PEERS: [&str; 2] = ["node-b", "node-c"];
+
+/// What `/opt/walrus/db` is.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Layout {
+    Directory,
+    Symlink,
+    MountPoint,
+}
+
+impl Layout {
+    /// The layouts that this machine supports. A mount point needs a user namespace.
+    pub(super) fn all() -> Vec<Self> {
+        let probe = "unshare --mount --map-root-user mount --bind . .";
+        let probe = run_unjudged(Command::new("sh").args(["-c", probe]));
+        let mut layouts = vec![Self::Directory, Self::Symlink];
+        if probe.code == Some(0) {
+            layouts.push(Self::MountPoint);
+        } else {
+            test_support::skip(&format!("no right to mount: {}", probe.stderr));
+        }
+        layouts
+    }
+}
+
+pub(super) struct Host {
+    pub(super) layout: Layout,
+    chain: StandIn,
+    root: PathBuf,
+    _directory: TempDir,
+}
+
+impl Host {
+    /// A healthy, stopped node with the certified snapshot.
+    pub(super) fn new(layout: Layout) -> Self {
+        let directory = temp_dir();
+        let root = directory.path().canonicalize().expect("a directory");
+        for name in DIRECTORIES {
+            fs::create_dir_all(root.join(&name[1..])).expect("created");
+        }
+        let unpacked = database_with_wal(&root.join("mnt/disk"));
+        let db = root.join("opt/walrus/db");
+        match layout {
+            Layout::Symlink => symlink(unpacked, db).expect("linked"),
+            Layout::Directory | Layout::MountPoint => fs::rename(unpacked, db).expect("moved"),
+        }
+        // Other users can enter, as on a real host.
+        fs::set_permissions(&root, fs::Permissions::from_mode(0o755)).expect("changed");
+        let certified = json!([{"epoch": 11, "blob_id": CERTIFIED, "end_epoch": 64}]);
+        let host = Self {
+            layout,
+            chain: StandIn::start(&root, chain(&certified)),
+            root,
+            _directory: directory,
+        };
+        host.succeeds(&format!(
+            r#"mkdir config bin db/{{blob_info_snapshots,events,event_blob_writer}}
+            mkdir "$ROOT"/node-{{b,c}}
+            mkdir -p "$HOME"
+            echo MANIFEST-000005 | tee db/events/CURRENT db/event_blob_writer/CURRENT
+            cp "$V2" db/blob_info_snapshots/snapshot_epoch_11.bin
+            printf 'storage_path: /opt/walrus/db\nsui:\n  rpc: %s\n  system_object: {TESTNET}\n' \
+                "$FULL_NODE" > config/walrus-node.yaml"#
+        ));
+        host
+    }
+
+    /// `/opt/walrus`, the working directory of every command.
+    pub(super) fn home(&self) -> PathBuf {
+        self.root.join("opt/walrus")
+    }
+
+    /// Makes the network one that does not certify snapshots.
+    pub(super) fn stop_certifying(&self) {
+        self.chain.describe(chain(&Value::Null));
+    }
+
+    /// Makes the network as Mainnet is: it certifies nothing, and the node and both peers have
+    /// format version 1.
+    pub(super) fn become_like_mainnet(&self) {
+        self.stop_certifying();
+        self.succeeds(
+            r#"rm -rf "$HOME/.local/state/blob-snapshot"
+            cp "$V1" db/blob_info_snapshots/snapshot_epoch_11.bin
+            blob-snapshot invalid-blobs db --all --snapshot "$V1" -o "$ROOT/list"
+            blob-snapshot publish "$V1" --invalid-blobs "$ROOT/list" \
+                --to "$ROOT/node-b" --to "$ROOT/node-c""#,
+        );
+    }
+
+    /// Makes the node miss the certification of one blob, and write its snapshot again in the same
+    /// format version.
+    pub(super) fn miss_an_event(&self) {
+        let db = make_database(&self.home().join("db"), &ColumnFamily::ALL);
+        let table = db.cf_handle(Table::PerObjectBlobInfo.name());
+        let table = table.expect("a table");
+        let mut rows = db.iterator_cf(table, IteratorMode::Start);
+        let (key, value) = rows.nth(100).expect("a row").expect("readable");
+        let PerObjectBlobInfo::V1(mut row) = PerObjectBlobInfo::decode(&value).expect("valid");
+        row.certified_epoch.take().expect("a certified blob");
+        row.event.event_seq += 1;
+        db.put_cf(table, key, PerObjectBlobInfo::V1(row).encode())
+            .expect("written");
+        drop(rows);
+        drop(db);
+        self.succeeds(&format!(
+            "OWN=db/blob_info_snapshots/snapshot_epoch_11.bin
+            VERSION=$(blob-snapshot inspect --json $OWN | jq .version)
+            blob-snapshot create db --epoch 11 --format-version $VERSION --framing counted {} -o \
+            wrong.bin
+            mv wrong.bin $OWN",
+            cursor().join(" ")
+        ));
+    }
+
+    /// Runs a script with the manual's paths, and returns its exit code and its output with the
+    /// manual's paths.
+    pub(super) fn run(&self, script: &str) -> (i32, String) {
+        let root = self.root.to_str().expect("UTF-8");
+        let peers = PEERS.map(|it| (format!("https://{it}.example.com"), format!("{root}/{it}")));
+        let mut script =
+            (peers.iter()).fold(script.to_owned(), |it, (url, dir)| it.replace(url, dir));
+        assert!(!script.contains("https://"), "a public address: {script}");
+        for name in DIRECTORIES {
+            script = script.replace(name, &format!("{root}{name}"));
+        }
+        let script = script.replace("/usr/share/doc/blob-snapshot", "\"$REPOSITORY\"");
+        let script = format!("{}\n{script}", include_str!("prelude.bash"));
+
+        let mut command = cleaned(Command::new("env"));
+        if self.layout == Layout::MountPoint {
+            // Only the mount needs root. The script runs as an ordinary user.
+            let mount = "mount --bind db db && exec unshare --map-user=900 --map-group=900 \"$@\"";
+            command.args(["unshare", "--mount", "--map-root-user"]);
+            command.args(["sh", "-c", mount, "sh"]);
+        }
+        command
+            .args(["bash", "-c", &script])
+            .current_dir(self.home())
+            .env_clear()
+            .env("PATH", std::env::var_os("PATH").expect("set"))
+            .env("HOME", self.root.join("home/walrus"))
+            .env("ROOT", root)
+            .env("REPOSITORY", repository())
+            .env("PROGRAM", Path::new(env!("CARGO_BIN_EXE_blob-snapshot")))
+            .env("FULL_NODE", &self.chain.url)
+            .env("AGGREGATOR", &self.chain.aggregator)
+            .env("V1", fixture("counted.bin"))
+            .env("V2", fixture("counted-v2.bin"));
+        let outcome = run_unjudged(&mut command);
+        // The prelude adds the aggregator, which is a default on a real host.
+        let output = (outcome.text() + &outcome.stderr)
+            .replace(&format!(" --from {}", self.chain.aggregator), "");
+        let output = (peers.iter()).fold(output, |it, (url, dir)| it.replace(dir, url));
+        let output = output.replace(root, "");
+        (outcome.code.expect("no signal"), output)
+    }
+
+    /// Runs a script that must exit with `code`, and returns its output.
+    #[track_caller]
+    pub(super) fn exits(&self, code: i32, script: &str) -> String {
+        let (got, output) = self.run(script);
+        assert_eq!(got, code, "{:?}:\n$ {script}\n{output}", self.layout);
+        output
+    }
+
+    #[track_caller]
+    pub(super) fn succeeds(&self, script: &str) -> String {
+        self.exits(0, script)
+    }
+}
+
+fn chain(certified: &Value) -> Value {
+    json!({"epoch": 11, "certified": certified, "blobs": {CERTIFIED: fixture("counted-v2.bin")}})
+}

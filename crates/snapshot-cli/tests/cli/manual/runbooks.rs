@@ -1,0 +1,294 @@
+//! Runs every command block of the manual in the situation that its page describes, and checks the
+//! outcome.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::PAGES;
+use super::host::{Host, Layout, STORE, TESTNET};
+use super::page::Page;
+use crate::support::checkpoint;
+
+const DIST: &str = "needs the release files and root; `cargo xtask dist --test` installs them";
+
+/// Plays `scenario` in every layout, and checks that it covers the page.
+fn play(name: &'static str, scenario: impl Fn(&mut Page, Layout)) {
+    let mut page = Page::read(name);
+    for layout in Layout::all() {
+        scenario(&mut page, layout);
+    }
+    page.finish();
+}
+
+#[test]
+fn manual_pages_without_a_scenario_have_no_commands() {
+    let source = include_str!("runbooks.rs");
+    for name in PAGES {
+        if !source.contains(&format!("play({name:?}")) {
+            Page::read(name).finish();
+        }
+    }
+}
+
+#[test]
+fn manual_readme() {
+    play("README.md", |page, layout| {
+        let (host, top) = (
+            &Host::new(layout),
+            "Blob info snapshots for Walrus storage nodes",
+        );
+        host.become_like_mainnet();
+        page.run(host, top, 0);
+        host.succeeds("empty_disk");
+        page.run(host, top, 1);
+        host.succeeds("has_rows_of $V2");
+        checkpoint(&host.home());
+        page.run(host, top, 2);
+        host.succeeds("blob-snapshot digest snapshot_epoch_11.bin $V1");
+        page.skip("Install", 0, "apt install", DIST);
+        page.skip(
+            "Try and test",
+            0,
+            "cargo xtask",
+            "builds and runs this test",
+        );
+    });
+}
+
+#[test]
+fn manual_operations() {
+    play("docs/operations.md", |page, layout| {
+        let host = &Host::new(layout);
+        page.skip("Install", 0, "apt install", DIST);
+        host.succeeds("echo true > blob-snapshot-0.4.0-x86_64-linux");
+        page.run(host, "Install", 1);
+        host.succeeds("test -x /usr/local/bin/blob-snapshot");
+
+        page.run(host, "Check your node", 0);
+        page.skip("Monitoring", 0, "apt install", DIST);
+        page.run(host, "Monitoring", 1);
+        host.succeeds(
+            r#"grep -x 'blob_snapshot_status{status="agrees"} 1' \
+                $ROOT/var/lib/blob-snapshot/blob-snapshot.prom"#,
+        );
+        // Debian's file has these keys, in this order.
+        host.succeeds(
+            r"printf 'rule_files:\n  # - a\nscrape_configs:\n  - job_name: node\n' \
+                > /etc/prometheus/prometheus.yml",
+        );
+        page.run(host, "Monitoring", 2);
+        host.succeeds("cd /etc/prometheus; test -s $(grep -o 'blob_info.*' prometheus.yml)");
+
+        host.become_like_mainnet();
+        page.run(host, "Check your node", 1);
+        page.run(host, "The reference file", 0);
+        host.succeeds(
+            "grep -A1 '^epoch,' $REPOSITORY/docs/operations.md > reference
+            blob-snapshot status --reference reference | grep agrees",
+        );
+        page.skip(
+            "Without peers",
+            0,
+            "journalctl",
+            "needs a Walrus node's log",
+        );
+        host.succeeds("rm reference");
+        let verdict = page.run(host, "Without peers", 1);
+        assert!(verdict.contains("agrees"), "{verdict}");
+
+        checkpoint(&host.home());
+        page.run(host, "Create a snapshot", 0);
+        host.succeeds("test -s report.html");
+        page.run(host, "Measure your node", 0);
+    });
+}
+
+#[test]
+fn manual_divergence() {
+    play("docs/divergence.md", |page, layout| {
+        let host = &Host::new(layout);
+        host.become_like_mainnet();
+        host.miss_an_event();
+        host.succeeds("cp $V1 node-b.bin; cp $V1 node-c.bin");
+        page.run(host, "My node differs", 0);
+        page.exits(1, host, "See what differs", 0);
+        page.run(host, "Find the wrong node", 0);
+        page.exits(1, host, "Find the wrong node", 1);
+        page.exits(1, host, "Compare two files", 0);
+        page.exits(1, host, "Compare two files", 1);
+        page.run(host, "Compare two files", 2);
+        host.succeeds("grep -q node-a.bin compared.html; test -s rows.parquet");
+        page.exits(1, host, "Causes", 0);
+    });
+}
+
+#[test]
+fn manual_recovery() {
+    play("docs/recovery.md", |page, layout| {
+        wrong_tables_and_back(page, &Host::new(layout));
+        lost_database(page, &Host::new(layout));
+        without_peers(page, &Host::new(layout));
+        page.skip("Start the node", 0, "curl", "needs a running Walrus node");
+    });
+}
+
+fn wrong_tables_and_back(page: &mut Page, host: &Host) {
+    host.become_like_mainnet();
+    host.miss_an_event();
+    let before = host.succeeds("files_in db");
+    // Nothing was kept yet, so going back must not move the only database.
+    page.exits(2, host, "Going back", 0);
+    let dry_run = page.run(host, "Wrong tables", 0);
+    assert!(dry_run.contains("preflight passed"), "{dry_run}");
+    assert_eq!(host.succeeds("files_in db"), before);
+
+    page.run(host, "Wrong tables", 1);
+    host.succeeds("node_was stop; has_rows_of $V2; has_events");
+    host.succeeds("ls db/blob_info_snapshots/snapshot_epoch_11.bin.before-restore");
+    let repaired = host.succeeds("files_in db");
+
+    // With an older copy in the other possible place, going back must not guess.
+    let other =
+        "DB=$(realpath db); OTHER=$DB.old; test ! -d $OTHER || OTHER=$DB/$(basename $DB).old";
+    let other = host.succeeds(&format!(
+        "{other}; mkdir $OTHER; touch $OTHER/CURRENT; echo $OTHER"
+    ));
+    page.exits(2, host, "Going back", 0);
+    assert_eq!(host.succeeds("files_in db"), repaired);
+    host.succeeds(&format!("rm -r {other}"));
+
+    page.run(host, "Going back", 0);
+    // A second paste must not discard the database again.
+    page.exits(2, host, "Going back", 0);
+    assert_eq!(host.succeeds("files_in db/discarded"), repaired);
+    assert_eq!(host.succeeds("files_in db"), before);
+    host.succeeds("has_rows_of db/blob_info_snapshots/*.before-restore; has_events");
+    // Going back leaves nothing that prevents another repair.
+    page.run(host, "Wrong tables", 1);
+}
+
+fn lost_database(page: &mut Page, host: &Host) {
+    host.become_like_mainnet();
+    // The broken database is still on the disk.
+    host.succeeds("rm db/MANIFEST-*");
+    let broken = host.succeeds("files_in db");
+    page.run(host, "A lost database", 0);
+    page.run(host, "A lost database", 1);
+    assert_eq!(host.succeeds("files_in db/broken-*"), broken);
+    page.run(host, "A lost database", 3);
+    host.succeeds("node_was stop; has_rows_of $V2; has_events");
+
+    // The disk is new, and the old disk is readable.
+    host.succeeds("cp -a db/event* /mnt/old; empty_disk; mkdir db/lost+found");
+    page.run(host, "A lost database", 2);
+    page.run(host, "A lost database", 3);
+    host.succeeds("has_rows_of $V2; has_events");
+
+    let restored = host.succeeds("files_in db");
+    page.run(host, "If the node does not recover", 0);
+    host.succeeds("node_was stop stop start; test ! -e db/events; test -d db/event_blob_writer");
+    assert_eq!(host.succeeds("files_in db"), restored);
+}
+
+fn without_peers(page: &mut Page, host: &Host) {
+    host.stop_certifying();
+    host.succeeds(
+        "cp $V1 db/blob_info_snapshots/snapshot_epoch_11.bin; cp $V1 snapshot_epoch_11.bin",
+    );
+    page.run(host, "Invalid blobs", 0);
+    host.succeeds("empty_disk");
+    let output = page.run(host, "Without peers", 0);
+    assert!(!output.contains("warning"), "{output}");
+    // Version 1 with its list gives the rows and marks of version 2.
+    host.succeeds("has_rows_of $V2");
+}
+
+#[test]
+fn manual_publishing() {
+    play("docs/publishing.md", |page, layout| {
+        let host = &Host::new(layout);
+        page.skip("A host without a web server", 0, "apt install", DIST);
+        page.skip("A host with an nginx site", 0, "apt install", DIST);
+        page.skip("Start the timers", 0, "systemctl enable", DIST);
+        for snapshot in ["$V1", "$V2"] {
+            host.succeeds(&format!(
+                "cp {snapshot} db/blob_info_snapshots/snapshot_epoch_11.bin; rm -rf {STORE}/*"
+            ));
+            page.run(host, "What the timer runs", 0);
+            let again = page.run(host, "What the timer runs", 0);
+            assert!(again.contains("already up to date"), "{again}");
+            host.succeeds(&format!("cmp {snapshot} {STORE}/11/snapshot_epoch_11.bin"));
+        }
+        host.succeeds(&format!("cp -r {STORE}/* $ROOT/node-b"));
+        page.run(host, "How a snapshot is fetched", 0);
+        host.succeeds("cmp snapshot.bin $V2");
+    });
+}
+
+#[test]
+fn manual_certificates() {
+    play("docs/certificates.md", |page, layout| {
+        let host = &Host::new(layout);
+        let mut nodes = Vec::new();
+        for (name, shards) in [
+            ("node-c", 0..333),
+            ("node-b", 333..666),
+            ("node-a", 666..1000),
+        ] {
+            page.run(host, "A group of operators", 1);
+            let attestation = host.succeeds(
+                "mv group.key config/protocol.key
+                blob-snapshot -q attest $V2 --key config/protocol.key --network testnet -o \
+                new.json > /dev/null
+                cat new.json",
+            );
+            host.succeeds(&format!("mv new.json {name}.json"));
+            let attestation: Value = serde_json::from_str(&attestation).expect("JSON");
+            let key = &attestation["public_key"];
+            nodes.push(json!({"name": name, "publicKey": key, "shardIds": Vec::from_iter(shards)}));
+        }
+        nodes.push(json!({"name": "node-d", "publicKey": "", "shardIds": []}));
+        install_client(host, &nodes);
+
+        // The recipe must not guess the network of a client that has several.
+        host.succeeds(
+            "printf 'contexts:\n  mainnet:\n    system_object: 0x2\n' > config/client_config.yaml",
+        );
+        assert!(
+            page.exits(1, host, "The committee", 0)
+                .contains("single-network")
+        );
+        host.succeeds(&format!(
+            "echo 'system_object: {TESTNET}' > config/client_config.yaml; rm node-a.json"
+        ));
+        page.run(host, "The committee", 0);
+        host.succeeds(&format!(
+            r#"jq -e '.network == "{TESTNET}" and .epoch == 11' committee-11.json"#
+        ));
+
+        host.succeeds("cp $V2 snapshot_epoch_11.bin");
+        page.run(host, "Sign and certify", 0);
+        page.run(host, "Sign and certify", 1);
+        host.succeeds(&format!("cp -r {STORE}/* $ROOT/node-b; empty_disk"));
+        page.run(host, "Use a certificate", 0);
+        host.succeeds("has_rows_of $V2");
+        page.run(host, "A group of operators", 0);
+    });
+}
+
+/// Installs a script with the two answers of the Walrus client that the committee recipe reads.
+fn install_client(host: &Host, nodes: &[Value]) {
+    let committee = json!({"nShards": 1000, "currentStorageNodes": nodes});
+    let script = format!(
+        r#"#!/bin/sh
+        test "$1" = --config && test -f "$2" && shift 2 || exit 2
+        case "$*" in
+            "info epoch --json") echo '{{"currentEpoch": 11}}' ;;
+            "info committee --json") echo '{committee}' ;;
+            *) exit 2 ;;
+        esac"#
+    );
+    fs::write(host.home().join("bin/script"), script).expect("written");
+    host.succeeds("install bin/script bin/walrus");
+}

@@ -1,0 +1,10 @@
+//! What all commands do with unusual or unwritable outputs.
+
+#[cfg(feature = "database")]
+mod printing;
+#[cfg(feature = "database")]
+mod protected_files;
+mod replacing;
+mod special_files;
+#[cfg(feature = "database")]
+pub(crate) mod unwritable;

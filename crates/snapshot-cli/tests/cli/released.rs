@@ -1,0 +1,6 @@
+//! What earlier releases stored and printed still holds.
+
+#[cfg(all(feature = "database", feature = "parquet", feature = "transport"))]
+mod json;
+#[cfg(feature = "database")]
+mod stored;

@@ -1,0 +1,413 @@
+//! What released commits stored opens whole: everything in `golden-vectors/stored`, by its kind.
+//! All of it was made of the rows of one node, those of the fixtures.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::support::{
+    TempDir, blob_snapshot, command, content_digest, fixture, names, run, temp_dir,
+};
+
+/// The file that marks a database in which an interrupted restore left tables without their rows.
+const UNFINISHED: &str = "RESTORE-UNFINISHED";
+
+/// What the directory of each commit has, with a copy that nothing else uses.
+fn stored() -> Vec<(String, TempDir)> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors/stored");
+    let copy = |commit: &String| {
+        let dir = temp_dir();
+        for name in names(&root.join(commit)) {
+            let path = root.join(commit).join(&name);
+            match name.strip_suffix(".tar.zst") {
+                Some(name) => test_support::unpack(&path, &dir.path().join(name)),
+                None => _ = fs::copy(&path, dir.path().join(name)).expect("copied"),
+            }
+        }
+        dir
+    };
+    let commits = names(&root);
+    let copies: Vec<TempDir> = commits.iter().map(copy).collect();
+    commits.into_iter().zip(copies).collect()
+}
+
+/// The content digest of a file or database.
+#[track_caller]
+fn digest(path: &Path) -> String {
+    let line = run(blob_snapshot().args(["-q", "digest"]).arg(path)).exits(0);
+    line.text()[..64].to_owned()
+}
+
+/// The directories whose names begin like this, in the copy of each commit.
+fn directories<'a>(all: &'a [(String, TempDir)], begin: &str) -> Vec<(&'a str, PathBuf)> {
+    let mut found = Vec::new();
+    for (commit, dir) in all {
+        let names = names(dir.path()).into_iter();
+        let names = names.filter(|name| name.starts_with(begin) && dir.path().join(name).is_dir());
+        found.extend(names.map(|name| (commit.as_str(), dir.path().join(name))));
+    }
+    assert!(found.len() >= all.len(), "{begin}: {found:?}");
+    found
+}
+
+#[test]
+fn snapshot_files_and_chunks() {
+    for (commit, dir) in stored() {
+        for file in ["sealed.bin", "counted.bin"] {
+            let path = dir.path().join(file);
+            run(blob_snapshot().arg("verify").arg(&path)).exits(0);
+            assert_eq!(digest(&path), content_digest(), "{commit}/{file}");
+        }
+        let chunks = names(dir.path()).into_iter();
+        let chunks: Vec<String> = chunks.filter(|name| name.contains(".chunk-")).collect();
+        assert!(chunks.len() > 1, "{chunks:?}");
+        let joined = dir.path().join("joined.bin");
+        let mut join = blob_snapshot();
+        join.current_dir(dir.path()).arg("join").args(chunks);
+        run(join.arg("--output").arg(&joined)).exits(0);
+        assert_eq!(digest(&joined), content_digest(), "{commit}");
+    }
+}
+
+#[test]
+fn checkpoints_of_the_hook_with_the_event_cursor_that_they_record() {
+    for (commit, dir) in directories(&stored(), "checkpoint") {
+        let checkpoint = dir.join("checkpoint_epoch_11");
+        assert_eq!(digest(&checkpoint), content_digest(), "{commit}");
+        let file = dir.join("new.bin");
+        let mut create = blob_snapshot();
+        create
+            .arg("create")
+            .arg(&checkpoint)
+            .arg("--output")
+            .arg(&file);
+        let json = run(create.arg("--json")).exits(0).json();
+        let cursor = &json["header"]["event_cursor"];
+        assert_eq!(cursor["element_index"], 35939, "{commit}: {json}");
+    }
+}
+
+#[test]
+fn restored_databases() {
+    for (commit, dir) in directories(&stored(), "restored") {
+        let db = dir.join("db");
+        run(blob_snapshot()
+            .arg("check")
+            .arg(&db)
+            .args(["--epoch", "11"]))
+        .exits(0);
+        assert_eq!(digest(&db), content_digest(), "{commit}");
+    }
+}
+
+#[test]
+fn no_restore_that_was_interrupted_is_taken_for_whole() {
+    let mut marked = 0;
+    for (commit, dir) in directories(&stored(), "interrupted") {
+        let db = dir.join("db");
+        if !db.join(UNFINISHED).exists() {
+            continue;
+        }
+        marked += 1;
+        for name in ["create", "check", "digest", "fingerprint", "dump"] {
+            let outcome = run(blob_snapshot().current_dir(&dir).arg(name).arg(&db)).exits(3);
+            assert!(
+                outcome.stderr.contains("is not complete")
+                    && outcome.stderr.contains("`blob-snapshot restore "),
+                "{commit}, {name}: {}",
+                outcome.stderr
+            );
+        }
+        // The column family says so, too.
+        fs::remove_file(db.join(UNFINISHED)).expect("there");
+        let is_guarded = |name: &String| {
+            let bytes = fs::read(db.join(name)).unwrap_or_default();
+            let guard = b"restore_unfinished";
+            name.starts_with("MANIFEST") && bytes.windows(guard.len()).any(|part| part == guard)
+        };
+        if names(&db).iter().any(is_guarded) {
+            run(blob_snapshot().current_dir(&dir).arg("check").arg(&db)).exits(3);
+        }
+    }
+    assert!(marked > 2, "{marked} databases are marked");
+}
+
+#[test]
+fn the_same_restore_finishes_each_that_was_interrupted() {
+    for (commit, dir) in directories(&stored(), "interrupted") {
+        let db = dir.join("db");
+        let mut restore = blob_snapshot();
+        restore.arg("restore").arg(fixture("counted.bin"));
+        restore.arg("--db").arg(&db);
+        if db.join("CURRENT").exists() {
+            restore.arg("--replace-tables");
+        }
+        run(&mut restore).exits(0);
+        assert_eq!(digest(&db), content_digest(), "{commit}");
+        run(blob_snapshot().arg("check").arg(&db)).exits(0);
+        assert_eq!(names(&dir), ["db"], "{commit}");
+        assert!(!db.join(UNFINISHED).exists());
+    }
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn a_fetch_that_was_interrupted_goes_on() {
+    let mut resumed = 0;
+    for (commit, dir) in stored() {
+        if !dir.path().join("fetched.bin.part").exists() {
+            continue;
+        }
+        let in_dir = |line: &str| run(blob_snapshot().current_dir(&dir).args(line.split(' ')));
+        fs::create_dir(dir.path().join("mirror")).expect("made");
+        let json = in_dir("publish sealed.bin --to mirror --json")
+            .exits(0)
+            .json();
+        let blob_id = json["blob_id"].as_str().expect("an ID");
+        let fetch = format!("fetch --from mirror -o fetched.bin --json --expect-blob-id={blob_id}");
+        let json = in_dir(&fetch).exits(0).json();
+        resumed += json["resumed_bytes"].as_u64().expect("a number");
+        assert_eq!(
+            digest(&dir.path().join("fetched.bin")),
+            content_digest(),
+            "{commit}"
+        );
+    }
+    assert!(resumed > 0, "nothing was there before");
+}
+
+/// The copy of the directory of `b37466a`, the first release with fingerprints, lists and stores on
+/// record.
+fn stored_documents() -> TempDir {
+    stored_by("b37466a")
+}
+
+fn stored_by(release: &str) -> TempDir {
+    let (_, dir) = stored()
+        .into_iter()
+        .find(|(commit, _)| commit == release)
+        .expect("recorded");
+    dir
+}
+
+#[test]
+fn stored_fingerprint_is_read_and_reproduced() {
+    let dir = stored_documents();
+    command(dir.path(), "compare fingerprint.json counted.bin").exits(0);
+    let again = command(dir.path(), "-q fingerprint counted.bin").exits(0);
+    assert_eq!(
+        again.stdout,
+        fs::read(dir.path().join("fingerprint.json")).expect("recorded")
+    );
+}
+
+#[test]
+fn stored_list_is_read_and_restored() {
+    let dir = stored_documents();
+    let json = command(dir.path(), "--json digest invalid_blobs.bin")
+        .exits(0)
+        .json();
+    let list = &json["inputs"][0]["invalid_blobs"];
+    assert_eq!(
+        list["digest"],
+        "b6749519baa7d2296540805b70b9c24f5040cac2fd77885d613eeb8f8909a099"
+    );
+    assert_eq!(list["complete"], false);
+
+    // The list belongs to the snapshot of the real node.
+    fs::copy(
+        fixture("../real-node/snapshot.bin"),
+        dir.path().join("real.bin"),
+    )
+    .expect("copied");
+    command(
+        dir.path(),
+        "restore real.bin --db new --invalid-blobs invalid_blobs.bin",
+    )
+    .exits(0);
+    let json = command(dir.path(), "--json digest new --format-version 2")
+        .exits(0)
+        .json();
+    assert_eq!(json["inputs"][0]["counts"]["invalid_blobs"], 2);
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn stored_store_serves_its_snapshot_and_list() {
+    let dir = stored_documents();
+    let fetch = "fetch --from store -o new.bin --expect-blob-id \
+        CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
+    command(dir.path(), fetch).exits(0);
+    assert_eq!(digest(&dir.path().join("new.bin")), content_digest());
+    command(dir.path(), "verify new.invalid-blobs --expect-epoch 11").exits(0);
+    let again = command(dir.path(), "publish new.bin --to store").exits(0);
+    assert!(again.text().contains("already up to date"), "{again:?}");
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn stored_bootstrap_is_finished_from_a_stored_store() {
+    let dir = stored_by("18a0aa6a");
+    // A complete download has the name that an operator's own copy may have, so it stays.
+    for (name, left) in [
+        ("bootstrap-downloading", &["db"][..]),
+        ("bootstrap-installing", &["db", "db.snapshot"]),
+    ] {
+        command(
+            dir.path(),
+            &format!("bootstrap --peer store --db {name}/db"),
+        )
+        .exits(0);
+        command(dir.path(), &format!("digest {name}/db counted-v2.bin")).exits(0);
+        assert_eq!(names(&dir.path().join(name)), left);
+    }
+    command(dir.path(), "compare fingerprint.json counted.bin").exits(0);
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn stored_status_state_remembers_a_snapshot_that_differs() {
+    let dir = stored_by("18a0aa6a");
+    let path = &dir.path().canonicalize().expect("a directory");
+    // The state is kept by the directory of the node's snapshots. The node has moved on to
+    // epoch 12.
+    let state = path.join("status/state/status.json");
+    let text = fs::read_to_string(&state).expect("recorded");
+    fs::write(state, text.replace("/tmp/gold/st", &path.to_string_lossy())).expect("written");
+    let mut later = fs::read(path.join("counted-v2.bin")).expect("recorded");
+    later[9] = 12;
+    fs::create_dir(path.join("snapshots")).expect("created");
+    fs::write(path.join("snapshots/snapshot_epoch_12.bin"), later).expect("written");
+    fs::create_dir(path.join("peer")).expect("created");
+    command(path, "publish counted-v2.bin --to peer").exits(0);
+    let status = |state| {
+        command(
+            path,
+            &format!("status --snapshot-dir snapshots --peer peer --json --state {state}"),
+        )
+    };
+    assert_eq!(status("status/state").exits(1).json()["status"], "differs");
+    assert_eq!(status("new").exits(0).json()["status"], "pending");
+}
+
+/// What release 0.3.0 stored on one host. Its ID for a node hashes the machine ID, the host name
+/// and the path of the database, so these tests recreate all three in namespaces.
+#[cfg(feature = "transport")]
+mod release_0_3 {
+    use std::process::Command;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::support::stand_in::StandIn;
+    use crate::support::{Outcome, cleaned, unpack};
+
+    const RELEASE: &str = "d740708f";
+    const HOST_NAME: &str = "node-a";
+    const BLOB_ID: &str = "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U";
+
+    /// The recorded files, and the node's database; `None` if namespaces are not available.
+    fn host() -> Option<TempDir> {
+        let probe = Command::new("unshare").args(["-rmu", "true"]).status();
+        if !probe.is_ok_and(|status| status.success()) {
+            test_support::skip("this test needs user namespaces");
+            return None;
+        }
+
+        let dir = stored_by(RELEASE);
+        let db = dir.path().join("db");
+        fs::rename(unpack("db_boundary_unflushed", dir.path()), &db).expect("moved");
+        let snapshots = db.join("blob_info_snapshots");
+        fs::create_dir(&snapshots).expect("created");
+        let snapshot = snapshots.join("snapshot_epoch_11.bin");
+        fs::copy(dir.path().join("counted.bin"), snapshot).expect("copied");
+        Some(dir)
+    }
+
+    /// Runs the binary with `dir` at `/mnt`, and with the recorded machine ID.
+    fn run_on(host_name: &str, dir: &TempDir, line: &str) -> Outcome {
+        let script = r#"hostname "$0"; mount --bind . /mnt; mount --bind host/etc /etc; "$@""#;
+        let mut command = cleaned(Command::new("unshare"));
+        command.args(["-rmu", "sh", "-ec", script, host_name]);
+        command.arg(env!("CARGO_BIN_EXE_blob-snapshot"));
+        run(command.args(line.split(' ')).current_dir(dir))
+    }
+
+    #[test]
+    fn stored_store_is_a_peer_with_its_list() {
+        let dir = stored_by(RELEASE);
+        command(dir.path(), "bootstrap --peer store --db new").exits(0);
+        let v2 = fixture("counted-v2.bin");
+        let compare = format!("digest new {} --format-version 2", v2.display());
+        command(dir.path(), &compare).exits(0);
+    }
+
+    #[test]
+    fn stored_store_is_not_a_peer_of_the_node_that_wrote_it() {
+        let Some(dir) = host() else { return };
+        let status = "status --config host/node.yaml --peer store --json --state";
+
+        let own = run_on(HOST_NAME, &dir, &format!("{status} own")).exits(3);
+        assert!(own.stderr.contains("own store"), "{own:?}");
+        assert_eq!(own.json()["status"], "unchecked");
+
+        let other = run_on("node-b", &dir, &format!("{status} other")).exits(0);
+        assert_eq!(other.json()["status"], "agrees");
+    }
+
+    #[test]
+    fn stored_store_withdraws_its_snapshot_after_a_repair() {
+        let Some(dir) = host() else { return };
+        let catalog = || fs::read_to_string(dir.path().join("store/catalog.json")).expect("read");
+        assert!(catalog().contains(BLOB_ID));
+
+        let other = "status/state/other_snapshot.bin";
+        let restore = format!(
+            "restore {other} --expect-content {} --db /mnt/db --replace-tables \
+             --invalid-blobs store/11/snapshot_epoch_11.invalid-blobs --unproven-invalid-blobs",
+            digest(&dir.path().join(other))
+        );
+        run_on(HOST_NAME, &dir, &restore).exits(0);
+        let publish = "publish --config host/node.yaml --to store --n-shards 10";
+        run_on(HOST_NAME, &dir, publish).exits(0);
+        assert!(!catalog().contains(BLOB_ID), "{}", catalog());
+    }
+
+    #[test]
+    fn stored_status_state_remembers_a_peer_that_now_fails() {
+        let Some(dir) = host() else { return };
+        // The node has moved on, so only the state knows about epoch 11.
+        let snapshots = dir.path().join("db/blob_info_snapshots");
+        let mut later = fs::read(snapshots.join("snapshot_epoch_11.bin")).expect("copied");
+        later[9] = 12;
+        fs::write(snapshots.join("snapshot_epoch_12.bin"), later).expect("written");
+        fs::remove_file(snapshots.join("snapshot_epoch_11.bin")).expect("removed");
+
+        let status = "status --config host/node.yaml --peer peer --json --state";
+        let remembered = run_on(HOST_NAME, &dir, &format!("{status} status/state")).exits(1);
+        assert_eq!(remembered.json()["status"], "differs");
+        let fresh = run_on(HOST_NAME, &dir, &format!("{status} new")).exits(3);
+        assert_eq!(fresh.json()["status"], "unchecked");
+    }
+
+    #[test]
+    fn stored_restore_record_makes_the_node_pending() {
+        let dir = stored_by(RELEASE);
+        let db = dir.path().join("restored/db");
+        let record = snapshot_file::RestoreRecord::read(&db).expect("valid");
+        let record = record.expect("recorded");
+        assert_eq!(record.content.to_string(), content_digest());
+        assert!(record.lacks_marks);
+
+        // Without a chain, the verdict would depend on the age of the record.
+        let chain = StandIn::start(dir.path(), json!({ "epoch": 11, "shards": [10] }));
+        let config = format!(
+            "storage_path: {}\nsui:\n  rpc: {}\n  system_object: {}\n",
+            db.display(),
+            chain.url,
+            snapshot_trust::Network::TESTNET.system_object()
+        );
+        fs::write(dir.path().join("node.yaml"), config).expect("written");
+        let status = command(dir.path(), "status --config node.yaml --state state --json");
+        assert_eq!(status.exits(0).json()["status"], "pending");
+    }
+}

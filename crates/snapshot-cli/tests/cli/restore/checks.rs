@@ -1,0 +1,408 @@
+//! The checks before the switch, each through `restore` and `bootstrap`.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::json;
+use snapshot_file::RestoreRecord;
+use snapshot_format::Epoch;
+
+use crate::support::databases::database_with_wal;
+use crate::support::stand_in::StandIn;
+use crate::support::{
+    Outcome, TempDir, blob_snapshot, cleaned, command, fixture, names, run, temp_dir,
+};
+
+const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
+
+/// The real node's snapshots of epoch 6, and a snapshot of another network in epoch 11.
+const V1: &str = "../real-node/snapshot.bin";
+const V2: &str = "../real-node/counted-v2.bin";
+const OTHER: &str = "counted-v2.bin";
+
+const COMMANDS: [&str; 2] = ["restore s.bin --certified", "bootstrap --from mirror"];
+
+/// A node's directory, with a chain that has certified `s.bin`.
+struct Site {
+    dir: TempDir,
+    _chain: StandIn,
+}
+
+#[derive(Clone, Copy)]
+struct Situation {
+    /// A fixture of the real node, "other" for another network's node, or "" for no database.
+    database: &'static str,
+    snapshot: &'static str,
+    /// The snapshot's epoch, the epoch in which it expires on chain, and the chain's epoch.
+    epochs: [u32; 3],
+    /// A shell script that runs first, in a mount namespace if it mentions `/etc/fstab`.
+    prepare: &'static str,
+    options: &'static str,
+    /// The exit codes of `restore` and `bootstrap`.
+    exits: [i32; 2],
+    stderr: &'static [&'static str],
+    absent: &'static [&'static str],
+    /// The start of the last line after a success.
+    next: &'static str,
+    /// Whether a dry run of `bootstrap` has the same result, although it does not download.
+    shows_in_header: bool,
+}
+
+const REPAIR: Situation = Situation {
+    database: "healthy",
+    snapshot: V2,
+    epochs: [6, 59, 6],
+    prepare: "",
+    options: " --replace-tables",
+    exits: [0, 0],
+    stderr: &[],
+    absent: &[],
+    next: "next: start the node",
+    shows_in_header: true,
+};
+
+const NEW: Situation = Situation {
+    database: "",
+    options: "",
+    ..REPAIR
+};
+
+const CORRUPT_LOG: &str = "head -c 40000 /dev/zero | tr '\\0' X >> $(ls db/*.log | tail -n 1)";
+
+const ADD_LIST: &str = "next: add the list of invalid blobs";
+
+#[rustfmt::skip]
+const SITUATIONS: [Situation; 19] = [
+    Situation { absent: &["warning"], ..REPAIR },
+    Situation {
+        database: "other", exits: [3, 3], stderr: &["another network", "--allow-other-blobs"],
+        shows_in_header: false, ..REPAIR
+    },
+    Situation {
+        database: "other", options: " --replace-tables --allow-other-blobs",
+        stderr: &["another network"], next: "next: confirm that", shows_in_header: false, ..REPAIR
+    },
+    Situation {
+        options: " --replace-tables --network mainnet", exits: [2, 2], stderr: &["node.yaml"],
+        ..REPAIR
+    },
+    Situation {
+        epochs: [6, 8, 8], exits: [0, 3], next: "next: restore a current snapshot", ..REPAIR
+    },
+    Situation {
+        epochs: [6, 100, 59], exits: [0, 1], stderr: &["epoch 6", "epoch 59", "no longer stored"],
+        next: "next: restore a current snapshot", ..REPAIR
+    },
+    Situation {
+        epochs: [6, 100, 58],
+        stderr: &["from epoch 6, but the chain is in epoch 58"],
+        ..REPAIR
+    },
+    Situation {
+        database: "unfinished",
+        stderr: &["from epoch 6, but the node was in epoch 7"],
+        ..REPAIR
+    },
+    Situation { prepare: CORRUPT_LOG, exits: [3, 3], stderr: &["--wal-recovery"], ..REPAIR },
+    Situation {
+        prepare: CORRUPT_LOG, options: " --replace-tables --wal-recovery point-in-time",
+        stderr: &[".log"], ..REPAIR
+    },
+    Situation { database: "behind", absent: &["warning"], ..REPAIR },
+    Situation { snapshot: V1, stderr: &["may never become active"], next: ADD_LIST, ..NEW },
+    Situation { snapshot: V1, absent: &["warning"], ..REPAIR },
+    Situation {
+        snapshot: V1, database: "behind", stderr: &["invalid blobs"], next: ADD_LIST, ..REPAIR
+    },
+    Situation {
+        snapshot: V1,
+        prepare: "printf X | dd of=db/000109.sst bs=1 conv=notrunc \
+                  seek=$(($(wc -c < db/000109.sst) - 400))",
+        stderr: &["node_status of the previous"], absent: &["aggregate_blob_info", "invalid"],
+        ..REPAIR
+    },
+    Situation {
+        snapshot: V1, prepare: "rm $(grep -l aggregate_blob_info db/*.sst)",
+        stderr: &["aggregate_blob_info of the previous", "marks are lost"], next: ADD_LIST, ..REPAIR
+    },
+    Situation { prepare: "mkdir db; echo \"/dev/sdz $PWD/db/ ext4 nofail 0 2\" > t; mount --bind t \
+        /etc/fstab", exits: [3, 3], stderr: &["is not mounted"], absent: &["chown"], ..NEW },
+    Situation { prepare: "mkdir 'a b'; ln -s 'a b' db; printf '/dev/sdz %s/a\\\\040b xfs\\n' $PWD \
+        > t; mount --bind t /etc/fstab", exits: [3, 3], stderr: &["is not mounted"], ..NEW },
+    Situation { prepare: "mkdir db; echo \"# /dev/sdz $PWD/db ext4\" > t; mount --bind t \
+        /etc/fstab", ..NEW },
+];
+
+impl Site {
+    fn new(situation: &Situation) -> Self {
+        let dir = temp_dir();
+        let path = dir.path();
+        let [epoch, end_epoch, chain_epoch] = situation.epochs;
+        let mut bytes = fs::read(fixture(situation.snapshot)).expect("a fixture");
+        bytes[9..13].copy_from_slice(&epoch.to_le_bytes());
+        fs::write(path.join("s.bin"), bytes).expect("written");
+        fs::create_dir(path.join("mirror")).expect("created");
+        let published = command(path, "publish s.bin --n-shards 10 --to mirror --json");
+        let blob_id = &published.exits(0).json()["blob_id"];
+        let certified = json!([{ "epoch": epoch, "blob_id": blob_id, "end_epoch": end_epoch }]);
+        let chain = json!({ "epoch": chain_epoch, "shards": [10], "certified": certified });
+        let chain = StandIn::start(path, chain);
+        let config = format!(
+            "storage_path: db\nsui:\n  rpc: {}\n  system_object: {TESTNET}\n",
+            chain.url
+        );
+        fs::write(path.join("node.yaml"), config).expect("written");
+        let unpacked = match situation.database {
+            "" => None,
+            "other" => Some(database_with_wal(path)),
+            name => {
+                test_support::unpack(&fixture(&format!("../real-node/{name}.tar.zst")), path);
+                Some(path.join(name))
+            }
+        };
+        if let Some(unpacked) = unpacked {
+            fs::rename(unpacked, path.join("db")).expect("renamed");
+        }
+        Self { dir, _chain: chain }
+    }
+
+    fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
+    fn run(&self, prepare: &str, line: &str) -> Outcome {
+        let mut shell = cleaned(Command::new("env"));
+        if prepare.contains("/etc/fstab") {
+            shell.args(["unshare", "--mount", "--map-root-user"]);
+        }
+        let script =
+            format!("({prepare}\ntrue) 2> /dev/null; exec \"$0\" {line} --config node.yaml");
+        shell
+            .args(["sh", "-ec", &script])
+            .arg(blob_snapshot().get_program());
+        run(shell.current_dir(self.path()))
+    }
+}
+
+#[test]
+fn recovery_runs_every_check_in_both_commands() {
+    let probe = Command::new("unshare")
+        .args([
+            "--mount",
+            "--map-root-user",
+            "mount",
+            "--bind",
+            "/etc/fstab",
+            "/etc/fstab",
+        ])
+        .output();
+    let can_mount = probe.is_ok_and(|it| it.status.success());
+    for (row, situation) in SITUATIONS.iter().enumerate() {
+        if situation.prepare.contains("/etc/fstab") && !can_mount {
+            test_support::skip("this needs /etc/fstab and a mount namespace");
+            continue;
+        }
+        for (name, exit) in COMMANDS.into_iter().zip(situation.exits) {
+            check(situation, name, exit, " --dry-run", row);
+            check(situation, name, exit, "", row);
+        }
+    }
+}
+
+fn check(situation: &Situation, name: &str, exit: i32, dry_run: &str, row: usize) {
+    let site = Site::new(situation);
+    let current = || fs::read(site.path().join("db/CURRENT")).ok();
+    let before = current();
+    let line = format!("{name} --db db{}{dry_run}", situation.options);
+    let outcome = site.run(situation.prepare, &line);
+    let (text, stderr) = (outcome.text(), &outcome.stderr);
+    let context = format!("row {row}, {line}:\n{stderr}{text}");
+    let is_installed = exit == 0 && dry_run.is_empty();
+    let record = RestoreRecord::read(&site.path().join("db")).expect("readable");
+    let [epoch, _, chain_epoch] = situation.epochs.map(Epoch);
+    let expected = is_installed.then_some((epoch, Some(chain_epoch)));
+    assert_eq!(
+        record.map(|it| (it.epoch, it.chain_epoch)),
+        expected,
+        "{context}"
+    );
+    assert_eq!(current() != before, is_installed, "{context}");
+    assert!(
+        !names(site.path()).iter().any(|it| it.contains(".snapshot")),
+        "{context}"
+    );
+    if name.starts_with("bootstrap") && !dry_run.is_empty() && !situation.shows_in_header {
+        assert!(text.contains("the real run also checks"), "{context}");
+        return;
+    }
+    assert_eq!(outcome.code, Some(exit), "{context}");
+    assert!(
+        situation.stderr.iter().all(|it| stderr.contains(it)),
+        "{context}"
+    );
+    assert!(
+        !situation.absent.iter().any(|it| stderr.contains(it)),
+        "{context}"
+    );
+    if is_installed {
+        let last = text.lines().last().unwrap_or_default();
+        assert!(
+            last.starts_with(situation.next) && last.contains("start the node"),
+            "{context}"
+        );
+        assert!(
+            text.lines().count() + stderr.lines().count() <= 8,
+            "{context}"
+        );
+    }
+}
+
+#[test]
+fn recovery_accepts_a_node_whose_blobs_have_all_expired() {
+    let mut situation = Situation {
+        snapshot: OTHER,
+        ..REPAIR
+    };
+    situation.epochs = [200, 253, 200];
+    let outcome =
+        Site::new(&situation).run("", "restore s.bin --certified --db db --replace-tables");
+    let outcome = outcome.exits(0);
+    assert!(
+        outcome.stderr.contains("stopped until they expired"),
+        "{outcome:?}"
+    );
+
+    // Without the chain, this cannot be told from a network with higher epochs.
+    let site = Site::new(&situation);
+    let line = "bootstrap --db db --replace-tables --peer mirror --sui-rpc http://127.0.0.1:9 \
+        --timeout 15";
+    site.run("", line)
+        .refused(3, &["confirm its epoch", "--allow-other-blobs"]);
+}
+
+#[test]
+fn bootstrap_rejects_a_relative_storage_path_without_db() {
+    let site = Site::new(&NEW);
+    site.run("", COMMANDS[1]).refused(3, &["relative"]);
+    assert!(!site.path().join("db").exists());
+}
+
+#[test]
+fn bootstrap_checks_the_age_with_any_proof() {
+    let site = Site::new(&Situation {
+        epochs: [6, 8, 8],
+        ..NEW
+    });
+    let blob_id = command(site.path(), "-q blob-id s.bin --n-shards 10").text();
+    let line = format!(
+        "{} --db db --n-shards 10 --expect-blob-id={}",
+        COMMANDS[1],
+        &blob_id[..43]
+    );
+    site.run("", &line).refused(1, &["has expired on chain"]);
+}
+
+#[test]
+fn bootstrap_if_absent_names_the_command_that_recovers_a_broken_database() {
+    let line = format!("{} --db db --if-absent", COMMANDS[1]);
+    Site::new(&REPAIR).run("", &line).exits(0);
+    for prepare in [": > db/CURRENT", "rm db/MANIFEST-*", "rm db/*.sst"] {
+        (Site::new(&REPAIR).run(prepare, &line)).refused(3, &["cannot resume", "A lost database"]);
+    }
+    let no_cursor = "\"$0\" restore \"$PWD/sealed.bin\" --db db > /dev/null";
+    for (situation, prepare) in [
+        (REPAIR, "rm $(grep -l event_cursor db/*.sst)"),
+        (NEW, no_cursor),
+    ] {
+        let site = Site::new(&Situation {
+            snapshot: if situation.database.is_empty() {
+                OTHER
+            } else {
+                V2
+            },
+            epochs: if situation.database.is_empty() {
+                [11, 64, 11]
+            } else {
+                REPAIR.epochs
+            },
+            ..situation
+        });
+        fs::copy(fixture("sealed.bin"), site.path().join("sealed.bin")).expect("copied");
+        let stderr = site
+            .run(prepare, &line)
+            .refused(3, &["cannot resume"])
+            .stderr;
+        let (_, advice) = stderr.split_once("`blob-snapshot ").expect("a command");
+        command(site.path(), advice.trim_end().trim_end_matches('`')).exits(0);
+        site.run("", &line).exits(0);
+    }
+}
+
+#[test]
+fn recovery_advice_about_the_missing_list_can_be_followed() {
+    for name in COMMANDS {
+        let site = Site::new(&Situation {
+            snapshot: V1,
+            ..NEW
+        });
+        let path = site.path();
+        let text = site.run("", &format!("{name} --db db")).exits(0).text();
+        test_support::unpack(&fixture("../real-node/healthy.tar.zst"), path);
+        let list = command(
+            path,
+            "invalid-blobs healthy --all --snapshot s.bin -o LIST --json",
+        );
+        let digest = list.exits(0).json()["digest"].to_string();
+        fs::create_dir(path.join("URL")).expect("created");
+        command(
+            path,
+            "publish s.bin --n-shards 10 --invalid-blobs LIST --to URL",
+        )
+        .exits(0);
+
+        let (_, advice) = text.split_once("`blob-snapshot ").expect("a command");
+        let (advice, _) = advice.split_once('`').expect("a command");
+        command(path, &advice.replace("DIGEST", digest.trim_matches('"'))).exits(0);
+        fs::copy(fixture(V2), path.join("v2.bin")).expect("copied");
+        command(path, "digest db v2.bin").exits(0);
+    }
+}
+
+#[test]
+fn restore_verifies_chunks_of_version_2() {
+    let site = Site::new(&NEW);
+    let path = site.path();
+    command(path, "convert s.bin -o sealed.bin").exits(0);
+    command(path, "split sealed.bin --max-chunk-size 2000 -o c.bin").exits(0);
+    let blob_id = command(path, "-q blob-id sealed.bin --n-shards 10").text();
+    let mut chunks = names(path);
+    chunks.retain(|name| name.starts_with("c.chunk"));
+    assert!(chunks.len() > 1);
+    let proof = format!("--n-shards 10 --expect-blob-id={}", &blob_id[..43]);
+    command(
+        path,
+        &format!("restore {} --db db {proof}", chunks.join(" ")),
+    )
+    .exits(0);
+    command(path, "digest db s.bin").exits(0);
+}
+
+#[test]
+fn repair_of_a_wrong_file_over_right_tables_is_recorded() {
+    let site = Site::new(&NEW);
+    let db = site.path().join("db");
+    site.run("", &format!("{} --db db", COMMANDS[1])).exits(0);
+    let wrong = db.join("blob_info_snapshots/snapshot_epoch_6.bin");
+    fs::copy(fixture(OTHER), &wrong).expect("copied");
+    let written = fs::metadata(&wrong)
+        .and_then(|it| it.modified())
+        .expect("a time");
+    let line = format!("{} --db db --replace-tables", COMMANDS[1]);
+    let text = site.run("", &line).exits(0).text();
+    assert!(text.contains("already has exactly these tables"), "{text}");
+    let record = RestoreRecord::read(&db)
+        .expect("readable")
+        .expect("a record");
+    assert!(record.voids(Epoch(6), written) && !wrong.exists());
+}

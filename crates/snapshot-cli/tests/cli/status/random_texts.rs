@@ -1,0 +1,210 @@
+//! Seeded node configurations and reference files, read by `status`. The meaning of each text is
+//! known from how it was built. With a few bytes changed, it may be rejected, but must not panic.
+
+use std::os::unix::fs::symlink;
+use std::{env, fs};
+
+use serde_json::json;
+
+use crate::support::{Numbers, Outcome, TempDir, command, content_digest, fixture, temp_dir};
+
+/// The number of texts of each kind, unless the variable `TEXT_SEEDS` has another.
+const SEEDS: u64 = 40;
+/// The epoch of the fixture.
+const EPOCH: usize = 11;
+/// A value of the configuration that no message may quote.
+const SECRET: &str = "s3cr3t-t0k3n";
+
+fn seeds() -> impl Iterator<Item = (u64, Numbers)> {
+    let count = env::var("TEXT_SEEDS").map_or(SEEDS, |text| text.parse().expect("a number"));
+    (0..count).map(|seed| (seed, Numbers(seed)))
+}
+
+fn pick<T: Clone>(numbers: &mut Numbers, choices: &[T]) -> T {
+    choices[numbers.below(choices.len())].clone()
+}
+
+/// A directory in which the storage path `db` has the fixture's snapshot. All seeds share it, so
+/// that `status` computes the blob ID only once.
+fn node() -> TempDir {
+    let dir = temp_dir();
+    let snapshots = dir.path().join("db/blob_info_snapshots");
+    fs::create_dir_all(&snapshots).expect("created");
+    let snapshot = snapshots.join(format!("snapshot_epoch_{EPOCH}.bin"));
+    fs::copy(fixture("counted.bin"), snapshot).expect("copied");
+    dir
+}
+
+fn status(dir: &TempDir, config: &[u8], reference: &[u8]) -> Outcome {
+    fs::write(dir.path().join("node.yaml"), config).expect("written");
+    fs::write(dir.path().join("reference"), reference).expect("written");
+    let line = "status --json --config node.yaml --reference reference --state state";
+    command(dir.path(), line)
+}
+
+/// The bytes of `text` as some editor saves it.
+fn saved(numbers: &mut Numbers, text: &str) -> Vec<u8> {
+    let text = text.replace('\n', pick(numbers, &["\n", "\r\n"]));
+    let marked = format!("\u{feff}{text}");
+    match numbers.below(4) {
+        0 => marked.into_bytes(),
+        1 => marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        _ => text.into_bytes(),
+    }
+}
+
+/// Replaces a few short runs of bytes, mostly with characters that mean something to a parser.
+fn corrupted(numbers: &mut Numbers, text: &str) -> Vec<u8> {
+    let mut bytes = text.as_bytes().to_vec();
+    for _ in 0..=numbers.below(3) {
+        let start = numbers.below(bytes.len());
+        let end = bytes.len().min(start + numbers.below(4));
+        let byte = pick(numbers, b"\n\r\t :,;-?#&*!|>'\"\\[]{}%0\0\xc3\xff");
+        bytes.splice(start..end, vec![byte; pick(numbers, &[0, 1, 1, 1, 2, 300])]);
+    }
+    bytes
+}
+
+/// A YAML value that is not read. It may contain the key `storage_path`, at the wrong depth.
+fn other_value(numbers: &mut Numbers, indent: usize) -> String {
+    let margin = " ".repeat(indent);
+    let kinds = if indent < 8 { 8 } else { 5 };
+    match numbers.below(kinds) {
+        0 => format!(" {SECRET}"),
+        1 => format!(" !tag '{SECRET}'# storage_path: /wrong"),
+        2 => format!(" [&inner {SECRET}, *inner, {{storage_path: /wrong}}, []]"),
+        3 => format!(" |\n{margin}storage_path: /wrong\n{margin}{SECRET}"),
+        4 => String::new(),
+        5 => format!(
+            "\n{margin}storage_path:{}",
+            other_value(numbers, indent + 2)
+        ),
+        6 => format!("\n{margin}-{}", other_value(numbers, indent + 2)),
+        _ => {
+            let first = other_value(numbers, indent + 2);
+            let second = other_value(numbers, indent + 2);
+            format!("\n{margin}a:{first}\n{margin}b:{second}")
+        }
+    }
+}
+
+/// A configuration with this storage path. It has no `sui` section, so no chain is asked.
+fn configuration(numbers: &mut Numbers, path: &str) -> String {
+    let quoted = json!(path).to_string();
+    let entry = match numbers.below(7) {
+        0 => format!("storage_path: {quoted}#comment"),
+        1 => format!("storage_path: '{}' # comment", path.replace('\'', "''")),
+        2 => format!("storage_path: |-\n  {path}"),
+        3 => format!("\"storage_path\":\n  !!str {quoted}"),
+        4 => format!("? storage_path\n: {quoted}"),
+        5 => format!("paths: [&db /wrong, &db {quoted}]\nstorage_path: *db"),
+        _ => format!("name: &key storage_path\n*key : {quoted}"),
+    };
+
+    let mut entries: Vec<String> = (0..numbers.below(6))
+        .map(|index| format!("key_{index}:{}", other_value(numbers, 2)))
+        .collect();
+    entries.insert(numbers.below(entries.len() + 1), entry);
+    let start = pick(numbers, &["", "---\n", "# comment\n\n"]);
+    format!("{start}{}\n", entries.join("\n"))
+}
+
+#[test]
+fn config_of_any_yaml_style_gives_its_storage_path() {
+    let reference = format!("{EPOCH} {}\n", content_digest());
+    let dir = node();
+    let names = [
+        "a-b",
+        "a b",
+        "a #b",
+        "a: b",
+        "it's \"x\"",
+        "\u{e9}\\",
+        "*[a]",
+    ];
+    for name in names {
+        symlink("db", dir.path().join(name)).expect("linked");
+    }
+
+    for (seed, mut numbers) in seeds() {
+        let db = pick(&mut numbers, &names);
+        let text = configuration(&mut numbers, &dir.path().join(db).to_string_lossy());
+
+        let outcome = status(&dir, &saved(&mut numbers, &text), reference.as_bytes());
+        assert_eq!(outcome.code, Some(0), "seed {seed}: {text}{outcome:?}");
+        assert_eq!(outcome.json()["status"], "agrees", "seed {seed}: {text}");
+
+        let outcome = status(&dir, &corrupted(&mut numbers, &text), reference.as_bytes());
+        // A change can make the secret a part of the path, which messages do name.
+        if outcome
+            .stderr
+            .contains("cannot use the node's configuration")
+        {
+            assert!(!outcome.stderr.contains(SECRET), "seed {seed}: {outcome:?}");
+        }
+    }
+}
+
+/// A reference file with a line for each epoch and digest.
+fn reference_file(numbers: &mut Numbers, entries: &[(usize, String)]) -> String {
+    let separator = pick(numbers, &[",", ";", "\t", " ", " | "]);
+    let has_heading = numbers.below(2) == 0;
+    let mut lines = Vec::new();
+    if has_heading {
+        lines.push(["rows", "Epoch", "digest"].join(separator));
+    }
+
+    for (epoch, digest) in entries {
+        let spellings = [
+            digest.clone(),
+            digest.to_uppercase(),
+            format!("0x{digest}"),
+            format!("\"{digest}\""),
+        ];
+        let digest = pick(numbers, &spellings);
+        let epoch = epoch.to_string();
+        let rows = numbers.below(30).to_string();
+        let cells = match numbers.below(3) {
+            _ if has_heading => [rows.as_str(), &epoch, &digest],
+            0 => [&epoch, &digest, "node-b"],
+            1 => ["epoch", &epoch, &digest],
+            _ => [&digest, &epoch, "# 12 was late"],
+        };
+        lines.push(cells.join(separator));
+        lines.extend(pick(numbers, &[None, None, Some(""), Some("# a note")]).map(str::to_owned));
+    }
+    lines.join("\n") + pick(numbers, &["", "\n"])
+}
+
+#[test]
+fn reference_of_any_layout_gives_each_digest_its_epoch() {
+    let dir = node();
+    let config = format!("storage_path: {}\n", dir.path().join("db").display());
+    let (right, wrong) = (content_digest(), "ab".repeat(32));
+    for (seed, mut numbers) in seeds() {
+        // The digests of earlier epochs are wrong for this one.
+        let mut entries = Vec::new();
+        for _ in 0..numbers.below(4) {
+            entries.push((numbers.below(EPOCH), wrong.clone()));
+        }
+        let of_epoch: Vec<&String> = (0..=numbers.below(3))
+            .map(|_| pick(&mut numbers, &[&right, &right, &wrong]))
+            .collect();
+        for digest in &of_epoch {
+            entries.insert(numbers.below(entries.len() + 1), (EPOCH, (*digest).clone()));
+        }
+        let text = reference_file(&mut numbers, &entries);
+
+        let report = status(&dir, config.as_bytes(), &saved(&mut numbers, &text)).json();
+        let is_right = !of_epoch.contains(&&wrong);
+        let verdict = if is_right { "agrees" } else { "differs" };
+        assert_eq!(report["status"], verdict, "seed {seed}: {text}\n{report}");
+        assert_eq!(report["problems"], json!([]), "seed {seed}: {text}");
+        let compared = report["comparisons"].as_array().map(Vec::len);
+        assert_eq!(compared, Some(of_epoch.len()), "seed {seed}: {text}");
+
+        let outcome = status(&dir, config.as_bytes(), &corrupted(&mut numbers, &text));
+        let agrees = outcome.text().contains(r#""status":"agrees""#);
+        assert!(!agrees || of_epoch.contains(&&right), "seed {seed}: {text}");
+    }
+}

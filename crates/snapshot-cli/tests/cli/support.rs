@@ -1,0 +1,317 @@
+//! Running the binary, judging how it ended, and the databases and files of the fixtures.
+
+#[cfg(feature = "database")]
+pub(crate) mod databases;
+#[cfg(feature = "transport")]
+pub(crate) mod stand_in;
+#[cfg(feature = "transport")]
+pub(crate) mod stores;
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use snapshot_format::{ContentHasher, Decoder, TransactionDigest};
+pub(crate) use tempfile::TempDir;
+
+/// How the binary ended.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) code: Option<i32>,
+    pub(crate) signal: Option<i32>,
+    pub(crate) stdout: Vec<u8>,
+    pub(crate) stderr: String,
+}
+
+impl Outcome {
+    /// Standard output as text.
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8(self.stdout.clone()).expect("results are UTF-8")
+    }
+
+    /// Standard output as the one JSON object it must be.
+    pub(crate) fn json(&self) -> Value {
+        let text = self.text();
+        assert_eq!(text.lines().count(), 1, "one line of JSON: {text}");
+        serde_json::from_str(&text).expect("standard output is JSON")
+    }
+
+    /// Asserts the exit code.
+    #[track_caller]
+    pub(crate) fn exits(self, code: i32) -> Self {
+        assert_eq!(
+            self.code,
+            Some(code),
+            "stderr: {}\nstdout: {}",
+            self.stderr,
+            self.lossy()
+        );
+        self
+    }
+
+    /// Asserts a refusal: the exit code, nothing of a result, and all of `words` on standard error.
+    #[track_caller]
+    pub(crate) fn refused(self, code: i32, words: &[&str]) -> Self {
+        let outcome = self.exits(code);
+        for word in words {
+            assert!(
+                outcome.stderr.contains(word),
+                "no `{word}` in: {}",
+                outcome.stderr
+            );
+        }
+        let says_error = outcome
+            .stderr
+            .lines()
+            .any(|line| line.starts_with("error: "));
+        assert!(
+            says_error,
+            "no line begins with `error: `: {}",
+            outcome.stderr
+        );
+        outcome
+    }
+
+    fn lossy(&self) -> String {
+        let begin = self.stdout.get(..500).unwrap_or(&self.stdout);
+        String::from_utf8_lossy(begin).into_owned()
+    }
+}
+
+/// The binary, away from the user's settings and terminal.
+pub(crate) fn blob_snapshot() -> Command {
+    cleaned(Command::new(env!("CARGO_BIN_EXE_blob-snapshot")))
+}
+
+/// Any command, away from the user's settings and terminal.
+pub(crate) fn cleaned(mut command: Command) -> Command {
+    for name in ["NO_COLOR", "CLICOLOR", "CLICOLOR_FORCE", "TERM", "COLUMNS"] {
+        command.env_remove(name);
+    }
+    command.stdin(Stdio::null());
+    command
+}
+
+/// `command` where no file may be longer than `limit` KiB.
+pub(crate) fn limited(limit: &str, command: &mut Command) -> Command {
+    let mut limited = cleaned(Command::new("bash"));
+    limited.args([
+        "-c",
+        "ulimit -c 0 && ulimit -f \"$0\" && exec \"$@\"",
+        limit,
+    ]);
+    limited.arg(command.get_program());
+    limited.args(command.get_args());
+    if let Some(dir) = command.get_current_dir() {
+        limited.current_dir(dir);
+    }
+    limited
+}
+
+/// Runs `command` to its end. A panic or a death by signal is never an answer.
+#[track_caller]
+pub(crate) fn run(command: &mut Command) -> Outcome {
+    let outcome = run_unjudged(command);
+    assert_eq!(outcome.signal, None, "killed; stderr: {}", outcome.stderr);
+    assert!(!outcome.stderr.contains("panicked"), "{}", outcome.stderr);
+    assert!(
+        matches!(outcome.code, Some(0..=3)),
+        "exit code {:?}: {}",
+        outcome.code,
+        outcome.stderr
+    );
+    assert_hints_apply(command, &outcome.stderr);
+    outcome
+}
+
+/// Requires that the command has every option that its hints mention. Text in backticks is about
+/// other commands.
+#[track_caller]
+fn assert_hints_apply(command: &Command, stderr: &str) {
+    let listing = include_str!("../../../../api/blob-snapshot.txt");
+    let offers = |words: String| {
+        listing
+            .lines()
+            .any(|line| format!("{line} ").starts_with(&words))
+    };
+    let mut args = command.get_args().filter_map(|arg| arg.to_str());
+    let Some(name) = args.find(|arg| offers(format!("{arg} "))) else {
+        return;
+    };
+    let hints = stderr
+        .lines()
+        .filter_map(|line| line.strip_prefix("  hint: "));
+    let own = hints.flat_map(|hint| hint.split('`').step_by(2));
+    let words = own.flat_map(|text| text.split(|c: char| !c.is_alphanumeric() && c != '-'));
+    for option in words.filter(|word| word.starts_with("--")) {
+        let is_offered = |name| offers(format!("{name} {option} "));
+        assert!(
+            is_offered(name) || is_offered("blob-snapshot"),
+            "{name} has no {option}; use `Advice::with` for: {stderr}"
+        );
+    }
+}
+
+/// Runs the binary in `dir`.
+#[track_caller]
+pub(crate) fn run_in(dir: &Path, args: &[&str]) -> Outcome {
+    run(blob_snapshot().current_dir(dir).args(args))
+}
+
+/// Runs the binary in `dir` with the words of `line`.
+#[track_caller]
+pub(crate) fn command(dir: &Path, line: &str) -> Outcome {
+    run(blob_snapshot().current_dir(dir).args(line.split(' ')))
+}
+
+/// As [`run`], whatever happens.
+pub(crate) fn run_unjudged(command: &mut Command) -> Outcome {
+    let output = command.output().expect("the command starts");
+    Outcome {
+        code: output.status.code(),
+        signal: output.status.signal(),
+        stdout: output.stdout,
+        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+    }
+}
+
+/// As [`run`], with `input` on standard input.
+#[track_caller]
+pub(crate) fn run_with_input(command: &mut Command, input: Vec<u8>) -> Outcome {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the command starts");
+    let mut stdin = child.stdin.take().expect("standard input is a pipe");
+    let writer = std::thread::spawn(move || {
+        // A command that refuses its input need not read it to the end.
+        let _ = stdin.write_all(&input);
+    });
+    let output = child.wait_with_output().expect("the command ends");
+    writer.join().expect("the writer does not panic");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!stderr.contains("panicked"), "{stderr}");
+    Outcome {
+        code: output.status.code(),
+        signal: output.status.signal(),
+        stdout: output.stdout,
+        stderr,
+    }
+}
+
+/// A new directory.
+pub(crate) fn temp_dir() -> TempDir {
+    tempfile::tempdir().expect("a directory for the test")
+}
+
+/// The path of a fixture.
+pub(crate) fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../snapshot-store/tests/fixtures/node-b")
+        .join(name)
+}
+
+/// The bytes of a fixture.
+pub(crate) fn fixture_bytes(name: &str) -> Vec<u8> {
+    fs::read(fixture(name)).expect("a fixture")
+}
+
+/// A field of the fixtures' `info.txt`.
+pub(crate) fn info(name: &str) -> String {
+    let text = fs::read_to_string(fixture("info.txt")).expect("a fixture");
+    let mut lines = text.lines().filter_map(|line| line.split_once(' '));
+    let (_, value) = lines
+        .find(|(key, _)| *key == name)
+        .expect("a field of info.txt");
+    value.to_owned()
+}
+
+/// The digest of the sealed fixture, which is its trailer.
+pub(crate) fn sealed_digest() -> String {
+    let bytes = fixture_bytes("sealed.bin");
+    bytes[bytes.len() - 8..]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
+/// The digest of the counted fixture.
+pub(crate) fn counted_digest() -> String {
+    info("snapshot_xxhash64")
+}
+
+/// The content digest of the fixtures: of either file, and of either database.
+pub(crate) fn content_digest() -> String {
+    let mut decoder = Decoder::new();
+    let mut content = ContentHasher::new();
+    let decoded = decoder.push(&fixture_bytes("counted.bin"), |event| content.event(&event));
+    decoded.expect("a snapshot");
+    content.finish().to_string()
+}
+
+/// The options that give the cursor of the counted fixture.
+pub(crate) fn cursor() -> [String; 6] {
+    let byte = info("event_digest_byte").parse().expect("a byte");
+    [
+        "--event-tx-digest".to_owned(),
+        TransactionDigest::new([byte; 32]).to_string(),
+        "--event-seq".to_owned(),
+        info("event_seq"),
+        "--next-event-index".to_owned(),
+        info("next_index"),
+    ]
+}
+
+/// Unpacks the fixture `<name>.tar.zst`, a directory `name`, into `dir`.
+pub(crate) fn unpack(name: &str, dir: &Path) -> PathBuf {
+    test_support::unpack(&fixture(&format!("{name}.tar.zst")), dir);
+    dir.join(name)
+}
+
+/// The checkpoint of the fixtures, unpacked into `dir`.
+pub(crate) fn checkpoint(dir: &Path) -> PathBuf {
+    unpack("checkpoint_epoch_11", dir)
+}
+
+/// The names in a directory, sorted.
+pub(crate) fn names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).expect("a directory");
+    let name = |entry: std::io::Result<fs::DirEntry>| {
+        entry
+            .expect("an entry")
+            .file_name()
+            .into_string()
+            .expect("a name in UTF-8")
+    };
+    let mut names: Vec<String> = entries.map(name).collect();
+    names.sort();
+    names
+}
+
+/// Each file of a directory with its content.
+pub(crate) fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
+    let files = names(dir)
+        .into_iter()
+        .filter(|name| dir.join(name).is_file());
+    files
+        .map(|name| (name.clone(), fs::read(dir.join(&name)).expect("read")))
+        .collect()
+}
+
+/// Numbers that look random and are the same in every run (SplitMix64).
+pub(crate) struct Numbers(pub(crate) u64);
+
+impl Numbers {
+    /// A number below `limit`.
+    pub(crate) fn below(&mut self, limit: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.0;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        usize::try_from((mixed ^ (mixed >> 31)) % limit as u64).expect("below a usize")
+    }
+}

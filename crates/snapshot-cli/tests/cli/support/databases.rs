@@ -1,0 +1,86 @@
+//! Databases that tests make.
+
+use std::path::{Path, PathBuf};
+
+use node_tables::ColumnFamily;
+use snapshot_format::{
+    BlobId, Epoch, EventId, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, Table,
+    TransactionDigest,
+};
+use snapshot_store::merge::MergeFailures;
+use snapshot_store::rocksdb::{ColumnFamilyDescriptor, Options, WriteBatch};
+use snapshot_store::{Db, options};
+
+use crate::support::unpack;
+
+/// Makes an empty database with the column families of `families`.
+pub(crate) fn make_database(path: &Path, families: &[ColumnFamily]) -> Db {
+    let failures = MergeFailures::new();
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.create_missing_column_families(true);
+    let descriptors = families.iter().map(|family| {
+        ColumnFamilyDescriptor::new(family.name(), options::writer_options(*family, &failures))
+    });
+    let others = Db::list_cf(&Options::default(), path).unwrap_or_default();
+    let others = others.into_iter().filter(|name| {
+        let is_wanted = |family: &ColumnFamily| family.name() == name;
+        name != "default" && !families.iter().any(is_wanted)
+    });
+    let others = others.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
+    let descriptors = descriptors.chain(others);
+    Db::open_cf_descriptors(&options, path, descriptors).expect("a database")
+}
+
+/// The column families of the three tables.
+pub(crate) fn tables() -> [ColumnFamily; 3] {
+    Table::ALL.map(ColumnFamily::from)
+}
+
+/// Makes a database with `rows` rows in `per_object_blob_info`, closed and in SST files.
+pub(crate) fn make_large_database(path: &Path, rows: u64) {
+    let db = make_database(path, &tables());
+    let family = db
+        .cf_handle(Table::PerObjectBlobInfo.name())
+        .expect("just made");
+    for batch_start in (0..rows).step_by(10_000) {
+        let mut batch = WriteBatch::default();
+        for number in batch_start..rows.min(batch_start + 10_000) {
+            batch.put_cf(family, object_id(number).as_bytes(), row(number).encode());
+        }
+        db.write(batch).expect("a batch is written");
+    }
+    db.flush_cf(family).expect("the table is flushed");
+}
+
+/// An object ID that increases with `number`.
+pub(crate) fn object_id(number: u64) -> ObjectId {
+    let mut bytes = [0x5a; 32];
+    bytes[..8].copy_from_slice(&number.to_be_bytes());
+    ObjectId::new(bytes)
+}
+
+/// A row of `per_object_blob_info`.
+pub(crate) fn row(number: u64) -> PerObjectBlobInfo {
+    let byte = number.to_le_bytes()[0];
+    PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
+        blob_id: BlobId::new([byte; 32]),
+        registered_epoch: Epoch(5),
+        certified_epoch: Some(Epoch(6)),
+        end_epoch: Epoch(50),
+        deletable: number.is_multiple_of(2),
+        event: EventId {
+            tx_digest: TransactionDigest::new([byte; 32]),
+            event_seq: number,
+        },
+        deleted: false,
+    })
+}
+
+/// The epoch of the fixtures.
+pub(crate) const EPOCH: u32 = 11;
+
+/// The database of the fixtures with rows in its WAL, unpacked into `dir`.
+pub(crate) fn database_with_wal(dir: &Path) -> PathBuf {
+    unpack("db_boundary_unflushed", dir)
+}
