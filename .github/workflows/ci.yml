@@ -40,4 +40,3 @@ jobs:
           key: ${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
           restore-keys: ${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock') }}-
       - run: .ci/run
-      - run: CARGO_TARGET_DIR="$HOME/.cache/blob-info-snapshot" cargo xtask dist --test --yes

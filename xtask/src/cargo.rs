@@ -1,5 +1,5 @@
 //! Reads from `cargo metadata`: the members of the workspace, their dependencies, and the target
-//! directory. Also has the options of cargo that several tasks share.
+//! directory. Also builds the programs.
 
 use std::path::PathBuf;
 
@@ -47,10 +47,36 @@ pub(crate) fn metadata_with(sh: &Shell, options: &[&str]) -> Result<Metadata> {
     serde_json::from_str(&printed).context("cannot read what `cargo metadata` printed")
 }
 
-/// The option of cargo for programs that should be compiled quickly. Cargo must run at the root of
-/// the repository.
-pub(crate) const QUICK: &str = "--config=xtask/quick.toml";
+/// One of cargo's two profiles.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Profile {
+    /// The build that the demo and all tests share.
+    Dev,
+    Release,
+}
 
-/// The options of every command that builds tests or runs them. With other packages, dependencies
-/// would have other features, and most of the workspace would be compiled again.
-pub(crate) const TESTS: [&str; 4] = [QUICK, "--locked", "--release", "--workspace"];
+impl Profile {
+    pub(crate) const fn option(self) -> &'static str {
+        match self {
+            Self::Dev => "--profile=dev",
+            Self::Release => "--profile=release",
+        }
+    }
+
+    /// The directory in which cargo puts the programs.
+    pub(crate) fn directory(self, sh: &Shell) -> Result<PathBuf> {
+        let name = match self {
+            Self::Dev => "debug",
+            Self::Release => "release",
+        };
+        Ok(metadata(sh)?.target_directory.join(name))
+    }
+}
+
+/// Builds these programs of the workspace, and returns their directory.
+pub(crate) fn build(sh: &Shell, profile: Profile, programs: &[&str]) -> Result<PathBuf> {
+    let option = profile.option();
+    let programs = programs.iter().map(|name| format!("--bin={name}"));
+    cmd!(sh, "cargo build --locked {option} {programs...}").run()?;
+    profile.directory(sh)
+}

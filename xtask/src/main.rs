@@ -84,7 +84,7 @@ enum Check {
         #[arg(long)]
         check: bool,
         /// The profile in which the dependencies are compiled already
-        #[arg(long, default_value = "release")]
+        #[arg(long, default_value = "dev")]
         profile: String,
     },
     /// Check the IDs of random blobs against Walrus's released encoder (needs Node.js)

@@ -1,10 +1,10 @@
 //! Finds the repository, lists and searches its files, and starts this program in the right
 //! environment.
 
+use std::env;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-use std::{env, iter};
 
 use anyhow::{Context as _, Result, ensure};
 use xshell::{Shell, cmd};
@@ -15,8 +15,7 @@ pub(crate) const DECODER: &str = "tools/snapshot_decoder.py";
 /// The variable that holds the [`root`] once [`prepare_environment`] has run.
 const ROOT: &str = "XTASK_ROOT";
 
-/// Starts this program again without the variables in which cargo described its package, and with
-/// `xtask/compiler` in front of the C++ compiler.
+/// Starts this program again without the variables in which cargo described its package.
 ///
 /// Some build scripts read these variables, and cargo would build all that depends on them again
 /// for each other checkout, and after each direct call of cargo.
@@ -30,12 +29,7 @@ pub(crate) fn prepare_environment() -> Result<()> {
         return Ok(());
     }
     let mut again = Command::new(env::current_exe()?);
-    let (root, path) = (root()?, env::var_os("PATH").unwrap_or_default());
-    let dirs = iter::once(root.join("xtask/compiler")).chain(env::split_paths(&path));
-    // A directory with a colon in its name cannot be in `PATH`. RocksDB then takes longer to
-    // compile.
-    again.env("PATH", env::join_paths(dirs).unwrap_or(path));
-    again.args(env::args_os().skip(1)).env(ROOT, root);
+    again.args(env::args_os().skip(1)).env(ROOT, root()?);
     for name in of_package {
         again.env_remove(name);
     }
@@ -45,11 +39,11 @@ pub(crate) fn prepare_environment() -> Result<()> {
 /// Has cargo build this program with the feature `checks`, and start it with the same arguments.
 #[cfg(not(feature = "checks"))]
 pub(crate) fn start_with_checks() -> Result<()> {
-    eprintln!(
-        "This task needs the whole of xtask, which takes a minute to compile the first time."
-    );
+    // Without `--package`, dependencies get the features of the whole workspace. So this build
+    // shares them with the demo and the tests.
     let mut cargo = Command::new("cargo");
-    cargo.args(["run", "--release", "--package=xtask", "--"]);
+    cargo.current_dir(root()?);
+    cargo.args(["run", "--bin=xtask", "--"]);
     Err(cargo.args(env::args_os().skip(1)).exec()).context("cannot start cargo")
 }
 

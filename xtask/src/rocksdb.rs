@@ -8,10 +8,6 @@ use anyhow::Result;
 
 use crate::{cargo, print, repo};
 
-/// The option of cargo that compiles RocksDB for speed. Cargo must run at the root of the
-/// repository.
-pub(crate) const OPTIMIZED: &str = "--config=xtask/optimized.toml";
-
 /// The number of source files in the release of RocksDB that `Cargo.lock` names.
 const FILES: usize = 316;
 
@@ -19,16 +15,16 @@ const FILES: usize = 316;
 pub(crate) fn report_progress() {
     let report = || -> Result<()> {
         let target = cargo::metadata(&repo::shell()?)?.target_directory;
-        let builds = target.join("release/build");
+        let builds = ["debug/build", "release/build"].map(|path| target.join(path));
         let (mut before, mut is_explained) = (None, false);
         loop {
             // Cargo has no event to wait for.
             thread::park_timeout(Duration::from_secs(20));
-            let compiled = compiled(&builds);
+            let compiled = builds.iter().find_map(|builds| compiled(builds));
             if let Some(count) = compiled.filter(|_| compiled > before) {
                 if !is_explained {
                     print::note(&format!(
-                        "RocksDB's C++ is compiled once, in 4 to 10 minutes on two cores, and \
+                        "RocksDB's C++ is compiled once, which takes minutes, and \
                          stays in\n    {}.",
                         target.display()
                     ));

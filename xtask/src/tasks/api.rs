@@ -37,8 +37,7 @@ const IGNORED: [&str; 5] = [
 pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     let sh = repo::shell()?;
     let doc = cargo::metadata(&sh)?.target_directory.join("doc");
-    // The whole workspace is selected, as everywhere, since a smaller selection could compile
-    // RocksDB again. Features that only nodes turn on are part of the API, too.
+    // Features that only nodes turn on are part of the API, too.
     let features = "--features=node-hook/blob-id";
     cmd!(
         sh,
@@ -59,7 +58,7 @@ pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     ensure!(failed.is_empty(), "{}", failed.join("\n"));
     if !check {
         // The tests that compare the listings of the program and its metrics can also write them.
-        let selection = [cargo::QUICK, "--workspace", "--profile", profile];
+        let selection = ["--workspace", "--profile", profile];
         let only = ["--bins", "--tests", "--", "the_listing"];
         let test = cmd!(sh, "cargo test --quiet --locked {selection...} {only...}");
         test.env(released::WRITE, "1").run()?;

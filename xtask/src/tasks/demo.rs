@@ -8,25 +8,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use xshell::{Shell, cmd};
 
-use super::programs;
 use super::setup::{self, Install};
+use crate::cargo::{self, Profile};
 use crate::repo::DECODER;
-use crate::{cargo, print, repo};
+use crate::{print, repo};
 
 const SCRIPT: &str = "xtask/src/tasks/demo.sh";
-
-/// The programs of the demo. These packages give RocksDB the features that it has in the whole
-/// workspace, so it is not compiled again for the tests.
-const PROGRAMS: [&str; 8] = [
-    cargo::QUICK,
-    "--package=snapshot-cli",
-    "--package=lab",
-    "--package=snapshot-transport",
-    "--no-default-features",
-    "--features=snapshot-cli/database,snapshot-cli/transport",
-    "--bin=blob-snapshot",
-    "--bin=reference-node",
-];
 
 /// A file that marks a directory as made by this task, which may therefore delete it.
 const MARKER: &str = ".made-by-xtask-demo";
@@ -56,14 +43,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let root = sh.current_dir();
     let (script, decoder) = (root.join(SCRIPT), root.join(DECODER));
     let dir = prepare(&sh, options.dir.as_deref())?;
-    let target = cargo::metadata(&sh)?.target_directory;
-    let release = target.join("release");
-    let path = format!("{}:{}", release.display(), sh.var("PATH")?);
-    programs::build(&sh, &PROGRAMS)?;
+    let programs = cargo::build(&sh, Profile::Dev, &["blob-snapshot", "reference-node"])?;
+    let path = format!("{}:{}", programs.display(), sh.var("PATH")?);
     print::line(&format!(
         "$ cd {}; export PATH={}:$PATH",
         dir.display(),
-        release.display()
+        programs.display()
     ));
     sh.change_dir(dir);
     let (entries, seed) = (options.entries.to_string(), options.seed.to_string());

@@ -1,7 +1,8 @@
 //! `cargo xtask dist`: builds the release files: a Debian package, an archive of the same files,
 //! the bare binary and checksums.
 //!
-//! `[package.metadata.deb]` of `snapshot-cli` lists the files and their places.
+//! `[package.metadata.deb]` of `snapshot-cli` lists the files and their places. The steps of
+//! `cargo xtask test --all` pack and test the dev build in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env::consts::ARCH;
@@ -11,8 +12,8 @@ use anyhow::{Context as _, Result, ensure};
 use xshell::{Shell, cmd};
 
 use super::setup::{self, Install};
-use crate::rocksdb::OPTIMIZED;
-use crate::{cargo, print, repo};
+use crate::cargo::{self, Profile};
+use crate::{print, repo};
 
 /// The script that boots Debian hosts and tests the package on them.
 const HOSTS: &str = "xtask/src/tasks/dist_hosts.sh";
@@ -32,7 +33,7 @@ const NOTICES: &str = r".*/\(licen[cs]e\|copying\|copyright\|notice\)[^/]*";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Follow the manual on three booted Debian hosts; needs root and a mirror
+    /// Test the files, and follow the manual on three booted Debian hosts; needs root and a mirror
     #[arg(long)]
     test: bool,
     /// Install what is missing without asking
@@ -43,57 +44,94 @@ pub(crate) struct Options {
 /// Builds the program, packs it in `dist/` of cargo's target directory, and lists the files.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut needs = setup::PACKAGING.to_vec();
-    needs.extend(options.test.then_some(setup::DEBOOTSTRAP));
+    needs.push(setup::CARGO_AUDITABLE);
+    if options.test {
+        needs.extend([setup::DEBOOTSTRAP, setup::LINTIAN]);
+    }
     setup::run(Install::ask_unless(options.yes), &needs)?;
 
     let sh = repo::shell()?;
     print::heading("build");
-    // The whole workspace is selected, as everywhere, so that dependencies have the same features
-    // and are not compiled again.
-    let mut selection = vec!["--workspace", "--bin=blob-snapshot"];
-    selection.extend(options.test.then_some("--bin=reference-node"));
-    // `cargo auditable` passes the option on to commands that it runs in other directories.
-    let optimized = OPTIMIZED.replacen('=', &format!("={}/", sh.current_dir().display()), 1);
+    // With `--package`, the binary has no feature that only tests and tools ask for.
     cmd!(
         sh,
-        "cargo auditable build --locked --release {optimized} {selection...}"
+        "cargo auditable build --locked --release --package=snapshot-cli"
     )
     .run()?;
-    let target = cargo::metadata(&sh)?.target_directory;
-    let release = target.join("release");
+
     print::heading("package");
-    // With the date of the commit, the same commit always gives the same files.
-    let date = match sh.var("SOURCE_DATE_EPOCH") {
-        Ok(date) => date,
-        Err(_) => cmd!(sh, "git log -1 --format=%ct").read()?,
-    };
-    sh.set_var("SOURCE_DATE_EPOCH", date);
-    generate(&sh, &release)?;
-    let package = pack(&sh, &target.join("dist"))?;
-    show(&sh, &package)?;
-    if options.test {
-        print::heading("test");
-        let again = target.join("dist-again");
-        let second = pack(&sh, &again)?;
-        let sums = |package: &Path| sh.read_file(package.with_file_name("SHA256SUMS"));
-        ensure!(
-            sums(&package)? == sums(&second)?,
-            "packing twice gives different files: compare those in {}",
-            again.display()
-        );
-        sh.remove_path(again)?;
-        test(&sh, &target)?;
+    write_files(&sh, Profile::Release)?;
+    if !options.test {
+        return Ok(());
     }
-    Ok(())
+
+    print::heading("test");
+    test_packing_again(&sh)?;
+    test_unpacked(&sh, Profile::Release)?;
+    test_policy(&sh, Profile::Release)?;
+    test_on_hosts(&sh, Profile::Release)
 }
 
-/// Builds the release files, and runs the main job with each. This does not need root.
-pub(crate) fn run_unpacked(sh: &Shell, yes: bool) -> Result<()> {
-    run(&Options { test: false, yes })?;
+/// The directory of the packed files. Only optimized files go where releases are taken from.
+fn output_directory(sh: &Shell, profile: Profile) -> Result<PathBuf> {
+    let parent = match profile {
+        Profile::Dev => profile.directory(sh)?,
+        Profile::Release => cargo::metadata(sh)?.target_directory,
+    };
+    Ok(parent.join("dist"))
+}
+
+/// Packs the binary that was built in `profile`, and lists the files.
+pub(super) fn write_files(sh: &Shell, profile: Profile) -> Result<()> {
+    generate(sh, &profile.directory(sh)?)?;
+    let package = pack(sh, profile, &output_directory(sh, profile)?)?;
+    show(sh, &package)
+}
+
+/// Finds the Debian package that [`write_files`] wrote.
+fn written_package(sh: &Shell, profile: Profile) -> Result<PathBuf> {
+    let files = sh.read_dir(output_directory(sh, profile)?);
+    let mut files = files.into_iter().flatten();
+    files
+        .find(|file| file.extension() == Some("deb".as_ref()))
+        .context("there is no package: run `cargo xtask test --only package` first")
+}
+
+/// Requires that the same binary always gives the same release files.
+fn test_packing_again(sh: &Shell) -> Result<()> {
+    let first = output_directory(sh, Profile::Release)?;
+    let second = first.with_file_name("dist-again");
+    pack(sh, Profile::Release, &second)?;
+
+    let sums = |directory: &Path| sh.read_file(directory.join("SHA256SUMS"));
+    ensure!(
+        sums(&first)? == sums(&second)?,
+        "packing twice gives different files: compare those in {}",
+        second.display()
+    );
+    Ok(sh.remove_path(second)?)
+}
+
+/// Checks the package against Debian's policy.
+pub(super) fn test_policy(sh: &Shell, profile: Profile) -> Result<()> {
+    let package = written_package(sh, profile)?;
+    Ok(cmd!(sh, "lintian --fail-on error {package}").run()?)
+}
+
+/// Follows the manual with the package on booted hosts. This needs root.
+pub(super) fn test_on_hosts(sh: &Shell, profile: Profile) -> Result<()> {
+    let package = written_package(sh, profile)?;
+    let node = cargo::build(sh, profile, &["reference-node"])?.join("reference-node");
+    let target = cargo::metadata(sh)?.target_directory;
+    Ok(cmd!(sh, "{HOSTS} {target} {package} {node}").run()?)
+}
+
+/// Runs the main job with each of the packed files. This does not need root.
+pub(super) fn test_unpacked(sh: &Shell, profile: Profile) -> Result<()> {
     let root = sh.current_dir();
     let script = root.join("xtask/src/tasks/dist_unpacked.sh");
     let fixtures = root.join("crates/snapshot-store/tests/fixtures/node-b");
-    let dist = cargo::metadata(sh)?.target_directory.join("dist");
+    let dist = output_directory(sh, profile)?;
     let scratch = sh.create_temp_dir()?;
     let _here = sh.push_dir(scratch.path());
     Ok(cmd!(sh, "sh {script} {dist} {fixtures}").run()?)
@@ -101,11 +139,8 @@ pub(crate) fn run_unpacked(sh: &Shell, yes: bool) -> Result<()> {
 
 /// Generates the files that the repository does not have in the form in which they are installed,
 /// where `[package.metadata.deb]` looks for them.
-fn generate(sh: &Shell, release: &Path) -> Result<()> {
-    let (program, generated) = (
-        release.join("blob-snapshot"),
-        release.join("dist-generated"),
-    );
+fn generate(sh: &Shell, build: &Path) -> Result<()> {
+    let (program, generated) = (build.join("blob-snapshot"), build.join("dist-generated"));
     let pages = generated.join("man");
     sh.remove_path(&generated)?;
     sh.create_dir(&pages)?;
@@ -218,12 +253,25 @@ fn collect_notices(sh: &Shell) -> Result<String> {
 
 /// Fills `directory` with the package, the archive, the binary and `SHA256SUMS`, and returns the
 /// path of the package.
-fn pack(sh: &Shell, directory: &Path) -> Result<PathBuf> {
+fn pack(sh: &Shell, profile: Profile, directory: &Path) -> Result<PathBuf> {
+    // With the date of the commit, the same commit always gives the same files.
+    let date = match sh.var("SOURCE_DATE_EPOCH") {
+        Ok(date) => date,
+        Err(_) => cmd!(sh, "git log -1 --format=%ct").read()?,
+    };
+    let _date = sh.push_env("SOURCE_DATE_EPOCH", &date);
+
     sh.remove_path(directory)?;
     sh.create_dir(directory)?;
+    let mut options = vec![profile.option()];
+    if profile == Profile::Dev {
+        // The binary is large, and nobody downloads this package.
+        options.extend(["--fast", "--compress-system"]);
+    }
     let package = cmd!(
         sh,
-        "cargo deb --quiet --locked --no-build --package=snapshot-cli --output {directory}"
+        "cargo deb --quiet --locked --no-build --package=snapshot-cli --output {directory}
+            {options...}"
     );
     let package = PathBuf::from(package.read()?);
     let name = package.file_stem().context("cargo-deb names the package")?;
@@ -231,7 +279,6 @@ fn pack(sh: &Shell, directory: &Path) -> Result<PathBuf> {
     // The archive has a directory of its own at the top, so that it can be unpacked anywhere.
     let _here = sh.push_dir(directory);
     cmd!(sh, "dpkg-deb --extract {package} {name}").run()?;
-    let date = sh.var("SOURCE_DATE_EPOCH")?;
     cmd!(
         sh,
         "tar --create --file {name}.tar --format=gnu --sort=name --mtime=@{date}
@@ -263,17 +310,6 @@ fn show(sh: &Shell, package: &Path) -> Result<()> {
     let needs = cmd!(sh, "dpkg-deb --field {package} Depends").read()?;
     print::note(&format!("needs {needs}"));
     Ok(())
-}
-
-/// Tests the package that the step `package` has built, with the `reference-node` of the tests.
-pub(crate) fn run_on_hosts(sh: &Shell, yes: bool) -> Result<()> {
-    setup::run(Install::ask_unless(yes), &[setup::DEBOOTSTRAP])?;
-    cmd!(sh, "cargo test --no-run").args(cargo::TESTS).run()?;
-    test(sh, &cargo::metadata(sh)?.target_directory)
-}
-
-fn test(sh: &Shell, target: &Path) -> Result<()> {
-    Ok(cmd!(sh, "{HOSTS} {target}").run()?)
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 #!/bin/bash
 # Boots three Debian hosts with systemd, and runs dist.sh, which tests the package on them. Needs root.
 #
-#   dist_hosts.sh --probe    fails with the reason if this machine cannot do that
-#   dist_hosts.sh TARGET     takes the package and reference-node from cargo's target directory, and caches the Debian there
+#   dist_hosts.sh --probe                fails with the reason if this machine cannot do that
+#   dist_hosts.sh --prepare TARGET       only caches the Debian in cargo's target directory
+#   dist_hosts.sh TARGET PACKAGE NODE    tests the package, with the program reference-node
 #
 # Each host has a network namespace, and a bridge connects them to nothing but each other. Their
 # files are in memory, and vanish with the namespaces.
@@ -33,7 +34,9 @@ probe() {
         fail "this machine's kernel lacks bridges, veth devices or IPv6"
 }
 
+# Installs the Debian that the hosts boot in $cache, below the directory $1.
 make_debian() {
+    cache=$(realpath "$1")/dist-debian
     [ "$(cat "$cache/complete" 2>/dev/null)" != "${debian[*]}" ] || return 0
     echo "making a Debian in $cache, which takes two to three minutes once"
     # A download can fail once. The namespace leaves nothing mounted if this is interrupted.
@@ -127,6 +130,10 @@ wait_for() {
 trap 'exit 1' INT TERM
 case $1 in
     --probe) probe ;;
+    --prepare)
+        probe
+        make_debian "$2"
+        ;;
     --host) become_host "$2" ;;
     # This is process 1 of its namespace, so all hosts end with it.
     --network)
@@ -148,11 +155,9 @@ case $1 in
         ;;
     *)
         probe
-        package=$(compgen -G "$1/dist/blob-snapshot_*.deb") || fail "$1/dist has no package: run \`cargo xtask dist\` first"
-        cache=$(realpath "$1")/dist-debian
-        make_debian
+        make_debian "$1"
         scratch=$(mktemp -d)
         trap 'rmdir "$scratch"' EXIT
-        cache=$cache scratch=$scratch unshare --mount --cgroup "$here/dist_hosts.sh" --cgroup "$package" "$1/release/reference-node"
+        cache=$cache scratch=$scratch unshare --mount --cgroup "$here/dist_hosts.sh" --cgroup "$2" "$3"
         ;;
 esac

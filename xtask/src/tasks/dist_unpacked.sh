@@ -1,6 +1,6 @@
 #!/bin/sh
-# Run by the step `package` of `cargo xtask test --all`, in an empty directory: runs the main job with the package, the
-# archive and the bare binary in DIST. FIXTURES has the snapshots of one node.
+# Runs the main job in an empty directory with the package, the archive and the bare binary in DIST.
+# FIXTURES has the snapshots of one node.
 set -eu
 dist=$1 fixtures=$2
 

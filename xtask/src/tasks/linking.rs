@@ -30,7 +30,7 @@ const RELEASED_PROGRAMS: [&str; 2] = ["bcd5af7", "c21cae8"];
 /// Runs the tests that use a node's own database with [`MANY_THREADS`], and then the examples.
 pub(crate) fn run(sh: &Shell) -> Result<()> {
     let features = format!("--features={MANY_THREADS}");
-    let build = [cargo::QUICK, "--locked", "--release", &features];
+    let build = ["--locked", &features];
     let tests = ["--package", "snapshot-store", "--test", "it"];
     let messages = ["--no-run", "--message-format", "json-render-diagnostics"];
     let messages = cmd!(sh, "cargo test {build...} {tests...} {messages...}").read()?;
@@ -41,6 +41,14 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     // RocksDB again.
     let target = cargo::metadata(sh)?.target_directory.join("example-node");
     let _target = sh.push_env("CARGO_TARGET_DIR", target);
+    // With one profile, both packages share their dependencies. With a named target, build scripts
+    // are not compiled again for other `RUSTFLAGS`.
+    let host = cmd!(sh, "rustc --print host-tuple").read()?;
+    let _settings = [
+        sh.push_env("CARGO_PROFILE_DEV_DEBUG", "false"),
+        sh.push_env("CARGO_PROFILE_DEV_PANIC", "abort"),
+        sh.push_env("CARGO_BUILD_TARGET", host),
+    ];
     let _library = match env::var_os("ROCKSDB_LIB_DIR") {
         Some(_) => None,
         None => Some([

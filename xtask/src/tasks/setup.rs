@@ -44,7 +44,8 @@ const BUILD: [Need; 4] = [
     Need {
         package: "g++",
         what: "a C++ compiler, for RocksDB",
-        probe: "${CXX:-c++} --version",
+        // `CXX` is a path, which may have spaces, or a command with arguments.
+        probe: r#""${CXX:-c++}" --version || ${CXX:-c++} --version"#,
     },
     Need {
         package: "libclang-dev",
@@ -90,14 +91,16 @@ pub(crate) const CARGO_FUZZ: Need = Need {
     probe: "cargo fuzz --version",
 };
 
+/// Needed for the binary of a release.
+pub(crate) const CARGO_AUDITABLE: Need = Need {
+    package: "cargo-auditable",
+    what: "cargo-auditable, which lists the dependencies in the program",
+    // `cargo-auditable` has no option for its version: it passes all arguments on to cargo.
+    probe: "command -v cargo-auditable",
+};
+
 /// Needed for packages.
-pub(crate) const PACKAGING: [Need; 3] = [
-    Need {
-        package: "cargo-auditable",
-        what: "cargo-auditable, which lists the dependencies in the program",
-        // `cargo-auditable` has no option for its version: it passes all arguments on to cargo.
-        probe: "command -v cargo-auditable",
-    },
+pub(crate) const PACKAGING: [Need; 2] = [
     Need {
         package: "cargo-deb",
         what: "cargo-deb, which makes the package",
@@ -115,6 +118,13 @@ pub(crate) const DEBOOTSTRAP: Need = Need {
     package: "debootstrap",
     what: "debootstrap, which makes the Debian that the package is tested in",
     probe: "debootstrap --version",
+};
+
+/// Needed for the test of a release's package.
+pub(crate) const LINTIAN: Need = Need {
+    package: "lintian",
+    what: "lintian, which checks the package against Debian's policy",
+    probe: "lintian --version",
 };
 
 /// Makes sure that the tools of every build and those in `more` are installed, and prints their

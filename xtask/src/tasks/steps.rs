@@ -1,11 +1,8 @@
 //! The steps of `cargo xtask test`.
 //!
-//! The default steps share one build, so that a first run ends soon. Everything that links RocksDB
-//! is built in the release profile and for the whole workspace: another profile or feature set
-//! would compile its C++ again.
+//! The steps use the dev profile, and so share one build with the demo and with plain `cargo test`.
 
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
 use std::thread;
 
 use anyhow::{Result, ensure};
@@ -13,7 +10,8 @@ use xshell::{Shell, cmd};
 
 use super::setup::{self, Install};
 use super::{api, dist, fuzz, linking, second_opinion, structure};
-use crate::{cargo, golden, print};
+use crate::cargo::{self, Profile};
+use crate::{golden, print};
 
 /// What a step needs to know about the run.
 pub(super) struct Context<'a> {
@@ -83,7 +81,6 @@ const LINKS: &str = "lychee --offline --include-fragments --no-progress $(git ls
 const PYTHON: &str = "ruff check --no-cache tools && ruff format --no-cache --check tools && \
     mypy --strict --cache-dir=/dev/null tools/fleet.py tools/snapshot_decoder.py tools/stand_in.py";
 const SCRIPTS: &str = "shellcheck $(git grep -lE '^#!/.*sh')";
-const LINTIAN: &str = "lintian --fail-on error \"${CARGO_TARGET_DIR:-target}\"/dist/*.deb";
 const ALERTS: &str = "promtool test rules ops/tests/*.yml";
 /// Advisories are checked on a schedule instead, so that a new one does not fail an unrelated
 /// change.
@@ -91,10 +88,9 @@ const DENY: &str = "cargo deny --locked check --deny unmatched-skip --deny unnec
     bans licenses sources";
 /// Clippy checks RocksDB's multi-threaded handles, which nodes use. The tests are built with the
 /// others.
-const CLIPPY: &str = "cargo clippy --locked --release --workspace --all-targets \
+const CLIPPY: &str = "cargo clippy --locked --workspace --all-targets \
     --features rocksdb/multi-threaded-cf -- -D warnings";
-const RUSTDOC: &str =
-    "RUSTDOCFLAGS='-D warnings' cargo doc --locked --release --workspace --no-deps";
+const RUSTDOC: &str = "RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps";
 const FLEET_PROBE: &str = "unshare --map-root-user --mount --net --uts strace -o /dev/null true";
 
 /// Part of the name of every test that simulates a cluster.
@@ -137,13 +133,12 @@ pub(super) fn steps() -> Vec<Step> {
             .needs(FLEET_PROBE, "user namespaces, and Debian's package `strace`"),
         step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow(),
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
-        step("api", "the public API matches api/", Task(|_| api::run(true, "release"))).slow(),
-        step("package", "each release file runs the main job",
-            Task(|c| dist::run_unpacked(c.sh, c.yes))).slow(),
-        step("lintian", "that package follows Debian's policy", Command(LINTIAN)).slow()
+        step("api", "the public API matches api/", Task(|_| api::run(true, "dev"))).slow(),
+        step("package", "each release file runs the main job", Task(package)).slow(),
+        step("lintian", "that package follows Debian's policy",
+            Task(|c| dist::test_policy(c.sh, Profile::Dev))).slow()
             .needs("lintian --version", "Debian's package `lintian`"),
-        step("hosts", "the manual works with that package under systemd",
-            Task(|c| dist::run_on_hosts(c.sh, c.yes))).slow()
+        step("hosts", "the manual works with that package under systemd", Task(hosts)).slow()
             .needs("xtask/src/tasks/dist_hosts.sh --probe",
                 "root, namespaces and cgroups; \
                  `xtask/src/tasks/dist_hosts.sh --probe` says which is missing"),
@@ -194,7 +189,8 @@ const WITHOUT_ROCKSDB: [&str; 9] = [
     "xtask",
 ];
 
-/// Tests everything that needs no RocksDB, with debug assertions.
+/// Checks that these packages do not depend on RocksDB, and tests the CLI without its features. The
+/// libraries are the same code as in the step `tests`.
 fn without_rocksdb(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let packages = WITHOUT_ROCKSDB.iter().flat_map(|name| ["--package", name]);
     let mut selection: Vec<&str> = packages.collect();
@@ -211,19 +207,24 @@ fn without_rocksdb(Context { sh, .. }: &Context<'_>) -> Result<()> {
         "one of these packages depends on RocksDB; `cargo tree --no-default-features --invert \
          rocksdb` shows which"
     );
-    run_tests(sh, &selection, &[])
+
+    run_tests(
+        sh,
+        &["--package=snapshot-cli", "--no-default-features"],
+        &[],
+    )
 }
 
 fn tests(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    run_tests(sh, &cargo::TESTS, &["--skip", CLUSTERS])
+    run_tests(sh, &["--workspace"], &["--skip", CLUSTERS])
 }
 
 fn doc_tests(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    Ok(cmd!(sh, "cargo test --doc").args(cargo::TESTS).run()?)
+    Ok(cmd!(sh, "cargo test --locked --workspace --doc").run()?)
 }
 
 fn clusters(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    run_tests(sh, &cargo::TESTS, &[CLUSTERS])
+    run_tests(sh, &["--workspace"], &[CLUSTERS])
 }
 
 /// Runs the tests of the selected packages whose names pass `filter`.
@@ -238,28 +239,40 @@ fn run_tests(sh: &Shell, selection: &[&str], filter: &[&str]) -> Result<()> {
         // Doc tests are a separate step, because nextest cannot run them.
         &["test", "--lib", "--bins", "--tests"]
     };
-    let tests = cmd!(sh, "cargo {runner...} --no-fail-fast {selection...} --");
+    let tests = cmd!(
+        sh,
+        "cargo {runner...} --locked --no-fail-fast {selection...} --"
+    );
     Ok(tests.args(filter).run()?)
 }
 
-/// Builds the workspace's programs, and returns their directory.
-fn build_programs(sh: &Shell) -> Result<PathBuf> {
-    // They are built with the tests. Alone they have other features, for which most of the
-    // workspace compiles again.
-    cmd!(sh, "cargo test --no-run").args(cargo::TESTS).run()?;
-    Ok(cargo::metadata(sh)?.target_directory.join("release"))
+/// Packs the binary of the tests. `cargo xtask dist --test` repeats this step and the two after it
+/// with the optimized binary.
+fn package(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
+    setup::run(Install::ask_unless(*yes), &setup::PACKAGING)?;
+    cargo::build(sh, Profile::Dev, &["blob-snapshot"])?;
+    dist::write_files(sh, Profile::Dev)?;
+    dist::test_unpacked(sh, Profile::Dev)
 }
+
+fn hosts(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
+    setup::run(Install::ask_unless(*yes), &[setup::DEBOOTSTRAP])?;
+    dist::test_on_hosts(sh, Profile::Dev)
+}
+
+/// The programs that the fault campaign and the fleets run.
+const PROGRAMS: [&str; 3] = ["blob-snapshot", "fault-injection", "reference-node"];
 
 /// Runs a sample of the fault campaign, in about a minute.
 fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    let program = build_programs(sh)?.join("fault-injection");
+    let program = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("fault-injection");
     let bounds = ["--count=400", "--interleavings=100", "--random-kills=20"];
     Ok(cmd!(sh, "{program} {bounds...}").run()?)
 }
 
 /// Plays the histories that an earlier release fails, and a few with all faults, in about 90 s.
 fn fleet(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    let binary = build_programs(sh)?.join("blob-snapshot");
+    let binary = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("blob-snapshot");
     for histories in ["--regressions", "--seeds=1-4"] {
         cmd!(sh, "python3 -B tools/fleet.py {binary} {histories}").run()?;
     }
