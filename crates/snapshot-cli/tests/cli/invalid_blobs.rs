@@ -256,7 +256,7 @@ fn invalid_rows(dir: &Path, name: &str) -> BTreeSet<BlobId> {
 }
 
 #[cfg(feature = "database")]
-fn prepared() -> TempDir {
+fn with_databases() -> TempDir {
     let dir = temp_dir();
     unpack("healthy", dir.path());
     fs::copy(real_node("snapshot.bin"), dir.path().join("snapshot.bin")).expect("copied");
@@ -266,7 +266,7 @@ fn prepared() -> TempDir {
 #[cfg(feature = "database")]
 #[test]
 fn a_healthy_node_gives_the_list_by_itself_and_for_a_snapshot() {
-    let dir = prepared();
+    let dir = with_databases();
     let dir = dir.path();
     let text = command(dir, "invalid-blobs healthy -o own").exits(0).text();
     assert!(text.starts_with("digest of invalid blobs "), "{text}");
@@ -322,7 +322,7 @@ fn the_epoch_is_that_of_the_checkpoint_or_has_to_be_told() {
 #[cfg(feature = "database")]
 #[test]
 fn a_restored_database_knows_the_blobs_of_the_list() {
-    let dir = prepared();
+    let dir = with_databases();
     let dir = dir.path();
     command(dir, "invalid-blobs healthy -o list").exits(0);
     let list = read(dir, "list");
@@ -382,7 +382,7 @@ fn a_proven_snapshot_takes_a_proven_list_only() {
 #[cfg(feature = "database")]
 #[test]
 fn a_database_that_was_restored_and_never_started_gives_its_list_with_a_warning() {
-    let dir = prepared();
+    let dir = with_databases();
     let dir = dir.path();
     let warning = "has not caught up after a restore";
     let healthy = command(dir, "invalid-blobs healthy --snapshot snapshot.bin -o list").exits(0);
@@ -402,7 +402,7 @@ fn a_database_that_was_restored_and_never_started_gives_its_list_with_a_warning(
 #[cfg(feature = "database")]
 #[test]
 fn invalid_blobs_warns_of_incomplete_event_history() {
-    let dir = prepared();
+    let dir = with_databases();
     let dir = dir.path();
     command(dir, "restore snapshot.bin --db new").exits(0);
     let status = NodeStatus::RecoveryCatchUpWithIncompleteHistory {
@@ -427,7 +427,7 @@ fn invalid_blobs_warns_of_incomplete_event_history() {
 #[cfg(feature = "database")]
 #[test]
 fn the_command_that_a_restore_without_a_list_advises_writes_the_list() {
-    let dir = prepared();
+    let dir = with_databases();
     let dir = dir.path();
     let told = command(dir, "restore snapshot.bin --db db").exits(0).stderr;
     let advised = told
@@ -447,7 +447,7 @@ fn the_command_that_a_restore_without_a_list_advises_writes_the_list() {
 #[cfg(feature = "database")]
 #[test]
 fn a_snapshot_of_another_network_gives_its_empty_list_with_a_warning() {
-    let dir = prepared();
+    let dir = with_databases();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("other.bin")).expect("copied");
     checkpoint(dir);
@@ -464,7 +464,7 @@ fn a_snapshot_of_another_network_gives_its_empty_list_with_a_warning() {
 #[cfg(feature = "database")]
 #[test]
 fn a_snapshot_that_is_older_than_the_database_is_restored_with_a_warning() {
-    let dir = prepared();
+    let dir = with_databases();
     let dir = dir.path();
     let warning = "the node was in epoch 7: the node goes back by 1 epoch";
     for (name, goes_back) in [("unfinished", true), ("healthy", false), ("behind", false)] {
