@@ -7,6 +7,8 @@ use std::ops::Range;
 
 use serde_json::Value;
 
+use crate::sweep;
+
 /// Bytes of the original that others take the place of.
 #[derive(Clone, Debug)]
 pub struct Change<'a> {
@@ -45,7 +47,7 @@ impl fmt::Display for Outcomes {
 
 /// Makes every change to `original`, and counts those that are refused. `lists` has the places of
 /// what follows each other in it, as entries do: as all bytes, these are removed, doubled, and
-/// swapped with the next one.
+/// swapped with the next one. A long `original` is changed at a [sample](sweep) of its positions.
 pub fn try_changes(
     original: &[u8],
     lists: &[Vec<Range<usize>>],
@@ -53,7 +55,8 @@ pub fn try_changes(
 ) -> Outcomes {
     let mut outcomes = Outcomes::default();
     let mut change = |kind, removed: Range<usize>, inserted: &[u8]| {
-        if original[removed.clone()] != *inserted {
+        let is_tried = sweep::includes(removed.start, original.len());
+        if is_tried && original[removed.clone()] != *inserted {
             let (refused, tried) = outcomes.0.entry(kind).or_default();
             *refused += u64::from(is_refused(&Change { removed, inserted }));
             *tried += 1;

@@ -13,6 +13,7 @@ pub mod released;
 pub mod rows;
 pub mod scripted;
 pub mod server;
+pub mod sweep;
 
 use std::path::Path;
 use std::process::Command;

@@ -11,8 +11,8 @@ use crate::{print, repo};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
-    /// Run every step, as CI does: also clippy, rustdoc, other feature sets, the simulation and the
-    /// fault campaign
+    /// Run every step, as CI does: also clippy, rustdoc, other feature sets, the simulation, the
+    /// fault campaign, and every case of the tests that otherwise run a sample
     #[arg(long)]
     all: bool,
     /// Run only this step (may be given several times)
@@ -47,6 +47,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return Ok(());
     }
     let sh = repo::shell()?;
+    if options.all {
+        sh.set_var(test_support::sweep::FULL, "1");
+    }
     let is_chosen = |step: &&Step| left_out(options, step).is_none();
     let count = steps.iter().filter(is_chosen).count();
     let needs_deny = steps.iter().filter(is_chosen).any(|s| s.name == "deny");

@@ -6,6 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use test_support::sweep;
+
 /// A program that writes its output in place, although it must appear complete.
 const IN_PLACE: &str = r#"#!/bin/sh
 [ "$1" = convert ] && exec "$REAL" convert "$2" --framing counted -o - > out.bin
@@ -55,7 +57,8 @@ fn a_command_that_keeps_its_promises_passes() {
 
 #[test]
 fn publishing_leaves_no_file_that_the_next_run_does_not_remove() {
-    let arguments = ["--only", "publish", "--kinds", "read,eacces"];
+    let count = sweep::size("--count=30", "--count=10000");
+    let arguments = ["--only", "publish", "--kinds", "read,eacces", count];
     let output = campaign(&real(), &arguments);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }

@@ -21,6 +21,7 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 use snapshot_store::{RestoreOptions, restore};
 use tempfile::TempDir;
+use test_support::sweep;
 
 const SIGKILL: i32 = 9;
 
@@ -207,6 +208,10 @@ impl KilledNode {
     }
 }
 
+fn random_kills() -> usize {
+    sweep::size(1, 6)
+}
+
 fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir(to).expect("made");
     for entry in fs::read_dir(from).expect("listed") {
@@ -225,13 +230,14 @@ fn copy_tree(from: &Path, to: &Path) {
 fn killed_at_steps(kind: ArtifactKind, seed: u64, expected: usize) {
     let mut node = KilledNode::new(kind, seed);
     let (mut hit, mut step, mut processes) = (BTreeSet::new(), 0, 0);
-    while step < STEPS {
+    // Only the full sweep kills a new node at every step. The rest kills one node repeatedly.
+    while sweep::is_full() && step < STEPS {
         node.replace();
         hit.insert(node.run_killed_at_step(step, &["--settle"]));
         step += 1;
         processes += 1;
     }
-    assert_eq!(hit.len(), expected, "{hit:?} of {:?}", Step::ALL);
+    let hit_in_new_nodes = hit.len();
     node.replace();
     step = 0;
     while step < STEPS {
@@ -239,12 +245,19 @@ fn killed_at_steps(kind: ArtifactKind, seed: u64, expected: usize) {
         step += node.rng.random_range(1..=5);
         processes += 1;
     }
-    for _ in 0..6 {
+    for _ in 0..random_kills() {
         let step = node.rng.random_range(0..STEPS);
         hit.insert(node.run_killed_at_step(step, &[]));
         processes += 1;
     }
-    assert_eq!(hit.len(), expected, "{hit:?} of {:?}", Step::ALL);
+    if sweep::is_full() {
+        assert_eq!(
+            [hit_in_new_nodes, hit.len()],
+            [expected; 2],
+            "{hit:?} of {:?}",
+            Step::ALL
+        );
+    }
     assert_eq!(node.end(), processes);
 }
 
@@ -262,11 +275,11 @@ fn killed_at_points_and_lines(kind: ArtifactKind, seed: u64) {
         let at = node.run_killed(&["--kill-at-point", name, "--passes", &passes], None);
         assert_eq!(at, Some(format!("{point:?}")));
     }
-    for _ in 0..6 {
+    for _ in 0..random_kills() {
         let lines = node.rng.random_range(1..=4);
         assert_eq!(node.run_killed(&[], Some(lines)), None);
     }
-    assert_eq!(node.end(), Point::value_variants().len() + 6);
+    assert_eq!(node.end(), Point::value_variants().len() + random_kills());
 }
 
 #[test]

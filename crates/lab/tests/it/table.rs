@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::Value;
+use test_support::sweep;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_snapshot-bench");
 
@@ -48,58 +49,62 @@ fn names(rows: &[Value]) -> Vec<&str> {
         .collect()
 }
 
-#[track_caller]
-fn assert_targets(rows: &[Value], expected: &[(&str, Option<f64>)]) {
-    let targets = rows.iter().map(|row| row["target"].as_f64());
-    let found: Vec<_> = names(rows).into_iter().zip(targets).collect();
-    assert_eq!(found, expected);
-}
+/// The rows of the default run, with their targets.
+const HEADLINE: &[(&str, Option<f64>)] = &[
+    ("create vs baseline", Some(5.0)),
+    (
+        "create version 2 vs version 1 + 1.1 aggregate scans",
+        Some(1.0),
+    ),
+    ("verify, one core", Some(2048.0)),
+    ("blob-id vs a plain program", Some(2.0)),
+    ("memory of blob-id", Some(64.0)),
+    ("restore three tables vs baseline", Some(5.0)),
+    ("restore --replace-tables, 100 shards vs 3", Some(1.5)),
+    ("restore --replace-tables, per file of 50", None),
+    ("check, per file of 50", None),
+    ("create, per file of 50", None),
+    ("invalid-blobs, per file of 50", None),
+    ("bootstrap vs blob-id + restore", Some(1.5)),
+    ("bootstrap, 1 s per request vs none", Some(1.6)),
+    ("memory of bootstrap", Some(96.0)),
+    ("bootstrap vs upstream's loader (reimplemented)", Some(5.0)),
+    ("memory of bootstrap vs that loader", Some(0.1)),
+    ("bootstrap --peer vs --expect-blob-id", Some(1.1)),
+    ("status, first run vs blob-id", Some(1.15)),
+    ("status, later runs: bytes read vs snapshot", Some(0.01)),
+    ("publish, nothing new: bytes read vs snapshot", Some(0.01)),
+    (
+        "publish --config, added by 2 MiB of WAL vs one read",
+        Some(1.5),
+    ),
+    ("memory of publish --config with that WAL", Some(256.0)),
+    ("repair, added by 2 MiB of WAL vs one read", Some(4.0)),
+    ("memory of a repair with that WAL", None),
+    ("pause in mode live, median", Some(1.0)),
+    ("pause in mode live, 99th percentile", Some(25.0)),
+    ("pause in mode live vs a checkpoint", Some(0.001)),
+];
 
+/// The whole benchmark takes a minute even with few rows, so the sample has only its first steps.
 #[test]
 fn bench_default_prints_the_headline_rows() {
-    assert_targets(
-        &bench(&["--rows", "2000"]),
-        &[
-            ("create vs baseline", Some(5.0)),
-            (
-                "create version 2 vs version 1 + 1.1 aggregate scans",
-                Some(1.0),
-            ),
-            ("verify, one core", Some(2048.0)),
-            ("blob-id vs a plain program", Some(2.0)),
-            ("memory of blob-id", Some(64.0)),
-            ("restore three tables vs baseline", Some(5.0)),
-            ("restore --replace-tables, 100 shards vs 3", Some(1.5)),
-            ("restore --replace-tables, per file of 50", None),
-            ("check, per file of 50", None),
-            ("create, per file of 50", None),
-            ("invalid-blobs, per file of 50", None),
-            ("bootstrap vs blob-id + restore", Some(1.5)),
-            ("bootstrap, 1 s per request vs none", Some(1.6)),
-            ("memory of bootstrap", Some(96.0)),
-            ("bootstrap vs upstream's loader (reimplemented)", Some(5.0)),
-            ("memory of bootstrap vs that loader", Some(0.1)),
-            ("bootstrap --peer vs --expect-blob-id", Some(1.1)),
-            ("status, first run vs blob-id", Some(1.15)),
-            ("status, later runs: bytes read vs snapshot", Some(0.01)),
-            ("publish, nothing new: bytes read vs snapshot", Some(0.01)),
-            (
-                "publish --config, added by 2 MiB of WAL vs one read",
-                Some(1.5),
-            ),
-            ("memory of publish --config with that WAL", Some(256.0)),
-            ("repair, added by 2 MiB of WAL vs one read", Some(4.0)),
-            ("memory of a repair with that WAL", None),
-            ("pause in mode live, median", Some(1.0)),
-            ("pause in mode live, 99th percentile", Some(25.0)),
-            ("pause in mode live vs a checkpoint", Some(0.001)),
-        ],
+    let (steps, expected) = sweep::size(
+        (["--only=create", "--only=verify"], &HEADLINE[..3]),
+        (["--all", "--growth"], HEADLINE),
     );
+    let rows = bench(&[["--rows", "2000"], steps].concat());
+
+    let targets = rows.iter().map(|row| row["target"].as_f64());
+    let mut found: Vec<_> = names(&rows).into_iter().zip(targets).collect();
+    found.retain(|(name, _)| HEADLINE.iter().any(|(headline, _)| headline == name));
+    assert_eq!(found, expected);
+    if sweep::is_full() {
+        assert_has_the_other_rows(&rows);
+    }
 }
 
-#[test]
-fn bench_all_prints_the_other_rows() {
-    let rows = bench(&["--rows", "2000", "--all", "--growth"]);
+fn assert_has_the_other_rows(rows: &[Value]) {
     for (start, count) in [
         ("create vs write + fsync", 1),
         ("checkpoint after prepare vs without", 1),
@@ -121,16 +126,16 @@ fn bench_all_prints_the_other_rows() {
         ("restore, additional memory", 1),
         ("pause during writes at full rate", 0),
     ] {
-        let names = names(&rows);
+        let names = names(rows);
         let found = names.iter().filter(|name| name.starts_with(start)).count();
         assert_eq!(found, count, "{start} in {names:#?}");
     }
 }
 
-/// The snapshot has 12 MiB, several times as much as everything else that `status` reads.
+/// The snapshot has 4 MiB, several times as much as everything else that `status` reads.
 #[test]
 fn bench_shows_that_later_status_runs_skip_the_snapshot() {
-    let rows = bench(&["--rows", "100000", "--only", "status"]);
+    let rows = bench(&["--rows", "33000", "--only", "status"]);
     assert_eq!(
         names(&rows),
         [

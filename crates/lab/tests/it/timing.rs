@@ -3,6 +3,7 @@
 use lab::node::families::Tuning;
 use lab::node::{Handled, NodeConfig, ReferenceNode};
 use rocksdb::DBCompressionType;
+use test_support::sweep;
 
 use crate::support::{aggregate, all_tables, dir, node, snapshot_tables, stream};
 
@@ -23,7 +24,7 @@ fn busy() -> NodeConfig {
 
 #[test]
 fn rows_do_not_depend_on_when_a_node_flushes_and_compacts() {
-    for seed in 1..=3 {
+    for seed in 1..=sweep::size(1, 3) {
         let (quiet_dir, busy_dir) = (dir(), dir());
         let mut quiet = node(quiet_dir.path());
         let mut busy = ReferenceNode::open(busy_dir.path(), busy()).expect("the node starts");

@@ -14,6 +14,7 @@ use proptest::prelude::*;
 use rocksdb_logs::{
     Fault, WalError, WalSummary, WalVerifier, verify_manifest, verify_manifest_log, verify_wals,
 };
+use test_support::sweep;
 
 const BLOCK: usize = 32 * 1024;
 
@@ -50,14 +51,23 @@ fn damage<T: std::fmt::Debug>(result: Result<T, WalError>) -> (u64, Fault) {
 
 /// The lengths at which `accepts` takes a prefix of `bytes`.
 fn accepted_lengths(bytes: &[u8], accepts: impl Fn(&[u8]) -> bool) -> Vec<usize> {
-    (0..=bytes.len())
+    tried_lengths(bytes)
         .filter(|length| accepts(&bytes[..*length]))
         .collect()
 }
 
+/// The lengths to which a log is truncated. A sample includes those around the end of each record.
+fn tried_lengths(log: &[u8]) -> impl Iterator<Item = usize> {
+    let ends = record_ends(log);
+    let is_near_end = move |length: usize| ends.iter().any(|end| end.abs_diff(length) <= 1);
+    (0..=log.len())
+        .filter(move |length| sweep::includes(*length, log.len()) || is_near_end(*length))
+}
+
 /// The first bit whose flip `accepts` takes, as byte and bit.
 fn accepted_flip(mut bytes: Vec<u8>, accepts: impl Fn(&[u8]) -> bool) -> Option<(usize, u32)> {
-    for at in 0..bytes.len() {
+    let length = bytes.len();
+    for at in (0..length).filter(|at| sweep::includes(*at, length)) {
         for bit in 0..8 {
             bytes[at] ^= 1 << bit;
             if accepts(&bytes) {
@@ -123,7 +133,11 @@ fn a_truncation_is_accepted_only_behind_a_record() {
     // The change that a manifest does not hold whole was never made.
     let first = record_ends(&manifest)[0];
     let accepted = accepted_lengths(&manifest, accepts);
-    assert!(accepted.into_iter().eq(first..=manifest.len()));
+    assert!(
+        accepted
+            .into_iter()
+            .eq(tried_lengths(&manifest).filter(|length| *length >= first))
+    );
 
     // Zeroes are no record, also where they are the first bytes of one that was cut.
     ends.insert(0, 0);
@@ -131,7 +145,7 @@ fn a_truncation_is_accepted_only_behind_a_record() {
         let end = ends.iter().rfind(|end| *end <= length).copied();
         end.is_some_and(|end| wal[end..*length].iter().all(|byte| *byte == 0))
     };
-    let expected: Vec<usize> = (0..=wal.len()).filter(is_end).collect();
+    let expected: Vec<usize> = tried_lengths(&wal).filter(is_end).collect();
     assert_eq!(
         accepted_lengths(&wal, |bytes| verify(bytes).is_ok()),
         expected

@@ -13,7 +13,7 @@ use crate::support::{
 };
 
 /// The blob ID of the counted fixture for 10 shards.
-const BLOB_ID: &str = "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U";
+pub(crate) const BLOB_ID: &str = "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U";
 
 /// Key files, and the shards of their owners: the first two have a quorum of 10, the others
 /// together lack one.

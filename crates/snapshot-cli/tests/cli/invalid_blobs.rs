@@ -15,7 +15,8 @@ use snapshot_store::rocksdb::{ColumnFamilyDescriptor, IteratorMode, Options};
 use snapshot_store::{Db, options};
 
 use crate::certify::attested;
-use crate::support::{TempDir, checkpoint, command, fixture, names, temp_dir};
+use crate::support::ten_shards::command;
+use crate::support::{TempDir, checkpoint, fixture, names, temp_dir};
 
 /// A list of one blob, for the snapshot of `epoch`.
 pub(crate) fn list(epoch: u32) -> InvalidBlobs {

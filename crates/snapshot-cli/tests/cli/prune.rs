@@ -8,7 +8,8 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::certify::attested;
-use crate::support::{Outcome, TempDir, cleaned, command, fixture_bytes, names, run, temp_dir};
+use crate::support::ten_shards::command;
+use crate::support::{Outcome, TempDir, cleaned, fixture_bytes, names, run, temp_dir};
 
 /// Writes the counted fixture with another epoch to `<epoch>.bin`.
 pub(crate) fn of_epoch(dir: &Path, epoch: u32) {
@@ -374,7 +375,7 @@ fn publish_of_standard_input_advises_the_option_for_the_list() {
     let outcome = script(
         dir.path(),
         &[],
-        "blob-snapshot publish - --to store <11.bin",
+        "blob-snapshot publish - --n-shards 10 --to store <11.bin",
     )
     .exits(0);
     let advice = "publish again with --invalid-blobs snapshot_epoch_11.invalid-blobs";

@@ -14,12 +14,15 @@ use crate::support::{
     Outcome, blob_snapshot, cleaned, fixture, fixture_bytes, names, run, temp_dir,
 };
 
-/// Of the counted fixture, for 1000 shards.
-const COUNTED: &str = "CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
+/// Of the counted fixture, for 10 shards.
+const COUNTED: &str = "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U";
 
 fn publish(file: &str, store: &Path, args: &[&str]) -> Outcome {
     let mut command = blob_snapshot();
     command.arg("publish").arg(fixture(file));
+    if !args.contains(&"--n-shards") && !args.contains(&"--certificate") {
+        command.arg("--n-shards=10");
+    }
     run(command.arg("--to").arg(store).args(args))
 }
 
@@ -59,7 +62,9 @@ fn a_strict_umask_does_not_lock_web_servers_out() {
     let mut command = cleaned(Command::new("sh"));
     command.args(["-c", "umask 077 && exec \"$@\"", "sh"]);
     command.arg(env!("CARGO_BIN_EXE_blob-snapshot"));
-    command.arg("publish").arg(fixture("counted.bin"));
+    command
+        .args(["publish", "--n-shards=10"])
+        .arg(fixture("counted.bin"));
     run(command.arg("--to").arg(dir.path())).exits(0);
     for (name, mode) in [
         ("11", 0o755),

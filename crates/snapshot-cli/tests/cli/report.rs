@@ -79,7 +79,10 @@ pub(crate) fn later(
 }
 
 pub(crate) fn report(dir: &Path, args: &[&str]) -> Outcome {
-    let page = ["--output", "page.html"];
+    let mut page = vec!["--output", "page.html"];
+    if !args.contains(&"--n-shards") {
+        page.push("--n-shards=10");
+    }
     run(blob_snapshot()
         .env("SOURCE_DATE_EPOCH", "1800000000")
         .current_dir(dir)
@@ -353,7 +356,7 @@ fn a_page_is_not_replaced_unless_asked_and_can_go_to_a_pipe() {
     piped
         .env("SOURCE_DATE_EPOCH", "1800000000")
         .current_dir(dir.path())
-        .args(["report", "sealed.bin", "-o", "-"]);
+        .args(["report", "sealed.bin", "--n-shards=10", "-o", "-"]);
     let outcome = run(&mut piped).exits(0);
     assert_eq!(outcome.text(), page(dir.path()));
     assert!(

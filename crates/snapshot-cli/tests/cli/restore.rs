@@ -17,6 +17,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 use snapshot_file::{Hashing, Progress, decode_file};
 use snapshot_format::{ContentHasher, Event};
+use test_support::sweep;
 
 use crate::outputs::unwritable::{as_nobody, set_mode};
 use crate::support::databases::{database_with_wal, make_large_database};
@@ -565,7 +566,7 @@ fn tables_of_a_stopped_node_are_replaced() {
 fn killed_minus_nine_and_run_again_it_ends_the_same() {
     let dir = temp_dir();
     let large = dir.path().join("checkpoint_epoch_11");
-    make_large_database(&large, 60_000);
+    make_large_database(&large, 10_000);
     let file = dir.path().join("s.bin");
     let bytes = snapshot_of(&large);
     fs::write(&file, &bytes).expect("write");
@@ -573,7 +574,8 @@ fn killed_minus_nine_and_run_again_it_ends_the_same() {
     fs::create_dir(&node).expect("mkdir");
     let mut numbers = Numbers(11);
     let mut interrupted = 0;
-    for round in 0..16 {
+    let rounds = sweep::size(4, 16);
+    for round in 0..rounds {
         let home = dir.path().join(format!("{round}"));
         fs::create_dir(&home).expect("mkdir");
         let replace = round % 2 == 0;
@@ -616,7 +618,7 @@ fn killed_minus_nine_and_run_again_it_ends_the_same() {
         check(&db).exits(0);
         assert_eq!(names(&home), ["db"]);
     }
-    println!("killed while it worked: {interrupted} of 16");
+    println!("killed while it worked: {interrupted} of {rounds}");
     assert!(interrupted > 0, "the kill never came in time");
 }
 

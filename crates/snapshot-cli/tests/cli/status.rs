@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use crate::report::variant;
 use crate::support::stand_in::StandIn;
+use crate::support::ten_shards::command;
 use crate::support::{
-    Outcome, TempDir, cleaned, command, content_digest, fixture, fixture_bytes, names, run,
-    temp_dir,
+    Outcome, TempDir, cleaned, content_digest, fixture, fixture_bytes, names, run, temp_dir,
 };
 
 const WRONG: &str = "abababababababababababababababababababababababababababababababab";

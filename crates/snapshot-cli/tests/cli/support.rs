@@ -6,6 +6,7 @@ pub(crate) mod databases;
 pub(crate) mod stand_in;
 #[cfg(feature = "transport")]
 pub(crate) mod stores;
+pub(crate) mod ten_shards;
 
 use std::fs;
 use std::io::Write as _;

@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use snapshot_format::{DecodeError, Decoded, Event, Header, Item, Versioned, VersionedDecoder};
 use test_support::changes::{Change, try_changes, try_document};
+use test_support::sweep;
 
 use crate::common::vectors::{self, Vector};
 use crate::common::{Content, decode};
@@ -124,7 +125,9 @@ fn no_small_change_goes_unnoticed() {
     }
     // Past the harness, which shows what a test prints only if it fails.
     write!(std::io::stderr(), "{report}").unwrap();
-    insta::assert_snapshot!(report);
+    if sweep::is_full() {
+        insta::assert_snapshot!(report);
+    }
 }
 
 #[test]

@@ -301,7 +301,7 @@ mod tests {
         // The run is longer than its buffer, so that some changes meet the bound of a round.
         let sorted = sort((0..300).map(|number| blob_id(number, 5)), 1 << 16);
         let file = &sorted.runs[0].file;
-        for offset in 0..300 * 37 {
+        for offset in (0..300 * 37).step_by(test_support::sweep::size(11, 1)) {
             let mut byte = [0];
             file.read_exact_at(&mut byte, offset).unwrap();
             for bit in [1, 0x80] {

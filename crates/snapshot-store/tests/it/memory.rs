@@ -20,6 +20,7 @@ use snapshot_store::wal::read_manifest;
 use snapshot_store::{
     CreateOptions, Database, OpenOptions, RestoreOptions, create, create_file, restore,
 };
+use test_support::sweep;
 
 const DATABASE: &str = "SNAPSHOT_STORE_TEST_DATABASE";
 const THREADS: &str = "SNAPSHOT_STORE_TEST_THREADS";
@@ -50,7 +51,8 @@ fn a_slow_output_does_not_make_rows_pile_up() {
 fn a_restore_and_a_check_take_no_more_for_more_rows() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path());
-    for threads in ["1", "2", "4"] {
+    // The most threads take the most memory.
+    for threads in sweep::size(vec!["4"], vec!["1", "2", "4"]) {
         let restored = grown_kib("restores_and_checks", dir.path(), threads);
         assert!(
             restored < ALLOWED_RESTORE_KIB,

@@ -6,10 +6,13 @@ use snapshot_format::{
 use snapshot_tools::compare::{Located, compare};
 use snapshot_tools::fields::FieldName;
 use snapshot_tools::fingerprint::{Digests, Fingerprint, Fingerprinter, Focus, InputKind};
+use test_support::sweep;
 
 use crate::support::{EPOCH, Numbers, document, object};
 
-const ROWS: u64 = 2_000_000;
+fn row_count() -> u64 {
+    sweep::size(100_000, 2_000_000)
+}
 
 /// The permitted size of all fingerprints of one node, in bytes.
 const BUDGET: usize = 16 * 1024;
@@ -34,7 +37,7 @@ impl Sink for Fingerprinting {
 fn row(number: u64) -> (ObjectId, Record) {
     let mut numbers = Numbers(number.wrapping_mul(0x1234_5678_9abc_def1));
     let mut key = numbers.bytes();
-    let step = u64::MAX / ROWS;
+    let step = u64::MAX / row_count();
     let head = number * step + numbers.below(step);
     key[..8].copy_from_slice(&head.to_be_bytes());
     let row = PerObjectBlobInfo::V1(object(&mut numbers));
@@ -48,7 +51,7 @@ fn node(focus: Focus, wrong: Option<u64>) -> Fingerprint {
         fingerprinter: Fingerprinter::new(focus),
     };
     let mut encoder = Encoder::sealed(sink, &SealedHeader::offline(EPOCH)).expect("a header");
-    for number in 0..ROWS {
+    for number in 0..row_count() {
         let (key, record) = row(number);
         let mut value = record.encode();
         if wrong == Some(number) {
@@ -72,7 +75,7 @@ fn node(focus: Focus, wrong: Option<u64>) -> Fingerprint {
 
 #[test]
 fn one_row_of_two_million_is_found_by_fingerprints_alone() {
-    let wrong = 1_234_567;
+    let wrong = 1_234_567 % row_count();
     let (key, _) = row(wrong);
     let mut focus = Focus::All;
     let mut exchanged = 0;

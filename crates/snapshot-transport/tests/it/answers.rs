@@ -3,6 +3,8 @@
 use std::fs;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use test_support::sweep;
+
 use crate::faults::{Phase, faulty_in};
 use crate::server::{Change, Fault};
 use crate::snapshots::make;
@@ -24,6 +26,8 @@ fn a_wrong_byte_before_the_body_gives_the_right_file_or_none() {
     let cases: Vec<_> = (0..HEAD)
         .flat_map(|at| CHANGES.map(|change| Fault::Head(at, change)))
         .flat_map(|fault| PHASES.map(|phase| (phase, fault)))
+        // A prime step reaches each kind of change in each phase.
+        .step_by(sweep::size(13, 1))
         .collect();
     let (changed, arrived) = (AtomicU32::new(0), AtomicU32::new(0));
     each_of(&cases, |(phase, fault)| {

@@ -154,13 +154,9 @@ fn a_window_that_takes_much_memory_is_refused_with_a_way_out() {
 fn a_bomb_is_refused_at_its_first_bytes() {
     let dir = temp_dir();
     let path = dir.path().join("bomb.zst");
-    let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), 1).expect("an encoder");
-    std::io::copy(
-        &mut std::io::Read::take(std::io::repeat(0), 1 << 30),
-        &mut encoder,
-    )
-    .expect("compress");
-    fs::write(&path, encoder.finish().expect("compress")).expect("write");
+    // 64 frames of 16 MiB make 1 GiB.
+    let frame = zstd::bulk::compress(&vec![0; 16 << 20], 1).expect("compress");
+    fs::write(&path, frame.repeat(64)).expect("write");
     run(blob_snapshot().arg("verify").arg(&path))
         .refused(1, &["bomb.zst", "starts with zero bytes"]);
 }

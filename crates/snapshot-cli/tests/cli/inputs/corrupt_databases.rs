@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::sweep;
+
 use crate::support::databases::database_with_wal;
 use crate::support::{Numbers, blob_snapshot, checkpoint, fixture_bytes, names, run, temp_dir};
 
@@ -101,7 +103,7 @@ fn a_flipped_bit_in_a_wal_is_always_refused() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let mut numbers = Numbers(2);
-    let tried = 250;
+    let tried = sweep::size(20, 250);
     let refused = (0..tried)
         .filter(|_| refuses(&db, "000022.log", flip(&mut numbers)))
         .count();
@@ -130,6 +132,7 @@ fn a_torn_wal_is_always_refused() {
             .map(|end| end + 1)
             .filter(|length| *length < whole.len() && is_torn(&whole, &ends, *length)),
     );
+    let lengths: Vec<usize> = lengths.into_iter().step_by(sweep::size(10, 1)).collect();
     let tried = lengths.len();
     let refused = lengths
         .into_iter()
@@ -144,13 +147,14 @@ fn damaged_files_never_give_another_snapshot_in_silence() {
     let dir = temp_dir();
     let mut numbers = Numbers(4);
     let (mut tried, mut refused) = (0, 0);
+    let flips = sweep::size(1, 6);
     for db in [checkpoint(dir.path()), database_with_wal(dir.path())] {
         for name in names(&db) {
             // Nothing can be damaged in an empty one.
             if fs::metadata(db.join(&name)).expect("a file").len() == 0 {
                 continue;
             }
-            for _ in 0..6 {
+            for _ in 0..flips {
                 tried += 1;
                 refused += u32::from(refuses(&db, &name, flip(&mut numbers)));
             }
@@ -162,7 +166,11 @@ fn damaged_files_never_give_another_snapshot_in_silence() {
     }
     println!("damaged files of a database: {refused} of {tried} refused");
     // Most files belong to other tables, which are not read.
-    assert!(tried > 300 && refused > 50, "{refused} of {tried} refused");
+    let per_file = flips + 1;
+    assert!(
+        tried >= 43 * per_file && refused > 50 * per_file / 7,
+        "{refused} of {tried} refused"
+    );
 }
 
 #[test]
@@ -183,7 +191,8 @@ fn a_flipped_bit_in_a_file_of_the_tables_is_found() {
     let whole = fs::read(db.join(&name)).expect("read");
     let mut numbers = Numbers(5);
     let mut refused = 0;
-    for _ in 0..250 {
+    let tried = sweep::size(25, 250);
+    for _ in 0..tried {
         let mut bytes = whole.clone();
         let at = numbers.below(bytes.len());
         bytes[at] ^= 1 << numbers.below(8);
@@ -199,7 +208,7 @@ fn a_flipped_bit_in_a_file_of_the_tables_is_found() {
             refused += 1;
         }
     }
-    println!("flipped bits in a file of a table: {refused} of 250 refused");
+    println!("flipped bits in a file of a table: {refused} of {tried} refused");
     // The filter and the properties are not read.
-    assert!(refused > 150, "{refused} of 250 refused");
+    assert!(refused > tried * 3 / 5, "{refused} of {tried} refused");
 }

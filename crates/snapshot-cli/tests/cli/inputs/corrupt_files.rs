@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use test_support::sweep;
+
 use crate::support::{Numbers, Outcome, blob_snapshot, cleaned, fixture_bytes, run, temp_dir};
 
 /// `verify` must say no; the others cannot use it.
@@ -92,7 +94,7 @@ fn no_flip_in_a_sealed_file_and_no_cut_is_accepted() {
     let path = dir.path().join("x.bin");
     let mut numbers = Numbers(1);
     let sealed = fixture_bytes("sealed.bin");
-    for _ in 0..100 {
+    for _ in 0..sweep::size(10, 100) {
         let mut bytes = sealed.clone();
         bytes[numbers.below(sealed.len())] ^= 1 << numbers.below(8);
         fs::write(&path, &bytes).expect("write");
@@ -100,7 +102,7 @@ fn no_flip_in_a_sealed_file_and_no_cut_is_accepted() {
     }
     for name in ["sealed.bin", "counted.bin"] {
         let bytes = fixture_bytes(name);
-        for _ in 0..50 {
+        for _ in 0..sweep::size(5, 50) {
             fs::write(&path, &bytes[..numbers.below(bytes.len())]).expect("write");
             run(blob_snapshot().arg("verify").arg(&path)).refused(1, &["x.bin", "ends early"]);
         }

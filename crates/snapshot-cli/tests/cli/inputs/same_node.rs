@@ -7,7 +7,8 @@ use std::os::unix::fs::symlink;
 use snapshot_format::{Epoch, PerObjectBlobInfo, Record};
 
 use crate::report::{altered, variant};
-use crate::support::{TempDir, command, temp_dir};
+use crate::support::ten_shards::command;
+use crate::support::{TempDir, temp_dir};
 
 /// `a.bin` and `b.bin` agree. `bad.bin` has a corrupt row, and `less.bin` lacks one.
 fn nodes() -> TempDir {

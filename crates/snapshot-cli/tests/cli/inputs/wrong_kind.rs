@@ -51,10 +51,11 @@ fn files() -> TempDir {
         r#"echo {KEY} > protocol.key; chmod 600 protocol.key
         blob-snapshot fingerprint s.bin > fingerprint.json
         blob-snapshot invalid-blobs db --all --epoch 11 --output list
-        blob-snapshot attest s.bin --key protocol.key --network testnet --output attestation.json
+        blob-snapshot attest s.bin --key protocol.key --network testnet --n-shards 10 \
+            --output attestation.json
         echo "{{$(grep -E '"(network|epoch|n_shards)"' attestation.json)
             \"members\": [{{$(grep public_key attestation.json)
-                \"name\": \"node-a\", \"weight\": 1000}}]}}" > committee.json
+                \"name\": \"node-a\", \"weight\": 10}}]}}" > committee.json
         echo '{{"format": "blob-snapshot-catalog-1", "snapshots": []}}' > catalog.json
         printf 'name: node-a\nstorage_path: db\n' > node.yaml
         echo '<!DOCTYPE html><title>404 Not Found</title>' > page
@@ -95,7 +96,7 @@ fn wrong_kind_of_snapshot_is_named() {
         "fingerprint X",
         "diff s.bin X",
         "get X --blob-id AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",
-        "report X --output page.html",
+        "report X --n-shards 10 --output page.html",
         "convert X --output out.bin",
         "split X --output out.bin --max-chunk-size 1MiB",
         "join X --output out.bin",
@@ -244,7 +245,8 @@ fn wrong_kind_of_binary_file_is_named() {
     let dir = files();
     let script = "head -c 4096 /dev/zero > zeros; cp $(ls db/*.sst | head -n 1) 1.sst; cp \
     db/MANIFEST-* MANIFEST-1
-        blob-snapshot blob-id s.bin --metadata s.meta; (printf '\\377\\376'; iconv -f latin1 -t \
+        blob-snapshot blob-id s.bin --n-shards 10 --metadata s.meta
+        (printf '\\377\\376'; iconv -f latin1 -t \
         utf-16le s.bin) > saved";
     shell(dir.path(), script);
     for (file, kind) in [

@@ -95,7 +95,7 @@ fn manual_hints_work_as_printed() {
             files,
             permissions,
         ] {
-            scenario(&mut followed, &Host::new(layout));
+            scenario(&mut followed, &Host::with_ten_shards(layout));
         }
         followed.assert_complete();
     }
@@ -107,7 +107,7 @@ fn repair(hints: &mut Followed, host: &Host) {
     hints.follow(host, &output, "sudo ", &[], 0);
     host.succeeds("node_was stop start; has_rows_of $V2; has_events");
 
-    let host = &Host::new(host.layout);
+    let host = &Host::with_ten_shards(host.layout);
     host.stop_certifying();
     host.miss_an_event();
     host.succeeds("mirror $V2; cp -r $ROOT/node-b node-c");

@@ -10,6 +10,7 @@ use node_tables::ColumnFamily;
 use serde_json::{Value, json};
 use snapshot_format::{PerObjectBlobInfo, Table};
 use snapshot_store::rocksdb::IteratorMode;
+use test_support::sweep;
 
 use super::repository;
 use crate::support::databases::{database_with_wal, make_database};
@@ -19,8 +20,9 @@ use crate::support::{TempDir, cleaned, cursor, fixture, run_unjudged, temp_dir};
 pub(super) const TESTNET: &str =
     "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
 
-/// The blob ID of the fixture `counted-v2.bin`.
+/// The blob IDs of the fixture `counted-v2.bin`, for 1,000 shards and for 10.
 const CERTIFIED: &str = "pTkVKWSvL_9qta77yV9Oans8z_Vq7bqWzWUXjnJ4C8c";
+const CERTIFIED_FOR_TEN: &str = "y1YnglvjmnpEjYAaMW5lnLUcZskPQyXd8j5h3KxTUJA";
 
 /// The store that the package's timer publishes to.
 pub(super) const STORE: &str = "/var/lib/blob-snapshot-store";
@@ -60,10 +62,16 @@ impl Layout {
         }
         layouts
     }
+
+    /// One layout, or all in a full sweep, for commands that do not change the database's directory.
+    pub(super) fn sample() -> Vec<Self> {
+        sweep::size(vec![Self::Symlink], Self::all())
+    }
 }
 
 pub(super) struct Host {
     pub(super) layout: Layout,
+    shards: u16,
     chain: StandIn,
     root: PathBuf,
     _directory: TempDir,
@@ -72,6 +80,15 @@ pub(super) struct Host {
 impl Host {
     /// A healthy, stopped node with the certified snapshot.
     pub(super) fn new(layout: Layout) -> Self {
+        Self::with_shards(layout, 1000, CERTIFIED)
+    }
+
+    /// As [`Self::new`], but much faster. Its blob IDs differ from the manual's.
+    pub(super) fn with_ten_shards(layout: Layout) -> Self {
+        Self::with_shards(layout, 10, CERTIFIED_FOR_TEN)
+    }
+
+    fn with_shards(layout: Layout, shards: u16, blob_id: &str) -> Self {
         let directory = temp_dir();
         let root = directory.path().canonicalize().expect("a directory");
         for name in DIRECTORIES {
@@ -85,10 +102,11 @@ impl Host {
         }
         // Other users can enter, as on a real host.
         fs::set_permissions(&root, fs::Permissions::from_mode(0o755)).expect("changed");
-        let certified = json!([{"epoch": 11, "blob_id": CERTIFIED, "end_epoch": 64}]);
+        let certified = json!([{"epoch": 11, "blob_id": blob_id, "end_epoch": 64}]);
         let host = Self {
             layout,
-            chain: StandIn::start(&root, chain(&certified)),
+            shards,
+            chain: StandIn::start(&root, chain(shards, &certified)),
             root,
             _directory: directory,
         };
@@ -111,7 +129,7 @@ impl Host {
 
     /// Makes the network one that does not certify snapshots.
     pub(super) fn stop_certifying(&self) {
-        self.chain.describe(chain(&Value::Null));
+        self.chain.describe(chain(self.shards, &Value::Null));
     }
 
     /// Makes the network as Mainnet is: it certifies nothing, and the node and both peers have
@@ -184,6 +202,7 @@ impl Host {
             .env("PROGRAM", Path::new(env!("CARGO_BIN_EXE_blob-snapshot")))
             .env("FULL_NODE", &self.chain.url)
             .env("AGGREGATOR", &self.chain.aggregator)
+            .env("SHARDS", self.shards.to_string())
             .env("V1", fixture("counted.bin"))
             .env("V2", fixture("counted-v2.bin"));
         let outcome = run_unjudged(&mut command);
@@ -209,6 +228,8 @@ impl Host {
     }
 }
 
-fn chain(certified: &Value) -> Value {
-    json!({"epoch": 11, "certified": certified, "blobs": {CERTIFIED: fixture("counted-v2.bin")}})
+fn chain(shards: u16, certified: &Value) -> Value {
+    let file = fixture("counted-v2.bin");
+    let blobs = json!({CERTIFIED: file, CERTIFIED_FOR_TEN: file});
+    json!({"epoch": 11, "shards": [shards], "certified": certified, "blobs": blobs})
 }

@@ -34,7 +34,7 @@ systemctl() {
     esac
 }
 
-# Redirects the three built-in defaults: the node's configuration, the public full node and the public aggregator.
+# Redirects the built-in defaults: the node's configuration, the public full node and aggregator, and the number of shards.
 blob-snapshot() {
     local line=" $* " defaults=()
     if [[ $line == " status "* || $line == *" --certified "* || $line == *" --config "* ]]; then
@@ -46,6 +46,9 @@ blob-snapshot() {
         if [[ $1 =~ ^(status|fetch|bootstrap)$ && $line != *" --from "* ]]; then
             defaults+=(--from "$AGGREGATOR")
         fi
+    fi
+    if [[ $SHARDS != 1000 && $line =~ \ (publish|attest)\  && $line != *" --n-shards"* ]]; then
+        defaults+=(--n-shards "$SHARDS")
     fi
     "$PROGRAM" "$@" "${defaults[@]}"
 }

@@ -12,10 +12,10 @@ use crate::support::checkpoint;
 
 const DIST: &str = "needs the release files and root; `cargo xtask dist --test` installs them";
 
-/// Plays `scenario` in every layout, and checks that it covers the page.
-fn play(name: &'static str, scenario: impl Fn(&mut Page, Layout)) {
+/// Plays `scenario` in each layout, and checks that it covers the page.
+fn play(name: &'static str, layouts: Vec<Layout>, scenario: impl Fn(&mut Page, Layout)) {
     let mut page = Page::read(name);
-    for layout in Layout::all() {
+    for layout in layouts {
         scenario(&mut page, layout);
     }
     page.finish();
@@ -33,7 +33,7 @@ fn manual_pages_without_a_scenario_have_no_commands() {
 
 #[test]
 fn manual_readme() {
-    play("README.md", |page, layout| {
+    play("README.md", Layout::sample(), |page, layout| {
         let (host, top) = (
             &Host::new(layout),
             "Blob info snapshots for Walrus storage nodes",
@@ -58,7 +58,7 @@ fn manual_readme() {
 
 #[test]
 fn manual_operations() {
-    play("docs/operations.md", |page, layout| {
+    play("docs/operations.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         page.skip("Install", 0, "apt install", DIST);
         host.succeeds("echo true > blob-snapshot-0.4.0-x86_64-linux");
@@ -106,7 +106,7 @@ fn manual_operations() {
 
 #[test]
 fn manual_divergence() {
-    play("docs/divergence.md", |page, layout| {
+    play("docs/divergence.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         host.become_like_mainnet();
         host.miss_an_event();
@@ -125,10 +125,10 @@ fn manual_divergence() {
 
 #[test]
 fn manual_recovery() {
-    play("docs/recovery.md", |page, layout| {
-        wrong_tables_and_back(page, &Host::new(layout));
-        lost_database(page, &Host::new(layout));
-        without_peers(page, &Host::new(layout));
+    play("docs/recovery.md", Layout::all(), |page, layout| {
+        wrong_tables_and_back(page, &Host::with_ten_shards(layout));
+        lost_database(page, &Host::with_ten_shards(layout));
+        without_peers(page, &Host::with_ten_shards(layout));
         page.skip("Start the node", 0, "curl", "needs a running Walrus node");
     });
 }
@@ -206,7 +206,7 @@ fn without_peers(page: &mut Page, host: &Host) {
 
 #[test]
 fn manual_publishing() {
-    play("docs/publishing.md", |page, layout| {
+    play("docs/publishing.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         page.skip("A host without a web server", 0, "apt install", DIST);
         page.skip("A host with an nginx site", 0, "apt install", DIST);
@@ -228,7 +228,7 @@ fn manual_publishing() {
 
 #[test]
 fn manual_certificates() {
-    play("docs/certificates.md", |page, layout| {
+    play("docs/certificates.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         let mut nodes = Vec::new();
         for (name, shards) in [

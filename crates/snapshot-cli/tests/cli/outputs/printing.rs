@@ -21,8 +21,8 @@ const COMMANDS: [&[&str]; 21] = [
     &["fingerprint", "a.bin"],
     &["compare", "a.bin", "a.bin"],
     &["diff", "a.bin", "a.bin"],
-    &["report", "a.bin", "-o", "page.html", "-f"],
-    &["report", "a.bin", "-o", "-"],
+    &["report", "a.bin", "--n-shards=10", "-o", "page.html", "-f"],
+    &["report", "a.bin", "--n-shards=10", "-o", "-"],
     &["dump", "a.bin"],
     &["dump", "a.bin", "--format", "parquet"],
     &[
@@ -139,7 +139,7 @@ fn data_for_a_closed_standard_output_is_a_failure() {
         &["create", "checkpoint_epoch_11", "-o", "-"][..],
         &["join", "a.bin", "-o", "-"],
         &["dump", "a.bin"],
-        &["report", "a.bin", "-o", "-"],
+        &["report", "a.bin", "--n-shards=10", "-o", "-"],
     ] {
         let mut shell = cleaned(Command::new("sh"));
         let binary = env!("CARGO_BIN_EXE_blob-snapshot");

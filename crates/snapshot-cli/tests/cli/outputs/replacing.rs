@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use test_support::sweep;
+
 #[cfg(feature = "database")]
 use crate::support::databases::make_large_database;
 use crate::support::{
@@ -80,7 +82,8 @@ fn killed_while_it_replaces_chunks_it_mixes_none_and_loses_none() {
     let [one, two] = ["one.bin", "two.bin"].map(|name| fs::read(dir.join(name)).expect("read"));
     let mut random = Numbers(9);
     let mut moved = 0;
-    for _ in 0..30 {
+    let rounds = sweep::size(4, 30);
+    for _ in 0..rounds {
         let mut command = split(dir, "two.bin");
         command
             .arg("--force")
@@ -110,7 +113,7 @@ fn killed_while_it_replaces_chunks_it_mixes_none_and_loses_none() {
         run(split(dir, "one.bin").arg("--force")).exits(0);
         assert_eq!((chunks(dir).len(), joined(dir)), (count, Some(one.clone())));
     }
-    println!("killed in the exchange: {moved} of 30");
+    println!("killed in the exchange: {moved} of {rounds}");
 }
 
 #[cfg(feature = "database")]

@@ -83,7 +83,11 @@ fn the_case_of_a_name_does_not_matter() {
     assert_eq!(unpacked("R.JSONL.Zst"), read("r.jsonl"));
     run_in(dir.path(), &["join", "a.bin", "-o", "S.BIN.ZST"]).exits(0);
     assert_eq!(unpacked("S.BIN.ZST"), fixture_bytes("sealed.bin"));
-    run_in(dir.path(), &["report", "a.bin", "-o", "page.html.zst"]).exits(0);
+    run_in(
+        dir.path(),
+        &["report", "a.bin", "--n-shards=10", "-o", "page.html.zst"],
+    )
+    .exits(0);
     assert!(unpacked("page.html.zst").starts_with(b"<!"));
     let split = [
         "split",
@@ -170,7 +174,7 @@ fn what_was_not_proven_of_a_counted_file_is_said() {
         &["dump", "counted.bin"],
         &["fingerprint", "counted.bin"],
         &["diff", "a.bin", "counted.bin", "--limit", "0"],
-        &["report", "counted.bin", "-o", "-"],
+        &["report", "counted.bin", "--n-shards=10", "-o", "-"],
     ];
     for args in commands {
         let stderr = run_in(dir.path(), args).stderr;
@@ -292,7 +296,7 @@ fn what_can_be_read_once_is_read_once_or_refused() {
         &["compare", "a.bin", "fifo"],
         &["diff", "a.bin", "fifo"],
         &["dump", "fifo"],
-        &["report", "fifo", "-o", "-"],
+        &["report", "fifo", "--n-shards=10", "-o", "-"],
         &["convert", "fifo", "--framing", "sealed", "-o", "c.bin"],
         &["restore", "fifo", "--db", "restored"],
     ];
@@ -337,7 +341,7 @@ fn a_name_that_promises_another_format_is_refused() {
         run_in(dir.path(), &[&["dump", "a.bin", "-o"], args].concat()).refused(2, words);
     }
     let split: &[&str] = &["split", "a.bin", "--max-chunk-size", "9KiB"];
-    let report: &[&str] = &["report", "a.bin"];
+    let report: &[&str] = &["report", "a.bin", "--n-shards=10"];
     for args in WRITERS.into_iter().chain([split, report]) {
         for name in ["x.bin.gz", "x.bin.LZ4", "x.zip"] {
             let args = [args, &["-o", name]].concat();

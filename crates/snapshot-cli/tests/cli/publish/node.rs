@@ -14,9 +14,8 @@ use snapshot_store::rocksdb::Options;
 
 use crate::support::databases::{database_with_wal, make_database};
 use crate::support::stand_in::StandIn;
-use crate::support::{
-    Outcome, TempDir, blob_snapshot, command, fixture_bytes, names, run, temp_dir,
-};
+use crate::support::ten_shards::command;
+use crate::support::{Outcome, TempDir, blob_snapshot, fixture_bytes, names, run, temp_dir};
 
 const PUBLISH: &str = "publish --config node.yaml --to store";
 const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
@@ -448,20 +447,23 @@ fn publish_config_uses_the_shards_of_the_network() {
         ));
     };
     let shards = |index: usize| node.catalog()["snapshots"][index]["n_shards"].clone();
+    // `Node::run` would name the number of shards.
+    let publish = || crate::support::command(node.0.path(), PUBLISH);
     network(TESTNET);
-    node.publishes(&right(11));
+    node.writes(&right(11));
+    publish().exits(0);
     assert_eq!(shards(0), 10);
 
     // The number is known for a public network, but not for a private one.
     chain.describe(json!({"epoch": 12, "fail": 7}));
     node.writes(&right(12));
-    let warning = node.run(PUBLISH).exits(0).stderr;
+    let warning = publish().exits(0).stderr;
     assert!(warning.contains("assuming 1000 shards"), "{warning}");
     assert!(!warning.contains("\\n"), "{warning}");
     network(&format!("0x{}", "5a".repeat(32)));
-    node.run(PUBLISH).exits(0);
+    publish().exits(0);
     node.writes(&right(13));
-    node.run(PUBLISH).refused(3, &["--n-shards"]);
+    publish().refused(3, &["--n-shards"]);
     node.run(&format!("{PUBLISH} --n-shards 20")).exits(0);
     assert_eq!([shards(1), shards(2)], [1000, 20]);
 }

@@ -6,10 +6,11 @@ use std::path::Path;
 
 use crate::prune::of_epoch;
 use crate::scripted::{Answer, Request, Scripted, answer, file, with_header};
-use crate::support::{Outcome, TempDir, blob_snapshot, command, fixture, run, temp_dir};
+use crate::support::ten_shards::{command, with_ten_shards};
+use crate::support::{Outcome, TempDir, blob_snapshot, fixture, run, temp_dir};
 
 const FETCH: &str =
-    "fetch -o out.bin --force --expect-blob-id CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w --from";
+    "fetch -o out.bin --force --expect-blob-id T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U --from";
 const SECRET: &str = "opensesame";
 /// `user:opensesame` in base64.
 const BASIC: &str = "dXNlcjpvcGVuc2VzYW1l";
@@ -31,6 +32,7 @@ fn shell(dir: &TempDir, line: &str) -> Outcome {
     let mut command = blob_snapshot();
     command.current_dir(dir).env_clear().env("HOME", dir.path());
     command.env("AWS_METADATA_ENDPOINT", "http://127.0.0.1:9");
+    let line = with_ten_shards(line);
     let mut words = line.split_whitespace().peekable();
     while let Some((name, value)) = words.peek().and_then(|it| it.split_once('=')) {
         command.env(name, value);

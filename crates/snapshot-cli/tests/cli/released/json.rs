@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
-use std::sync::LazyLock;
 
 use serde_json::Value;
 use snapshot_format::{PerObjectBlobInfo, Record, Table};
 
-use crate::certify::attested;
+use crate::certify::{BLOB_ID, attested};
 use crate::diff::snapshots;
 use crate::help::COMMANDS;
 use crate::invalid_blobs::list;
 use crate::report::{altered, variant};
+use crate::support::ten_shards::{command, with_ten_shards};
 use crate::support::{TempDir, blob_snapshot, checkpoint, fixture, names, run, temp_dir};
 
 /// The types that each member has, by its path.
@@ -23,8 +23,6 @@ type Members = BTreeMap<String, BTreeSet<String>>;
 
 /// What the commands print, by the section of the page that it belongs to, and how each ends.
 type Printed = (BTreeMap<String, Members>, Vec<(&'static str, i32)>);
-
-static PRINTED: LazyLock<Printed> = LazyLock::new(run_all);
 
 /// Commands that show each member at least once; `ROWS`, `CHUNKS` and so on are put in by
 /// `run_all`.
@@ -106,11 +104,9 @@ const RUNS: &[&str] = &[
     "bench --db checkpoint_epoch_11 --output kept.bin --skip-bulk-load",
 ];
 
-#[test]
-fn the_page_names_every_member_with_its_type() {
+fn assert_page_names_every_member(printed: &BTreeMap<String, Members>) {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/json.md");
     let sections = sections(&fs::read_to_string(page).expect("a page"));
-    let (printed, _) = &*PRINTED;
     let mut wrong = Vec::new();
     for (section, members) in printed {
         let mut documented = Members::new();
@@ -137,7 +133,7 @@ fn the_page_names_every_member_with_its_type() {
 
 #[test]
 fn the_listing_has_every_member_and_exit_code() {
-    let (printed, codes) = &*PRINTED;
+    let (printed, codes) = &run_all();
     let mut listing = String::new();
     for (section, members) in printed {
         for (path, kinds) in members {
@@ -151,6 +147,7 @@ fn the_listing_has_every_member_and_exit_code() {
         let _ = writeln!(listing, "{line}: exits with {code}");
     }
     test_support::released::hold("blob-snapshot-results", &listing);
+    assert_page_names_every_member(printed);
 }
 
 /// Runs all of `RUNS`.
@@ -164,7 +161,9 @@ fn run_all() -> Printed {
         let chunks: Vec<String> = chunks
             .filter(|name| name.starts_with("part.chunk"))
             .collect();
-        let line = shown
+        // The listing has the released lines, which are for the default number of shards.
+        let line = with_ten_shards(shown)
+            .replace("CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w", BLOB_ID)
             .replace("IDS", &ids)
             .replace("POOL", &pool)
             .replace("CHUNKS", &chunks.join(" "));
@@ -227,7 +226,7 @@ fn prepared() -> TempDir {
     fs::write(dir.path().join("epoch-12.bin"), backdated).expect("written");
     for peer in ["peer-b", "peer-c"] {
         fs::create_dir(dir.path().join(peer)).expect("created");
-        crate::support::command(dir.path(), &format!("publish c.bin --to {peer}")).exits(0);
+        command(dir.path(), &format!("publish c.bin --to {peer}")).exits(0);
     }
     for name in ["s", "node-b"] {
         let mut command = blob_snapshot();

@@ -204,14 +204,18 @@ fn recovery_runs_every_check_in_both_commands() {
             continue;
         }
         for (name, exit) in COMMANDS.into_iter().zip(situation.exits) {
-            check(situation, name, exit, " --dry-run", row);
-            check(situation, name, exit, "", row);
+            let mut site = Site::new(situation);
+            check(&site, situation, name, exit, " --dry-run", row);
+            // The dry run has changed nothing, but a preparation may not be repeatable.
+            if !situation.prepare.is_empty() {
+                site = Site::new(situation);
+            }
+            check(&site, situation, name, exit, "", row);
         }
     }
 }
 
-fn check(situation: &Situation, name: &str, exit: i32, dry_run: &str, row: usize) {
-    let site = Site::new(situation);
+fn check(site: &Site, situation: &Situation, name: &str, exit: i32, dry_run: &str, row: usize) {
     let current = || fs::read(site.path().join("db/CURRENT")).ok();
     let before = current();
     let line = format!("{name} --db db{}{dry_run}", situation.options);

@@ -42,7 +42,7 @@ fn status_follows_the_majority_of_peers() {
     node.publish("11.bin", "f");
     let peers = "--peer liar --peer b --peer c --peer f";
     let report = node.is("differs", peers);
-    assert_eq!(report["diff"]["blob_id"], node.blob_id("11.bin", 1000));
+    assert_eq!(report["diff"]["blob_id"], node.blob_id("11.bin", 10));
     let tool = "sudo -u walrus blob-snapshot";
     let repair = [
         "sudo systemctl stop walrus-node",
@@ -389,7 +389,7 @@ fn status_ignores_a_peer_with_more_shards_than_the_network() {
     let catalog = node.read("huge/catalog.json");
     node.write(
         "huge/catalog.json",
-        catalog.replace("\"n_shards\": 1000", "\"n_shards\": 20000"),
+        catalog.replace("\"n_shards\": 10", "\"n_shards\": 20000"),
     );
     let report = node.is("agrees", "--peer huge --peer b");
     assert!(

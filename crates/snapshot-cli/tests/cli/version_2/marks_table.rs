@@ -293,7 +293,7 @@ fn database_is_compared_in_version_2_without_an_option() {
     fs::write(dir.path().join("a.json"), print).expect("written");
     prints(&dir, &format!("compare {DB} a.json"), 0, &[&digest[..64]]);
     let bytes = fs::read(dir.path().join("v2.bin")).expect("read");
-    for line in ["diff", "compare", "report -o x.html"] {
+    for line in ["diff", "compare", "report --n-shards=10 -o x.html"] {
         let mut command = blob_snapshot();
         command
             .current_dir(dir.path())
@@ -320,7 +320,7 @@ fn different_versions_are_not_reported_as_different_rows() {
     );
     let text = prints(
         &dir,
-        "report v2.bin v1.bin copy.bin -o x.html",
+        "report --n-shards=10 v2.bin v1.bin copy.bin -o x.html",
         0,
         &[versions],
     );
@@ -355,7 +355,7 @@ fn majority_identifies_wrong_marks() {
         );
         prints(
             &dir,
-            &format!("report extra.bin {DB} {others} -o x.html --force"),
+            &format!("report --n-shards=10 extra.bin {DB} {others} -o x.html --force"),
             1,
             &[wrong],
         );
@@ -363,7 +363,7 @@ fn majority_identifies_wrong_marks() {
         assert!(page.contains("invalid_blobs: 1 row") && page.contains(&EXTRA.to_string()));
     }
     // Version 1 has no vote on marks.
-    for line in ["compare", "report -o y.html"] {
+    for line in ["compare", "report --n-shards=10 -o y.html"] {
         let text = prints(
             &dir,
             &format!("{line} extra.bin v2.bin v1.bin"),
@@ -377,7 +377,12 @@ fn majority_identifies_wrong_marks() {
 #[test]
 fn report_flags_a_mark_from_after_the_boundary() {
     let (dir, _) = prepared();
-    prints(&dir, "report v2.bin -o x.html", 0, &["verdict: valid"]);
+    prints(
+        &dir,
+        "report --n-shards=10 v2.bin -o x.html",
+        0,
+        &["verdict: valid"],
+    );
     let page = fs::read_to_string(dir.path().join("x.html")).expect("a page");
     // The banner and the tile both count the marks.
     assert!(
@@ -387,7 +392,7 @@ fn report_flags_a_mark_from_after_the_boundary() {
     with_marks(dir.path(), "late.bin", |marks| marks[0].epoch = Epoch(11));
     prints(
         &dir,
-        "report late.bin -o y.html",
+        "report --n-shards=10 late.bin -o y.html",
         1,
         &["marked invalid in epoch 11"],
     );

@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use snapshot_format::Epoch;
 use tempfile::TempDir;
+use test_support::sweep;
 
 use super::common::{Read, Sample, assert_complete, exchange, get, request};
 use super::program::{fetching, publishing, sent};
@@ -257,7 +258,8 @@ fn whenever_it_is_killed_the_catalog_is_true_and_the_next_run_completes_it() {
     // The snapshot has most of the bytes, and most requests come after it.
     let during = (0..4).map(|part| total * part / 4 + 100);
     let after = (1..12).map(|step| total - step * 500);
-    for (epoch, limit) in (3..).zip(during.chain(after)) {
+    let limits = during.chain(after).step_by(sweep::size(3, 1));
+    for (epoch, limit) in (3..).zip(limits) {
         let proxy = Proxy::new(&bucket.server.address, limit);
         let mut killed = publishing(&sample.path, epoch, TO, &proxy.address)
             .spawn()
