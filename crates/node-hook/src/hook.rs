@@ -26,7 +26,7 @@ use crate::boundary::{EpochBoundary, Outcome, SkipReason, Stage};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
 use crate::durable::{DurableSnapshot, Promise, Sources};
 use crate::error::{BuildError, HookError, SnapshotFileError};
-use crate::locks::{ArtifactLocks, Claim, Waiting};
+use crate::locks::{ArtifactLocks, CaptureClaim, Waiting};
 use crate::metrics::{Group, Metrics};
 use crate::panics::{self, lock};
 use crate::pipeline::{BoundaryJob, Pipeline};
@@ -355,13 +355,14 @@ impl SnapshotHook {
     /// expires.
     ///
     /// The node processes no event while this handler waits, and continues when it returns. So the
-    /// worker's capture is valid only if its content was fixed before that. The shared [`Claim`]
-    /// decides this race: the worker takes it, or the handler leaves it, whichever comes first.
+    /// worker's capture is valid only if its content was fixed before that. The shared
+    /// [`CaptureClaim`] decides this race: the worker takes it, or the handler leaves it, whichever
+    /// comes first.
     async fn capture(&self, job: BoundaryJob) -> Result<Outcome, HookError> {
         scheduler::require_runtime()?;
         let config = self.pipeline.config;
         let epoch = job.boundary.epoch;
-        let claim = Arc::new(Claim::default());
+        let claim = Arc::new(CaptureClaim::default());
         // This guard also leaves the claim if the node drops the future.
         let waiting = Waiting(Arc::clone(&claim));
 

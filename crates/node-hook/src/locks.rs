@@ -111,14 +111,14 @@ impl Drop for ArtifactGuard<'_> {
 /// it. The result may be used only if its content was fixed while the handler waited. After that,
 /// the tables may contain later events.
 #[derive(Debug, Default)]
-pub(crate) struct Claim(AtomicU8);
+pub(crate) struct CaptureClaim(AtomicU8);
 
 /// The content of the checkpoint or view is fixed.
 const TAKEN: u8 = 1;
 /// The handler no longer waits. The claim never changes after that.
 const LEFT: u8 = 2;
 
-impl Claim {
+impl CaptureClaim {
     /// Whether the handler still waits, and the content is not fixed.
     pub(crate) fn is_open(&self) -> bool {
         self.0.load(SeqCst) == 0
@@ -146,7 +146,7 @@ impl Claim {
 }
 
 /// Leaves the claim when it is dropped, so that a cancelled handler does not appear to wait.
-pub(crate) struct Waiting(pub(crate) Arc<Claim>);
+pub(crate) struct Waiting(pub(crate) Arc<CaptureClaim>);
 
 impl Drop for Waiting {
     fn drop(&mut self) {
@@ -210,9 +210,13 @@ mod tests {
     /// the handler.
     #[test]
     fn claim_gives_worker_and_handler_the_same_result() {
-        let steps = [Claim::take, Claim::give_back, Claim::take];
+        let steps = [
+            CaptureClaim::take,
+            CaptureClaim::give_back,
+            CaptureClaim::take,
+        ];
         for (before, is_in_time) in [(0, false), (1, true), (2, false), (3, true)] {
-            let claim = Arc::new(Claim::default());
+            let claim = Arc::new(CaptureClaim::default());
             assert!(steps[..before].iter().all(|step| step(&claim)));
             assert_eq!(claim.is_open(), !is_in_time);
             drop(Waiting(Arc::clone(&claim)));

@@ -8,7 +8,7 @@
 //!
 //! | mechanism | prevents |
 //! | --- | --- |
-//! | [`Claim`] | using a capture that was taken after the event handler stopped waiting |
+//! | [`CaptureClaim`] | using a capture that was taken after the event handler stopped waiting |
 //! | [`ArtifactLocks`] | removing a checkpoint that is being taken, or is still needed (*pinned*) |
 //! | `writing` | removing files while a snapshot or an attestation is written |
 //! | [`Token`] | continuing a job after shutdown, or after a newer job has replaced it |
@@ -32,7 +32,7 @@ use crate::boundary::{EpochBoundary, Outcome, SkipReason, Stage};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
 use crate::durable::{DurableSnapshot, Promise};
 use crate::error::{HookError, Result, SnapshotFileError};
-use crate::locks::{ArtifactLocks, Claim};
+use crate::locks::{ArtifactLocks, CaptureClaim};
 use crate::panics::{self, lock};
 use crate::probe::Step;
 use crate::report::{self, Report};
@@ -117,7 +117,7 @@ impl Pipeline {
         self: &Arc<Self>,
         store: &dyn NodeStore,
         job: &BoundaryJob,
-        claim: &Claim,
+        claim: &CaptureClaim,
         resume_node: &dyn Fn(),
     ) -> Outcome {
         let epoch = job.boundary.epoch;
@@ -166,7 +166,7 @@ impl Pipeline {
         self: &Arc<Self>,
         store: &dyn NodeStore,
         job: BoundaryJob,
-        claim: &Claim,
+        claim: &CaptureClaim,
     ) -> Outcome {
         let decision = self.stage(&job.file, Stage::Decide, || {
             let latest_handled = store.latest_handled_event_index();
@@ -209,7 +209,7 @@ impl Pipeline {
         &self,
         store: &dyn NodeStore,
         job: &BoundaryJob,
-        claim: &Claim,
+        claim: &CaptureClaim,
     ) -> Result<()> {
         let artifacts = &self.artifacts;
         let scheduler = &self.scheduler;

@@ -22,7 +22,7 @@ use crate::hint::advice_on_reading;
 pub(crate) type Summary = Versioned<SnapshotSummary>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum InputPath {
     Stdin,
     File(PathBuf),
     /// A named pipe or device, which can be read once.
@@ -30,7 +30,7 @@ pub(crate) enum Source {
     Database(PathBuf),
 }
 
-impl Source {
+impl InputPath {
     /// The source at `path`. `-` is standard input, and so is another name of its pipe; a directory
     /// is a database.
     pub(crate) fn of(path: PathBuf) -> Self {
@@ -137,7 +137,7 @@ impl Source {
     }
 }
 
-impl ValueParserFactory for Source {
+impl ValueParserFactory for InputPath {
     type Parser = MapValueParser<PathBufValueParser, fn(PathBuf) -> Self>;
 
     fn value_parser() -> Self::Parser {
@@ -172,9 +172,9 @@ pub(crate) enum Proof {
 
 impl Proof {
     /// What a snapshot in `framing` proves by itself. The rows of a database are not proven.
-    pub(crate) const fn of(source: &Source, framing: Framing) -> Option<Self> {
+    pub(crate) const fn of(source: &InputPath, framing: Framing) -> Option<Self> {
         match (source, framing) {
-            (Source::Database(_), _) => None,
+            (InputPath::Database(_), _) => None,
             (_, Framing::Sealed) => Some(Self::Checksum),
             (_, Framing::Counted) => Some(Self::Rules),
         }

@@ -78,7 +78,7 @@ pub fn prune_all_possible(
 ) -> Result<(Pruned, Vec<StoreError>), StoreError> {
     let listing = Listing::of(store)?;
     let mut catalog = store.catalog()?;
-    let plan = Plan::new(&listing, &mut catalog, keep)?;
+    let plan = PrunePlan::new(&listing, &mut catalog, keep)?;
     let mut old = plan.unlist_old(&mut catalog);
     store.require_writable(CATALOG)?;
 
@@ -127,7 +127,7 @@ pub fn prune_all_possible(
 }
 
 /// What was read from a store to decide which epochs are old, in any version of its catalog.
-struct Plan<'a> {
+struct PrunePlan<'a> {
     listing: &'a Listing<'a>,
     keep: NonZeroUsize,
     /// What the store has, but the catalog did not list.
@@ -136,7 +136,7 @@ struct Plan<'a> {
     spared: Spared,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> PrunePlan<'a> {
     /// Reads the files that the decision depends on. Adds the unlisted snapshots to `catalog`.
     fn new(
         listing: &'a Listing<'a>,

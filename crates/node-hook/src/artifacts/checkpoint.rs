@@ -14,7 +14,7 @@ use snapshot_store::{Database, node};
 
 use super::{Artifacts, Paths, checkpoint_name, if_exists};
 use crate::error::{HookError, Result};
-use crate::locks::Claim;
+use crate::locks::CaptureClaim;
 use crate::panics::{self, lock};
 use crate::probe::Step;
 use crate::report;
@@ -40,7 +40,7 @@ impl Artifacts {
         boundary: &BoundaryRecord,
         version: FormatVersion,
         store: &dyn NodeStore,
-        claim: &Claim,
+        claim: &CaptureClaim,
     ) -> Result<()> {
         self.make_directory()?;
         let paths = self.paths(checkpoint_name(boundary.epoch));

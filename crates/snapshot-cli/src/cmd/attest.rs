@@ -23,7 +23,8 @@ use zeroize::Zeroizing;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::input::{
-    Blob, ExpectArgs, Source, Summary, note_unproven, read_if_list, require_whole, shards, unusable,
+    Blob, ExpectArgs, InputPath, Summary, note_unproven, read_if_list, require_whole, shards,
+    unusable,
 };
 use crate::output::{DocumentArgs, Output, quoted};
 
@@ -50,7 +51,7 @@ const MAX_KEY_FILE: usize = 256;
 pub(crate) struct AttestArgs {
     /// Snapshot file or list of invalid blobs that your node wrote; use - for standard input
     #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath)]
-    file: Source,
+    file: InputPath,
     /// File with the node's protocol key
     #[arg(long, value_name = "KEYFILE", value_hint = ValueHint::FilePath)]
     key: PathBuf,
@@ -67,7 +68,7 @@ pub(crate) struct AttestArgs {
 }
 
 pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
-    let inputs = [args.file.clone(), Source::of(args.key.clone())];
+    let inputs = [args.file.clone(), InputPath::of(args.key.clone())];
     args.output.prepare(&inputs, out)?;
 
     // The key is read first: verifying the snapshot takes long, and would be in vain if the key

@@ -8,8 +8,8 @@ use snapshot_trust::{BlobMetadata, RootHash, ShardCount};
 
 use crate::decimal;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{Blob, Bytes, Source, shards};
-use crate::output::{Content, Destination, Escaped, ForceArg, Output};
+use crate::input::{Blob, Bytes, InputPath, shards};
+use crate::output::{Content, Escaped, ForceArg, Output, OutputPath};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the blob ID and the path, separated by two spaces. The ID commits to every byte \
@@ -30,7 +30,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct BlobIdArgs {
     /// Files; use - for standard input
     #[arg(required = true, value_name = "FILE", value_hint = ValueHint::AnyPath)]
-    files: Vec<Source>,
+    files: Vec<InputPath>,
     /// Number of shards of the Walrus network, on which blob IDs depend
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards())]
     n_shards: ShardCount,
@@ -39,7 +39,7 @@ pub(crate) struct BlobIdArgs {
     as_is: bool,
     /// Also write the blob's metadata to this file, as storage nodes serve it
     #[arg(long, value_name = "OUT")]
-    metadata: Option<Destination>,
+    metadata: Option<OutputPath>,
     #[command(flatten)]
     force: ForceArg,
 }
@@ -57,7 +57,7 @@ struct FileReport {
 }
 
 pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
-    Source::require_distinct(&args.files)?;
+    InputPath::require_distinct(&args.files)?;
     if let Some(output) = &args.metadata {
         if args.files.len() > 1 {
             return Err(CliError::usage(
@@ -95,7 +95,7 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
     out.json_result(&json!({ "n_shards": n_shards, "files": files }))
 }
 
-fn encode(args: &BlobIdArgs, source: &Source, out: &mut Output) -> Result<BlobMetadata> {
+fn encode(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<BlobMetadata> {
     let bytes = if args.as_is {
         Bytes::AsIs
     } else {

@@ -18,7 +18,7 @@ use crate::command_line::{self, DATABASE_FLAGS};
 use crate::error::{Result, with_exit_codes};
 use crate::input::Proof;
 use crate::output::{Escaped, Output, bytes};
-use crate::recovery::{self, Mirrors, Origin, Outcome, Request};
+use crate::recovery::{self, Mirrors, Outcome, Request, RestoreInput};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Downloads the newest snapshot that the chain has certified, or that more than half of the \
@@ -79,7 +79,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     let mirrors = fetching.mirrors(args.recovery.first_available_event, Some(db), out)?;
     let mut request = args.recovery.request(
         db,
-        Origin::Mirrors(&mirrors),
+        RestoreInput::Mirrors(&mirrors),
         args.expect_invalid_blobs,
         fetching.signers(),
     );

@@ -13,7 +13,7 @@ use snapshot_trust::{JudgeError, Member, Support};
 
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
-    Source, is_about_list, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold,
+    InputPath, is_about_list, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold,
 };
 use crate::output::{DocumentArgs, DocumentReport, Escaped, Output, joined};
 
@@ -50,7 +50,7 @@ pub(crate) struct CertifyArgs {
 
 pub(crate) fn run(args: &CertifyArgs, out: &mut Output) -> Result<()> {
     let paths = args.files.iter().chain([&args.committee]);
-    let inputs: Vec<Source> = paths.cloned().map(Source::of).collect();
+    let inputs: Vec<InputPath> = paths.cloned().map(InputPath::of).collect();
     args.output.prepare(&inputs, out)?;
 
     if args.files.first().is_some_and(|path| is_about_list(path)) {

@@ -11,7 +11,7 @@ use snapshot_format::{BlobId, FormatVersion, Framing, Header};
 use snapshot_tools::header::Origin;
 
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{ExpectArgs, Input, InputArgs, Source, Summary, require_whole};
+use crate::input::{ExpectArgs, Input, InputArgs, InputPath, Summary, require_whole};
 use crate::output::{Content, Escaped, Output, OutputArgs, counted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -60,7 +60,7 @@ pub(crate) struct ConvertArgs {
 
 pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     let InputArgs { source, read } = &args.input;
-    if matches!(source, Source::Database(_)) {
+    if matches!(source, InputPath::Database(_)) {
         read.header.check()?;
     }
     args.output
@@ -88,7 +88,7 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
 
     let header = match source {
         // A database's header was already built from the options.
-        Source::Database(_) => summary.header,
+        InputPath::Database(_) => summary.header,
         _ => options.converted(&summary.header)?,
     };
     warn_if_previous_id_is_dropped(&name, &summary.header, &header, out);

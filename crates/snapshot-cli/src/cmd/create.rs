@@ -18,9 +18,9 @@ use snapshot_format::{Epoch, Framing, Header};
 use crate::args::{ByteSize, DatabaseArg, OpenArgs};
 use crate::cmd::split::{ChunkOutput, warn_of_chunks};
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{HeaderArgs, Input, Source, open_database};
+use crate::input::{HeaderArgs, Input, InputPath, open_database};
 use crate::output::{
-    Content, Destination, Escaped, OUTPUT_DISK, Output, WriteArgs, WrittenReport, seconds,
+    Content, Escaped, OUTPUT_DISK, Output, OutputPath, WriteArgs, WrittenReport, seconds,
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -55,7 +55,7 @@ pub(crate) struct CreateArgs {
     /// Output file, compressed if the name ends in .zst; use - for standard output [default:
     /// snapshot_epoch_<N>.bin]
     #[arg(long, short, value_name = "FILE")]
-    output: Option<Destination>,
+    output: Option<OutputPath>,
     /// Split a larger snapshot into chunk files of at most this size, for example 100MiB
     #[arg(long, value_name = "SIZE")]
     max_chunk_size: Option<ByteSize>,
@@ -88,7 +88,7 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     // Temporary files go next to the output if no other directory takes them.
     OUTPUT_DISK.get_or_init(|| parent(&output.path).to_path_buf());
 
-    let source = Source::Database(db.to_path_buf());
+    let source = InputPath::Database(db.to_path_buf());
     let chunks = args.max_chunk_size.map(|limit| ChunkOutput {
         limit,
         output: &output.path,
@@ -128,9 +128,9 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
 }
 
 /// `snapshot_epoch_N.bin` in the current directory.
-fn default_output(epoch: Epoch) -> Destination {
+fn default_output(epoch: Epoch) -> OutputPath {
     let name = ArtifactName::finished(ArtifactKind::Snapshot, epoch);
-    Destination::of(name.to_string().into())
+    OutputPath::of(name.to_string().into())
 }
 
 /// Says where the event cursor comes from, unless the options give it.

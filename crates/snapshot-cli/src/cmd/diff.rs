@@ -18,7 +18,7 @@ use snapshot_tools::table::{AnyTable, Tables};
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table};
 use crate::input::{
-    CauseReport, Causes, DiffEvent, Others, ReadArgs, Source, diff_rows, note_not_compared,
+    CauseReport, Causes, DiffEvent, InputPath, Others, ReadArgs, diff_rows, note_not_compared,
     note_unproven, open_each, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport, cells, counted, joined};
@@ -48,10 +48,10 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct DiffArgs {
     /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
     #[arg(value_name = "A", value_hint = ValueHint::AnyPath)]
-    a: Source,
+    a: InputPath,
     /// Snapshot file, checkpoint, or database to compare it with
     #[arg(value_name = "B", value_hint = ValueHint::AnyPath)]
-    b: Source,
+    b: InputPath,
     /// Maximum number of rows to print, or `all`; the summary covers all rows [default: 100, all
     /// with --json]
     #[arg(long, value_name = "N", value_parser = row_limit)]
@@ -119,7 +119,7 @@ struct SideReport {
 pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
     let both = [args.a.clone(), args.b.clone()];
     args.read.check(&both, out)?;
-    let open = |source: &Source, like| args.read.open_like(source, like, out);
+    let open = |source: &InputPath, like| args.read.open_like(source, like, out);
     let opened = open_each(&both, open, |input| input.version);
     let mut inputs = opened.into_iter().collect::<Result<Vec<_>>>()?;
     let [a, b] = &mut inputs[..] else {
@@ -161,7 +161,7 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
 }
 
 impl DiffArgs {
-    const fn source(&self, side: Side) -> &Source {
+    const fn source(&self, side: Side) -> &InputPath {
         match side {
             Side::A => &self.a,
             Side::B => &self.b,

@@ -18,11 +18,11 @@ use snapshot_tools::row::Row;
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
-use crate::input::{Input, Source, warn_of_chunk};
+use crate::input::{Input, InputPath, warn_of_chunk};
 #[cfg(feature = "parquet")]
 use crate::output::ParquetWriter;
 use crate::output::{
-    Content, Destination, Escaped, ForceArg, Output, counted, extension, open_stdout,
+    Content, Escaped, ForceArg, Output, OutputPath, counted, extension, open_stdout,
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -52,10 +52,10 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct DumpArgs {
     /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
     #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
-    source: Source,
+    source: InputPath,
     /// Output file; use - for standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
-    output: Destination,
+    output: OutputPath,
     /// Output format [default: from the file extension, else jsonl]
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,

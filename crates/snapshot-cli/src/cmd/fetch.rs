@@ -19,7 +19,7 @@ use super::fetching::FetchingArgs;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ListReport, Proof, Summary, read_list, writing_command_of};
 use crate::interrupt;
-use crate::output::{Content, Destination, Escaped, ForceArg, Output, SnapshotReport, warn_of};
+use crate::output::{Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, warn_of};
 use crate::recovery::{ListSearch, Mirrors, require_resumable};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -56,7 +56,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct FetchArgs {
     /// Output file
     #[arg(long, short, value_name = "FILE")]
-    output: Destination,
+    output: OutputPath,
     #[command(flatten)]
     force: ForceArg,
     /// Find the snapshot and check its proof, but do not download it
@@ -292,7 +292,7 @@ fn download_list(
         );
     }
 
-    let output = Destination::of(invalid_blobs_path(&args.output.path));
+    let output = OutputPath::of(invalid_blobs_path(&args.output.path));
     let is_already_written = read_list(&output.path).is_ok_and(|list| list == fetched.list);
     if !is_already_written
         && let Err(error) = output.write_whole(&fetched.list.encode(), args.force, out)

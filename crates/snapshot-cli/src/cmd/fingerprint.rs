@@ -14,7 +14,7 @@ use snapshot_tools::table::AnyTable;
 
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table, version_for};
-use crate::input::{Input, InputArgs, Source, Summary, note_unproven, require_whole};
+use crate::input::{Input, InputArgs, InputPath, Summary, note_unproven, require_whole};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -115,9 +115,9 @@ pub(crate) fn fingerprint_of(
     let mut fingerprinter = VersionedFingerprinter::new(focus);
     let summary = input.scan(Hashing::File, out, |item| fingerprinter.item(&item))?;
     let kind = match input.source {
-        Source::Stdin => InputKind::Stdin,
-        Source::File(_) | Source::Special(_) => InputKind::File,
-        Source::Database(_) => InputKind::Database,
+        InputPath::Stdin => InputKind::Stdin,
+        InputPath::File(_) | InputPath::Special(_) => InputKind::File,
+        InputPath::Database(_) => InputKind::Database,
     };
     let rows = fingerprinter.finish();
     let fingerprint = VersionedFingerprint::new(input.source.name(), kind, summary.header, rows);

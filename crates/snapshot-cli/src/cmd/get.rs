@@ -14,7 +14,7 @@ use snapshot_tools::table::AnyTable;
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
-use crate::input::{Input, Source, parse_blob_id, warn_of_chunk};
+use crate::input::{Input, InputPath, parse_blob_id, warn_of_chunk};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -34,7 +34,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct GetArgs {
     /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
     #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
-    source: Source,
+    source: InputPath,
     #[command(flatten)]
     ids: Ids,
     /// Do not warn that the input is a single chunk of a split snapshot
@@ -103,7 +103,7 @@ fn can_look_up(args: &GetArgs) -> bool {
     // A blob ID is the key of a mark. In the other tables, blob and pool IDs are in the values.
     let only_marks = args.filter.tables == [AnyTable::Marks];
     let all_ids_are_keys = args.ids.pools.is_empty() && (args.ids.blobs.is_empty() || only_marks);
-    all_ids_are_keys && matches!(args.source, Source::Database(_))
+    all_ids_are_keys && matches!(args.source, InputPath::Database(_))
 }
 
 /// Passes the rows whose keys are among `ids` to `on_row`.

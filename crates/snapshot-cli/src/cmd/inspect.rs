@@ -14,7 +14,7 @@ use snapshot_trust::ShardCount;
 
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
-    InputArgs, LIST_DIGEST, Proof, Source, blob_id, note_unproven, read_if_list, shards,
+    InputArgs, InputPath, LIST_DIGEST, Proof, blob_id, note_unproven, read_if_list, shards,
 };
 use crate::output::{Escaped, Output, SnapshotReport, bytes, cells, counted};
 
@@ -66,7 +66,7 @@ struct InspectReport {
 
 pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     let InputArgs { source, read } = &args.input;
-    if args.blob_id && matches!(source, Source::Database(_)) {
+    if args.blob_id && matches!(source, InputPath::Database(_)) {
         return Err(CliError::usage(
             "a database has no blob ID: run `blob-snapshot create`, then inspect the snapshot file",
         ));

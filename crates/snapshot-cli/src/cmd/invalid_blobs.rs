@@ -17,8 +17,8 @@ use snapshot_tools::filter::blob_id;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::node_marks::{self, Gap, not_reached, require_reached};
-use crate::input::{Input, ListReport, Source, epoch_of_checkpoint, open_families};
-use crate::output::{Content, Destination, DocumentReport, Escaped, ForceArg, Output};
+use crate::input::{Input, InputPath, ListReport, epoch_of_checkpoint, open_families};
+use crate::output::{Content, DocumentReport, Escaped, ForceArg, Output, OutputPath};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The network can declare a blob invalid. A version 1 snapshot does not record this, so a \
@@ -52,7 +52,7 @@ pub(crate) struct InvalidBlobsArgs {
     snapshot: Option<PathBuf>,
     /// Output file, compressed if the name ends in .zst; use - for standard output
     #[arg(long, short, value_name = "FILE")]
-    output: Destination,
+    output: OutputPath,
     #[command(flatten)]
     force: ForceArg,
     /// Epoch of the list [default: from the directory name or the database]
@@ -65,7 +65,9 @@ pub(crate) struct InvalidBlobsArgs {
 pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     let path = args.db.path();
     let paths = [Some(path), args.snapshot.as_deref()].into_iter().flatten();
-    let inputs: Vec<Source> = paths.map(|path| Source::of(path.to_path_buf())).collect();
+    let inputs: Vec<InputPath> = paths
+        .map(|path| InputPath::of(path.to_path_buf()))
+        .collect();
     args.output.prepare(Content::InvalidBlobs, &inputs, out)?;
 
     let (database, list) = if args.all {

@@ -5,7 +5,7 @@ use snapshot_file::chunks::join_versioned;
 use snapshot_file::{Hashing, decode_file_versioned};
 
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::Source;
+use crate::input::InputPath;
 use crate::output::{Content, Output, OutputArgs};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -24,13 +24,13 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct JoinArgs {
     /// Chunk files
     #[arg(required = true, value_name = "CHUNK", value_hint = ValueHint::AnyPath)]
-    chunks: Vec<Source>,
+    chunks: Vec<InputPath>,
     #[command(flatten)]
     output: OutputArgs,
 }
 
 pub(crate) fn run(args: &JoinArgs, out: &mut Output) -> Result<()> {
-    Source::require_distinct(&args.chunks)?;
+    InputPath::require_distinct(&args.chunks)?;
     if let Some(stream) = args.chunks.iter().find(|it| it.is_stream()) {
         return Err(CliError::not_a_file(stream.name()));
     }

@@ -21,10 +21,10 @@ use snapshot_format::{
 
 use crate::args::ByteSize;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{Input, InputArgs, Source, Summary, require_whole};
+use crate::input::{Input, InputArgs, InputPath, Summary, require_whole};
 use crate::interrupt;
 use crate::output::{
-    Content, Destination, Escaped, Output, SnapshotReport, WriteArgs, check_output, counted,
+    Content, Escaped, Output, OutputPath, SnapshotReport, WriteArgs, check_output, counted,
     is_overwritten, warn_of, would_overwrite, written_size,
 };
 
@@ -48,7 +48,7 @@ pub(crate) struct SplitArgs {
     max_chunk_size: ByteSize,
     /// Base output name; chunks are compressed if it ends in .zst
     #[arg(long, short, value_name = "FILE")]
-    output: Destination,
+    output: OutputPath,
     #[command(flatten)]
     write: WriteArgs,
     #[command(flatten)]
@@ -64,7 +64,7 @@ pub(crate) struct ChunkOutput<'a> {
 }
 
 /// The result of the first pass over the input.
-struct Plan {
+struct SplitPlan {
     summary: Summary,
     header: SealedHeader,
     /// The number of chunks.
@@ -115,10 +115,10 @@ pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output
 impl ChunkOutput<'_> {
     /// Rejects invalid outputs before anything is opened, and restores chunks that a killed run had
     /// moved aside. They stay restored even if this run fails later.
-    pub(crate) fn prepare(&self, source: &Source, out: &Output) -> Result<()> {
+    pub(crate) fn prepare(&self, source: &InputPath, out: &Output) -> Result<()> {
         // Whether a chunk would overwrite the input is checked when the number of chunks is known.
         let inputs = match source {
-            Source::Database(_) => slice::from_ref(source),
+            InputPath::Database(_) => slice::from_ref(source),
             _ => &[],
         };
         let kind = check_output(self.output, Content::Snapshot, inputs)?;
@@ -152,7 +152,7 @@ impl ChunkOutput<'_> {
     }
 
     /// The first pass: verifies the input, and counts the chunks.
-    fn plan(&self, input: &mut Input, out: &Output) -> Result<Plan> {
+    fn plan(&self, input: &mut Input, out: &Output) -> Result<SplitPlan> {
         let version = input.version;
         // A sealed header starts the count. It stays `None` for a counted file.
         let mut counter: Option<ChunkPlan> = None;
@@ -181,7 +181,7 @@ impl ChunkOutput<'_> {
         let (Header::Sealed(header), Some(counter)) = (summary.header, counter) else {
             return Err(not_sealed(&name));
         };
-        Ok(Plan {
+        Ok(SplitPlan {
             summary,
             header,
             count: counter.chunks(),
@@ -189,7 +189,7 @@ impl ChunkOutput<'_> {
     }
 
     /// Rejects outputs that would overwrite the input, and warns of existing files that stay.
-    fn check_files(&self, source: &Source, count: u32, out: &mut Output) -> Result<()> {
+    fn check_files(&self, source: &InputPath, count: u32, out: &mut Output) -> Result<()> {
         let new_chunks =
             (0..count).map(|index| chunk_path(self.output, ChunkPosition { index, count }));
         let old_chunks = chunks_beside(self.output, count);
@@ -217,7 +217,7 @@ impl ChunkOutput<'_> {
     fn write_chunks(
         &self,
         input: &mut Input,
-        plan: &Plan,
+        plan: &SplitPlan,
         out: &mut Output,
     ) -> Result<Vec<Versioned<ChunkFile>>> {
         let options = ChunkOptions {

@@ -20,8 +20,8 @@ use snapshot_format::{BlobId, FormatVersion, Framing, InvalidBlobs};
 use crate::args::{OpenArgs, framing};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
-    Blob, Claim, ExpectArgs, Input, ListReport, Proof, Source, Summary, TrustArgs, mismatch,
-    note_unproven, read_if_list, require_whole,
+    Blob, ExpectArgs, Input, InputPath, ListReport, Proof, RequiredBlob, Summary, TrustArgs,
+    mismatch, note_unproven, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport};
 
@@ -56,7 +56,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct VerifyArgs {
     /// Snapshot files or lists of invalid blobs; use - for standard input
     #[arg(required = true, value_name = "FILE", value_hint = ValueHint::AnyPath)]
-    files: Vec<Source>,
+    files: Vec<InputPath>,
     #[command(flatten)]
     expect: ExpectArgs,
     /// Expected framing of each file
@@ -108,7 +108,7 @@ impl Display for FileReport {
 }
 
 pub(crate) fn run(args: &VerifyArgs, out: &mut Output) -> Result<()> {
-    Source::require_distinct(&args.files)?;
+    InputPath::require_distinct(&args.files)?;
     args.trust.require_certificate(None)?;
     let claim = args.trust.claim(out)?;
 
@@ -129,7 +129,7 @@ pub(crate) fn run(args: &VerifyArgs, out: &mut Output) -> Result<()> {
 }
 
 /// Prints why a file is invalid or cannot be read, and returns its report.
-fn report_failure(source: &Source, mut error: CliError, out: &mut Output) -> FileReport {
+fn report_failure(source: &InputPath, mut error: CliError, out: &mut Output) -> FileReport {
     let mut sound = None;
     // Other commands cannot use an invalid file. Here, finding one is a failed check.
     if error.is_unsound {
@@ -145,10 +145,10 @@ fn report_failure(source: &Source, mut error: CliError, out: &mut Output) -> Fil
 }
 
 /// Reads a snapshot file to its end, which validates it.
-fn read_snapshot(source: &Source, out: &mut Output) -> Result<Summary> {
+fn read_snapshot(source: &InputPath, out: &mut Output) -> Result<Summary> {
     let mut input = match source {
         // Only files are verified. Reading a directory as a file fails with the right error.
-        Source::Database(path) => Input::file(path),
+        InputPath::Database(path) => Input::file(path),
         // The version and the options matter only for a database.
         _ => Input::open(source, FormatVersion::V1, &OpenArgs::default(), None, out)?,
     };
@@ -159,8 +159,8 @@ impl VerifyArgs {
     /// Reads a file to its end, and prints how it differs from what was expected.
     fn check(
         &self,
-        source: &Source,
-        claim: Option<&Claim>,
+        source: &InputPath,
+        claim: Option<&RequiredBlob>,
         out: &mut Output,
     ) -> Result<FileReport> {
         let mut report = FileReport {
@@ -183,8 +183,8 @@ impl VerifyArgs {
     /// Fills in `report`, and returns how the snapshot differs from the claim and the options.
     fn check_snapshot(
         &self,
-        source: &Source,
-        claim: Option<&Claim>,
+        source: &InputPath,
+        claim: Option<&RequiredBlob>,
         report: &mut FileReport,
         out: &mut Output,
     ) -> Result<Vec<CliError>> {
@@ -208,7 +208,7 @@ impl VerifyArgs {
             _ => self.proof_without_claim(source, &summary, out),
         };
 
-        if let Source::File(path) = source {
+        if let InputPath::File(path) = source {
             // This warns if the expected digest belongs to the same rows without an event cursor.
             // The file still fails the check below.
             let mut again = Input::file(path);
@@ -233,7 +233,7 @@ impl VerifyArgs {
     /// note says what remains unverified.
     fn proof_without_claim(
         &self,
-        source: &Source,
+        source: &InputPath,
         summary: &Summary,
         out: &Output,
     ) -> Option<Proof> {
@@ -257,7 +257,7 @@ impl VerifyArgs {
     fn check_list(
         &self,
         list: &InvalidBlobs,
-        claim: Option<&Claim>,
+        claim: Option<&RequiredBlob>,
         report: &mut FileReport,
     ) -> Vec<CliError> {
         let mut differences = self.expect.list_differences(&report.path, list);

@@ -17,7 +17,7 @@ use snapshot_format::{Epoch, FormatVersion};
 pub(crate) use self::digests::Digests;
 use crate::args::{OpenArgs, SNAPSHOTS, WalMode};
 use crate::error::{CliError, Result};
-use crate::input::{HeaderArgs, Input, ReadArgs, Source, recorded_version};
+use crate::input::{HeaderArgs, Input, InputPath, ReadArgs, recorded_version};
 use crate::output::Output;
 
 /// The finished artifacts in `dir`. A snapshot replaces the checkpoint of its epoch.
@@ -113,5 +113,5 @@ pub(crate) fn open(path: &Path, like: Option<FormatVersion>, out: &mut Output) -
     // `open_like` would take the newer of the two versions.
     let records_version = recorded_version(path).is_some();
     let like = if records_version { None } else { like };
-    args.open_like(&Source::of(path.into()), like, out)
+    args.open_like(&InputPath::of(path.into()), like, out)
 }

@@ -25,7 +25,7 @@ use snapshot_trust::{BlobMetadata, BlobTooLarge, EncodeError, ShardCount};
 use super::opened::cannot_open;
 use super::temporary::{Tee, temporary_file};
 use crate::error::{CliError, Result};
-use crate::input::{Input, Source, Summary};
+use crate::input::{Input, InputPath, Summary};
 use crate::output::{CountingWriter, Meter, Output};
 
 /// The maximum number of threads: the node may need the other CPUs.
@@ -55,7 +55,7 @@ pub(crate) fn blob_id(
             CliError::scratch("open a temporary file again in", &dir, error)
         })?;
         Blob::of(source, copy)
-    } else if matches!(source, Source::File(_)) {
+    } else if matches!(source, InputPath::File(_)) {
         // The file may have been replaced since `input` read it.
         let mut blob = Blob::open(source, shards, out.meter())?;
         input.require_same(summary, &blob.verify(out.meter())?)?;
@@ -77,7 +77,7 @@ pub(crate) enum Bytes {
 
 /// The bytes of a file, or of its temporary copy.
 pub(crate) struct Blob {
-    pub(crate) source: Source,
+    pub(crate) source: InputPath,
     pub(crate) file: File,
     /// The time of the last change before the file was opened.
     modified: Option<SystemTime>,
@@ -87,18 +87,18 @@ pub(crate) struct Blob {
 
 impl Blob {
     /// Opens the snapshot `source`, to be encoded for `shards`. A compressed file is decompressed.
-    pub(crate) fn open(source: &Source, shards: ShardCount, meter: Meter) -> Result<Self> {
+    pub(crate) fn open(source: &InputPath, shards: ShardCount, meter: Meter) -> Result<Self> {
         Self::open_as(source, Bytes::Snapshot, shards, meter)
     }
 
     /// As [`Self::open`], for a file of any kind.
     pub(crate) fn open_as(
-        source: &Source,
+        source: &InputPath,
         bytes: Bytes,
         shards: ShardCount,
         meter: Meter,
     ) -> Result<Self> {
-        if matches!(source, Source::Stdin) {
+        if matches!(source, InputPath::Stdin) {
             return Self::copy(source, io::stdin(), bytes, shards, meter);
         }
 
@@ -121,7 +121,7 @@ impl Blob {
         Self::copy(source, file, bytes, shards, meter)
     }
 
-    fn of(source: &Source, file: File) -> Self {
+    fn of(source: &InputPath, file: File) -> Self {
         Self {
             source: source.clone(),
             modified: modified(&file),
@@ -132,7 +132,7 @@ impl Blob {
 
     /// Copies `reader` to a temporary file. Fails if it is too large for a blob.
     fn copy(
-        source: &Source,
+        source: &InputPath,
         reader: impl Read,
         bytes: Bytes,
         shards: ShardCount,
@@ -173,7 +173,7 @@ impl Blob {
         })?;
         // Messages name the joined file after its first chunk.
         let first = chunks.first().cloned().unwrap_or_default();
-        Ok(Self::of(&Source::File(first), file))
+        Ok(Self::of(&InputPath::File(first), file))
     }
 
     /// A path by which the file can be opened again while this exists, even if it was renamed or

@@ -14,7 +14,7 @@ use super::opened::open_file;
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, read_limited};
 use crate::hint::quoted_path;
-use crate::input::{LIST_DIGEST, Source};
+use crate::input::{InputPath, LIST_DIGEST};
 use crate::output::counted;
 
 /// The longest list that is read, in bytes. It has more than three million blobs, where a network
@@ -67,9 +67,9 @@ pub(crate) fn writing_command_of(epoch: Epoch) -> String {
 
 /// Reads the list in `source`, if that is a file that begins as one. Streams are taken for
 /// snapshots.
-pub(crate) fn read_if_list(source: &Source) -> Result<Option<InvalidBlobs>> {
+pub(crate) fn read_if_list(source: &InputPath) -> Result<Option<InvalidBlobs>> {
     match source {
-        Source::File(path) if FileKind::of(path) == Some(FileKind::InvalidBlobs) => {
+        InputPath::File(path) if FileKind::of(path) == Some(FileKind::InvalidBlobs) => {
             read_list(path).map(Some)
         }
         _ => Ok(None),

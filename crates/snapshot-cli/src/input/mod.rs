@@ -1,7 +1,7 @@
 //! What several commands read: snapshots, databases and documents, and what is expected of them.
 //!
-//! A [`Source`] is a path from the command line. Opening it gives an [`Input`], which reads a file,
-//! a stream or a database in the same way. Start with `opened.rs`.
+//! An [`InputPath`] is a path from the command line. Opening it gives an [`Input`], which reads a
+//! file, a stream or a database in the same way. Start with `opened.rs`.
 //!
 //! | subject | modules |
 //! |---|---|
@@ -72,8 +72,8 @@ pub(crate) use self::temporary::temporary_file;
 #[cfg(feature = "transport")]
 pub(crate) use self::transport::{location, location_options, note_delay, with_store};
 pub(crate) use self::trust::{
-    CertificateArgs, Claim, Signers, TrustArgs, is_about_list, judge_list, judge_snapshot,
+    CertificateArgs, RequiredBlob, Signers, TrustArgs, is_about_list, judge_list, judge_snapshot,
     parse_blob_id, parse_expected_blob_id, read_committee, unknown_keys, unusable,
     warn_of_low_threshold,
 };
-pub(crate) use crate::source::{Proof, Source, Summary};
+pub(crate) use crate::source::{InputPath, Proof, Summary};

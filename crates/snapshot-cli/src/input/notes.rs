@@ -6,14 +6,14 @@ use snapshot_format::{Framing, Header};
 use crate::error::{CliError, Result};
 use crate::hint::Advice;
 use crate::output::{Escaped, Output, one_line};
-use crate::source::{Proof, Source};
+use crate::source::{InputPath, Proof};
 
 /// The sources that count as nodes: a file or directory with several names counts once, with a
 /// warning.
-pub(crate) fn distinct_nodes(sources: &[Source], out: &mut Output) -> Vec<Source> {
-    let mut distinct: Vec<Source> = Vec::new();
+pub(crate) fn distinct_nodes(sources: &[InputPath], out: &mut Output) -> Vec<InputPath> {
+    let mut distinct: Vec<InputPath> = Vec::new();
     for source in sources {
-        let is_same = |other: &&Source| is_same_file(other.path(), source.path());
+        let is_same = |other: &&InputPath| is_same_file(other.path(), source.path());
         match distinct.iter().find(is_same) {
             Some(first) => out.warn(format_args!(
                 "{} is the same file as {}, so it counts as one node",
@@ -26,7 +26,7 @@ pub(crate) fn distinct_nodes(sources: &[Source], out: &mut Output) -> Vec<Source
     distinct
 }
 
-pub(crate) fn note_unproven(source: &Source, framing: Framing, out: &Output) {
+pub(crate) fn note_unproven(source: &InputPath, framing: Framing, out: &Output) {
     if Proof::of(source, framing) == Some(Proof::Rules) {
         out.note(format_args!(
             "{} is a counted file, which has no checksum: its structure is checked, but corrupt \

@@ -28,11 +28,11 @@ use crate::args::OpenArgs;
 use crate::error::{CliError, Result};
 use crate::file_kind::{FileKind, read_limited};
 use crate::output::Output;
-use crate::source::{Source, Summary};
+use crate::source::{InputPath, Summary};
 
 /// A snapshot, a database or a document that was opened to be read.
 pub(crate) struct Input {
-    pub(crate) source: Source,
+    pub(crate) source: InputPath,
     pub(super) medium: Medium,
     pub(crate) framing: Framing,
     /// The format version; 1 if the input does not begin as a snapshot.
@@ -60,28 +60,28 @@ impl Input {
     /// A database is serialized in `version`. If `header` is `None`, it gets a placeholder header,
     /// for callers that need only the rows.
     pub(crate) fn open(
-        source: &Source,
+        source: &InputPath,
         version: FormatVersion,
         args: &OpenArgs,
         header: Option<&HeaderArgs>,
         out: &mut Output,
     ) -> Result<Self> {
         match source {
-            Source::File(path) => Ok(Self::file(path)),
-            Source::Special(path) => Ok(Self::stream(source, open_file(path)?)),
-            Source::Stdin => {
+            InputPath::File(path) => Ok(Self::file(path)),
+            InputPath::Special(path) => Ok(Self::stream(source, open_file(path)?)),
+            InputPath::Stdin => {
                 let stdin = Transport::new(io::stdin())
                     .map_err(|error| source.unreadable(ReadError::new(0, error)))?;
                 Ok(Self::stream(source, stdin))
             }
             #[cfg(not(feature = "database"))]
-            Source::Database(path) => {
+            InputPath::Database(path) => {
                 let path = crate::output::Escaped(path.display());
                 let error = CliError::not_built("database", "support databases");
                 Err(error.context(format_args!("cannot read {path}")))
             }
             #[cfg(feature = "database")]
-            Source::Database(path) => {
+            InputPath::Database(path) => {
                 let database = open_database(path, version, args, out)?;
                 let header = match header {
                     Some(header) => header.resolve(path, out)?,
@@ -95,10 +95,10 @@ impl Input {
     /// The file at `path`. If it cannot be opened, reading it fails.
     pub(crate) fn file(path: &Path) -> Self {
         let prefix = compression::open(path).map(first_bytes).unwrap_or_default();
-        Self::new(Source::File(path.to_path_buf()), Medium::File, &prefix)
+        Self::new(InputPath::File(path.to_path_buf()), Medium::File, &prefix)
     }
 
-    fn stream(source: &Source, mut reader: impl Read + Send + 'static) -> Self {
+    fn stream(source: &InputPath, mut reader: impl Read + Send + 'static) -> Self {
         // A stream cannot be rewound, so its first bytes are put back in front of the rest.
         let prefix = first_bytes(&mut reader);
         let reader = Cursor::new(prefix.clone()).chain(reader);
@@ -107,7 +107,7 @@ impl Input {
 
     /// A database, which is serialized with `header` when it is read.
     #[cfg(feature = "database")]
-    pub(crate) fn database(source: Source, database: Database, header: Header) -> Self {
+    pub(crate) fn database(source: InputPath, database: Database, header: Header) -> Self {
         Self {
             source,
             framing: header.framing(),
@@ -118,7 +118,7 @@ impl Input {
     }
 
     /// An input whose first bytes are `prefix`.
-    fn new(source: Source, medium: Medium, prefix: &[u8]) -> Self {
+    fn new(source: InputPath, medium: Medium, prefix: &[u8]) -> Self {
         // A full prefix has 9 bytes, but a document in UTF-16 needs an even number.
         let even_prefix = prefix.get(..8).unwrap_or(prefix);
         Self {
@@ -138,7 +138,7 @@ impl Input {
     /// Whether the header was found in a file, or built from the options for a database.
     pub(crate) const fn origin(&self) -> Origin {
         match self.source {
-            Source::Database(_) => Origin::Assumed,
+            InputPath::Database(_) => Origin::Assumed,
             _ => Origin::Found,
         }
     }
@@ -146,7 +146,7 @@ impl Input {
     /// How reading this input appears in the progress display.
     pub(crate) const fn stage(&self) -> Stage {
         let (name, unit) = match self.source {
-            Source::Database(_) => ("serializing", Unit::Rows),
+            InputPath::Database(_) => ("serializing", Unit::Rows),
             _ => ("reading", Unit::Bytes),
         };
         Stage { name, unit }
@@ -277,11 +277,11 @@ impl Input {
 }
 
 /// The format version of a file, or the version in a checkpoint's `BOUNDARY`. Streams are not read.
-pub(crate) fn known_version(source: &Source) -> Option<FormatVersion> {
+pub(crate) fn known_version(source: &InputPath) -> Option<FormatVersion> {
     match source {
-        Source::File(path) => version_of(&first_bytes(compression::open(path).ok()?)),
-        Source::Database(path) => recorded_version(path),
-        Source::Stdin | Source::Special(_) => None,
+        InputPath::File(path) => version_of(&first_bytes(compression::open(path).ok()?)),
+        InputPath::Database(path) => recorded_version(path),
+        InputPath::Stdin | InputPath::Special(_) => None,
     }
 }
 

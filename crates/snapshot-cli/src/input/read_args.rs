@@ -5,7 +5,7 @@ use snapshot_format::FormatVersion;
 
 use crate::args::OpenArgs;
 use crate::error::Result;
-use crate::input::{HeaderArgs, Input, Source};
+use crate::input::{HeaderArgs, Input, InputPath};
 use crate::output::Output;
 
 /// One input. Flatten this last: clap puts the options that follow under the headings of these.
@@ -13,7 +13,7 @@ use crate::output::Output;
 pub(crate) struct InputArgs {
     /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
     #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
-    pub(crate) source: Source,
+    pub(crate) source: InputPath,
     #[command(flatten)]
     pub(crate) read: ReadArgs,
 }
@@ -23,7 +23,7 @@ pub(crate) struct InputArgs {
 pub(crate) struct InputsArgs {
     /// Snapshot files, checkpoints, or databases of stopped nodes; use - for standard input
     #[arg(required = true, value_name = "PATH", value_hint = ValueHint::AnyPath)]
-    pub(crate) sources: Vec<Source>,
+    pub(crate) sources: Vec<InputPath>,
     #[command(flatten)]
     pub(crate) read: ReadArgs,
 }
@@ -40,13 +40,14 @@ pub(crate) struct ReadArgs {
 impl ReadArgs {
     /// Rejects inputs and options that contradict each other, and warns of options that have no
     /// effect.
-    pub(crate) fn check(&self, sources: &[Source], out: &mut Output) -> Result<()> {
+    pub(crate) fn check(&self, sources: &[InputPath], out: &mut Output) -> Result<()> {
         self.header.check()?;
-        Source::require_distinct(sources)?;
+        InputPath::require_distinct(sources)?;
 
         // A path that does not exist may be a mistyped database.
-        let may_be_database =
-            |source: &Source| matches!(source, Source::Database(_)) || !source.path().exists();
+        let may_be_database = |source: &InputPath| {
+            matches!(source, InputPath::Database(_)) || !source.path().exists()
+        };
         if self.header.is_given() && !sources.iter().any(may_be_database) {
             out.warn(
                 "header options only apply to databases; a snapshot file keeps its own header",
@@ -59,7 +60,7 @@ impl ReadArgs {
     /// `like`, and the version that its checkpoint records.
     pub(crate) fn open_like(
         &self,
-        source: &Source,
+        source: &InputPath,
         like: Option<FormatVersion>,
         out: &mut Output,
     ) -> Result<Input> {

@@ -18,7 +18,7 @@ use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::statistics::Statistics;
 
 use crate::error::{CliError, Result};
-use crate::input::{Input, Source, Summary, known_version};
+use crate::input::{Input, InputPath, Summary, known_version};
 use crate::interrupt::cancellable_progress;
 use crate::output::one_line;
 
@@ -46,12 +46,12 @@ pub(crate) struct ComparedRows {
 /// Databases come last, and `open` is given the newest version among the other inputs. `version`
 /// finds it in a result.
 pub(crate) fn open_each<T>(
-    sources: &[Source],
-    mut open: impl FnMut(&Source, Option<FormatVersion>) -> Result<T>,
+    sources: &[InputPath],
+    mut open: impl FnMut(&InputPath, Option<FormatVersion>) -> Result<T>,
     version: impl Fn(&T) -> FormatVersion,
 ) -> Vec<Result<T>> {
     let mut databases_last: Vec<_> = sources.iter().enumerate().collect();
-    databases_last.sort_by_key(|(_, source)| matches!(source, Source::Database(_)));
+    databases_last.sort_by_key(|(_, source)| matches!(source, InputPath::Database(_)));
 
     // The version of a stream is known only when it has been opened.
     let mut newest = sources.iter().filter_map(known_version).max();

@@ -9,7 +9,7 @@ use snapshot_tools::table::AnyTable;
 
 use crate::args::{OpenArgs, format_version};
 use crate::error::{CliError, Result};
-use crate::input::{Input, Source, note_unproven, recorded_version};
+use crate::input::{Input, InputPath, note_unproven, recorded_version};
 use crate::output::Output;
 
 pub(crate) fn table() -> impl TypedValueParser<Value = AnyTable> {
@@ -37,7 +37,7 @@ pub(crate) fn version_for(tables: &[AnyTable]) -> Option<FormatVersion> {
 pub(crate) fn require_tables(
     tables: &[AnyTable],
     version: FormatVersion,
-    source: &Source,
+    source: &InputPath,
 ) -> Result<()> {
     if version_for(tables).is_none_or(|needed| needed <= version) {
         return Ok(());
@@ -83,7 +83,12 @@ pub(crate) struct FilterArgs {
 
 impl FilterArgs {
     /// Opens `source`. A database is read in the version that these options ask for.
-    pub(crate) fn open(&self, source: &Source, args: &OpenArgs, out: &mut Output) -> Result<Input> {
+    pub(crate) fn open(
+        &self,
+        source: &InputPath,
+        args: &OpenArgs,
+        out: &mut Output,
+    ) -> Result<Input> {
         let asked = self.format_version.or(version_for(&self.tables));
         let version = asked.or_else(|| recorded_version(source.path()));
         let input = Input::open(source, version.unwrap_or_default(), args, None, out)?;

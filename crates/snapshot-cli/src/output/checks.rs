@@ -10,7 +10,7 @@ use snapshot_file::filesystem::{is_same_file, real_directory};
 use snapshot_file::publish::{Destination as Kind, PublishError};
 
 use crate::error::{CliError, Result};
-use crate::source::Source;
+use crate::source::InputPath;
 
 /// The content of an output, with which its extension must agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ pub(crate) fn extension(path: &Path) -> String {
 
 /// Rejects an output that would overwrite one of `inputs` or a database, or whose extension is
 /// wrong.
-pub(crate) fn check_output(output: &Path, content: Content, inputs: &[Source]) -> Result<Kind> {
+pub(crate) fn check_output(output: &Path, content: Content, inputs: &[InputPath]) -> Result<Kind> {
     let shown = output.display();
     if let Some(foreign) = Foreign::of_name(output) {
         return Err(CliError::usage(format!(
@@ -173,7 +173,7 @@ fn is_database(dir: &Path) -> bool {
 
 /// Whether writing to `output` overwrites `input`. Terminals and sockets can be both, as they keep
 /// no content.
-pub(crate) fn is_overwritten(input: &Source, output: &Path) -> bool {
+pub(crate) fn is_overwritten(input: &InputPath, output: &Path) -> bool {
     let has_content = fs::metadata(input.path())
         .is_ok_and(|metadata| metadata.is_file() || metadata.file_type().is_fifo());
     has_content && is_same_file(input.path(), output)

@@ -1,6 +1,6 @@
 //! Outputs: the options that name them, and writing them.
 //!
-//! A command calls [`Destination::prepare`] before it reads anything, and one of the `write`
+//! A command calls [`OutputPath::prepare`] before it reads anything, and one of the `write`
 //! methods afterwards. A file is written without its name, and is renamed into place when it is
 //! complete. A snapshot is read back and verified before that.
 
@@ -25,10 +25,10 @@ use super::checks::{Content, check_output};
 use crate::error::{CliError, Result};
 use crate::interrupt;
 use crate::output::{Escaped, Output, WrittenReport, one_line};
-use crate::source::{Source, Summary};
+use crate::source::{InputPath, Summary};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Destination {
+pub(crate) struct OutputPath {
     pub(crate) path: PathBuf,
     /// `None` if the path cannot be an output: `prepare` returns the error.
     pub(crate) kind: Option<Kind>,
@@ -60,7 +60,7 @@ pub(crate) struct WriteArgs {
 pub(crate) struct OutputArgs {
     /// Output file, compressed if the name ends in .zst; use - for standard output
     #[arg(long, short, value_name = "FILE")]
-    pub(crate) output: Destination,
+    pub(crate) output: OutputPath,
     #[command(flatten)]
     write: WriteArgs,
 }
@@ -90,13 +90,13 @@ impl OutputArgs {
 pub(crate) struct DocumentArgs {
     /// Output file; use - for standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
-    output: Destination,
+    output: OutputPath,
     #[command(flatten)]
     force: ForceArg,
 }
 
 impl DocumentArgs {
-    pub(crate) fn prepare(&self, inputs: &[Source], out: &mut Output) -> Result<()> {
+    pub(crate) fn prepare(&self, inputs: &[InputPath], out: &mut Output) -> Result<()> {
         self.output.prepare(Content::Document, inputs, out)
     }
 
@@ -126,7 +126,7 @@ pub(crate) struct DocumentReport<'a, T> {
     pub(crate) output: Option<String>,
 }
 
-impl ValueParserFactory for Destination {
+impl ValueParserFactory for OutputPath {
     type Parser = MapValueParser<PathBufValueParser, fn(PathBuf) -> Self>;
 
     fn value_parser() -> Self::Parser {
@@ -142,7 +142,7 @@ pub(crate) const fn replace_if(force: bool) -> Replace {
     }
 }
 
-impl Destination {
+impl OutputPath {
     pub(crate) fn of(path: PathBuf) -> Self {
         let kind = Kind::of(&path).ok();
         Self { path, kind }
@@ -158,7 +158,7 @@ impl Destination {
     pub(crate) fn prepare(
         &self,
         content: Content,
-        inputs: &[Source],
+        inputs: &[InputPath],
         out: &mut Output,
     ) -> Result<()> {
         check_output(&self.path, content, inputs)?;

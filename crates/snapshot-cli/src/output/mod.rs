@@ -35,7 +35,7 @@ pub(crate) use self::checks::{
     would_overwrite,
 };
 pub(crate) use self::destination::{
-    Destination, DocumentArgs, DocumentReport, ForceArg, OutputArgs, WriteArgs, open_stdout,
+    DocumentArgs, DocumentReport, ForceArg, OutputArgs, OutputPath, WriteArgs, open_stdout,
     replace_if, warn_of,
 };
 use self::escape::escaped;

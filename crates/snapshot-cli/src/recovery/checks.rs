@@ -10,7 +10,7 @@ use snapshot_store::restore::{RestoreReport, RestoreWarning};
 
 use super::warning::Warning;
 use super::wording::{EXPIRED, contradictions, other_blobs};
-use super::{Origin, Request};
+use super::{Request, RestoreInput};
 use crate::error::{CliError, Result};
 use crate::input::Proof;
 
@@ -45,9 +45,9 @@ pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>
     let problem = format!("{epochs}: {problem}");
     let action = "restore a current snapshot";
     match request.origin {
-        Origin::Files(..) => Ok(Some(Warning::needing(problem, action.to_owned()))),
+        RestoreInput::Files(..) => Ok(Some(Warning::needing(problem, action.to_owned()))),
         #[cfg(feature = "transport")]
-        Origin::Mirrors(_) => Err(CliError::unexpected(problem).advise(action)),
+        RestoreInput::Mirrors(_) => Err(CliError::unexpected(problem).advise(action)),
     }
 }
 

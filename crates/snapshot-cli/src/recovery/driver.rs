@@ -22,9 +22,11 @@ use snapshot_store::restore::{
 use super::keep::{self, Restored};
 use super::list::{self, Marks};
 use super::warning::Warning;
-use super::{Notice, Origin, Outcome, Reporter, Request, Times, Wal, checks, target, wording};
+use super::{
+    Notice, Outcome, Reporter, Request, RestoreInput, Times, Wal, checks, target, wording,
+};
 use crate::error::{CliError, Result};
-use crate::input::{Blob, Claim, Source as Input, Summary};
+use crate::input::{Blob, InputPath, RequiredBlob, Summary};
 use crate::interrupt;
 use crate::output::{Escaped, OUTPUT_DISK, bytes, one_line};
 
@@ -42,12 +44,12 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
         .meter
         .stages(|progress| Destination::examine_with(request.db, &request.options, progress))?;
     match &request.origin {
-        Origin::Files(files, claim) => {
+        RestoreInput::Files(files, claim) => {
             let claim = claim.as_ref().map(|(_, claim)| &**claim);
             recovery.restore_files(destination, files, claim)?;
         }
         #[cfg(feature = "transport")]
-        Origin::Mirrors(mirrors) => recovery.restore_download(destination, mirrors)?,
+        RestoreInput::Mirrors(mirrors) => recovery.restore_download(destination, mirrors)?,
     }
     Ok(recovery.outcome)
 }
@@ -71,7 +73,7 @@ impl<'a> Recovery<'a> {
             #[cfg(feature = "transport")]
             found: None,
             proof: match &request.origin {
-                Origin::Files(_, Some((proof, _))) => Some(*proof),
+                RestoreInput::Files(_, Some((proof, _))) => Some(*proof),
                 _ => None,
             },
             needed: 0,
@@ -94,7 +96,7 @@ impl<'a> Recovery<'a> {
         &mut self,
         destination: Destination,
         files: &[PathBuf],
-        claim: Option<&Claim>,
+        claim: Option<&RequiredBlob>,
     ) -> Result<()> {
         let proven = claim.map(|claim| self.prove(files, claim)).transpose()?;
         let source = match (&proven, files) {
@@ -156,7 +158,7 @@ impl<'a> Recovery<'a> {
 
     /// Checks `files` against `claim`. Returns the bytes that were checked, and their digests. A
     /// temporary copy of the bytes may be next to the database.
-    fn prove(&self, files: &[PathBuf], claim: &Claim) -> Result<(Blob, Summary)> {
+    fn prove(&self, files: &[PathBuf], claim: &RequiredBlob) -> Result<(Blob, Summary)> {
         let db = self.request.db;
         let disk = if db.is_dir() {
             db
@@ -167,7 +169,7 @@ impl<'a> Recovery<'a> {
 
         let meter = self.reporter.meter;
         let mut blob = match files {
-            [file] => Blob::open(&Input::of(file.clone()), claim.shards, meter)?,
+            [file] => Blob::open(&InputPath::of(file.clone()), claim.shards, meter)?,
             chunks => Blob::join(chunks, meter)?,
         };
         let summary = blob.verify(meter)?;
@@ -337,7 +339,7 @@ impl<'a> Recovery<'a> {
         self.outcome.blobs = built.blobs();
 
         let on_notice = self.reporter.on_notice;
-        let report = if matches!(self.request.origin, Origin::Files(..)) {
+        let report = if matches!(self.request.origin, RestoreInput::Files(..)) {
             // `restore` is the way to install a snapshot in spite of its violations.
             self.stage(|progress| built.install(progress))?
         } else {

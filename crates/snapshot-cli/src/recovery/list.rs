@@ -6,7 +6,7 @@ use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{Epoch, FormatVersion, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::restore::{KeptMarks, Plan};
 
-use super::{LIST_OPTIONS, ListRequest, Origin, Reporter, Request};
+use super::{LIST_OPTIONS, ListRequest, Reporter, Request, RestoreInput};
 use crate::command_line::{self, DATABASE_FLAGS};
 use crate::error::{CliError, Result};
 use crate::input::{LIST_DIGEST, mismatch, read_list};
@@ -66,9 +66,9 @@ pub(super) fn add(
     }
 
     let choice = match &request.origin {
-        Origin::Files(files, claim) => for_files(asked, files, claim.is_some(), reporter)?,
+        RestoreInput::Files(files, claim) => for_files(asked, files, claim.is_some(), reporter)?,
         #[cfg(feature = "transport")]
-        Origin::Mirrors(mirrors) => {
+        RestoreInput::Mirrors(mirrors) => {
             for_download(asked, mirrors, &plan, epoch, &mut marks, reporter)?
         }
     };

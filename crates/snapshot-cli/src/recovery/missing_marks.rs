@@ -7,7 +7,7 @@ use snapshot_store::restore::{KeptMarks, RestoreWarning};
 
 use super::list::{Gap, Marks, Remedy};
 use super::warning::Warning;
-use super::{Origin, Request};
+use super::{Request, RestoreInput};
 use crate::input::writing_command_of;
 use crate::output::joined;
 
@@ -85,7 +85,7 @@ fn how_to_add_list(request: &Request<'_>) -> String {
     let again = &request.again;
     match request.origin {
         #[cfg(feature = "transport")]
-        Origin::Mirrors(mirrors) if mirrors.peers().is_empty() => format!(
+        RestoreInput::Mirrors(mirrors) if mirrors.peers().is_empty() => format!(
             "add the list of invalid blobs from another operator's store with `{again} \
              --replace-tables --peer URL`"
         ),

@@ -62,5 +62,7 @@ pub(crate) use self::partial::require_resumable;
 #[cfg(feature = "transport")]
 pub(crate) use self::proof::{Authority, ignore_future_epochs};
 #[cfg(feature = "database")]
-pub(crate) use self::request::{LIST_OPTIONS, ListRequest, Origin, Outcome, Request, Times, Wal};
+pub(crate) use self::request::{
+    LIST_OPTIONS, ListRequest, Outcome, Request, RestoreInput, Times, Wal,
+};
 use crate::output::{Notice, Reporter};

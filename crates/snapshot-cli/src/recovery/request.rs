@@ -10,12 +10,12 @@ use snapshot_store::restore::{Action, BlobCounts, RestoreOptions, RestoreReport}
 use snapshot_trust::chain::SnapshotState;
 
 use crate::error::CliError;
-use crate::input::{Claim, Proof, Signers};
+use crate::input::{Proof, RequiredBlob, Signers};
 
 /// The options of `restore` or `bootstrap`, resolved.
 pub(crate) struct Request<'a> {
     pub(crate) db: &'a Path,
-    pub(crate) origin: Origin<'a>,
+    pub(crate) origin: RestoreInput<'a>,
     pub(crate) list: ListRequest<'a>,
     pub(crate) options: RestoreOptions,
     pub(crate) allow_other_blobs: bool,
@@ -28,9 +28,9 @@ pub(crate) struct Request<'a> {
 }
 
 /// Where the snapshot comes from, and what proves it.
-pub(crate) enum Origin<'a> {
+pub(crate) enum RestoreInput<'a> {
     /// One file, `-` for standard input, or all chunks of one snapshot.
-    Files(&'a [PathBuf], Option<(Proof, Box<Claim>)>),
+    Files(&'a [PathBuf], Option<(Proof, Box<RequiredBlob>)>),
     #[cfg(feature = "transport")]
     Mirrors(&'a super::Mirrors),
 }
@@ -94,7 +94,7 @@ pub(crate) struct Times {
     pub(crate) install: f64,
 }
 
-impl Origin<'_> {
+impl RestoreInput<'_> {
     /// The chain's current epoch and the snapshots that it has certified, if the chain was read.
     pub(super) fn chain(&self) -> Option<(Epoch, Option<&SnapshotState>)> {
         match self {

@@ -79,7 +79,7 @@ struct Piece {
 
 /// What a download knows of a source.
 #[derive(Default)]
-struct Source {
+struct RowSource {
     /// Connections that were not given up: a source may serve fewer than are opened.
     connections: Cell<usize>,
     is_slow: Cell<bool>,
@@ -99,7 +99,7 @@ struct Download<'scope, 'env> {
     prefix: Prefix,
     /// Limits the threads that verify rows.
     threads: Semaphore,
-    sources: Vec<Source>,
+    sources: Vec<RowSource>,
     /// Pieces that nobody is sending, by their first byte.
     waiting: RefCell<BTreeMap<u64, Piece>>,
     /// The first byte of each piece that is not verified.
@@ -127,9 +127,9 @@ impl Session<'_> {
         let verifiers = &Verifiers::new(metadata, rows);
 
         let missing = pieces.iter().map(|piece| piece.bytes.start).collect();
-        let new_source = || Source {
+        let new_source = || RowSource {
             connections: Cell::new(self.options.parallel.get()),
-            ..Source::default()
+            ..RowSource::default()
         };
         thread::scope(|scope| {
             let download = Download {
@@ -361,7 +361,7 @@ impl Download<'_, '_> {
 
     /// One of several connections to a source: fetches one piece after another, until the source is
     /// given up.
-    async fn connection(&self, index: usize, source: &Source) -> Result<(), FetchError> {
+    async fn connection(&self, index: usize, source: &RowSource) -> Result<(), FetchError> {
         let mirrors = &self.session.mirrors;
         let Ok(place) = self.session.place(self.candidate, index) else {
             source.connections.set(0);

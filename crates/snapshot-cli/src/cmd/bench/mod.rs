@@ -23,10 +23,10 @@ use self::scratch::Scratch;
 use self::steps::{FurtherSteps, LoadStep, Step, ZstdStep};
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{HeaderArgs, Source, open_database};
+use crate::input::{HeaderArgs, InputPath, open_database};
 use crate::output::{
-    Content, Destination, Escaped, ForceArg, Output, SnapshotReport, WriteArgs, bytes,
-    check_output, require_outside,
+    Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, WriteArgs, bytes, check_output,
+    require_outside,
 };
 
 /// Space in bytes for the files that RocksDB adds to a database of any size.
@@ -50,7 +50,7 @@ pub(crate) struct BenchArgs {
     db: DatabaseArg,
     /// Keep the snapshot in this file [default: a temporary file]
     #[arg(long, short, value_name = "FILE")]
-    output: Option<Destination>,
+    output: Option<OutputPath>,
     #[command(flatten)]
     force: ForceArg,
     /// Zstandard compression levels to measure, from 1 to 22, or none
@@ -145,7 +145,7 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     let start = Instant::now();
     let file = match &args.output {
         Some(output) => output.clone(),
-        None => Destination::of(dir.join("snapshot.bin")),
+        None => OutputPath::of(dir.join("snapshot.bin")),
     };
     let options = WriteArgs {
         force: args.force,
@@ -205,7 +205,7 @@ impl BenchArgs {
         }
 
         if let Some(output) = &self.output {
-            let source = Source::Database(self.db.path().to_path_buf());
+            let source = InputPath::Database(self.db.path().to_path_buf());
             let kind = check_output(&output.path, Content::Snapshot, slice::from_ref(&source))?;
             // The later steps read the output again.
             if matches!(kind, Kind::Stdout | Kind::Special) {

@@ -13,7 +13,7 @@ use snapshot_tools::fingerprint::{AnyFocus, InputKind, MAX_DOCUMENT, VersionedFi
 use crate::cmd::fingerprint::fingerprint_of;
 use crate::error::{Cause, CliError, Result};
 use crate::file_kind::FileKind;
-use crate::input::{Input, ReadArgs, Source, open_each, require_whole};
+use crate::input::{Input, InputPath, ReadArgs, open_each, require_whole};
 use crate::output::{Escaped, Output, UnreadableInput};
 
 #[derive(Default)]
@@ -48,13 +48,13 @@ fn is_version_1(version: &FormatVersion) -> bool {
 impl Inputs {
     /// Reads all `sources`. An input that fails is reported, and does not stop the others.
     pub(super) fn read(
-        sources: &[Source],
+        sources: &[InputPath],
         options: &ReadArgs,
         accepts_chunk: bool,
         out: &mut Output,
     ) -> Self {
         // A database is read in the newest format version among the other inputs.
-        let open = |source: &Source, newest_version: Option<FormatVersion>| {
+        let open = |source: &InputPath, newest_version: Option<FormatVersion>| {
             OpenedInput::new(options.open_like(source, newest_version, out)?)
         };
         let opened = open_each(sources, open, OpenedInput::version);
@@ -75,7 +75,7 @@ impl Inputs {
         inputs
     }
 
-    fn add(&mut self, source: &Source, fingerprint: VersionedFingerprint, is_document: bool) {
+    fn add(&mut self, source: &InputPath, fingerprint: VersionedFingerprint, is_document: bool) {
         self.reports.push(InputReport {
             path: source.name(),
             of: fingerprint.input.clone(),

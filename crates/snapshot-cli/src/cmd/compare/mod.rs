@@ -19,7 +19,7 @@ use self::inputs::Inputs;
 use self::next::NextCommands;
 use self::report::CompareReport;
 use crate::error::{Exit, Result, with_exit_codes};
-use crate::input::{ReadArgs, Source, distinct_nodes, note_not_compared};
+use crate::input::{InputPath, ReadArgs, distinct_nodes, note_not_compared};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -47,7 +47,7 @@ pub(crate) struct CompareArgs {
     /// Fingerprints, snapshot files, checkpoints, or databases of stopped nodes; use - for standard
     /// input
     #[arg(required = true, num_args = 2.., value_name = "PATH", value_hint = ValueHint::AnyPath)]
-    sources: Vec<Source>,
+    sources: Vec<InputPath>,
     /// Accept a single chunk of a split snapshot
     #[arg(long)]
     chunk: bool,

@@ -23,7 +23,7 @@ use self::comparison::{compare_files, compare_lists, compare_rows};
 use self::report::InputReport;
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
-    ASSUMED_VERSION, ExpectArgs, Input, InputsArgs, Source, Summary, distinct_nodes,
+    ASSUMED_VERSION, ExpectArgs, Input, InputPath, InputsArgs, Summary, distinct_nodes,
     epoch_of_checkpoint, known_version, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output};
@@ -129,11 +129,11 @@ fn read_all(
 }
 
 /// The positions of `sources`, in the order in which to read them.
-fn reading_order(sources: &[Source]) -> Vec<usize> {
+fn reading_order(sources: &[InputPath]) -> Vec<usize> {
     let mut positions: Vec<usize> = (0..sources.len()).collect();
     // A stream shows its version only when it is read, so the databases must come last.
-    if sources.iter().any(Source::is_stream) {
-        positions.sort_by_key(|position| matches!(sources[*position], Source::Database(_)));
+    if sources.iter().any(InputPath::is_stream) {
+        positions.sort_by_key(|position| matches!(sources[*position], InputPath::Database(_)));
     }
     positions
 }
@@ -141,7 +141,7 @@ fn reading_order(sources: &[Source]) -> Vec<usize> {
 /// Reads one input to its end. Mismatches with the `--expect-*` options are added to `differences`.
 fn read_input(
     args: &DigestArgs,
-    source: &Source,
+    source: &InputPath,
     newest_version: Option<FormatVersion>,
     differences: &mut Vec<CliError>,
     out: &mut Output,
@@ -194,11 +194,11 @@ fn read_input(
 /// Whether `source` is a database whose format version was assumed, and the operator should know.
 fn is_assumed_version_doubtful(
     args: &DigestArgs,
-    source: &Source,
+    source: &InputPath,
     newest_version: Option<FormatVersion>,
     has_mismatch: bool,
 ) -> bool {
-    let Source::Database(path) = source else {
+    let InputPath::Database(path) = source else {
         return false;
     };
     if newest_version.is_some() || args.inputs.read.header.format_version.is_some() {
@@ -252,11 +252,11 @@ fn hash(args: &DigestArgs, input: &mut Input, out: &Output) -> Result<Hashed> {
 }
 
 /// Whether an input other than `source` may have format version 1.
-fn other_may_be_version_1(args: &DigestArgs, source: &Source) -> bool {
+fn other_may_be_version_1(args: &DigestArgs, source: &InputPath) -> bool {
     let requested_version = args.inputs.read.header.format_version;
     let mut others = args.inputs.sources.iter().filter(|other| *other != source);
     others.any(|other| match other {
-        Source::Database(_) => requested_version == Some(FormatVersion::V1),
+        InputPath::Database(_) => requested_version == Some(FormatVersion::V1),
         _ => known_version(other) != Some(FormatVersion::V2),
     })
 }
@@ -290,7 +290,7 @@ fn warn_of_ignored_options(args: &DigestArgs, name: &str, summary: &Summary, out
 
 /// The reports to compare: a file that was given under several names counts once, with a warning.
 fn one_per_node<'a>(
-    sources: &[Source],
+    sources: &[InputPath],
     reports: &'a [InputReport],
     out: &mut Output,
 ) -> Vec<&'a InputReport> {

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use snapshot_format::{ContentDigest, Epoch, FormatVersion, InvalidBlobs};
 
-use crate::input::{ListReport, Source};
+use crate::input::{InputPath, ListReport};
 use crate::output::{Escaped, SnapshotReport};
 
 /// One input after it was read. Exactly one of `snapshot`, `invalid_blobs` and `error` is set.
@@ -33,16 +33,16 @@ pub(super) struct InputReport {
 
 impl InputReport {
     /// A report that only names `source`.
-    pub(super) fn new(source: &Source) -> Self {
+    pub(super) fn new(source: &InputPath) -> Self {
         Self {
             path: source.name(),
             kind: source.kind(),
-            is_database: matches!(source, Source::Database(_)),
+            is_database: matches!(source, InputPath::Database(_)),
             ..Self::default()
         }
     }
 
-    pub(super) fn of_list(source: &Source, list: &InvalidBlobs) -> Self {
+    pub(super) fn of_list(source: &InputPath, list: &InvalidBlobs) -> Self {
         Self {
             invalid_blobs: Some(list.into()),
             digest: list.digest().to_string(),
@@ -51,7 +51,7 @@ impl InputReport {
         }
     }
 
-    pub(super) fn failed(source: &Source, error: String) -> Self {
+    pub(super) fn failed(source: &InputPath, error: String) -> Self {
         Self {
             error: Some(error),
             ..Self::new(source)

@@ -10,7 +10,7 @@ use snapshot_trust::ShardCount;
 
 use crate::args::positive;
 use crate::error::with_exit_codes;
-use crate::input::{CertificateArgs, Source, location, shards};
+use crate::input::{CertificateArgs, InputPath, location, shards};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and \
@@ -46,7 +46,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct PublishArgs {
     /// Snapshot file; use - for standard input
     #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath, required_unless_present = "config")]
-    pub(super) file: Option<Source>,
+    pub(super) file: Option<InputPath>,
     /// The node's walrus-node.yaml, in place of FILE: publish the node's newest snapshot
     #[arg(
         long, value_name = "FILE", value_hint = ValueHint::FilePath,

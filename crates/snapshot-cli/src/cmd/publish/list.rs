@@ -11,7 +11,7 @@ use snapshot_trust::InvalidBlobsCertificate;
 use super::args::PublishArgs;
 use crate::error::Result;
 use crate::hint::quoted_path;
-use crate::input::{Source, Summary, mismatch, read_list, writing_command};
+use crate::input::{InputPath, Summary, mismatch, read_list, writing_command};
 use crate::output::{Output, require_outside};
 
 pub(super) struct CertifiedList {
@@ -53,7 +53,7 @@ pub(super) fn read(
 }
 
 fn next_to_snapshot(args: &PublishArgs) -> Option<PathBuf> {
-    let Some(Source::File(snapshot)) = &args.file else {
+    let Some(InputPath::File(snapshot)) = &args.file else {
         return None;
     };
     let list = invalid_blobs_path(snapshot);
@@ -73,7 +73,7 @@ impl ListAdvice {
         // Standard input has no name, so the command shows the usual one.
         let usual_name = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
         let snapshot = match &args.file {
-            Some(Source::File(snapshot)) => snapshot,
+            Some(InputPath::File(snapshot)) => snapshot,
             _ => &usual_name,
         };
         let directory = parent(snapshot).canonicalize().unwrap_or_default();
@@ -89,7 +89,7 @@ impl ListAdvice {
             None => invalid_blobs_path(&usual_name),
         };
 
-        let is_file = matches!(args.file, Some(Source::File(_)));
+        let is_file = matches!(args.file, Some(InputPath::File(_)));
         let is_found_without_option = is_file && list == next_to_snapshot;
         let mut option = String::new();
         if !is_found_without_option {

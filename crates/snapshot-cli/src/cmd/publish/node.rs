@@ -19,7 +19,7 @@ use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::report;
 use crate::error::{CliError, Result};
-use crate::input::{ChainArgs, Source, mismatch, read_chain, with_store};
+use crate::input::{ChainArgs, InputPath, mismatch, read_chain, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
 
@@ -145,7 +145,7 @@ impl<'a> Node<'a> {
             Some(shards) => shards,
             None => shards_of(self.chain, out)?,
         };
-        let source = Source::File(file.path.clone());
+        let source = InputPath::File(file.path.clone());
         let mut publication = Publication::read(self.args, &source, shards, out)?;
         let summary = publication.summary;
         let content = summary.content.expect("verifying computes it");

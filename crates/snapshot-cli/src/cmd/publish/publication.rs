@@ -11,7 +11,7 @@ use super::args::PublishArgs;
 use super::list::{CertifiedList, ListAdvice};
 use crate::error::{CliError, Result};
 use crate::hint::advice_on_mounting;
-use crate::input::{Blob, Source, Summary, note_delay, require_whole, with_store};
+use crate::input::{Blob, InputPath, Summary, note_delay, require_whole, with_store};
 use crate::mount;
 use crate::output::{Escaped, Output, replace_if};
 
@@ -32,7 +32,7 @@ impl<'a> Publication<'a> {
     /// Verifies and encodes a snapshot.
     pub(super) fn read(
         args: &'a PublishArgs,
-        source: &Source,
+        source: &InputPath,
         shards: ShardCount,
         out: &Output,
     ) -> Result<Self> {

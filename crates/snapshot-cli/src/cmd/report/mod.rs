@@ -29,11 +29,11 @@ use self::findings::{Findings, InputFindings, PairComparison, SuspiciousRows, pa
 use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
-    DiffEvent, Input, InputsArgs, Others, Source, blob_id, diff_rows, distinct_nodes,
+    DiffEvent, Input, InputPath, InputsArgs, Others, blob_id, diff_rows, distinct_nodes,
     not_comparable, note_unproven, open_each, shards,
 };
 use crate::output::{
-    Content, Destination, Escaped, ForceArg, Output, SnapshotReport, UnreadableInput,
+    Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, UnreadableInput,
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -61,7 +61,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct ReportArgs {
     /// Output HTML file; use - for standard output
     #[arg(long, short, value_name = "FILE")]
-    output: Destination,
+    output: OutputPath,
     #[command(flatten)]
     force: ForceArg,
     /// Number of shards to compute blob IDs for
@@ -183,7 +183,7 @@ fn now() -> DateTime<Utc> {
 /// Reads one input to its end, and checks it on its own.
 fn inspect(
     args: &ReportArgs,
-    source: &Source,
+    source: &InputPath,
     like: Option<FormatVersion>,
     out: &mut Output,
 ) -> Result<(Input, InputFindings)> {

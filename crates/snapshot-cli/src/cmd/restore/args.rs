@@ -10,7 +10,7 @@ use snapshot_store::restore::{RestoreOptions, ToldCursor};
 use crate::args::{WalMode, threads};
 use crate::command_line::{self, DATABASE_FLAGS};
 use crate::input::{CursorArgs, Signers};
-use crate::recovery::{LIST_OPTIONS, ListRequest, Origin, Request};
+use crate::recovery::{LIST_OPTIONS, ListRequest, Request, RestoreInput};
 
 /// Options that are flattened after these need a heading of their own, or clap puts them under the
 /// last one here.
@@ -86,7 +86,7 @@ impl RecoveryArgs {
     pub(crate) fn request<'a>(
         &'a self,
         db: &'a Path,
-        origin: Origin<'a>,
+        origin: RestoreInput<'a>,
         expected: Option<InvalidBlobsDigest>,
         signers: Signers<'a>,
     ) -> Request<'a> {

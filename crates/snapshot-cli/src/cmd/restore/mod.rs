@@ -16,7 +16,7 @@ pub(super) use self::report::{RestoreResult, describe_wal, preflight_passed};
 use crate::error::{Result, with_exit_codes};
 use crate::input::{ExpectArgs, TrustArgs};
 use crate::output::Output;
-use crate::recovery::{self, Origin};
+use crate::recovery::{self, RestoreInput};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is read once and completely verified before anything is installed, so it can \
@@ -85,7 +85,7 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
 
     // The claim is the blob ID that the snapshot must have; the proof is where that ID comes from.
     let claim = trust.claim(out)?.map(Box::new);
-    let origin = Origin::Files(&args.snapshot, trust.proof().zip(claim));
+    let origin = RestoreInput::Files(&args.snapshot, trust.proof().zip(claim));
     let mut request = args.recovery.request(
         &args.db,
         origin,

@@ -33,7 +33,7 @@ use crate::args::SNAPSHOTS;
 use crate::error::{CliError, Result};
 use crate::file_kind::FileKind;
 use crate::input::artifacts::{Digests, changed, list, restore_record, stamp_of};
-use crate::input::{Source, location_options};
+use crate::input::{InputPath, location_options};
 use crate::output::{Output, SnapshotReport};
 
 /// The number of epochs whose records are kept. A certified snapshot is stored for 53.
@@ -213,7 +213,7 @@ impl Node {
             marks: None,
         };
         if stamp_of(path)? != kept.stamp {
-            return Err(Source::File(path.clone()).changed("it was replaced"));
+            return Err(InputPath::File(path.clone()).changed("it was replaced"));
         }
 
         // The old entry stays until here, so that a failed read loses no remembered claim.

@@ -13,7 +13,7 @@ use snapshot_file::publish::Replace;
 
 use crate::error::{CliError, Result};
 use crate::hint::chown;
-use crate::output::{Destination, ForceArg, Output};
+use crate::output::{ForceArg, Output, OutputPath};
 
 const STATE_FILE: &str = "status.json";
 /// The maximum size of the state file in bytes. One node needs less than 1 MiB.
@@ -56,7 +56,7 @@ impl StateDir {
 
     pub(super) fn write(&self, name: &str, text: &str, out: &mut Output) -> Result<()> {
         let replace = Replace::Allow;
-        Destination::of(self.file(name)?).write_whole(text.as_bytes(), ForceArg { replace }, out)
+        OutputPath::of(self.file(name)?).write_whole(text.as_bytes(), ForceArg { replace }, out)
     }
 
     /// The saved state. A missing or corrupt file counts as empty.

@@ -14,7 +14,7 @@ use super::facts::Facts;
 use super::readiness::Readiness;
 use super::verdict::Status;
 use crate::error::Result;
-use crate::output::{Destination, ForceArg, Output, require_outside_database, warn_of};
+use crate::output::{ForceArg, Output, OutputPath, require_outside_database, warn_of};
 
 /// The size in bytes above which a file is not a textfile of `status`.
 const MAX_SIZE: u64 = 64 << 10;
@@ -114,7 +114,7 @@ impl Textfile {
         let is_alerting = was(Status::Differs) || was(Status::Behind);
         // A stream or a device must get only the final verdict.
         let is_file =
-            Destination::of(path.into()).file().is_some() && (path.is_file() || !path.exists());
+            OutputPath::of(path.into()).file().is_some() && (path.is_file() || !path.exists());
         if is_file && !is_alerting {
             // A failure is reported when the verdict is written.
             let _ = file.write(Status::Unchecked, &Gauges::default(), out);
@@ -143,7 +143,7 @@ impl Textfile {
 
     pub(super) fn write(&self, verdict: Status, gauges: &Gauges, out: &mut Output) -> Result<()> {
         let text = self.text(verdict, gauges);
-        let destination = Destination::of(self.path.clone());
+        let destination = OutputPath::of(self.path.clone());
         let force = ForceArg {
             replace: Replace::Allow,
         };

@@ -18,7 +18,7 @@ use snapshot_trust::ShardCount;
 
 use super::open;
 use crate::error::{CliError, Result};
-use crate::input::{Blob, HeaderArgs, Input, Source, Summary, require_whole, temporary_file};
+use crate::input::{Blob, HeaderArgs, Input, InputPath, Summary, require_whole, temporary_file};
 use crate::output::{Meter, Output};
 
 /// The values that identify one snapshot or checkpoint.
@@ -102,7 +102,7 @@ fn scan(
     out: &Output,
 ) -> Result<Scanned> {
     let on_item = |item: Item<'_>| hashers.add(item);
-    let Source::File(path) = &input.source else {
+    let InputPath::File(path) = &input.source else {
         return Ok(Scanned {
             summary: input.scan(Hashing::File, out, on_item)?,
             own_ids: BlobIds::new(),
@@ -157,11 +157,11 @@ fn blob_ids_as_counted(
     })?;
 
     // The temporary file has no name, so it is opened through its descriptor.
-    let copy = Source::File(format!("/proc/self/fd/{}", file.as_raw_fd()).into());
+    let copy = InputPath::File(format!("/proc/self/fd/{}", file.as_raw_fd()).into());
     blob_ids_of(&copy, shards, meter)
 }
 
-fn blob_ids_of(file: &Source, shards: &BTreeSet<ShardCount>, meter: Meter) -> Result<BlobIds> {
+fn blob_ids_of(file: &InputPath, shards: &BTreeSet<ShardCount>, meter: Meter) -> Result<BlobIds> {
     let mut ids = BlobIds::new();
     let Some(fewest) = shards.first() else {
         return Ok(ids);

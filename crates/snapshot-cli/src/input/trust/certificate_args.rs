@@ -12,7 +12,7 @@ use snapshot_trust::{
     Attestation, Certificate, InvalidBlobsCertificate, KeyedSignature, plain_text,
 };
 
-use super::claim::{Claim, list_mismatch, shards_of};
+use super::claim::{RequiredBlob, list_mismatch, shards_of};
 use super::documents::{OF_LIST, OF_SNAPSHOT, read_document, unusable};
 use super::signatures::{judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
 use crate::error::{CliError, Exit, Result};
@@ -40,7 +40,7 @@ pub(crate) struct CertificateArgs {
 impl CertificateArgs {
     /// Reads and checks the certificate of the snapshot. The caller compares the snapshot with the
     /// returned claim.
-    pub(crate) fn read(&self, out: &mut Output) -> Result<Option<(Certificate, Claim)>> {
+    pub(crate) fn read(&self, out: &mut Output) -> Result<Option<(Certificate, RequiredBlob)>> {
         let Some(path) = &self.certificate else {
             return Ok(None);
         };
@@ -57,7 +57,7 @@ impl CertificateArgs {
             check_signatures(path, &statement.to_bytes(), certificate.signatures(), out)?;
         }
 
-        let mut claim = Claim::empty(shards_of(&statement, path)?);
+        let mut claim = RequiredBlob::empty(shards_of(&statement, path)?);
         claim.certified = Some(statement);
         Ok(Some((certificate, claim)))
     }

@@ -16,7 +16,7 @@ use crate::output::joined;
 /// The properties that an expected blob ID, a certificate or the chain requires. Only the right
 /// file has them.
 #[derive(Clone, Debug)]
-pub(crate) struct Claim {
+pub(crate) struct RequiredBlob {
     /// The blob ID that the command line expects.
     pub(super) blob_id: Option<BlobId>,
     /// The statement in the certificate of a snapshot.
@@ -37,7 +37,7 @@ pub(super) struct ChainClaim {
     pub(super) options: String,
 }
 
-impl Claim {
+impl RequiredBlob {
     /// A claim that requires nothing yet.
     pub(super) const fn empty(shards: ShardCount) -> Self {
         Self {

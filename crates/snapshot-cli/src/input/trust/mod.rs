@@ -1,10 +1,10 @@
 //! Proof of origin: whether a file is the one that a blob ID, a certificate or the chain vouches
 //! for.
 //!
-//! The options ([`TrustArgs`], or [`CertificateArgs`] for publishing) yield a [`Claim`], which is
-//! then compared with each file. A certificate yields a claim only if its signatures are valid.
-//! `snapshot-trust` decides what signatures prove. Only committees that the command line names are
-//! trusted.
+//! The options ([`TrustArgs`], or [`CertificateArgs`] for publishing) yield a [`RequiredBlob`],
+//! which is then compared with each file. A certificate yields a claim only if its signatures are
+//! valid. `snapshot-trust` decides what signatures prove. Only committees that the command line
+//! names are trusted.
 
 mod blob_id;
 mod certificate_args;
@@ -15,7 +15,7 @@ mod trust_args;
 
 pub(crate) use self::blob_id::{parse_blob_id, parse_expected_blob_id};
 pub(crate) use self::certificate_args::CertificateArgs;
-pub(crate) use self::claim::Claim;
+pub(crate) use self::claim::RequiredBlob;
 pub(crate) use self::documents::{is_about_list, read_committee, unusable};
 pub(crate) use self::signatures::{
     Signers, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold,

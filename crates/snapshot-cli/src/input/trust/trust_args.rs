@@ -7,7 +7,7 @@ use snapshot_format::BlobId;
 use snapshot_trust::ShardCount;
 
 use super::blob_id::parse_expected_blob_id;
-use super::claim::{ChainClaim, Claim, shards_of};
+use super::claim::{ChainClaim, RequiredBlob, shards_of};
 use super::documents::is_about_list;
 use super::signatures::{Signers, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
 use crate::decimal;
@@ -103,8 +103,8 @@ impl TrustArgs {
 
     /// The claim that files must match, if the options make one. A certificate that proves nothing
     /// is an error.
-    pub(crate) fn claim(&self, out: &mut Output) -> Result<Option<Claim>> {
-        let mut claim = Claim::empty(self.n_shards);
+    pub(crate) fn claim(&self, out: &mut Output) -> Result<Option<RequiredBlob>> {
+        let mut claim = RequiredBlob::empty(self.n_shards);
         claim.blob_id = self.expect_blob_id.or(self.expect_blob_id_decimal);
 
         #[cfg(feature = "transport")]
@@ -138,7 +138,7 @@ impl TrustArgs {
     /// Verifies the signatures of `certificate`, and adds its statement to `claim`.
     fn add_certificate(
         &self,
-        claim: &mut Claim,
+        claim: &mut RequiredBlob,
         certificate: &Path,
         committee: &Path,
         out: &mut Output,
