@@ -14,7 +14,7 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_file::{ReadError, SnapshotSummary, VerifyError};
 use snapshot_format::{Framing, Versioned};
 
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::WrongKind;
 use crate::hint::advice_on_reading;
 
@@ -120,7 +120,7 @@ impl InputPath {
         let advice = advice_on_reading(name, &source);
         let error = CliError {
             is_unsound: source.is_verdict(),
-            ..CliError::new("snapshot", source)
+            ..CliError::new(FailureKind::Snapshot, source)
         };
         error
             .context(name.display())
@@ -133,7 +133,7 @@ impl InputPath {
         let name = self.name();
         let remedy = "run again when no process is writing to it";
         let message = format!("{name} changed while it was read ({what}): {remedy}");
-        CliError::new("snapshot", message)
+        CliError::new(FailureKind::Snapshot, message)
     }
 }
 

@@ -20,7 +20,7 @@ use snapshot_trust::{
 };
 use zeroize::Zeroizing;
 
-use crate::error::{CliError, Result, with_exit_codes};
+use crate::error::{CliError, FailureKind, Result, with_exit_codes};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::input::{
     Blob, ExpectArgs, InputPath, Summary, note_unproven, read_if_list, require_whole, shards,
@@ -204,7 +204,10 @@ fn require_private(file: &File, path: &Path, out: &mut Output) -> Result<()> {
             "{risk} (walrus-node creates it with mode 0644): {remedy}"
         ));
     } else {
-        return Err(CliError::new("trust", format!("{risk}: {remedy}")));
+        return Err(CliError::new(
+            FailureKind::Trust,
+            format!("{risk}: {remedy}"),
+        ));
     }
     Ok(())
 }

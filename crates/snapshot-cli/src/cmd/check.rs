@@ -14,7 +14,7 @@ use snapshot_store::restore::unfinished_wipe;
 use snapshot_store::{Database, Replay};
 
 use crate::args::{DatabaseArg, OpenArgs, format_version};
-use crate::error::{CliError, Exit, Result, with_exit_codes};
+use crate::error::{CliError, Exit, FailureKind, Result, with_exit_codes};
 use crate::input::{
     self, ASSUMED_VERSION, epoch_of_checkpoint, open_families, recorded_version, temporary_file,
 };
@@ -175,7 +175,7 @@ fn open(args: &CheckArgs, out: &mut Output) -> Result<Database> {
     // This comes first, because a partly wiped database may not open.
     let path = args.db.path();
     if let Some(finding) = unfinished_wipe(path) {
-        return Err(CliError::new("database", finding).exiting(Exit::CheckFailed));
+        return Err(CliError::new(FailureKind::Database, finding).exiting(Exit::CheckFailed));
     }
     open_families(path, &ColumnFamily::ALL, Replay::Wal, &args.open, out)
 }

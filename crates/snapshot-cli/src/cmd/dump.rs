@@ -16,7 +16,7 @@ use snapshot_tools::columns::NAMES;
 use snapshot_tools::row::Row;
 
 use crate::args::OpenArgs;
-use crate::error::{CliError, Result, with_exit_codes};
+use crate::error::{CliError, FailureKind, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
 use crate::input::{Input, InputPath, warn_of_chunk};
 #[cfg(feature = "parquet")]
@@ -199,7 +199,7 @@ fn write_error(output: &Path, error: io::Error) -> CliError {
         return error.into();
     }
     let output = output.display();
-    CliError::new("output", error).context(format_args!("cannot write rows to {output}"))
+    CliError::new(FailureKind::Output, error).context(format_args!("cannot write rows to {output}"))
 }
 
 fn write_line(sink: &mut impl Write, format: Format, row: &Row) -> io::Result<()> {

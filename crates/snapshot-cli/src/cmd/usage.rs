@@ -6,7 +6,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command};
 
 use super::help;
-use crate::error::CliError;
+use crate::error::{CliError, FailureKind};
 
 /// The commands that need the feature `transport`.
 const REMOTE_COMMANDS: [&str; 5] = ["publish", "prune", "fetch", "bootstrap", "status"];
@@ -105,9 +105,9 @@ pub(crate) fn not_built(error: &clap::Error) -> Option<CliError> {
 
     let is_remote = REMOTE_COMMANDS.contains(&name.as_str());
     let feature = if is_remote && !cfg!(feature = "transport") {
-        "transport"
+        FailureKind::Transport
     } else {
-        "database"
+        FailureKind::Database
     };
     Some(CliError::not_built(feature, format_args!("have `{name}`")))
 }

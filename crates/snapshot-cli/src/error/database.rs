@@ -18,7 +18,7 @@ use snapshot_store::restore::{CursorError, Finding, Obstacle, RestoreError};
 use snapshot_store::wal::{LogKind, WalError};
 use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError};
 
-use super::{CliError, Exit};
+use super::{CliError, Exit, FailureKind};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{
     Advice, advice_on_access, advice_on_mounting, advice_on_publishing, advice_on_verifying,
@@ -37,7 +37,7 @@ impl From<OpenError> for CliError {
             }
             _ => None,
         };
-        Self::new("database", error)
+        Self::new(FailureKind::Database, error)
             .advise(advice)
             .or_wrong_kind(wrong)
     }
@@ -47,7 +47,7 @@ impl From<CheckError> for CliError {
     fn from(error: CheckError) -> Self {
         match error {
             CheckError::Files(error) => error.into(),
-            error => Self::new("database", error),
+            error => Self::new(FailureKind::Database, error),
         }
     }
 }
@@ -56,10 +56,10 @@ impl From<InvalidBlobsScanError> for CliError {
     fn from(error: InvalidBlobsScanError) -> Self {
         match error {
             InvalidBlobsScanError::Snapshot(error) => Self {
-                kind: "database",
+                kind: FailureKind::Database,
                 ..error.into()
             },
-            error => Self::new("database", error),
+            error => Self::new(FailureKind::Database, error),
         }
     }
 }
@@ -68,8 +68,10 @@ impl From<CreateError> for CliError {
     fn from(error: CreateError) -> Self {
         match error {
             CreateError::Output(error) => error.into(),
-            CreateError::Scan { .. } | CreateError::Entry { .. } => Self::new("database", error),
-            error => Self::new("output", error),
+            CreateError::Scan { .. } | CreateError::Entry { .. } => {
+                Self::new(FailureKind::Database, error)
+            }
+            error => Self::new(FailureKind::Output, error),
         }
     }
 }
@@ -78,7 +80,11 @@ impl From<RestoreError> for CliError {
     fn from(error: RestoreError) -> Self {
         let advice = advice_on_restoring(&error);
         let is_verdict = error.is_verdict();
-        let kind = if is_verdict { "snapshot" } else { "restore" };
+        let kind = if is_verdict {
+            FailureKind::Snapshot
+        } else {
+            FailureKind::Restore
+        };
         let wrong = wrong_kind_in(&error);
         Self::new(kind, error)
             .exiting(Exit::of_error(is_verdict))
@@ -121,7 +127,7 @@ impl CliError {
         if !is_disk_full {
             return error.into();
         }
-        Self::new("restore", error)
+        Self::new(FailureKind::Restore, error)
             .context(format_args!(
                 "the disk became full: a restore needs about {needed} free; its partial output \
                  was removed, and nothing else was changed"

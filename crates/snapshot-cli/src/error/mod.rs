@@ -13,6 +13,7 @@ use std::fmt::{self, Display, Formatter};
 use std::io;
 use std::path::Path;
 
+use serde::Serialize;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::publish::PublishError;
 use snapshot_file::{OutputError, ReadBackError, VerifyError};
@@ -47,6 +48,26 @@ impl Exit {
     }
 }
 
+/// What an error is about. `--json` prints these names, and scripts rely on them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum FailureKind {
+    Usage,
+    Database,
+    Snapshot,
+    Output,
+    Restore,
+    Fingerprint,
+    Trust,
+    Chain,
+    Config,
+    Transport,
+    Scratch,
+    Limit,
+    Interrupted,
+    Unexpected,
+}
+
 macro_rules! with_exit_codes {
     ($($text:expr),+ $(,)?) => {
         concat!(
@@ -71,8 +92,7 @@ pub(crate) struct CliError {
     /// The action that failed, if the cause does not name it.
     pub(crate) context: Option<String>,
     pub(crate) cause: Cause,
-    /// The kind of error, as `--json` prints it: scripts rely on these words.
-    pub(crate) kind: &'static str,
+    pub(crate) kind: FailureKind,
     pub(crate) exit: Exit,
     /// Whether an input was read and is not a sound snapshot. For `verify`, that is an answer and
     /// no failure.
@@ -86,7 +106,7 @@ pub(crate) struct CliError {
 }
 
 impl CliError {
-    pub(crate) fn new(kind: &'static str, cause: impl Into<Cause>) -> Self {
+    pub(crate) fn new(kind: FailureKind, cause: impl Into<Cause>) -> Self {
         Self {
             context: None,
             cause: cause.into(),
@@ -101,23 +121,23 @@ impl CliError {
 
     /// The command line parses, but its options contradict each other or the inputs.
     pub(crate) fn usage(message: impl Into<Cause>) -> Self {
-        Self::new("usage", message).exiting(Exit::Usage)
+        Self::new(FailureKind::Usage, message).exiting(Exit::Usage)
     }
 
     /// An input was read, and is not the sound snapshot or list that it should be.
     pub(crate) fn unsound(cause: impl Into<Cause>) -> Self {
         Self {
             is_unsound: true,
-            ..Self::new("snapshot", cause)
+            ..Self::new(FailureKind::Snapshot, cause)
         }
     }
 
     /// A sound snapshot, or a list of invalid blobs, is not what was expected.
     pub(crate) fn unexpected(message: impl Into<Cause>) -> Self {
-        Self::rejection("unexpected", message).exiting(Exit::CheckFailed)
+        Self::rejection(FailureKind::Unexpected, message).exiting(Exit::CheckFailed)
     }
 
-    pub(crate) fn rejection(kind: &'static str, message: impl Into<Cause>) -> Self {
+    pub(crate) fn rejection(kind: FailureKind, message: impl Into<Cause>) -> Self {
         Self {
             is_rejection: true,
             ..Self::new(kind, message)
@@ -126,7 +146,7 @@ impl CliError {
 
     /// The command line, or an input, takes a feature that this build was made without: it does not
     /// `do_this`.
-    pub(crate) fn not_built(kind: &'static str, do_this: impl Display) -> Self {
+    pub(crate) fn not_built(kind: FailureKind, do_this: impl Display) -> Self {
         let message = format!(
             "this build of blob-snapshot does not {do_this}; install the complete build with \
              `cargo install --path crates/snapshot-cli`"
@@ -135,12 +155,12 @@ impl CliError {
     }
 
     pub(crate) fn stdout(cause: io::Error) -> Self {
-        Self::new("output", cause).context("cannot write to standard output")
+        Self::new(FailureKind::Output, cause).context("cannot write to standard output")
     }
 
     pub(crate) fn scratch(action: &str, path: &Path, cause: io::Error) -> Self {
         let advice = advice_on_access(path, cause.kind());
-        Self::new("scratch", cause)
+        Self::new(FailureKind::Scratch, cause)
             .context(format_args!("cannot {action} {}", path.display()))
             .advise(advice)
     }
@@ -148,7 +168,7 @@ impl CliError {
     pub(crate) fn not_a_file(name: impl Display) -> Self {
         let why = "can be read only once, and this command reads its inputs twice: save it to a \
             file first";
-        Self::new("snapshot", format!("{name} {why}"))
+        Self::new(FailureKind::Snapshot, format!("{name} {why}"))
     }
 
     /// The output for `path` failed verification when it was read back, before it got its name.
@@ -167,7 +187,7 @@ impl CliError {
         };
 
         let path = path.display();
-        Self::new("output", cause)
+        Self::new(FailureKind::Output, cause)
             .context(format_args!("{path} {what}, so it was discarded"))
             .advise(advice)
     }
@@ -237,7 +257,7 @@ impl From<ChunkFileError> for CliError {
             }
             error => {
                 let exit = Exit::of_error(error.is_verdict());
-                Self::new("snapshot", error).exiting(exit)
+                Self::new(FailureKind::Snapshot, error).exiting(exit)
             }
         }
     }
@@ -250,7 +270,7 @@ impl From<VerifyError> for CliError {
         let wrong = WrongKind::of_snapshot(&error);
         Self {
             is_unsound,
-            ..Self::new("snapshot", error)
+            ..Self::new(FailureKind::Snapshot, error)
                 .advise(advice)
                 .or_wrong_kind(wrong)
         }
@@ -261,7 +281,7 @@ impl From<OutputError> for CliError {
     fn from(error: OutputError) -> Self {
         match error {
             OutputError::Publish(error) => error.into(),
-            error => Self::new("output", error),
+            error => Self::new(FailureKind::Output, error),
         }
     }
 }
@@ -269,7 +289,7 @@ impl From<OutputError> for CliError {
 impl From<PublishError> for CliError {
     fn from(error: PublishError) -> Self {
         let advice = advice_on_publishing(&error);
-        Self::new("output", error).advise(advice)
+        Self::new(FailureKind::Output, error).advise(advice)
     }
 }
 

@@ -14,7 +14,7 @@ use snapshot_transport::{
 };
 use snapshot_trust::{JudgeError, ShardCount};
 
-use super::{CliError, Exit};
+use super::{CliError, Exit, FailureKind};
 use crate::hint::{
     Advice, advice_on_access, advice_on_committee, advice_on_publishing, advice_on_shards,
 };
@@ -45,7 +45,7 @@ impl CliError {
     pub(crate) fn store(location: &Location, error: StoreError) -> Self {
         let advice = advice_on_store(location, &error);
         let exit = Exit::of_error(error.is_verdict());
-        Self::new("transport", error)
+        Self::new(FailureKind::Transport, error)
             .context(location)
             .exiting(exit)
             .advise(advice)
@@ -58,14 +58,16 @@ impl CliError {
             FetchError::Publish(error) => advice_on_publishing(error),
             error => advice_on_fetching(error, from, proof).into(),
         };
-        Self::new("transport", error).exiting(exit).advise(advice)
+        Self::new(FailureKind::Transport, error)
+            .exiting(exit)
+            .advise(advice)
     }
 }
 
 impl From<PublisherError> for CliError {
     fn from(error: PublisherError) -> Self {
         let exit = Exit::of_error(error.is_verdict());
-        Self::new("transport", error).exiting(exit)
+        Self::new(FailureKind::Transport, error).exiting(exit)
     }
 }
 

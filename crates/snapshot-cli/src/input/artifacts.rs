@@ -16,7 +16,7 @@ use snapshot_format::{Epoch, FormatVersion};
 
 pub(crate) use self::digests::Digests;
 use crate::args::{OpenArgs, SNAPSHOTS, WalMode};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{HeaderArgs, Input, InputPath, ReadArgs, recorded_version};
 use crate::output::Output;
 
@@ -79,7 +79,7 @@ pub(crate) fn restored_snapshot(db: &Path) -> PathBuf {
 /// A text that changes whenever the file at `path` is modified or replaced.
 pub(crate) fn stamp_of(path: &Path) -> Result<String> {
     let metadata = fs::metadata(path)
-        .map_err(|error| CliError::new("snapshot", error).context(path.display()))?;
+        .map_err(|error| CliError::new(FailureKind::Snapshot, error).context(path.display()))?;
     let times = [
         metadata.mtime(),
         metadata.mtime_nsec(),

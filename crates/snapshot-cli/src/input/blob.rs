@@ -24,7 +24,7 @@ use snapshot_trust::{BlobMetadata, BlobTooLarge, EncodeError, ShardCount};
 
 use super::opened::cannot_open;
 use super::temporary::{Tee, temporary_file};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{Input, InputPath, Summary};
 use crate::output::{CountingWriter, Meter, Output};
 
@@ -154,7 +154,7 @@ impl Blob {
                 max,
                 shards,
             };
-            return Err(CliError::new("snapshot", error).context(source.name()));
+            return Err(CliError::new(FailureKind::Snapshot, error).context(source.name()));
         }
         Ok(Self {
             is_decompressed: copied.is_decompressed,
@@ -225,7 +225,7 @@ impl Blob {
                     EncodeError::Spill(_) => "set TMPDIR to a directory with room for the file",
                     _ => "",
                 };
-                let error = CliError::new("snapshot", error);
+                let error = CliError::new(FailureKind::Snapshot, error);
                 Err(error.context(self.source.name()).advise(advice))
             }
         }

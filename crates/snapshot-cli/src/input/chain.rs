@@ -17,7 +17,7 @@ use snapshot_trust::Network;
 use snapshot_trust::chain::SnapshotState;
 
 use super::node_config::{NodeConfig, NodeNames};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::hint::{Advice, quoted_path};
 use crate::output::{Output, quoted};
 
@@ -270,7 +270,7 @@ impl Endpoints<'_> {
     /// The error of an invalid list, with the place where the operator can correct it.
     fn invalid(&self, error: ChainError) -> CliError {
         match self.config_path {
-            Some(path) => CliError::new("config", error).context(path.display()),
+            Some(path) => CliError::new(FailureKind::Config, error).context(path.display()),
             None => CliError::usage(error).context("--sui-rpc"),
         }
     }
@@ -294,7 +294,7 @@ fn nothing_certified(network: Network, cause: &str) -> CliError {
         "pass a blob ID from operators you trust with --expect-blob-id; for a certificate, pass \
          --committee",
     );
-    CliError::new("chain", message).advise(advice)
+    CliError::new(FailureKind::Chain, message).advise(advice)
 }
 
 /// Whether `url` has no user, path or query, any of which may be a token.
@@ -343,7 +343,7 @@ pub(crate) fn read_chain(chain: &Chain, out: &mut Output) -> Result<ChainState> 
             .into_iter()
             .map(advice_on_fault)
             .fold(Advice::default(), Advice::and);
-        CliError::new("chain", error).advise(advice)
+        CliError::new(FailureKind::Chain, error).advise(advice)
     })
 }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use snapshot_trust::{Network, plain_text};
 
 use self::yaml::{Document, YamlError};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::{FileKind, read_limited};
 use crate::hint::{Advice, PasswdField, passwd_field};
 
@@ -155,7 +155,7 @@ fn parse_yaml(bytes: &[u8]) -> Result<Document, YamlError> {
 
 fn unusable(path: &Path, cause: &str) -> CliError {
     let context = format!("cannot use the node's configuration {}", path.display());
-    CliError::new("config", cause).context(context)
+    CliError::new(FailureKind::Config, cause).context(context)
 }
 
 /// Whether `c` is a control character that YAML forbids. It allows tabs and line breaks.

@@ -77,7 +77,8 @@ impl Input {
             #[cfg(not(feature = "database"))]
             InputPath::Database(path) => {
                 let path = crate::output::Escaped(path.display());
-                let error = CliError::not_built("database", "support databases");
+                let error =
+                    CliError::not_built(crate::error::FailureKind::Database, "support databases");
                 Err(error.context(format_args!("cannot read {path}")))
             }
             #[cfg(feature = "database")]

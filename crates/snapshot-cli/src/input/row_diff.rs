@@ -17,7 +17,7 @@ use snapshot_tools::rows::{Interrupted, RowReceiver, RowSender, passes, side_by_
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::statistics::Statistics;
 
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{Input, InputPath, Summary, known_version};
 use crate::interrupt::cancellable_progress;
 use crate::output::one_line;
@@ -108,7 +108,7 @@ pub(crate) fn diff_rows(
         |rows_a, rows_b| comparison.run(rows_a, rows_b, &mut on_event),
     )
     .map_err(|error| {
-        CliError::new("limit", error).context(
+        CliError::new(FailureKind::Limit, error).context(
             "cannot spawn 2 threads: raise the limit on processes (`ulimit -u`, TasksMax of a \
              service, or pids.max of a container)",
         )
@@ -216,7 +216,10 @@ fn last_registration(input: &mut Input, progress: &Progress) -> Result<Option<Ep
 
 /// The error of inputs that are sound, and cannot be compared for another reason.
 pub(crate) fn not_comparable(why: impl Display) -> CliError {
-    CliError::new("snapshot", format!("cannot compare row by row: {why}"))
+    CliError::new(
+        FailureKind::Snapshot,
+        format!("cannot compare row by row: {why}"),
+    )
 }
 
 /// Reads an input as often as it takes to send its tables in the order of the framing `order`.

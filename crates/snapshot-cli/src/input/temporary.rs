@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use snapshot_file::filesystem::in_temporary_dir;
 
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::output::OUTPUT_DISK;
 
 /// Creates an anonymous temporary file, which the system removes when the process ends. Also
@@ -14,7 +14,7 @@ use crate::output::OUTPUT_DISK;
 pub(crate) fn temporary_file() -> Result<(File, PathBuf)> {
     let made = in_temporary_dir(OUTPUT_DISK.get().cloned(), |dir| tempfile::tempfile_in(dir));
     let context = "cannot create a temporary file: set TMPDIR to a writable directory";
-    made.map_err(|error| CliError::new("scratch", error).context(context))
+    made.map_err(|error| CliError::new(FailureKind::Scratch, error).context(context))
 }
 
 /// A reader that writes everything it reads to a temporary copy.

@@ -7,7 +7,7 @@ use snapshot_transport::{
     BucketStore, DirectoryStore, Location, Store, StoreError, ignored_settings,
 };
 
-use crate::error::{Cause, CliError, Result};
+use crate::error::{Cause, CliError, FailureKind, Result};
 use crate::output::{Escaped, Output, quoted};
 
 /// Parses a location. A value that is not UTF-8 can only be a directory.
@@ -89,7 +89,7 @@ fn read_only(location: &Location) -> CliError {
         Location::Walrus(_) => "",
         _ => "a Walrus publisher's URL starts with walrus+https://",
     };
-    CliError::new("transport", message).advise(advice)
+    CliError::new(FailureKind::Transport, message).advise(advice)
 }
 
 pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {

@@ -22,7 +22,7 @@ use snapshot_file::publish::{Destination as Kind, PublishWarning, Replace};
 use snapshot_file::{Progress, Unit, read_back};
 
 use super::checks::{Content, check_output};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt;
 use crate::output::{Escaped, Output, WrittenReport, one_line};
 use crate::source::{InputPath, Summary};
@@ -282,7 +282,7 @@ pub(crate) fn open_stdout() -> Result<File> {
     let is_readable = fcntl_getfl(&stdout).is_ok_and(|flags| flags.contains(OFlags::RDWR));
     if is_readable && is_same_file(Path::new("/dev/stdout"), Path::new("/dev/null")) {
         return Err(CliError::new(
-            "output",
+            FailureKind::Output,
             "standard output is closed: redirect it, or name a file with --output; /dev/null \
              discards the output",
         ));

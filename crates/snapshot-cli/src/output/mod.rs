@@ -50,7 +50,7 @@ pub(crate) use self::report::{
 pub(crate) use self::reporter::{Notice, Reporter};
 use self::secrets::without_secrets;
 use crate::args::GlobalArgs;
-use crate::error::{CliError, Exit, Result};
+use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::hint::CommandOptions;
 pub(crate) use crate::hint::quoted;
 use crate::interrupt::signal_behind;
@@ -288,14 +288,17 @@ impl Output {
         } else {
             "interrupted: unfinished output was removed, and existing files are unchanged"
         };
-        self.failure(&CliError::new("interrupted", message), 128 + signal);
+        self.failure(
+            &CliError::new(FailureKind::Interrupted, message),
+            128 + signal,
+        );
     }
 
     /// Reports that `signal` ends a command that is blocked.
     pub(crate) fn timed_out(&self, signal: i32) {
         let message =
             "interrupted in a step that cannot be cancelled, so temporary files may remain";
-        let error = CliError::new("interrupted", message)
+        let error = CliError::new(FailureKind::Interrupted, message)
             .advise("it is safe to run the same command again");
         self.failure(&error, 128 + signal);
     }
@@ -353,7 +356,7 @@ impl Output {
             self.is_silenced = true;
             return Ok(());
         }
-        let mut error = CliError::new("output", error);
+        let mut error = CliError::new(FailureKind::Output, error);
         error.completed = self.completed.clone();
         Err(error.context(format_args!("cannot write to standard {stream}")))
     }

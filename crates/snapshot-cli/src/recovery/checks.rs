@@ -11,7 +11,7 @@ use snapshot_store::restore::{RestoreReport, RestoreWarning};
 use super::warning::Warning;
 use super::wording::{EXPIRED, contradictions, other_blobs};
 use super::{Request, RestoreInput};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::Proof;
 
 /// The number of epochs for which the network keeps its events.
@@ -91,7 +91,7 @@ pub(super) fn rejections(
     if !request.allow_other_blobs {
         for problem in signs_of_other_network(request, report) {
             let message = format!("nothing was installed: {problem}");
-            rejections.push(CliError::rejection("restore", message).advise(
+            rejections.push(CliError::rejection(FailureKind::Restore, message).advise(
                 "check that the snapshot and the database belong to the same network; if they do, \
                  pass --allow-other-blobs",
             ));

@@ -12,7 +12,7 @@ use snapshot_store::restore::{self, Destination, RestoreError, RestoreOptions};
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{FilesCondition, check_files};
 use crate::output::one_line;
 
@@ -54,7 +54,7 @@ pub(crate) fn is_present(
                 "{} has a database, but a node cannot resume from it",
                 db.display()
             );
-            Err(CliError::new("database", cause)
+            Err(CliError::new(FailureKind::Database, cause)
                 .context(context)
                 .advise(advice_on_unusable(db, again, reporter)))
         }
@@ -73,7 +73,7 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
         }
     };
     if files.condition == FilesCondition::Restoring {
-        return Err(CliError::new("restore", files.text).context(db.display()));
+        return Err(CliError::new(FailureKind::Restore, files.text).context(db.display()));
     }
 
     let Some(database) = files.complete else {

@@ -4,7 +4,7 @@ use snapshot_format::Epoch;
 use snapshot_transport::{Catalog, ChainState, FetchOptions};
 
 use crate::command_line;
-use crate::error::{CliError, Exit};
+use crate::error::{CliError, Exit, FailureKind};
 use crate::input::location_options;
 use crate::output::{Escaped, counted, joined};
 use crate::peers::{Absence, Peers};
@@ -36,7 +36,7 @@ pub(super) fn error(peers: &Peers, options: &FetchOptions, chain: Option<&ChainS
         };
         message += &format!("\n  - {}: {has}", Escaped(&answer.location));
     }
-    let error = CliError::new("transport", message);
+    let error = CliError::new(FailureKind::Transport, message);
 
     // If no peer has answered, nothing was checked.
     if peers.answers().all(|answer| answer.catalog.is_err()) {

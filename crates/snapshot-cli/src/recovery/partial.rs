@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::hint::advice_on_access;
 
 /// The path of the partial download of `output`.
@@ -21,11 +21,12 @@ pub(super) fn partial(output: &Path) -> PathBuf {
 pub(crate) fn require_resumable(output: &Path) -> Result<()> {
     let part = partial(output);
     match access(&part, Access::READ_OK | Access::WRITE_OK) {
-        Err(errno @ (Errno::ACCESS | Errno::ROFS)) => {
-            Err(CliError::new("transport", io::Error::from(errno))
-                .context(format_args!("cannot resume {}", part.display()))
-                .advise(advice_on_access(&part, errno.kind())))
-        }
+        Err(errno @ (Errno::ACCESS | Errno::ROFS)) => Err(CliError::new(
+            FailureKind::Transport,
+            io::Error::from(errno),
+        )
+        .context(format_args!("cannot resume {}", part.display()))
+        .advise(advice_on_access(&part, errno.kind()))),
         // Usually the file does not exist. The download reports any other error.
         _ => Ok(()),
     }

@@ -11,7 +11,7 @@ use snapshot_format::{Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_transport::{FetchOptions, FetchedInvalidBlobs};
 
 use super::Reporter;
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::output::{Escaped, joined};
 use crate::peers::{Count, Dispute, MarkCount, OwnMarks, Peers, ask, describe_disputes};
 
@@ -114,7 +114,7 @@ fn download(
             "cannot download the list of invalid blobs for epoch {epoch} from {holders}: {cause}"
         );
         if digests.winner() == Some(&digest) {
-            return Err(CliError::new("transport", problem));
+            return Err(CliError::new(FailureKind::Transport, problem));
         }
         reporter.warn(problem);
     }

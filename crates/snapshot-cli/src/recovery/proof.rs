@@ -8,7 +8,7 @@ use snapshot_trust::ShardCount;
 
 use super::Reporter;
 use super::no_winner::{self, is_requested};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::output::Escaped;
 use crate::peers::Peers;
 
@@ -94,7 +94,7 @@ pub(super) fn choose(
         if trusts_peers {
             return Err(no_winner::error(peers, options, chain));
         }
-        return Err(CliError::new("chain", FetchError::NotCertified));
+        return Err(CliError::new(FailureKind::Chain, FetchError::NotCertified));
     };
     options.proof = Proof::BlobId {
         blob_id: newest.blob_id,

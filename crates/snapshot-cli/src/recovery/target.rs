@@ -9,7 +9,7 @@ use snapshot_store::restore::{Action, Finding, Preflight, RestoreError};
 
 use super::warning::Warning;
 use crate::args::SNAPSHOTS;
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::hint::{advice_on_mounting, chown, quoted_path};
 use crate::mount;
 use crate::output::Escaped;
@@ -30,7 +30,7 @@ pub(super) fn require_mounted(db: &Path) -> Result<()> {
         "{} is listed in /etc/fstab, but is not mounted",
         point.display()
     );
-    Err(CliError::new("restore", cause)
+    Err(CliError::new(FailureKind::Restore, cause)
         .context(message)
         .advise(advice_on_mounting(&point)))
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use snapshot_file::{filesystem, space};
 use tempfile::TempDir;
 
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 
 /// A temporary directory, deleted when this is dropped. The next run deletes what a killed run left
 /// behind.
@@ -37,7 +37,8 @@ impl Scratch {
             "the benchmark needs a writable directory with {needed} bytes free, and found none: \
              {tried}"
         );
-        Err(CliError::new("scratch", message).advise("choose another directory with --scratch-dir"))
+        Err(CliError::new(FailureKind::Scratch, message)
+            .advise("choose another directory with --scratch-dir"))
     }
 
     fn in_dir(parent: &Path, needed: u64) -> io::Result<Self> {

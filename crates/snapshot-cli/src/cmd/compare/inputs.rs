@@ -11,7 +11,7 @@ use snapshot_format::{ContentDigest, FormatVersion};
 use snapshot_tools::fingerprint::{AnyFocus, InputKind, MAX_DOCUMENT, VersionedFingerprint};
 
 use crate::cmd::fingerprint::fingerprint_of;
-use crate::error::{Cause, CliError, Result};
+use crate::error::{Cause, CliError, FailureKind, Result};
 use crate::file_kind::FileKind;
 use crate::input::{Input, InputPath, ReadArgs, open_each, require_whole};
 use crate::output::{Escaped, Output, UnreadableInput};
@@ -143,7 +143,7 @@ impl OpenedInput {
         let name = input.source.name();
         let path = input.source.path().to_path_buf();
         let unusable = |cause: Cause| {
-            CliError::new("fingerprint", cause)
+            CliError::new(FailureKind::Fingerprint, cause)
                 .context(&name)
                 .expecting(&path, FileKind::Fingerprint)
         };

@@ -18,7 +18,7 @@ use super::node_store::{Reconciled, StoredCopy, reconcile};
 use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::report;
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{ChainArgs, InputPath, mismatch, read_chain, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
@@ -267,7 +267,7 @@ fn complete_list(db: &Path, header: &Header, out: &mut Output) -> Result<Invalid
         None | Some(Gap::CatchingUp) => Ok(marks.list),
         Some(gap) => {
             let message = format!("the node that uses {} {gap}", db.display());
-            Err(CliError::new("database", message).advise(
+            Err(CliError::new(FailureKind::Database, message).advise(
                 "repair it from peers that have the list (docs/recovery.md, \"Wrong tables\")",
             ))
         }
@@ -276,5 +276,5 @@ fn complete_list(db: &Path, header: &Header, out: &mut Output) -> Result<Invalid
 
 #[cfg(not(feature = "database"))]
 fn complete_list(_: &Path, _: &Header, _: &mut Output) -> Result<InvalidBlobs> {
-    Err(CliError::not_built("database", "read databases"))
+    Err(CliError::not_built(FailureKind::Database, "read databases"))
 }

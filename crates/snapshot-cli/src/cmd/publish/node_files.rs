@@ -13,7 +13,7 @@ use snapshot_format::Epoch;
 
 use super::plan::{Holdings, SnapshotFile, Writer};
 use crate::args::SNAPSHOTS;
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::artifacts::{restore_record, restored_snapshot};
 use crate::input::{NodeNames, host_id};
 use crate::peers::NodeId;
@@ -37,7 +37,7 @@ fn newest_written(db: &Path) -> Result<Option<SnapshotFile>> {
     let newest = newest_in(&dir).or_else(|_| newest_in(&dir));
     newest.map_err(|error| {
         let context = format!("cannot read the snapshots in {}", dir.display());
-        CliError::new("snapshot", error)
+        CliError::new(FailureKind::Snapshot, error)
             .context(context)
             .advise("check storage_path and that the disk is mounted, and run as the node's user")
     })

@@ -9,7 +9,7 @@ use snapshot_trust::{BlobMetadata, Certificate, ShardCount};
 
 use super::args::PublishArgs;
 use super::list::{CertifiedList, ListAdvice};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::hint::advice_on_mounting;
 use crate::input::{Blob, InputPath, Summary, note_delay, require_whole, with_store};
 use crate::mount;
@@ -216,7 +216,7 @@ pub(super) fn require_mounted(location: &Location) -> Result<()> {
             "{} is listed in /etc/fstab, but is not mounted",
             point.display()
         );
-        return Err(CliError::new("transport", cause)
+        return Err(CliError::new(FailureKind::Transport, cause)
             .context(format_args!("cannot publish to {location}"))
             .advise(advice_on_mounting(&point)));
     }

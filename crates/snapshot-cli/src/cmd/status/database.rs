@@ -53,11 +53,11 @@ mod without_rocksdb {
 
     use snapshot_format::{Epoch, InvalidBlobs};
 
-    use crate::error::{CliError, Result};
+    use crate::error::{CliError, FailureKind, Result};
     use crate::output::Output;
 
     pub(crate) fn read_list(_: &Path, _: Epoch, _: &Path, _: &mut Output) -> Result<InvalidBlobs> {
-        Err(CliError::not_built("database", "read databases"))
+        Err(CliError::not_built(FailureKind::Database, "read databases"))
     }
 
     pub(crate) const fn lacks_marks(_: &Path) -> bool {

@@ -20,7 +20,7 @@ use super::other::Other;
 use super::sources::Sources;
 use super::verdict::compare_with_network;
 use super::{marks, recall};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt::cancellable_progress;
 use crate::output::Output;
 use crate::peers::ask::in_parallel;
@@ -179,12 +179,12 @@ impl<'a> Check<'a> {
                      did not arrive within {} s",
                     HEADER_TIMEOUT.as_secs()
                 );
-                CliError::new("transport", cause).advise("the next run asks again")
+                CliError::new(FailureKind::Transport, cause).advise("the next run asks again")
             } else {
                 let cause = "blob IDs do not show whether the rows differ: the framings or format \
                              versions differ, or the node's snapshot was deleted or has no event \
                              cursor";
-                CliError::new("snapshot", cause)
+                CliError::new(FailureKind::Snapshot, cause)
                     .advise("run without --no-diff, or compare content digests with --reference")
             };
             let context = format!("cannot compare epoch {epoch} with {}", claim.source);

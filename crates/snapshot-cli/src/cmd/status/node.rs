@@ -30,7 +30,7 @@ use super::kept_marks::KeptMarks;
 use super::record::DigestRecord;
 use super::state_dir::StateDir;
 use crate::args::SNAPSHOTS;
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::FileKind;
 use crate::input::artifacts::{Digests, changed, list, restore_record, stamp_of};
 use crate::input::{InputPath, location_options};
@@ -257,7 +257,7 @@ fn unreadable(dir: &Path, args: &StatusArgs, facts: &Facts, error: io::Error) ->
          user"
             .to_owned()
     };
-    CliError::new("snapshot", error)
+    CliError::new(FailureKind::Snapshot, error)
         .context(format!("cannot read the snapshots in {}", dir.display()))
         .advise(advice)
         .expecting(dir, FileKind::Directory)
@@ -288,7 +288,7 @@ fn require_same_network(present: &BTreeMap<Epoch, PathBuf>, facts: &Facts) -> Re
         && !facts.is_possible(*oldest)
     {
         let message = format!("the chain has not reached epoch {oldest} of the node's snapshot");
-        return Err(CliError::new("chain", message)
+        return Err(CliError::new(FailureKind::Chain, message)
             .advise("check that the node and the chain options are for the same Walrus network"));
     }
     Ok(())

@@ -13,7 +13,7 @@ use super::facts::SnapshotId;
 use super::node::Node;
 use super::record::{Diff, DigestRecord};
 use crate::cmd::diff::{RowReport, differences};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{DiffEvent, Input, Others, artifacts, diff_rows};
 use crate::interrupt::{cancellable_progress, clean_up_on_signals};
 use crate::output::{Output, one_line};
@@ -115,7 +115,7 @@ impl Other {
         let options = self.options(timeout);
         out.meter()
             .stages(|progress| fetch(&options, path, Replace::Allow, progress, &|_| {}))
-            .map_err(|error| CliError::new("transport", error))?;
+            .map_err(|error| CliError::new(FailureKind::Transport, error))?;
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use snapshot_trust::plain_text;
 
 pub(super) use self::line::Value;
 use self::line::{Line, Problem, classify};
-use crate::error::CliError;
+use crate::error::{CliError, FailureKind};
 use crate::file_kind::{FileKind, WrongKind, read_limited};
 use crate::hint::advice_on_access;
 use crate::output::Escaped;
@@ -70,7 +70,7 @@ fn unreadable(path: &Path, setting: &str, error: &io::Error) -> CliError {
         kind => advice_on_access(path, kind),
     };
 
-    let failure = CliError::new("trust", message).advise(advice);
+    let failure = CliError::new(FailureKind::Trust, message).advise(advice);
     if path.is_file() {
         return failure.expecting(path, FileKind::Reference);
     }

@@ -13,7 +13,7 @@ use super::facts::{ChainFacts, Facts, Reference, Rows};
 use super::node::Node;
 use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
-use crate::error::{CliError, Exit};
+use crate::error::{CliError, Exit, FailureKind};
 use crate::output::{Escaped, Output, grouped_rows, one_line};
 
 #[derive(Serialize)]
@@ -155,7 +155,7 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
         )
     };
     let message = format!("{problem}: {}", Escaped(&verdict.reason));
-    Some(CliError::new("trust", message).advise(advice))
+    Some(CliError::new(FailureKind::Trust, message).advise(advice))
 }
 
 /// Prints the `errors`, which are only warnings if there is a verdict, and returns their texts.

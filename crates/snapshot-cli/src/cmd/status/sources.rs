@@ -8,7 +8,7 @@ use snapshot_trust::ShardCount;
 use super::args::StatusArgs;
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
 use super::reference::{self, Value};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{host_id, read_chain};
 use crate::output::{Escaped, Output};
 use crate::peers::{NodeId, ask};
@@ -68,7 +68,7 @@ impl Sources {
                 ));
             }
             if let Err(cause) = &answer.catalog {
-                let error = CliError::new("transport", cause.as_str());
+                let error = CliError::new(FailureKind::Transport, cause.as_str());
                 self.errors
                     .push(error.context(format!("cannot use the peer {peer}")));
             }
@@ -124,7 +124,8 @@ impl Sources {
                 "{} has epoch {}, which the chain has not reached",
                 entry.line, entry.epoch
             );
-            self.errors.push(CliError::new("transport", message));
+            self.errors
+                .push(CliError::new(FailureKind::Transport, message));
         }
     }
 }

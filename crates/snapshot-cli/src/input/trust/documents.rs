@@ -8,7 +8,7 @@ use snapshot_trust::{
     Certificate, CertificateError, Committee, InvalidBlobsCertificate, MAX_DOCUMENT, Network,
 };
 
-use crate::error::{Cause, CliError, Result};
+use crate::error::{Cause, CliError, FailureKind, Result};
 use crate::file_kind::{FileKind, read_limited};
 
 /// One of the two kinds of certificate files, which parses to a `C`.
@@ -64,5 +64,5 @@ pub(super) fn read_document(path: &Path, kind: FileKind) -> Result<Vec<u8>> {
 }
 
 pub(crate) fn unusable(path: &Path, cause: impl Into<Cause>) -> CliError {
-    CliError::new("trust", cause).context(format_args!("cannot use {}", path.display()))
+    CliError::new(FailureKind::Trust, cause).context(format_args!("cannot use {}", path.display()))
 }

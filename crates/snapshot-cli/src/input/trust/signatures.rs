@@ -11,7 +11,7 @@ use snapshot_trust::{
 
 use super::claim::list_mismatch;
 use super::documents::{CertificateKind, OF_LIST, OF_SNAPSHOT, read_committee};
-use crate::error::{CliError, Exit, Result};
+use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::hint::advice_on_committee;
 use crate::output::{Output, counted};
 
@@ -65,7 +65,9 @@ fn rejection(error: JudgeError, paths: &[PathBuf]) -> CliError {
     };
     let advice = advice_on_signatures(&error);
 
-    let error = CliError::new("trust", error).exiting(exit).advise(advice);
+    let error = CliError::new(FailureKind::Trust, error)
+        .exiting(exit)
+        .advise(advice);
     match faulty_index.and_then(|index| paths.get(index)) {
         Some(path) => error.context(path.display()),
         None => error.context("verification failed"),

@@ -9,7 +9,7 @@ use snapshot_format::{Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_transport::{FetchOptions, fetch_invalid_blobs};
 
 use super::Mirrors;
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt;
 use crate::output::{Escaped, Reporter, joined};
 use crate::recovery::peer_lists::{self, PeerLists};
@@ -96,7 +96,7 @@ impl Mirrors {
 
         if fetched.is_none() && expected.is_some() {
             return Err(CliError::new(
-                "transport",
+                FailureKind::Transport,
                 format!("no mirror has the expected list of invalid blobs for epoch {epoch}"),
             ));
         }
