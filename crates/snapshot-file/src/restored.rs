@@ -98,6 +98,12 @@ impl RestoreRecord {
         read_record(&unmoved.unwrap_or_else(|| db.join(Self::FILE)))
     }
 
+    /// Reads a copy of a record; `None` if the `file` does not exist.
+    #[doc(hidden)]
+    pub fn read_copy(file: &Path) -> io::Result<Option<Self>> {
+        read_record(file)
+    }
+
     /// The path of a valid record that is still in the working directory.
     #[doc(hidden)]
     pub fn unmoved(db: &Path) -> io::Result<Option<PathBuf>> {

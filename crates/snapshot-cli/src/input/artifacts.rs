@@ -68,7 +68,11 @@ fn finished_artifact(path: &Path) -> Option<ArtifactName> {
 /// The record of the last restore of the database `db`.
 pub(crate) fn restore_record(db: &Path) -> Result<Option<RestoreRecord>> {
     let path = db.join(RestoreRecord::FILE);
-    RestoreRecord::read(db).map_err(|error| CliError::scratch("read", &path, error))
+    #[cfg(feature = "database")]
+    let record = snapshot_store::restore::last_restore(db);
+    #[cfg(not(feature = "database"))]
+    let record = RestoreRecord::read(db);
+    record.map_err(|error| CliError::scratch("read", &path, error))
 }
 
 /// Where a restore of `db` keeps its snapshot. A node would vote for a file with the usual name.

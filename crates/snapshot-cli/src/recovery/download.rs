@@ -21,12 +21,11 @@ use std::path::{self, Path, PathBuf};
 
 use snapshot_file::publish::Replace;
 use snapshot_file::{
-    Hashing, Progress, RestoreRecord, SnapshotReader, SnapshotSummary, decode_file_versioned,
-    filesystem,
+    Hashing, Progress, SnapshotReader, SnapshotSummary, decode_file_versioned, filesystem,
 };
 use snapshot_format::Digest;
 use snapshot_format::limits::MAGIC;
-use snapshot_store::restore::{Plan, RestoreError, Source, Tables, needed_space};
+use snapshot_store::restore::{Plan, RestoreError, Source, Tables, last_restore, needed_space};
 use snapshot_transport::{Event, Found, fetch_undecoded};
 
 use super::builder::Builder;
@@ -53,7 +52,7 @@ impl Download {
     /// The download for the database `db`, on the same disk.
     pub(super) fn of(db: &Path) -> Self {
         let target = db.canonicalize().unwrap_or_else(|_| db.to_path_buf());
-        let path = choose_path(db, &target);
+        let path = begun_by_earlier_release(db).unwrap_or_else(|| new_path(&target));
         Self {
             part: partial(&path),
             path,
@@ -163,7 +162,7 @@ impl Leftover {
             return Self::Resumable;
         };
 
-        match RestoreRecord::read(db) {
+        match last_restore(db) {
             Ok(Some(record)) if record.digest == Some(download.digest) => Self::RestoredFile,
             Ok(Some(record)) if Some(record.content) == download.content => Self::Redundant,
             // The earliest releases wrote no record.
@@ -173,14 +172,15 @@ impl Leftover {
     }
 }
 
-/// The path of the download for the database `db`, which is `target` without symlinks.
-fn choose_path(db: &Path, target: &Path) -> PathBuf {
-    // A download that an earlier release started next to a symlink or mount point continues there.
-    let former = next_to(&path::absolute(db).unwrap_or_default(), ".snapshot");
-    if partial(&former).exists() && is_available(&former) {
-        return former;
-    }
+/// The path of a download that an earlier release began next to `db`, even if that is a symlink or
+/// a mount point.
+fn begun_by_earlier_release(db: &Path) -> Option<PathBuf> {
+    let path = next_to(&path::absolute(db).ok()?, ".snapshot");
+    (partial(&path).exists() && is_available(&path)).then_some(path)
+}
 
+/// A path on the disk of the database `target`, which has no symlinks.
+fn new_path(target: &Path) -> PathBuf {
     let parent_is_usable = !filesystem::is_mount_point(target).unwrap_or(false)
         && filesystem::require_writable_dir(filesystem::parent(target)).is_ok();
     if !parent_is_usable && target.exists() {

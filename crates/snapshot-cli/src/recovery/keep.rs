@@ -10,6 +10,7 @@ use std::path::Path;
 use snapshot_file::filesystem::{self, Owner};
 use snapshot_file::publish::{AtomicFile, Replace};
 use snapshot_file::{RestoreRecord, SnapshotSummary};
+use snapshot_store::restore::last_restore;
 
 use super::Reporter;
 use crate::error::Cause;
@@ -52,17 +53,15 @@ pub(super) fn is_missing(db: &Path, snapshot: &SnapshotSummary) -> bool {
     record_of(db, snapshot).is_some() && !restored_snapshot(db).exists()
 }
 
-/// Whether `db` was restored from the same rows in another file, which is kept. That file may be
-/// published already, and its replacement would conflict with it.
+/// Whether `db` was restored from the same rows in another file. Only that file is published.
 pub(super) fn has_other_file(db: &Path, snapshot: &SnapshotSummary) -> bool {
     let recorded_digest = record_of(db, snapshot).and_then(|record| record.digest);
-    let is_other_file = recorded_digest.is_some_and(|digest| digest != snapshot.digest);
-    is_other_file && restored_snapshot(db).exists()
+    recorded_digest.is_some_and(|digest| digest != snapshot.digest)
 }
 
 /// The record of the restore of `db`, if that installed the rows of `snapshot`.
 fn record_of(db: &Path, snapshot: &SnapshotSummary) -> Option<RestoreRecord> {
-    let record = RestoreRecord::read(db).ok()??;
+    let record = last_restore(db).ok()??;
     (snapshot.content == Some(record.content)).then_some(record)
 }
 

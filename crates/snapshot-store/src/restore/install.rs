@@ -13,6 +13,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::hash::Hash;
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -21,13 +22,13 @@ use rocksdb::{ColumnFamilyDescriptor, IngestExternalFileOptions, Options};
 use rocksdb_logs::{Family, Manifest};
 
 use super::error::{RestoreError, cannot};
-use super::logs;
 use super::options::RestoreOptions;
 use super::report::{Action, RestoreWarning};
 use super::sst::SstFile;
 use super::staging::Staging;
 use super::state::{self, BYTEWISE};
 use super::target::Target;
+use super::{logs, record};
 use crate::database::{Damage, Database, Logs, OpenError, WalRecovery, explain};
 use crate::files::if_exists;
 use crate::options::scan_options;
@@ -47,11 +48,13 @@ pub(super) struct WorkingCopy<'a> {
 
 impl<'a> WorkingCopy<'a> {
     /// Creates the working copy of `target` in `staging`, and ingests `files` as its tables.
+    /// `content` tells them from the tables of other restores.
     pub(super) fn ingest(
         target: &'a Target,
         action: Action,
         staging: &Staging,
         files: &[SstFile],
+        content: impl Hash,
         progress: &Progress,
     ) -> Result<Self, RestoreError> {
         let options = &target.options;
@@ -66,7 +69,15 @@ impl<'a> WorkingCopy<'a> {
         };
         let copied = copy_manifest(before.as_ref(), &copy, staging.first);
         copied.map_err(cannot("write into", &copy))?;
-        replace_families(target, before.as_ref(), &copy, files, options, progress)?;
+        replace_families(
+            target,
+            before.as_ref(),
+            &copy,
+            files,
+            content,
+            options,
+            progress,
+        )?;
 
         let after = rocksdb_logs::read_manifest(&copy).map_err(OpenError::from)?;
         if let Some(before) = &before {
@@ -158,6 +169,7 @@ fn replace_families(
     before: Option<&Manifest>,
     copy: &Path,
     files: &[SstFile],
+    content: impl Hash,
     restore: &RestoreOptions,
     progress: &Progress,
 ) -> Result<(), RestoreError> {
@@ -175,7 +187,8 @@ fn replace_families(
         }
     }
 
-    let new_families = families_to_create(before);
+    let mut new_families = families_to_create(before);
+    record::shuffle(&mut new_families, content);
     // These options only ingest files. A block cache would keep the first and the last block of
     // each.
     for name in &new_families {

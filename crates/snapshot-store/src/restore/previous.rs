@@ -17,7 +17,7 @@ use rocksdb_logs::{Keep, Manifest};
 use snapshot_file::{RestoreRecord, with_causes};
 use snapshot_format::{BlobId, Epoch, InvalidBlob};
 
-use super::missing_marks::lacks_marks;
+use super::record::{lacks_marks, last_restore};
 use super::report::RestoreWarning;
 use super::state::{self, StateRow, is_shard_status, node_wide_families};
 use crate::database::node_state::{next_index, open_as_node, started_epoch};
@@ -93,7 +93,7 @@ impl Previous {
             db,
             shards: names.filter(|name| is_shard_status(name)).collect(),
             is_incomplete,
-            restored: RestoreRecord::read(path).unwrap_or_default(),
+            restored: last_restore(path).unwrap_or_default(),
             lacks_marks: lacks_marks(path),
         })
     }

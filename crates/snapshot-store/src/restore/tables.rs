@@ -3,19 +3,18 @@
 //!
 //! To install, the tables are ingested into a working copy of the database and read back, and the
 //! database is switched to that copy. Three small steps go with the switch: writing the record of
-//! the restore, renaming the node's stale snapshots, and noting whether marks of invalid blobs are
-//! missing. A restore that finds its tables in place has no switch, and does only those steps.
+//! the restore, renaming the node's stale snapshots, and copying that record for the node's
+//! backups. A restore that finds its tables in place has no switch, and does only those steps.
 
 use std::path::Path;
 
 use snapshot_file::{Progress, SnapshotSummary};
-use snapshot_format::Versioned;
+use snapshot_format::{InvalidBlobs, Versioned};
 
 use super::aggregate::{BlobCounts, Rebuilt};
 use super::build::{self, MarkSource, Scope, Written};
 use super::error::RestoreError;
 use super::install::WorkingCopy;
-use super::missing_marks::lacks_marks as database_lacks_marks;
 use super::report::{self, CHECKING, INSTALLING, RestoreReport};
 use super::staging::Staging;
 use super::verified::{Run, Verified};
@@ -163,7 +162,10 @@ impl Built {
             }
             Work::Staged(staging, rebuilt) => {
                 progress.enter(INSTALLING, 0);
-                let copy = WorkingCopy::ingest(target, action, &staging, &rebuilt.files, progress)?;
+                let list = verified.run.list.as_ref().map(InvalidBlobs::digest);
+                let content = (verified.snapshot.digest, list);
+                let files = &rebuilt.files;
+                let copy = WorkingCopy::ingest(target, action, &staging, files, content, progress)?;
 
                 if self.scope == Scope::AllTables {
                     // The working copy is closed again at the end of this block, before the switch.
@@ -175,7 +177,7 @@ impl Built {
 
                 let has_owner = copy.switch(staging, verified.record(), warnings, progress)?;
                 if self.scope == Scope::AllTables {
-                    verified.note_missing_marks()?;
+                    verified.preserve_record()?;
                 }
                 RestoreReport {
                     families: report::families(&rebuilt.files),
@@ -261,15 +263,9 @@ fn finish_without_switch(verified: &Verified) -> Result<(), RestoreError> {
     if target.may_change(preflight.action) {
         renames::record(&target.path, &preflight.warnings, verified.record())?;
         renames::rename(&target.path, &preflight.warnings)?;
-        return verified.note_missing_marks();
     }
 
-    // The caller did not ask to change an existing database. But this may be the rerun of the
-    // restore that created it, and that was killed before it wrote the file `MARKS_MISSING-*`. That
-    // file only repeats what the restore record says, so writing it changes no fact.
-    let snapshot_lacks_marks = verified.run.lacks_marks;
-    if snapshot_lacks_marks && database_lacks_marks(&target.path) {
-        verified.note_missing_marks()?;
-    }
-    Ok(())
+    // Even if the caller did not ask to change the database, this may be the rerun of a restore
+    // that was killed before this step. The copy only repeats the record, so it changes no fact.
+    verified.preserve_record()
 }

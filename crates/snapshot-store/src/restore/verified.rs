@@ -10,7 +10,7 @@ use super::preflight::Preflight;
 use super::report::{Action, RestoreReport, RestoreWarning};
 use super::source::Counts;
 use super::target::Target;
-use super::{missing_marks, renames, staging, stale};
+use super::{record, renames, staging, stale};
 
 /// The state that all stages share.
 #[derive(Debug)]
@@ -135,16 +135,16 @@ impl Verified {
         Some(record)
     }
 
-    /// Notes whether the installed tables lack marks, in a place that survives the node's backup.
-    pub(super) fn note_missing_marks(&self) -> Result<(), RestoreError> {
+    /// Copies the record to a place that survives the node's own backup and restore.
+    pub(super) fn preserve_record(&self) -> Result<(), RestoreError> {
         let preflight = &self.run.preflight;
         // Without an event cursor, no node runs on the tables.
-        let lacks_marks = self.run.lacks_marks && preflight.resume.is_some();
-        missing_marks::note(&preflight.target, lacks_marks).map_err(|source| {
-            RestoreError::Unfinished {
-                path: preflight.target.clone(),
-                source: Box::new(source),
-            }
+        if preflight.resume.is_none() {
+            return Ok(());
+        }
+        record::preserve(&preflight.target).map_err(|source| RestoreError::Unfinished {
+            path: preflight.target.clone(),
+            source: Box::new(source),
         })
     }
 

@@ -14,7 +14,7 @@ use snapshot_trust::ShardCount;
 use super::args::PublishArgs;
 use super::list::CertifiedList;
 use super::node_files;
-use super::node_store::{Reconciled, StoredCopy, reconcile};
+use super::node_store::{Reconciled, StoredCopy, reconcile, withdraw_list};
 use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::report;
@@ -110,7 +110,7 @@ impl<'a> Node<'a> {
             return Ok(Published::default());
         }
 
-        let publication = self.read(holdings, file, holdings.key(&catalog), out)?;
+        let mut publication = self.read(holdings, file, holdings.key(&catalog), out)?;
         if copy == StoredCopy::Corrupt {
             out.warn(format_args!(
                 "{}: the snapshot of epoch {} is corrupt, and is sent again; check the disk",
@@ -127,7 +127,10 @@ impl<'a> Node<'a> {
         if may_have_former_list(holdings, &catalog, &publication)
             && !has_list_certificate(location, file.epoch, out)?
         {
-            return send_over_former_list(publication, &catalog, location, out);
+            publication.may_replace = true;
+            if !dry_run {
+                with_store(location, out, |store| withdraw_list(store, file.epoch))?;
+            }
         }
         publication.send(location, out)
     }
@@ -152,8 +155,7 @@ impl<'a> Node<'a> {
 
         let epoch = publication.epoch();
         out.require_expected(mismatch(&source.name(), "epoch", Some(file.epoch), epoch))?;
-        let restored_content = holdings.restored.map(|record| record.content);
-        if file.writer == Writer::Restore && restored_content != Some(content) {
+        if file.writer == Writer::Restore && !holdings.was_restored_from(&summary) {
             let message = format!(
                 "{} is not the snapshot that the present tables were restored from",
                 source.name()
@@ -192,38 +194,8 @@ fn may_have_former_list(holdings: &Holdings, catalog: &Catalog, new: &Publicatio
     let has_same_snapshot = listed.is_some_and(|entry| entry.blob_id == new.metadata.blob_id());
     // An entry of the former tables is still listed only if it is certified. The certificate does
     // not cover the list next to it, so the node replaces that list.
-    has_same_snapshot && holdings.may_be_from_former_tables(catalog, new.epoch())
-}
-
-/// Sends `publication` to a store whose `catalog` may have a list of the node's former tables.
-fn send_over_former_list(
-    mut publication: Publication<'_>,
-    catalog: &Catalog,
-    location: &Location,
-    out: &mut Output,
-) -> Result<Published> {
-    publication.may_replace = true;
-
-    let needs_list = !publication.summary.version.has_marks();
-    let listed = catalog.invalid_blobs(publication.epoch());
-    let present = publication.list.as_ref().map(|it| it.list.digest());
-    let has_wrong_list = needs_list && listed.is_some() && listed != present;
-    if !has_wrong_list {
-        return publication.send(location, out);
-    }
-
-    // Once the catalog has the origin, later runs take its list for the node's present one. So the
-    // origin is sent only after the list has been replaced.
-    let origin = publication.origin.take();
-    let published = publication.send(location, out)?;
-    if publication.list.is_none() {
-        // The node's list could not be read. Without the origin, the next run tries again.
-        return Ok(published);
-    }
-
-    publication.origin = origin;
-    publication.send(location, out)?;
-    Ok(published)
+    let needs_list = !new.summary.version.has_marks();
+    has_same_snapshot && needs_list && holdings.may_be_from_former_tables(catalog, new.epoch())
 }
 
 fn has_list_certificate(location: &Location, epoch: Epoch, out: &mut Output) -> Result<bool> {

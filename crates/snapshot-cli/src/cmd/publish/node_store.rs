@@ -65,6 +65,17 @@ pub(super) fn reconcile(
     })
 }
 
+/// Withdraws the list of invalid blobs of `epoch`, and leaves its snapshot listed.
+pub(super) fn withdraw_list(store: &dyn Store, epoch: Epoch) -> Result<(), StoreError> {
+    store.update(&mut |catalog| {
+        if let Some(snapshot) = catalog.remove(epoch) {
+            catalog.insert(snapshot);
+        }
+        Ok(())
+    })?;
+    store.remove(&Files::of(epoch).list)
+}
+
 /// Applies `change` to the catalog of `store`, and returns the result. A dry run changes only the
 /// `copy` that was read before.
 fn updated(

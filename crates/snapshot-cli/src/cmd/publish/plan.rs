@@ -30,7 +30,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use snapshot_file::RestoreRecord;
+use snapshot_file::{RestoreRecord, SnapshotSummary};
 use snapshot_format::Epoch;
 use snapshot_transport::{Catalog, Origin};
 
@@ -98,6 +98,16 @@ impl Holdings {
             restored,
             snapshot,
         }
+    }
+
+    /// Whether the present tables were restored from this very file. The same rows are not enough:
+    /// the header has the cursor from which other nodes would resume.
+    pub(super) fn was_restored_from(&self, file: &SnapshotSummary) -> bool {
+        self.restored.is_some_and(|record| {
+            // Release 0.3 recorded no file digest.
+            let has_same_bytes = record.digest.is_none_or(|digest| digest == file.digest);
+            has_same_bytes && file.content == Some(record.content)
+        })
     }
 
     /// Whether `catalog` may have snapshots from before the node's tables were replaced.
@@ -192,15 +202,17 @@ impl Holdings {
     }
 
     fn is_this_node(&self, publisher: &Publisher<'_>) -> bool {
-        if publisher.id.is_same_node(&self.id) {
-            return true;
-        }
+        publisher.id.is_same_node(&self.id) || self.is_former_name(publisher)
+    }
 
-        // The key no longer matches if the host was renamed, or the node got a new address. It is
-        // still the node's key if the node's own file was published under it.
-        let may_have_changed =
-            publisher.id.is_host_only() || publisher.id.shares_host_with(&self.id);
-        may_have_changed && self.origin_of_snapshot(publisher).is_some()
+    /// Whether `publisher` is this node before its host or its public address was renamed. The node
+    /// recognizes its own file under that key.
+    fn is_former_name(&self, publisher: &Publisher<'_>) -> bool {
+        let has_published_own_file = self.origin_of_snapshot(publisher).is_some();
+        // A node that began with a copy of another node's disk has that node's file too.
+        let names_node_on_other_host =
+            !publisher.id.is_host_only() && !publisher.id.shares_host_with(&self.id);
+        has_published_own_file && !names_node_on_other_host
     }
 
     /// Whether the node had its present tables when it published under the key `own`.

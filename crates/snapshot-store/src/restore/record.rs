@@ -1,0 +1,138 @@
+//! Makes the [`RestoreRecord`] survive the node's own backup and restore.
+//!
+//! They keep only RocksDB's files and the subdirectories, so the record has a copy among the node's
+//! snapshots. That copy also stays if the operator returns to other tables, from an older backup or
+//! by going back. So its name has the IDs of the column families that the restore created, and it
+//! applies only while the manifest has those IDs.
+//!
+//! Release 0.4 kept only one fact in this way, as the empty file `MARKS_MISSING-<ID>`.
+
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use node_tables::ColumnFamily;
+use rocksdb_logs::{Manifest, read_manifest};
+use snapshot_file::publish::{AtomicFile, Replace};
+use snapshot_file::{RestoreRecord, filesystem};
+
+use super::error::{RestoreError, cannot};
+use super::renames::DIRECTORY;
+use super::state::node_wide_families;
+use crate::database::OpenError;
+use crate::files::if_exists;
+
+const MARKS_MISSING: &str = "MARKS_MISSING";
+
+/// The restore that installed the present tables of the database in `db`, if one did. Unlike
+/// [`RestoreRecord::read`], this also finds it after the node's own backup and restore.
+///
+/// # Errors
+///
+/// If the record cannot be read, or the manifest that says whether its copy applies.
+pub fn last_restore(db: &Path) -> io::Result<Option<RestoreRecord>> {
+    let record = RestoreRecord::read(db)?;
+    if record.is_some() || !has_any(db, RestoreRecord::FILE) {
+        return Ok(record);
+    }
+
+    // A running node may be appending to its manifest, or replacing it.
+    let manifest = read_manifest(db).or_else(|_| read_manifest(db));
+    RestoreRecord::read_copy(&copy_path(db, &manifest.map_err(io::Error::other)?))
+}
+
+/// Whether the database in `db` was restored without all marks of invalid blobs.
+#[must_use]
+pub fn lacks_marks(db: &Path) -> bool {
+    if let Ok(Some(record)) = last_restore(db) {
+        return record.lacks_marks;
+    }
+    has_any(db, MARKS_MISSING)
+        && read_manifest(db).is_ok_and(|manifest| marker_path(db, &manifest).exists())
+}
+
+/// Puts the new column `families` in the order in which a restore of `content` creates them.
+///
+/// RocksDB numbers them in that order. With a fixed order, all new databases would have the same
+/// IDs, and a backup from before a lost disk would pass for the tables that were restored after it.
+pub(super) fn shuffle(families: &mut [&str], content: impl Hash) {
+    families.sort_by_cached_key(|name| {
+        let mut hasher = DefaultHasher::new();
+        (name, &content).hash(&mut hasher);
+        hasher.finish()
+    });
+}
+
+/// Copies the record of `db` for its present tables, durably.
+pub(super) fn preserve(db: &Path) -> Result<(), RestoreError> {
+    let record = match RestoreRecord::read(db) {
+        Ok(Some(record)) => record,
+        Err(error) if error.kind() != io::ErrorKind::InvalidData => {
+            return Err(cannot("read", db)(error));
+        }
+        // A restore that changes nothing leaves a missing or corrupt record as it is.
+        _ => return Ok(()),
+    };
+    let dir = db.join(DIRECTORY);
+    // The tables are complete without the copy, so it needs no permission that they do not need.
+    if !record.lacks_marks && dir.exists() && filesystem::require_writable_dir(&dir).is_err() {
+        return Ok(());
+    }
+
+    let manifest = read_manifest(db).map_err(OpenError::from)?;
+    filesystem::create_dir_like_parent(&dir).map_err(cannot("create", &dir))?;
+    filesystem::sync_dir(db).map_err(cannot("sync", db))?;
+
+    let copy = copy_path(db, &manifest);
+    if RestoreRecord::read_copy(&copy).unwrap_or_default() != Some(record) {
+        let mut file = AtomicFile::create(&copy, Replace::Allow)?;
+        file.append(&record.encode().map_err(cannot("write", &copy))?)?;
+        file.commit()?;
+    }
+    // The user of the database must be able to read the copy.
+    let owner = fs::metadata(db.join("CURRENT")).map_err(cannot("read", db))?;
+    File::open(&copy)
+        .and_then(|file| filesystem::Owner::of(&owner).give_if_permitted(&file))
+        .map_err(cannot("set the owner of", &copy))?;
+
+    let marker = marker_path(db, &manifest);
+    if !record.lacks_marks {
+        if_exists(fs::remove_file(&marker)).map_err(cannot("remove", &marker))?;
+    } else if !marker.exists() {
+        let file = File::create_new(&marker).map_err(cannot("create", &marker))?;
+        filesystem::inherit_owner(&file, &dir);
+    }
+    filesystem::sync_dir(&dir).map_err(cannot("sync", &dir))
+}
+
+/// Whether any tables of `db` have a file with this `prefix`. This saves reading the manifest,
+/// which can be large.
+fn has_any(db: &Path, prefix: &str) -> bool {
+    let Ok(entries) = fs::read_dir(db.join(DIRECTORY)) else {
+        return false;
+    };
+    entries
+        .flatten()
+        .any(|entry| entry.file_name().to_string_lossy().starts_with(prefix))
+}
+
+fn copy_path(db: &Path, manifest: &Manifest) -> PathBuf {
+    let mut name = RestoreRecord::FILE.to_owned();
+    for family in node_wide_families() {
+        name += &format!("-{}", id_of(family, manifest));
+    }
+    db.join(DIRECTORY).join(name)
+}
+
+fn marker_path(db: &Path, manifest: &Manifest) -> PathBuf {
+    let id = id_of(ColumnFamily::AggregateBlobInfo.name(), manifest);
+    db.join(DIRECTORY).join(format!("{MARKS_MISSING}-{id}"))
+}
+
+/// The ID of the column family `name`; 0 if it does not exist.
+fn id_of(name: &str, manifest: &Manifest) -> u32 {
+    let mut families = manifest.families.iter();
+    let found = families.find(|(_, family)| family.name == name);
+    found.map_or(0, |(id, _)| *id)
+}
