@@ -7,8 +7,68 @@ use snapshot_format::BlobId;
 use crate::hint::quoted;
 
 /// The flags that say what happens to an existing database.
-pub(crate) const DATABASE_FLAGS: [&str; 4] =
-    ["--replace-tables", "--keep-old", "--if-absent", "--dry-run"];
+pub(crate) const DATABASE_FLAGS: [&str; 5] = [
+    "--replace-tables",
+    "--replace-marks",
+    "--keep-old",
+    "--if-absent",
+    "--dry-run",
+];
+
+/// The options that name or verify a list of invalid blobs.
+pub(crate) const LIST_OPTIONS: [&str; 3] = [
+    "--invalid-blobs",
+    "--invalid-blobs-certificate",
+    "--expect-invalid-blobs",
+];
+
+/// Whether this command line has one of the `options`.
+pub(crate) fn has_any(options: &[&str]) -> bool {
+    without(&[], options) != without(&[], &[])
+}
+
+/// A `command` as advice quotes it, with the source of each value that is left to fill in.
+pub(crate) fn cited(command: &str) -> String {
+    match blanks_in(command) {
+        Some(blanks) => format!("`{command}` ({blanks})"),
+        None => format!("`{command}`"),
+    }
+}
+
+/// Says where each value comes from that is left to fill in; `None` if `command` is complete.
+pub(crate) fn blanks_in(command: &str) -> Option<String> {
+    const BLANKS: [(&str, &str); 6] = [
+        (
+            "URL",
+            "the URL that you gave to that option, which may contain a secret",
+        ),
+        ("STORE", "the URL that another operator publishes to"),
+        (
+            "MIRROR",
+            "the URL of a Walrus aggregator, or of another operator's store",
+        ),
+        ("DIR", "the storage_path in the node's configuration"),
+        (
+            "LIST",
+            "the file that a healthy node's operator writes with invalid-blobs --all",
+        ),
+        (
+            "DIGEST",
+            "the list's digest, as another operator confirms it",
+        ),
+    ];
+
+    let mut steps = Vec::new();
+    if command.contains("***") {
+        steps.push("*** with the secret in the URL that you gave to that option".to_owned());
+    }
+    for (blank, source) in BLANKS {
+        if command.split([' ', '=']).any(|word| word == blank) {
+            steps.push(format!("{blank} with {source}"));
+        }
+    }
+    (!steps.is_empty()).then(|| format!("replace {}", steps.join(", and ")))
+}
 
 /// This command line without the `flags`, and without the `options` and their values. A URL that
 /// may contain a secret is left to fill in.

@@ -76,7 +76,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         "interrupted: no database was created or changed, and the same command resumes the \
          download",
     );
-    let mirrors = fetching.mirrors(args.recovery.first_available_event, Some(db), out)?;
+    let mirrors = fetching.mirrors(args.recovery.first_event_for_header(), Some(db), out)?;
     let mut request = args.recovery.request(
         db,
         RestoreInput::Mirrors(&mirrors),
@@ -138,6 +138,7 @@ fn print_outcome(
         "restore": restore,
         "check": outcome.check,
         "peers": mirrors.trusted_peers(found),
+        "disputed_marks": outcome.disputed_marks,
     }))
 }
 
@@ -192,5 +193,6 @@ fn print_plan(
         "size": found.size,
         "needed_bytes": outcome.needed,
         "free_bytes": outcome.free,
+        "disputed_marks": outcome.disputed_marks,
     }))
 }

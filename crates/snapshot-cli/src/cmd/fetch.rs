@@ -20,6 +20,8 @@ use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ListReport, Proof, Summary, read_list, writing_command_of};
 use crate::interrupt;
 use crate::output::{Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, warn_of};
+use crate::peers::Dispute;
+use crate::recovery::peer_lists::FormerMarks;
 use crate::recovery::{ListSearch, Mirrors, require_resumable};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -91,6 +93,7 @@ struct FetchReport {
     sources: Vec<Share>,
     /// `null` if no mirror has it, or the snapshot needs none.
     invalid_blobs: Option<FetchedList>,
+    disputed_marks: Vec<Dispute>,
 }
 
 #[derive(Debug, Serialize)]
@@ -233,11 +236,16 @@ fn download(args: &FetchArgs, mirrors: &Mirrors, out: &mut Output) -> Result<()>
     // A version 2 snapshot contains the invalid blobs, so its list is fetched only on request.
     let found = fetched.found;
     let needs_list = !found.version.has_marks() || args.expect_invalid_blobs.is_some();
-    let invalid_blobs = if needs_list {
-        download_list(args, mirrors, found.header.epoch(), out)?
-    } else {
-        None
-    };
+    let mut invalid_blobs = None;
+    let mut disputed_marks = Vec::new();
+    if needs_list {
+        let epoch = found.header.epoch();
+        let expected = args.expect_invalid_blobs;
+        let search = out
+            .reporting(|reporter| mirrors.list(epoch, expected, FormerMarks::default, reporter))?;
+        disputed_marks.clone_from(&search.disputed);
+        invalid_blobs = write_list(args, search, epoch, out)?;
+    }
 
     let summary = Summary::new(fetched.summary, found.version, fetched.marks);
     let sources = fetched
@@ -257,23 +265,18 @@ fn download(args: &FetchArgs, mirrors: &Mirrors, out: &mut Output) -> Result<()>
         resumed_bytes: fetched.resumed,
         sources,
         invalid_blobs,
+        disputed_marks,
     })
 }
 
 /// Writes the list of invalid blobs next to the snapshot. If no mirror has a list, that is only a
-/// warning, unless a list was expected.
-fn download_list(
+/// warning.
+fn write_list(
     args: &FetchArgs,
-    mirrors: &Mirrors,
+    search: ListSearch,
     epoch: Epoch,
     out: &mut Output,
 ) -> Result<Option<FetchedList>> {
-    let expected = args.expect_invalid_blobs;
-    // `fetch` has no database, whose own marks would be kept.
-    let no_kept_marks = Vec::new;
-    // This fails if the expected list cannot be found.
-    let search: ListSearch =
-        out.reporting(|reporter| mirrors.list(epoch, expected, no_kept_marks, reporter))?;
     let fetched = match search.found {
         Ok(fetched) => fetched,
         Err(cause) => {

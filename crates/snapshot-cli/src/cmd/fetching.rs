@@ -22,7 +22,9 @@ use crate::input::{
 };
 use crate::output::{Escaped, Meter, Output, Reporter, one_line};
 use crate::peers::{NodeId, ask};
-use crate::recovery::{Authority, ChainSource, Mirrors, ignore_future_epochs};
+use crate::recovery::advice::Purpose;
+use crate::recovery::plan::{Authority, PlanOptions, can_be_peer};
+use crate::recovery::{ChainSource, Mirrors};
 
 /// Options for fetching a snapshot. Flatten them last: clap puts the options that follow under the
 /// last heading.
@@ -131,9 +133,7 @@ impl FetchingArgs {
     ) -> Result<Mirrors> {
         let start = Instant::now();
         let timeout = self.timeout.map(Duration::from_secs);
-        // A full node and a peer that hang must leave time for the download.
-        let query_limit =
-            timeout.map_or(ask::TIME_LIMIT, |timeout| ask::TIME_LIMIT.min(timeout / 3));
+        let query_limit = ask::time_limit(timeout);
         self.require_authenticated_peers()?;
 
         let authority = self.authority(out)?;
@@ -146,44 +146,49 @@ impl FetchingArgs {
             // chain if it can be read.
             let is_restore = db.is_some();
             let mut state = None;
-            if is_restore || matches!(authority, Authority::Peers) {
+            if is_restore || !self.peer.is_empty() {
                 state = self.read_chain_if_possible(start + query_limit, out);
             }
             ChainSource { state, aggregator }
         };
 
-        let own = self.own_node(db)?;
-        let (mut peers, warnings) = ask::catalogs(&self.peer, own.as_ref(), query_limit);
+        // The node's own stores are not peers.
+        let db = self.database(db)?;
+        let names = self.chain.node_names()?;
+        let own = db.map(|db| NodeId::new(&names, host_id(db)));
+        let chain_epoch = chain.state.as_ref().map(|state| state.epoch);
+        let (peers, warnings) = ask::catalogs(&self.peer, chain_epoch, own.as_ref(), query_limit);
         out.warn_all(warnings.into_iter().map(Escaped));
 
+        let purpose = match db {
+            Some(db) if db.join("CURRENT").exists() => Purpose::Repair,
+            _ => Purpose::LostDisk,
+        };
+        let asked = PlanOptions {
+            authority,
+            epoch: self.epoch,
+            min_epoch: self.min_epoch,
+            no_fallback: self.no_fallback,
+            from: self.from.clone(),
+        };
         let options = self.fetch_options(first_available_event, timeout);
         let meter = match self.progress {
             Meter::Bar => out.meter(),
             asked => asked,
         };
         out.reporting(|reporter| {
-            if let Some(state) = &chain.state {
-                ignore_future_epochs(&mut peers, state.epoch, reporter);
-            }
             let reporter = Reporter { meter, ..reporter };
-            Mirrors::new(options, start, authority, chain, peers, reporter)
+            Mirrors::new(options, start, asked, purpose, chain, peers, reporter)
         })
     }
 
-    /// The options of the transfer. `Mirrors` replaces their proof.
+    /// The settings of the transfer. The plan adds the snapshots and the mirrors.
     fn fetch_options(
         &self,
         first_available_event: Option<u64>,
         timeout: Option<Duration>,
     ) -> FetchOptions {
-        let placeholder = Proof::BlobId {
-            blob_id: BlobId::ZERO,
-            shards: self.n_shards,
-        };
-        let mut options = FetchOptions::new(self.from.clone(), placeholder);
-        options.epoch = self.epoch;
-        options.min_epoch = self.min_epoch;
-        options.fallback = !self.no_fallback;
+        let mut options = ask::transfer_from(Vec::new());
         options.first_available_event = first_available_event;
         options.parallel = self.parallel;
         options.min_speed = self.min_speed.0;
@@ -191,14 +196,10 @@ impl FetchingArgs {
         options
     }
 
-    /// The node with the database `db`, or else the configured node. Its stores are not peers.
-    fn own_node(&self, db: Option<&Path>) -> Result<Option<NodeId>> {
+    /// The database that is `given`, or else the configured one.
+    fn database<'a>(&'a self, given: Option<&'a Path>) -> Result<Option<&'a Path>> {
         let config = self.chain.config()?;
-        let configured = config.and_then(|config| config.storage_path().ok());
-        let Some(db) = db.or(configured) else {
-            return Ok(None);
-        };
-        Ok(Some(NodeId::new(&self.chain.node_names()?, host_id(db))))
+        Ok(given.or(config.and_then(|config| config.storage_path().ok())))
     }
 
     fn require_authenticated_peers(&self) -> Result<()> {
@@ -208,7 +209,7 @@ impl FetchingArgs {
                     "{peer} is an aggregator, not an operator's store: pass it with --from"
                 )));
             }
-            if !peer.is_authenticated() {
+            if !can_be_peer(peer) {
                 return Err(CliError::usage(format!(
                     "the peer {peer} cannot be a proof, because its answers can be forged on the \
                      way: use https://, a bucket, a directory, or a tunnel on localhost"

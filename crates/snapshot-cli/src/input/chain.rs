@@ -196,11 +196,6 @@ impl ChainArgs {
         options
     }
 
-    /// Whether [`Self::as_options`] leaves a URL to fill in.
-    pub(crate) fn has_hidden_endpoint(&self) -> bool {
-        !self.sui_rpc.iter().all(|url| is_only_host(url))
-    }
-
     /// Reads the chain as a proof. A chain that has certified no snapshot is an error.
     pub(crate) fn certified(
         &self,
@@ -310,6 +305,11 @@ fn no_network() -> CliError {
         "the network is unknown: pass --network, --system-object, or a --config that has \
          sui.system_object",
     )
+}
+
+/// Whether `chain` has a full node whose answers cannot be forged.
+pub(crate) fn can_be_proof(chain: &Chain) -> bool {
+    chain.hosts().any(|host| is_authenticated(&host))
 }
 
 fn is_authenticated(host: &str) -> bool {

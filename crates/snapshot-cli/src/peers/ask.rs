@@ -9,14 +9,16 @@ use std::{fs, thread};
 
 use percent_encoding::percent_decode_str;
 use snapshot_file::{Cancelled, Progress};
-use snapshot_format::{Epoch, InvalidBlobsDigest};
+use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{
-    FetchError, FetchOptions, FetchedInvalidBlobs, Location, fetch_invalid_blobs,
-    read_catalog_and_location,
+    FetchError, FetchOptions, Location, Proof, fetch_invalid_blobs, read_catalog_and_location,
 };
+use snapshot_trust::ShardCount;
 
+use super::ballot::Address;
 use super::identity::NodeId;
-use super::voters::{Address, Answer, Peers};
+use super::marks::Lists;
+use super::voters::{Answer, Peers};
 use crate::interrupt;
 use crate::mount::resolved;
 use crate::output::one_line;
@@ -27,10 +29,17 @@ pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The number of requests at a time. Each thread reserves tens of MiB of address space.
 const MAX_THREADS: usize = 6;
 
+/// The time for one question in a command with this `timeout`. A source that hangs must leave time
+/// for the download.
+pub(crate) fn time_limit(timeout: Option<Duration>) -> Duration {
+    timeout.map_or(TIME_LIMIT, |timeout| TIME_LIMIT.min(timeout / 3))
+}
+
 /// Asks the `named` stores for their catalogs, and gives each one the time `limit`. The stores of
 /// the node `own` are left out. Also returns warnings about stores that do not count separately.
 pub(crate) fn catalogs(
     named: &[Location],
+    chain_epoch: Option<Epoch>,
     own: Option<&NodeId>,
     limit: Duration,
 ) -> (Peers, Vec<String>) {
@@ -50,7 +59,7 @@ pub(crate) fn catalogs(
     }
 
     let answers = in_parallel(&distinct, |location| answer_of(location, limit));
-    let (peers, about_nodes) = Peers::new(answers, own);
+    let (peers, about_nodes) = Peers::new(answers, chain_epoch, own);
     warnings.extend(about_nodes);
     (peers, warnings)
 }
@@ -112,14 +121,19 @@ fn address_of(location: &Location) -> Address {
     }
 }
 
-/// Downloads the lists of `epoch` with these `digests`. Each comes from the peers that list it, or
-/// from a source in `options`. An error says why none of them sent the list.
-pub(crate) fn lists(
-    peers: &Peers,
-    epoch: Epoch,
-    digests: BTreeSet<InvalidBlobsDigest>,
-    options: &FetchOptions,
-) -> BTreeMap<InvalidBlobsDigest, Result<FetchedInvalidBlobs, String>> {
+/// The default options of a transfer from `mirrors`. Their proof is a placeholder, which no
+/// snapshot meets and a list does not need.
+pub(crate) fn transfer_from(mirrors: Vec<Location>) -> FetchOptions {
+    let placeholder = Proof::BlobId {
+        blob_id: BlobId::ZERO,
+        shards: ShardCount::MAINNET,
+    };
+    FetchOptions::new(mirrors, placeholder)
+}
+
+/// Downloads each distinct list that the `peers` name for `epoch`, from the peers that name it or
+/// from a source in `options`.
+pub(crate) fn lists(peers: &Peers, epoch: Epoch, options: &FetchOptions) -> Lists {
     let download = |digest: &InvalidBlobsDigest| {
         let mut options = options.clone();
         let holders = peers.locations(|catalog| catalog.invalid_blobs(epoch) == Some(*digest));
@@ -134,9 +148,23 @@ pub(crate) fn lists(
         }
     };
 
-    let digests: Vec<_> = digests.into_iter().collect();
-    let downloads = in_parallel(&digests, download);
-    digests.into_iter().zip(downloads).collect()
+    let distinct: BTreeSet<_> = peers.lists(epoch).values().copied().collect();
+    let digests: Vec<_> = distinct.into_iter().collect();
+    let mut lists = Lists::default();
+    for (digest, download) in digests.iter().zip(in_parallel(&digests, download)) {
+        match download {
+            Ok(fetched) => {
+                lists
+                    .signed
+                    .extend(fetched.signed.map(|weight| (*digest, weight)));
+                lists.read.insert(*digest, fetched.list);
+            }
+            Err(cause) => {
+                lists.failures.insert(*digest, cause);
+            }
+        }
+    }
+    lists
 }
 
 /// Runs `job` for each of `items` on a few threads, and returns the results in the same order.

@@ -1,19 +1,18 @@
 //! Who votes and who wins. The exhaustive test of `status` builds its peers with these helpers.
 
-use std::collections::BTreeMap;
-
 use snapshot_format::{
     BlobId, ContentHasher, Epoch, EventId, FormatVersion, InvalidBlob, InvalidBlobs,
     TransactionDigest,
 };
 use snapshot_transport::{Catalog, CatalogEntry, Location, Origin};
 
-use super::voters::{Address, Answer};
+use super::ballot::Address;
+use super::voters::Answer;
 use super::*;
 use crate::input::NodeNames;
 
-const RIGHT: u8 = 1;
-const WRONG: u8 = 2;
+pub(crate) const RIGHT: u8 = 1;
+pub(crate) const WRONG: u8 = 2;
 
 pub(crate) fn blob_id(rows: u8, epoch: u32) -> BlobId {
     let mut bytes = [rows; 32];
@@ -51,14 +50,14 @@ pub(crate) fn answer(name: &str, catalog: Option<Catalog>) -> Answer {
     }
 }
 
-fn store(name: &str, key: &str, snapshots: &[(u32, u8)]) -> Answer {
+pub(crate) fn store(name: &str, key: &str, snapshots: &[(u32, u8)]) -> Answer {
     let mut catalog = Catalog::default();
     publish(&mut catalog, Some(key), snapshots);
     answer(name, Some(catalog))
 }
 
 fn winner(answers: Vec<Answer>, epoch: u32) -> Option<u8> {
-    let count = Peers::new(answers, None).0.snapshots(Epoch(epoch));
+    let count = Peers::new(answers, None, None).0.snapshots(Epoch(epoch));
     count
         .winner()
         .map(|snapshot| snapshot.blob_id.as_bytes()[31])
@@ -140,7 +139,8 @@ fn count_takes_a_late_copy_for_the_same_node() {
         store("c", "c", &[(5, RIGHT), (6, RIGHT)]),
     ];
     assert_eq!(winner(answers.clone(), 5), None);
-    assert_eq!(winner(answers[..2].to_vec(), 6), Some(WRONG));
+    // Not having an epoch is an answer, or an impostor could replace the store that it imitates.
+    assert_eq!(winner(answers[..2].to_vec(), 6), None);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn count_gives_a_copied_store_to_the_node_that_published_last() {
     let answers = vec![answer("b", Some(copied)), store("a", "a", &[(5, WRONG)])];
     assert_eq!(winner(answers.clone(), 5), None);
 
-    let (peers, warnings) = Peers::new(answers, Some(&NodeId::parse("a")));
+    let (peers, warnings) = Peers::new(answers, None, Some(&NodeId::parse("a")));
     assert_eq!(
         warnings,
         ["a is this node's own store, so it is not a peer"]
@@ -166,10 +166,11 @@ fn count_gives_an_impostor_no_more_than_a_liar() {
     let values = [RIGHT, WRONG, 3];
 
     let mut wins = 0;
-    for pattern in 0..27_usize {
+    for pattern in 0..64_usize {
         let honest = |index: usize| {
-            let rows = values[pattern / 3_usize.pow(index as u32) % 3];
-            store(&format!("honest {index}"), keys[index], &[(6, rows)])
+            let rows = values.get(pattern / 4_usize.pow(index as u32) % 4);
+            let snapshot = rows.map_or((7, RIGHT), |rows| (6, *rows));
+            store(&format!("honest {index}"), keys[index], &[snapshot])
         };
         let with = |key: &str, lie: Option<u8>, position: usize| {
             let mut answers = vec![honest(0), honest(1), honest(2)];
@@ -197,14 +198,14 @@ fn count_warns_of_stores_of_one_node_that_contradict_each_other() {
         store("b", "b", &[(6, RIGHT)]),
         store("x", "b", &[(6, WRONG)]),
     ];
-    let (peers, warnings) = Peers::new(answers, None);
+    let (peers, warnings) = Peers::new(answers, None, None);
     assert!(warnings[0].contains("contradict each other in epoch 6"));
     assert_eq!(peers.snapshots(Epoch(6)).votes().len(), 2);
 }
 
 #[test]
 fn winner_is_due_only_if_the_late_peers_can_decide() {
-    let is_due = |answers| Peers::new(answers, None).0.is_winner_due(Epoch(6));
+    let is_due = |answers| Peers::new(answers, None, None).0.is_winner_due(Epoch(6));
     let current = || store("b", "b", &[(6, RIGHT)]);
     let late = || store("c", "c", &[(5, RIGHT)]);
     assert!(is_due(vec![current(), late()]));
@@ -218,7 +219,7 @@ fn winner_is_due_only_if_the_late_peers_can_decide() {
     ]));
 }
 
-fn mark(number: u8) -> InvalidBlob {
+pub(crate) fn mark(number: u8) -> InvalidBlob {
     InvalidBlob {
         blob_id: BlobId::new([number; 32]),
         epoch: Epoch(1),
@@ -229,93 +230,152 @@ fn mark(number: u8) -> InvalidBlob {
     }
 }
 
+pub(crate) fn peers(answers: Vec<Answer>) -> Peers {
+    Peers::new(answers, None, None).0
+}
+
+fn list(marks: &[u8]) -> InvalidBlobs {
+    InvalidBlobs::complete(Epoch(6), marks.iter().copied().map(mark).collect()).expect("a list")
+}
+
+/// The lists of epoch 6 that can be downloaded.
+pub(crate) fn readable(lists: &[&[u8]]) -> Lists {
+    let read = lists
+        .iter()
+        .map(|marks| (list(marks).digest(), list(marks)))
+        .collect();
+    Lists {
+        read,
+        ..Lists::default()
+    }
+}
+
+/// A store of the node with this `key`, which has epoch 6 and the list of these `marks`.
+pub(crate) fn store_with_list(name: &str, key: &str, marks: &[u8]) -> Answer {
+    let mut answer = store(name, key, &[(6, RIGHT)]);
+    let catalog = answer.catalog.as_mut().expect("a catalog");
+    catalog.insert_invalid_blobs(Epoch(6), list(marks).digest());
+    answer
+}
+
+fn count_marks(peers: &Peers, lists: &[&[u8]], own: OwnMarks<'_>) -> MarkCount {
+    let epoch = Epoch(6);
+    let lists = &readable(lists);
+    PeerLists {
+        peers,
+        epoch,
+        lists,
+    }
+    .count(own)
+}
+
 #[test]
 fn marks_are_counted_one_by_one() {
-    let lists = BTreeMap::from([
-        ("b", Some(vec![mark(1), mark(2), mark(3)])),
-        ("c", Some(vec![mark(2), mark(3), mark(4)])),
-        ("d", None),
+    let lists: [&[u8]; 2] = [&[1, 2, 3], &[2, 3, 4]];
+    let peers = peers(vec![
+        store_with_list("b", "b", lists[0]),
+        store_with_list("c", "c", lists[1]),
+        store("d", "d", &[(6, RIGHT)]),
     ]);
-    let votes = lists.iter().enumerate().map(|(node, (name, list))| Vote {
-        node,
-        voter: (*name).to_owned(),
-        value: list.as_deref(),
-    });
-    let lists = Count::new(votes.collect());
     let own = [mark(3), mark(4), mark(5)];
-    let disputed = |count: &MarkCount| -> Vec<(InvalidBlob, bool)> {
-        let all = count.disputed.iter();
-        all.map(|dispute| (dispute.mark, dispute.node_has_it))
-            .collect()
-    };
 
-    let restoring = MarkCount::new(&lists, OwnMarks::Kept(&own));
+    let restoring = count_marks(&peers, &lists, OwnMarks::Kept(&own));
     assert_eq!(restoring.winners, [mark(2), mark(3)]);
-    assert_eq!(restoring.missing, [mark(2)]);
     assert_eq!(
-        disputed(&restoring),
-        [(mark(1), false), (mark(4), true), (mark(5), true)]
+        restoring.missing,
+        [(mark(2).blob_id, vec!["b".to_owned(), "c".to_owned()])]
     );
+    let disputed: Vec<_> = restoring
+        .disputed
+        .iter()
+        .map(|dispute| (dispute.blob_id.as_bytes()[0], dispute.node_has_it))
+        .collect();
+    assert_eq!(disputed, [(1, false), (4, true), (5, true)]);
 
     // With the node as a fourth voter, two peers are only half.
-    let judging = MarkCount::new(&lists, OwnMarks::Voting(&own));
+    let judging = count_marks(&peers, &lists, OwnMarks::Voting(&own));
     assert_eq!(judging.winners, [mark(3)]);
     assert_eq!(judging.missing, []);
     assert_eq!(judging.disputed[1].peers, ["b", "c"]);
 }
 
-/// A store of the node with this `key`, which has epoch 6 and the list of these `marks`.
-fn store_with_list(name: &str, key: &str, marks: &[InvalidBlob]) -> Answer {
-    let list = InvalidBlobs::complete(Epoch(6), marks.to_vec()).expect("a list");
-    let mut answer = store(name, key, &[(6, RIGHT)]);
-    let catalog = answer.catalog.as_mut().expect("a catalog");
-    catalog.insert_invalid_blobs(Epoch(6), list.digest());
-    answer
-}
-
 #[test]
 fn marks_of_one_node_count_once_although_its_lists_differ() {
-    let [true_mark, false_mark] = [mark(1), mark(2)];
-    let repaired = [true_mark, false_mark];
-    let late = [false_mark];
-    let right = [true_mark];
-    let answers = vec![
-        store_with_list("a", "a", &repaired),
-        store_with_list("mirror", "a", &late),
-        store_with_list("b", "b", &right),
-    ];
-
-    let lists = Peers::new(answers, None)
-        .0
-        .lists(Epoch(6))
-        .map(|vote| match &*vote.voter {
-            "a" => Some(&repaired[..]),
-            "mirror" => Some(&late[..]),
-            _ => Some(&right[..]),
-        });
-    let count = MarkCount::new(&lists, OwnMarks::Kept(&[]));
-    assert_eq!(count.winners, [true_mark]);
+    let peers = peers(vec![
+        store_with_list("a", "a", &[1, 2]),
+        store_with_list("mirror", "a", &[2]),
+        store_with_list("b", "b", &[1]),
+    ]);
+    let count = count_marks(&peers, &[&[1, 2], &[2], &[1]], OwnMarks::Kept(&[]));
+    assert_eq!(count.winners, [mark(1)]);
 }
 
 #[test]
-fn lists_count_as_before_while_a_store_of_a_node_fails() {
+fn marks_of_an_impostor_do_not_win_against_a_store_without_a_list() {
+    let peers = peers(vec![
+        store_with_list("x", "b", &[1]),
+        store("b", "b", &[(6, RIGHT)]),
+    ]);
+    assert_eq!(
+        count_marks(&peers, &[&[1]], OwnMarks::Kept(&[])).winners,
+        []
+    );
+}
+
+#[test]
+fn marks_are_uncertain_only_if_an_unreadable_list_could_decide() {
+    let peers = peers(vec![
+        store_with_list("b", "b", &[1]),
+        store_with_list("c", "c", &[2]),
+    ]);
+    let is_uncertain =
+        |lists: &[&[u8]], own: &[_]| count_marks(&peers, lists, OwnMarks::Voting(own)).is_uncertain;
+    assert!(is_uncertain(&[], &[mark(1)]));
+    assert!(is_uncertain(&[&[1]], &[]));
+    assert!(!is_uncertain(&[&[1]], &[mark(1)]));
+    assert!(!is_uncertain(&[&[1], &[2]], &[]));
+}
+
+#[test]
+fn voters_are_grouped_as_before_while_a_store_of_a_node_fails() {
     let names = ["a", "mirror"];
-    let peers = |failing: &[&str]| {
+    let with_failures = |failing: &[&str]| {
         let answers = names.map(|name| {
             if failing.contains(&name) {
                 return answer(name, None);
             }
-            store_with_list(name, "a", &[mark(1)])
+            store_with_list(name, "a", &[1])
         });
-        Peers::new(answers.into(), None).0
+        peers(answers.into())
     };
 
-    let earlier = peers(&[]).lists_of_stores(Epoch(6), &[]);
-    for failing in [&names[..1], &names[1..], &names[..]] {
-        let count = Count::new(peers(failing).lists_of_stores(Epoch(6), &earlier)).once_per_node();
-        assert_eq!(count.votes().len(), 1, "{failing:?}");
-        assert_eq!(count.winner(), earlier[0].value.as_ref(), "{failing:?}");
+    let last = with_failures(&[]).ballots();
+    for (failing, voter) in [
+        (&names[..1], "mirror"),
+        (&names[1..], "a"),
+        (&names[..], "a"),
+    ] {
+        let recalled = with_failures(failing).recalling(&last);
+        assert_eq!(recalled.snapshots(Epoch(6)).holders(|_| true), [voter]);
+        assert_eq!(recalled.lists(Epoch(6)).votes().len(), 1, "{failing:?}");
+        assert_eq!(
+            recalled.lists(Epoch(6)).winner(),
+            Some(&list(&[1]).digest())
+        );
     }
+}
+
+#[test]
+fn voters_take_neither_a_vote_nor_an_identity_from_a_future_epoch() {
+    let mut catalog = Catalog::default();
+    publish(&mut catalog, Some("cap:b"), &[(6, RIGHT)]);
+    publish(&mut catalog, Some("cap:a"), &[(200, WRONG)]);
+    let own = NodeId::parse("cap:a");
+
+    let (peers, warnings) =
+        Peers::new(vec![answer("b", Some(catalog))], Some(Epoch(6)), Some(&own));
+    assert_eq!(peers.epochs(), [Epoch(6)].into());
+    assert!(warnings[0].contains("epoch 200, which is ignored"));
 }
 
 #[test]
@@ -328,7 +388,14 @@ fn voters_include_a_node_that_continues_a_copy_of_another_store() {
         store("a", "cap:a", &[(5, RIGHT), (6, RIGHT)]),
     ];
 
-    let peers = Peers::new(answers, None).0;
+    // A claim to be the second node does not leave the copy with only the first one.
+    let impostor = store("x", "cap:c", &[(6, WRONG)]);
+    assert_eq!(
+        winner([answers.clone(), vec![impostor]].concat(), 6),
+        Some(RIGHT)
+    );
+
+    let peers = peers(answers);
     assert_eq!(peers.snapshots(Epoch(6)).holders(|_| true), ["c", "a"]);
     assert_eq!(peers.snapshots(Epoch(5)).holders(|_| true), ["a"]);
 }

@@ -72,6 +72,8 @@ impl<'a> Recovery<'a> {
             check: None,
             #[cfg(feature = "transport")]
             found: None,
+            #[cfg(feature = "transport")]
+            disputed_marks: Vec::new(),
             proof: match &request.origin {
                 RestoreInput::Files(_, Some((proof, _))) => Some(*proof),
                 _ => None,
@@ -259,6 +261,7 @@ impl<'a> Recovery<'a> {
         let mut plan = self.plan(destination, source, found.version)?;
         plan.require_clear()?;
         self.outcome.needed += found.size;
+        self.outcome.disputed_marks = mem::take(&mut self.marks.disputed);
         Ok(plan)
     }
 

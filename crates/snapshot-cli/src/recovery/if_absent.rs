@@ -12,6 +12,7 @@ use snapshot_store::restore::{self, Destination, RestoreError, RestoreOptions};
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
+use crate::command_line::cited;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{FilesCondition, check_files};
 use crate::output::one_line;
@@ -97,11 +98,13 @@ fn advice_on_unusable(db: &Path, again: &str, reporter: Reporter<'_>) -> String 
         .stages(|progress| Destination::examine_with(db, &replacing, progress)?.require_clear());
 
     if preflight.is_ok() {
-        return format!("replace its tables with `{again} --replace-tables`");
+        let repair = cited(&format!("{again} --replace-tables"));
+        return format!("replace its tables with {repair}");
     }
     format!(
         "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` shows \
          why; to begin anew, move its files aside as in \"A lost database\" in docs/recovery.md, \
-         and run `{again}`"
+         and run {}",
+        cited(again)
     )
 }

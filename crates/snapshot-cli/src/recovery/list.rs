@@ -6,9 +6,9 @@ use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{Epoch, FormatVersion, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::restore::{KeptMarks, Plan};
 
-use super::{LIST_OPTIONS, ListRequest, Reporter, Request, RestoreInput};
-use crate::command_line::{self, DATABASE_FLAGS};
-use crate::error::{CliError, Result};
+use super::{ListRequest, Reporter, Request, RestoreInput};
+use crate::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{LIST_DIGEST, mismatch, read_list};
 use crate::output::Escaped;
 
@@ -17,10 +17,12 @@ use crate::output::Escaped;
 pub(super) struct Marks {
     /// `None` if the snapshot or a complete list has all marks.
     pub(super) gap: Option<Gap>,
-    /// The commands that add the marks which only some peers have.
-    pub(super) adding_commands: Vec<String>,
-    /// Whether the node does not have all of those marks already.
+    /// The lists that only some peers have: such a peer, and the command that adds its list.
+    pub(super) offers: Vec<(String, String)>,
+    /// Whether those lists have marks that the node neither keeps nor gets.
     pub(super) lacks_disputed_marks: bool,
+    #[cfg(feature = "transport")]
+    pub(super) disputed: Vec<crate::peers::Dispute>,
 }
 
 /// A restore without a complete list.
@@ -73,6 +75,12 @@ pub(super) fn add(
         }
     };
 
+    if asked.replaces_marks {
+        return Ok((
+            plan.with_only_invalid_blobs(require_complete(choice)?),
+            marks,
+        ));
+    }
     match choice {
         Choice::List(list) => {
             if !list.is_complete() {
@@ -94,6 +102,18 @@ pub(super) fn add(
             Ok((plan, marks))
         }
     }
+}
+
+/// Any other list would remove true marks along with the false ones.
+fn require_complete(choice: Choice) -> Result<InvalidBlobs> {
+    let cause = match choice {
+        Choice::List(list) if list.is_complete() => return Ok(list),
+        Choice::List(_) => "the list is incomplete".to_owned(),
+        Choice::None(cause) => cause,
+    };
+    Err(CliError::new(FailureKind::Restore, cause)
+        .context("--replace-marks needs a complete list of invalid blobs, so nothing was changed")
+        .advise("pass a list that `invalid-blobs --all` wrote with --invalid-blobs"))
 }
 
 /// Chooses the list for `restore`, which uses only a list that the operator names.
@@ -147,16 +167,22 @@ fn for_download(
     }
 
     // Lists do not have the marks of the snapshot's own epoch.
-    let kept = || {
-        let mut kept = plan.previous_marks();
-        kept.retain(|mark| mark.epoch < epoch);
-        kept
+    let former = || {
+        let mut marks = plan.previous_marks();
+        marks.retain(|mark| mark.epoch < epoch);
+        super::peer_lists::FormerMarks {
+            marks,
+            are_replaced: asked.replaces_marks,
+        }
     };
-    let search = mirrors.list(epoch, asked.expected, kept, reporter)?;
-    marks.lacks_disputed_marks = search.lacks_disputed_marks;
-    for digest in search.lists_to_suggest {
-        marks.adding_commands.push(adding_command(epoch, digest));
+    let search = mirrors.list(epoch, asked.expected, former, reporter)?;
+    for offer in search.offers {
+        marks
+            .offers
+            .push((offer.peer, adding_command(epoch, offer.digest)));
     }
+    marks.lacks_disputed_marks = search.disputed.iter().any(|dispute| !dispute.node_has_it);
+    marks.disputed = search.disputed;
 
     Ok(match search.found {
         Ok(found) if found.is_verified || asked.accepts_unverified => Choice::List(found.list),

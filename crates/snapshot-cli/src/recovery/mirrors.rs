@@ -10,32 +10,33 @@ mod vouching;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use snapshot_file::Progress;
+use snapshot_format::FormatVersion;
 use snapshot_transport::{
     ChainState, Event, FetchError, FetchOptions, Found, Location, Proof, find, ignored_settings,
 };
 
-use super::proof::{self, Availability};
+use super::Reporter;
+use super::advice::{self, Purpose};
+use super::plan::{Authority, ChainView, PlanOptions, PlannedSnapshot, RecoveryPlan, plan};
 use super::transfer::{Reported, TransferWarnings};
-use super::{Authority, Reporter};
 use crate::error::{CliError, Result, VerifyOptions};
 use crate::interrupt;
 use crate::output::Meter;
-use crate::peers::Peers;
+use crate::peers::{Peers, ask};
 
 pub(crate) struct Mirrors {
     options: FetchOptions,
     /// When the time limit of `options` began.
     start: Instant,
-    /// The mirrors that are not peers.
-    others: Vec<Location>,
+    asked: PlanOptions,
+    plan: RecoveryPlan,
     chain: Option<ChainState>,
     peers: Peers,
     /// How the progress of transfers is shown.
     meter: Meter,
-    verify_options: VerifyOptions,
     reported: Reported,
 }
 
@@ -47,38 +48,31 @@ pub(crate) struct ChainSource {
 }
 
 impl Mirrors {
-    /// `options` has the mirrors from `--from`, and a time limit that began at `start`. This adds
-    /// the snapshots that `authority` vouches for, and the other mirrors that may have them.
+    /// Plans what the operator has `asked` for. `options` has the settings of the transfers, with a
+    /// time limit that began at `start`.
     pub(crate) fn new(
         mut options: FetchOptions,
         start: Instant,
-        authority: Authority,
+        asked: PlanOptions,
+        purpose: Purpose,
         chain: ChainSource,
         peers: Peers,
         reporter: Reporter<'_>,
     ) -> Result<Self> {
-        let verify_options = verify_options(&authority);
-        let mut others = options.sources.clone();
-        let state = chain.state.as_ref();
-        let availability = proof::choose(&mut options, authority, state, &peers, reporter)?;
+        let view = ChainView::new(chain.state.as_ref(), chain.aggregator);
+        let version_of = |snapshot: &_, mirrors| {
+            read_version(snapshot, mirrors, ask::time_limit(options.timeout))
+        };
+        let plan = plan(&peers, &view, &asked, version_of)
+            .map_err(|reason| advice::error(reason, &peers, &view, &asked, purpose))?;
+        apply(&plan, &asked, &mut options);
 
-        // The network's aggregator is the default mirror, unless only peers can have the snapshot.
-        let aggregator_can_help =
-            availability == Availability::OnWalrus || options.sources.is_empty();
-        if let Some(aggregator) = chain.aggregator
-            && others.is_empty()
-            && aggregator_can_help
-        {
-            options.sources.insert(0, aggregator.clone());
-            others.push(aggregator);
-        }
-        if options.sources.is_empty() {
-            return Err(CliError::usage(
-                "no mirror was given: pass --from; only Mainnet and Testnet have a public \
-                 aggregator",
+        if let Some(postponed) = plan.postponed {
+            reporter.warn(format_args!(
+                "too few peers have the certified epoch {postponed} yet, so the epoch before it is \
+                 used, for which they have the list of invalid blobs"
             ));
         }
-
         let ignored: BTreeSet<_> = options.sources.iter().flat_map(ignored_settings).collect();
         for warning in ignored {
             reporter.warn(warning);
@@ -86,11 +80,11 @@ impl Mirrors {
         Ok(Self {
             options,
             start,
-            others,
+            asked,
+            plan,
             chain: chain.state,
             peers,
             meter: reporter.meter,
-            verify_options,
             reported: Reported::default(),
         })
     }
@@ -106,6 +100,10 @@ impl Mirrors {
 
     pub(super) const fn peers(&self) -> &Peers {
         &self.peers
+    }
+
+    pub(super) const fn is_chain_the_proof(&self) -> bool {
+        matches!(self.asked.authority, Authority::Chain)
     }
 
     pub(crate) const fn chain(&self) -> Option<&ChainState> {
@@ -148,8 +146,48 @@ impl Mirrors {
             *after = limit;
         }
         warnings.into_inner().finish(result.as_ref().err());
-        result.map_err(|error| CliError::fetch(error, &self.options.sources, self.verify_options))
+        let verify_options = verify_options(&self.asked.authority);
+        result.map_err(|error| CliError::fetch(error, &self.options.sources, verify_options))
     }
+}
+
+/// Makes a transfer with these `options` carry out the `plan`.
+fn apply(plan: &RecoveryPlan, asked: &PlanOptions, options: &mut FetchOptions) {
+    options.epoch = asked.epoch;
+    options.min_epoch = asked.min_epoch;
+    options.fallback = !asked.no_fallback;
+    options.sources = [&plan.mirrors[..], &plan.holders].concat();
+
+    if let Authority::Given(proof) = &asked.authority {
+        options.proof = proof.clone();
+    } else if let Some(first) = plan.expected.as_ref().or(plan.snapshots.first()) {
+        options.proof = proof_of(first);
+        let oldest_first = plan.snapshots.iter().rev();
+        options.certified = oldest_first
+            .map(|snapshot| (snapshot.epoch, snapshot.blob_id))
+            .collect();
+    }
+}
+
+const fn proof_of(snapshot: &PlannedSnapshot) -> Proof {
+    Proof::BlobId {
+        blob_id: snapshot.blob_id,
+        shards: snapshot.shards,
+    }
+}
+
+/// The format version of `snapshot`, if the `mirrors` send its header within the time `limit`.
+pub(crate) fn read_version(
+    snapshot: &PlannedSnapshot,
+    mirrors: Vec<Location>,
+    limit: Duration,
+) -> Option<FormatVersion> {
+    let mut options = FetchOptions::new(mirrors, proof_of(snapshot));
+    options.epoch = Some(snapshot.epoch);
+    options.timeout = Some(limit);
+    options.retries = 1;
+    let found = find(&options, &interrupt::cancellable_progress(), &|_| {}).ok()?;
+    Some(found.version)
 }
 
 /// The options with which `verify` checks the proof of `authority`.

@@ -8,8 +8,9 @@ use snapshot_store::restore::{KeptMarks, RestoreWarning};
 use super::list::{Gap, Marks, Remedy};
 use super::warning::Warning;
 use super::{Request, RestoreInput};
+use crate::command_line::{cited, has_any};
 use crate::input::writing_command_of;
-use crate::output::joined;
+use crate::output::{Escaped, joined};
 
 /// The column family that has the marks.
 pub(super) const AGGREGATE: &str = "aggregate_blob_info";
@@ -20,17 +21,10 @@ pub(super) fn warning(
     marks: &Marks,
     warnings: &[RestoreWarning],
 ) -> Option<Warning> {
-    let commands = marks.adding_commands.iter();
-    let commands = joined(commands.map(|command| format!("`{command}`")), " and ");
-
     if let Some(gap) = &marks.gap
         && let Some(effect) = effect_of_gap(gap, warnings)
     {
-        let action = if commands.is_empty() {
-            how_to_add_list(request)
-        } else {
-            format!("add the list of invalid blobs that only some peers have with {commands}")
-        };
+        let action = how_to_add_offers(marks).unwrap_or_else(|| how_to_add_list(request));
         let problem = format!(
             "{}, and format version 1 does not record invalid blobs: {effect}; any healthy node's \
              operator can create the complete list, and print its digest, with `{}`",
@@ -49,11 +43,28 @@ pub(super) fn warning(
     }
     Some(Warning::needing(
         "the node does not get the disputed marks, and may not become active without a true one",
-        format!(
-            "if the committee reports the disputed blobs as invalid, add their marks with \
-             {commands}"
-        ),
+        how_to_add_offers(marks)?,
     ))
+}
+
+/// The commands that add lists which no majority has. Each depends on somebody's confirmation.
+fn how_to_add_offers(marks: &Marks) -> Option<String> {
+    let describe = |(peer, command): &(String, String)| {
+        let peer = Escaped(peer);
+        let command = cited(command);
+        if marks.lacks_disputed_marks {
+            format!(
+                "if the committee reports all disputed blobs of {peer} as invalid, add their marks \
+                 with {command}"
+            )
+        } else {
+            format!(
+                "if another operator confirms the digest that {peer} lists, add the list of \
+                 invalid blobs with {command}"
+            )
+        }
+    };
+    (!marks.offers.is_empty()).then(|| joined(marks.offers.iter().map(describe), "; "))
 }
 
 /// What happens to a node with this `gap` in its marks; `None` if its own marks close the gap.
@@ -82,16 +93,27 @@ fn effect_of_gap(gap: &Gap, warnings: &[RestoreWarning]) -> Option<&'static str>
 }
 
 fn how_to_add_list(request: &Request<'_>) -> String {
-    let again = &request.again;
+    let command = |options: &str| cited(&format!("{} --replace-tables{options}", request.again));
     match request.origin {
         #[cfg(feature = "transport")]
-        RestoreInput::Mirrors(mirrors) if mirrors.peers().is_empty() => format!(
-            "add the list of invalid blobs from another operator's store with `{again} \
-             --replace-tables --peer URL`"
+        RestoreInput::Mirrors(mirrors) if mirrors.peers().is_empty() => {
+            // Otherwise that one peer would become the proof of the rows too.
+            let is_implied = mirrors.is_chain_the_proof() && !has_any(&["--certified"]);
+            let proof = if is_implied { " --certified" } else { "" };
+            format!(
+                "add the list of invalid blobs from another operator's store with {}",
+                command(&format!("{proof} --peer STORE"))
+            )
+        }
+        #[cfg(feature = "transport")]
+        RestoreInput::Mirrors(_) => format!(
+            "add the list of invalid blobs with {} once more than half of the peers have published \
+             it, or pass another operator's list with --invalid-blobs and --expect-invalid-blobs",
+            command("")
         ),
-        _ => format!(
-            "add the list of invalid blobs with `{again} --replace-tables --invalid-blobs LIST \
-             --expect-invalid-blobs DIGEST`"
+        RestoreInput::Files(..) => format!(
+            "add the list of invalid blobs with {}",
+            command(" --invalid-blobs LIST --expect-invalid-blobs DIGEST")
         ),
     }
 }

@@ -5,13 +5,15 @@
 //! | --- | --- |
 //! | `driver` | the steps in order; start here |
 //! | `if_absent`, `target` | the database's directory |
-//! | `proof`, `no_winner` | which snapshots a download may take |
+//! | `plan`, `advice` | which snapshots a download may take, or what to do; `status` asks too |
 //! | `mirrors`, `transfer`, `partial` | the transfers, which `fetch` shares |
 //! | `download`, `builder` | building the tables while the snapshot is downloaded |
 //! | `list`, `peer_lists`, `missing_marks` | the invalid blobs, which format version 1 lacks |
 //! | `checks`, `wording`, `warning` | what rejects a snapshot, and what deserves a warning |
 //! | `keep` | the copy of the snapshot that the node publishes afterwards |
 
+#[cfg(feature = "transport")]
+pub(crate) mod advice;
 #[cfg(all(feature = "database", feature = "transport"))]
 mod builder;
 #[cfg(feature = "database")]
@@ -31,13 +33,11 @@ mod mirrors;
 #[cfg(feature = "database")]
 mod missing_marks;
 #[cfg(feature = "transport")]
-mod no_winner;
-#[cfg(feature = "transport")]
 mod partial;
 #[cfg(feature = "transport")]
-mod peer_lists;
+pub(crate) mod peer_lists;
 #[cfg(feature = "transport")]
-mod proof;
+pub(crate) mod plan;
 #[cfg(feature = "database")]
 mod request;
 #[cfg(feature = "database")]
@@ -56,13 +56,9 @@ pub(crate) use self::if_absent::is_present;
 #[cfg(feature = "transport")]
 pub(crate) use self::mirrors::list::ListSearch;
 #[cfg(feature = "transport")]
-pub(crate) use self::mirrors::{ChainSource, Mirrors};
+pub(crate) use self::mirrors::{ChainSource, Mirrors, read_version};
 #[cfg(feature = "transport")]
 pub(crate) use self::partial::require_resumable;
-#[cfg(feature = "transport")]
-pub(crate) use self::proof::{Authority, ignore_future_epochs};
 #[cfg(feature = "database")]
-pub(crate) use self::request::{
-    LIST_OPTIONS, ListRequest, Outcome, Request, RestoreInput, Times, Wal,
-};
+pub(crate) use self::request::{ListRequest, Outcome, Request, RestoreInput, Times, Wal};
 use crate::output::{Notice, Reporter};

@@ -1,150 +1,133 @@
-//! Builds the list of invalid blobs of one epoch from the peers' lists, mark by mark.
+//! The second half of the plan: the list of invalid blobs that a recovery builds from the peers'
+//! lists. Nothing here does I/O.
 //!
 //! A mark says that a blob is invalid. The new list has each mark that more than half of the peers
 //! have, so it need not equal any peer's list. Every other mark is *disputed*. The node does not
 //! get a disputed mark, but the operator may confirm it with the committee, and then add a peer's
-//! list that has it. The result names those lists.
+//! list that has it.
 
-use std::collections::BTreeMap;
+use snapshot_format::{InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 
-use snapshot_format::{Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
-use snapshot_transport::{FetchOptions, FetchedInvalidBlobs};
-
-use super::Reporter;
 use crate::error::{CliError, FailureKind, Result};
-use crate::output::{Escaped, joined};
-use crate::peers::{Count, Dispute, MarkCount, OwnMarks, Peers, ask, describe_disputes};
+use crate::peers::{Dispute, MarkCount, OwnMarks, PeerLists};
 
-/// The result of counting the peers' lists.
+/// The marks that the node has before the recovery, ordered by blob ID.
 #[derive(Default)]
-pub(super) struct PeerLists {
-    /// The marks that win. `None` unless more than half of the peers have a list.
-    pub(super) list: Option<InvalidBlobs>,
-    /// The shards that signed a certificate of exactly that list.
-    pub(super) signed: Option<u16>,
-    /// The digests of the peers' lists that the operator could add with a second command.
-    pub(super) lists_to_suggest: Vec<InvalidBlobsDigest>,
-    /// Whether a peer has a mark that the node neither keeps nor gets.
-    pub(super) lacks_disputed_marks: bool,
+pub(crate) struct FormerMarks {
+    pub(super) marks: Vec<InvalidBlob>,
+    /// Whether the node loses those that do not win.
+    pub(super) are_replaced: bool,
 }
 
-type Downloads = BTreeMap<InvalidBlobsDigest, FetchedInvalidBlobs>;
+#[derive(Default)]
+pub(crate) struct ListPlan {
+    /// The marks that win. `None` unless more than half of the peers' lists were read.
+    pub(crate) list: Option<InvalidBlobs>,
+    pub(super) disputed: Vec<Dispute>,
+    pub(super) offers: Vec<Offer>,
+}
 
-/// Downloads and counts the peers' lists of `epoch`, and warns of disputed marks. The node keeps
-/// the marks `kept`. `options` has the mirrors that are not peers.
-pub(super) fn count(
-    peers: &Peers,
-    epoch: Epoch,
-    kept: &[InvalidBlob],
-    options: &FetchOptions,
-    reporter: Reporter<'_>,
-) -> Result<PeerLists> {
-    // The three counts have the same voters. Each vote is a digest, a list, or the list's marks.
-    let digests = peers.lists(epoch);
-    let downloads = download(peers, epoch, &digests, options, reporter)?;
-    let lists = digests.map(|vote| {
-        let download = downloads.get(&vote.value?)?;
-        Some(&download.list)
-    });
-    let marks = lists.map(|vote| vote.value.map(InvalidBlobs::blobs));
+/// A peer's list that the operator can add with a second command.
+pub(super) struct Offer {
+    pub(super) peer: String,
+    pub(super) digest: InvalidBlobsDigest,
+}
 
-    let count = MarkCount::new(&marks, OwnMarks::Kept(kept));
-    for warning in describe_disputes(&count.disputed) {
-        reporter.warn(warning);
-    }
-    let mut lists_to_suggest = lists_with_disputed_marks(&count.disputed, &digests, &downloads);
-    let lacks_disputed_marks = !lists_to_suggest.is_empty();
-
-    let most_peers_have_list = lists.has_majority(|_| true);
-    if !most_peers_have_list {
-        // A node that is restored without a list cannot publish its own. Adding a peer's list ends
-        // that. If no list has a mark that is new to the node, any list is sufficient.
-        if lists_to_suggest.is_empty() {
-            let any_list = downloads.keys().next();
-            lists_to_suggest.extend(any_list);
-        }
-        return Ok(PeerLists {
-            list: None,
-            signed: None,
-            lists_to_suggest,
-            lacks_disputed_marks,
-        });
+/// Plans the marks of a recovery. Fails if the missing answers matter too much to go ahead.
+pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<ListPlan> {
+    if votes.most_are_unreadable() {
+        let problem = votes.describe_failures().join("; ");
+        return Err(CliError::new(FailureKind::Transport, problem)
+            .advise("try again, or ask those operators"));
     }
 
-    // An incomplete list has only the invalid blobs that still have objects.
-    let list = if lists.has_majority(|list| list.is_complete()) {
-        InvalidBlobs::complete(epoch, count.winners)
+    let kept: &[InvalidBlob] = if former.are_replaced {
+        &[]
     } else {
-        InvalidBlobs::new(epoch, count.winners)
+        &former.marks
     };
-    let list = list.map_err(CliError::unsound)?;
+    let count = votes.count(OwnMarks::Kept(kept));
+    if former.are_replaced {
+        require_outvoted(votes, &former.marks, &count.winners)?;
+    }
 
-    // A certificate applies only if the winners are exactly one peer's list.
-    let same_list = downloads.get(&list.digest());
-    Ok(PeerLists {
-        signed: same_list.and_then(|download| download.signed),
-        list: Some(list),
-        lists_to_suggest,
-        lacks_disputed_marks,
+    let mut offers = offers_of_disputed_marks(votes, &count);
+    let list = if votes.most_are(InvalidBlobs::is_complete) {
+        Some(InvalidBlobs::complete(votes.epoch, count.winners))
+    } else if votes.most_are(|_| true) {
+        // An incomplete list has only the invalid blobs that still have objects.
+        Some(InvalidBlobs::new(votes.epoch, count.winners))
+    } else {
+        // A node that is restored without a list cannot publish its own. Any list ends that.
+        if offers.is_empty() {
+            offers.extend(addable_lists(votes, &count).pop());
+        }
+        None
+    };
+    Ok(ListPlan {
+        list: list.transpose().map_err(CliError::unsound)?,
+        disputed: count.disputed,
+        offers,
     })
 }
 
-/// Downloads each distinct list once. A peer whose list cannot be downloaded counts as having no
-/// mark. If more than half of the peers have that list, its failure is an error.
-fn download(
-    peers: &Peers,
-    epoch: Epoch,
-    digests: &Count<InvalidBlobsDigest>,
-    options: &FetchOptions,
-    reporter: Reporter<'_>,
-) -> Result<Downloads> {
-    let mut downloads = Downloads::new();
-    let wanted = digests.values().copied().collect();
-    for (digest, download) in ask::lists(peers, epoch, wanted, options) {
-        let cause = match download {
-            Ok(download) => {
-                downloads.insert(digest, download);
-                continue;
-            }
-            Err(cause) => cause,
-        };
-
-        let holders = Escaped(joined(digests.holders(|other| *other == digest), ", "));
-        let problem = format!(
-            "cannot download the list of invalid blobs for epoch {epoch} from {holders}: {cause}"
-        );
-        if digests.winner() == Some(&digest) {
-            return Err(CliError::new(FailureKind::Transport, problem));
-        }
-        reporter.warn(problem);
-    }
-    Ok(downloads)
+/// Fails if the node would lose one of its `former` marks only because some lists are missing.
+fn require_outvoted(
+    votes: PeerLists<'_>,
+    former: &[InvalidBlob],
+    winners: &[InvalidBlob],
+) -> Result<()> {
+    let is_undecided = |mark: &&InvalidBlob| !winners.contains(mark) && votes.could_win(mark);
+    let Some(mark) = former.iter().find(is_undecided) else {
+        return Ok(());
+    };
+    let problem = format!(
+        "--replace-marks would remove the mark of the blob {}, which the peers whose lists are \
+         missing may have",
+        mark.blob_id
+    );
+    Err(CliError::new(FailureKind::Transport, problem)
+        .advise("try again when all peers have a complete list"))
 }
 
-/// Chooses lists that together have every `disputed` mark that the node lacks.
-fn lists_with_disputed_marks(
-    disputed: &[Dispute],
-    digests: &Count<InvalidBlobsDigest>,
-    downloads: &Downloads,
-) -> Vec<InvalidBlobsDigest> {
-    let mut chosen = Vec::new();
-    for dispute in disputed.iter().filter(|dispute| !dispute.node_has_it) {
-        // The lists that have this mark.
-        let candidates: Vec<InvalidBlobsDigest> = digests
-            .votes()
-            .iter()
-            .filter(|vote| dispute.peers.contains(&vote.voter))
-            .filter_map(|vote| vote.value)
-            .collect();
-        if candidates.iter().any(|digest| chosen.contains(digest)) {
-            continue;
+/// Chooses lists that together have every disputed mark that the node lacks.
+fn offers_of_disputed_marks(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offer> {
+    let mut lacking: Vec<&Dispute> = count
+        .disputed
+        .iter()
+        .filter(|dispute| !dispute.node_has_it)
+        .collect();
+    let mut offers = Vec::new();
+    for offer in addable_lists(votes, count) {
+        let is_in_offer = |dispute: &&Dispute| dispute.peers.contains(&offer.peer);
+        if lacking.iter().any(is_in_offer) {
+            lacking.retain(|dispute| !is_in_offer(dispute));
+            offers.push(offer);
         }
-
-        // The shortest list adds the fewest other marks.
-        let length = |digest: &InvalidBlobsDigest| {
-            downloads.get(digest).map(|found| found.list.blobs().len())
-        };
-        chosen.extend(candidates.into_iter().min_by_key(length));
     }
-    chosen
+    offers
+}
+
+/// The peers' lists that would overwrite no mark that wins. The shortest comes first, because it
+/// adds the fewest other marks.
+fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offer> {
+    let contradicts_winner = |mark: &InvalidBlob| {
+        let position = count
+            .winners
+            .binary_search_by_key(&mark.blob_id, |winner| winner.blob_id);
+        position.is_ok_and(|index| count.winners[index] != *mark)
+    };
+
+    let mut offers = Vec::new();
+    for vote in votes.peers.lists(votes.epoch).votes() {
+        if let Some(digest) = vote.value
+            && let Some(list) = votes.lists.read.get(&digest)
+            && !list.blobs().iter().any(contradicts_winner)
+        {
+            let peer = vote.voter.clone();
+            offers.push(Offer { peer, digest });
+        }
+    }
+    offers.sort_by_key(|offer| votes.lists.read[&offer.digest].blobs().len());
+    offers
 }

@@ -35,19 +35,14 @@ pub(crate) enum RestoreInput<'a> {
     Mirrors(&'a super::Mirrors),
 }
 
-/// The options that name or verify a list of invalid blobs.
-pub(crate) const LIST_OPTIONS: [&str; 3] = [
-    "--invalid-blobs",
-    "--invalid-blobs-certificate",
-    "--expect-invalid-blobs",
-];
-
 /// What the command line says about the list of invalid blobs.
 pub(crate) struct ListRequest<'a> {
     pub(crate) file: Option<&'a Path>,
     pub(crate) certificate: Option<(&'a Path, Signers<'a>)>,
     pub(crate) expected: Option<InvalidBlobsDigest>,
     pub(crate) accepts_unverified: bool,
+    /// Whether the node loses each mark that the list does not have.
+    pub(crate) replaces_marks: bool,
 }
 
 /// What a recovery did, or would do in a dry run.
@@ -60,6 +55,8 @@ pub(crate) struct Outcome {
     pub(crate) check: Option<CheckReport>,
     #[cfg(feature = "transport")]
     pub(crate) found: Option<snapshot_transport::Found>,
+    #[cfg(feature = "transport")]
+    pub(crate) disputed_marks: Vec<crate::peers::Dispute>,
     pub(crate) proof: Option<Proof>,
     /// The estimated disk space in bytes.
     pub(crate) needed: u64,

@@ -75,8 +75,10 @@ fn an_empty_machine_gets_the_database_of_the_snapshot() {
     assert_eq!(names(dir.path()), ["mirror"]);
     let done = run(&mut bootstrap(dir.path(), NEXT)).exits(0);
     assert!(
-        done.text()
-            .contains("--replace-tables --peer URL`; then start the node"),
+        done.text().contains(
+            "--replace-tables --peer STORE` (replace STORE with the URL that another operator \
+             publishes to); then start the node"
+        ),
         "{}",
         done.text()
     );

@@ -56,31 +56,43 @@ pub(super) enum MarkSource<'a> {
     Snapshot,
     /// The marks are those in this list, and any others in the previous database.
     ListAndPrevious(&'a [InvalidBlob]),
+    /// The list replaces the marks of the previous database.
+    OnlyList(&'a [InvalidBlob]),
 }
 
 impl<'a> MarkSource<'a> {
     pub(super) fn of(
         snapshot: &Versioned<SnapshotSummary>,
         list: Option<&'a InvalidBlobs>,
+        replaces_marks: bool,
     ) -> Self {
         if snapshot.version.has_marks() {
             return Self::Snapshot;
         }
-        Self::ListAndPrevious(list.map(InvalidBlobs::blobs).unwrap_or_default())
+        let listed = list.map(InvalidBlobs::blobs).unwrap_or_default();
+        if replaces_marks {
+            return Self::OnlyList(listed);
+        }
+        Self::ListAndPrevious(listed)
     }
 
     pub(super) const fn listed(self) -> &'a [InvalidBlob] {
         match self {
             Self::Snapshot => &[],
-            Self::ListAndPrevious(listed) => listed,
+            Self::ListAndPrevious(listed) | Self::OnlyList(listed) => listed,
         }
+    }
+
+    /// Whether the list replaces other marks in the `previous` database.
+    pub(super) fn removes_marks_of(self, previous: &Previous) -> bool {
+        matches!(self, Self::OnlyList(listed) if previous.marks() != listed)
     }
 
     /// Whether a mark in the previous database stays. The list is the same on all nodes, so it
     /// takes precedence.
     fn keeps_old(self, blob_id: &BlobId) -> bool {
         match self {
-            Self::Snapshot => false,
+            Self::Snapshot | Self::OnlyList(_) => false,
             Self::ListAndPrevious(listed) => listed
                 .binary_search_by_key(blob_id, |mark| mark.blob_id)
                 .is_err(),

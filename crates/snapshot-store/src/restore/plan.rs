@@ -59,6 +59,7 @@ impl Destination {
         Ok(Self(Run {
             target,
             list: None,
+            replaces_marks: false,
             chain_epoch: None,
             lacks_marks: false,
             preflight,
@@ -176,6 +177,16 @@ impl Plan {
         }
         self.run.list = Some(blobs);
         self
+    }
+
+    /// As [`Self::with_invalid_blobs`], but the target loses every other mark. This is the only way
+    /// to remove a false mark with a snapshot of version 1.
+    #[must_use]
+    pub fn with_only_invalid_blobs(mut self, blobs: InvalidBlobs) -> Self {
+        self.run.replaces_marks = true;
+        // The target's own marks no longer make up for an incomplete list.
+        self.run.lacks_marks = !self.source.version().has_marks();
+        self.with_invalid_blobs(blobs)
     }
 
     /// The obstacles, and what will be done.

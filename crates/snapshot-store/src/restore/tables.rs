@@ -76,10 +76,11 @@ impl Tables {
         let Run {
             target,
             list,
+            replaces_marks,
             preflight,
             ..
         } = &mut verified.run;
-        let marks = MarkSource::of(&verified.snapshot, list.as_ref());
+        let marks = MarkSource::of(&verified.snapshot, list.as_ref(), *replaces_marks);
         let work = work.then(|dir, written| {
             build::write_derived_tables(written, marks, target, preflight, dir, progress)
         })?;

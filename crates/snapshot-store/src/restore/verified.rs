@@ -18,6 +18,8 @@ pub(super) struct Run {
     pub(super) target: Target,
     /// The caller's list of invalid blobs, for a snapshot of format version 1.
     pub(super) list: Option<InvalidBlobs>,
+    /// Whether that list replaces the target's marks.
+    pub(super) replaces_marks: bool,
     /// The network's current epoch, if the caller knows it.
     pub(super) chain_epoch: Option<Epoch>,
     /// Whether neither the snapshot, the list nor the target has all marks of invalid blobs.
@@ -38,9 +40,11 @@ impl Run {
         let preflight = &mut self.preflight;
         preflight.check_digests(&snapshot, &target.options);
 
-        let listed = MarkSource::of(&snapshot, list).listed();
+        let marks = MarkSource::of(&snapshot, list, self.replaces_marks);
+        let previous = target.previous.as_ref();
         let has_tables_already = preflight.findings.is_empty()
-            && target.holds(&snapshot, listed, preflight.resume, progress);
+            && target.holds(&snapshot, marks.listed(), preflight.resume, progress)
+            && !previous.is_some_and(|previous| marks.removes_marks_of(previous));
         if has_tables_already {
             preflight.action = Action::Nothing;
             preflight.work_findings.clear();

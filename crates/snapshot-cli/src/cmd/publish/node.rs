@@ -240,7 +240,8 @@ fn complete_list(db: &Path, header: &Header, out: &mut Output) -> Result<Invalid
         Some(gap) => {
             let message = format!("the node that uses {} {gap}", db.display());
             Err(CliError::new(FailureKind::Database, message).advise(
-                "repair it from peers that have the list (docs/recovery.md, \"Wrong tables\")",
+                "run `blob-snapshot status` with all your peers, and follow its advice \
+                 (docs/recovery.md, \"Invalid blobs\")",
             ))
         }
     }

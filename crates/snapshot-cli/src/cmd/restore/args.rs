@@ -8,9 +8,9 @@ use snapshot_format::InvalidBlobsDigest;
 use snapshot_store::restore::{RestoreOptions, ToldCursor};
 
 use crate::args::{WalMode, threads};
-use crate::command_line::{self, DATABASE_FLAGS};
+use crate::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
 use crate::input::{CursorArgs, Signers};
-use crate::recovery::{LIST_OPTIONS, ListRequest, Request, RestoreInput};
+use crate::recovery::{ListRequest, Request, RestoreInput};
 
 /// Options that are flattened after these need a heading of their own, or clap puts them under the
 /// last one here.
@@ -35,7 +35,7 @@ pub(crate) struct RecoveryArgs {
     wal_recovery: WalMode,
     /// Index of the first event that the node can still fetch; older snapshots are not used
     #[arg(long, value_name = "INDEX")]
-    pub(crate) first_available_event: Option<u64>,
+    first_available_event: Option<u64>,
     /// Number of worker threads; does not affect the output [default: CPUs + 1, at most 4]
     #[arg(long, value_name = "N", value_parser = threads())]
     threads: Option<NonZeroUsize>,
@@ -74,9 +74,23 @@ struct ListArgs {
     /// Accept an unverified list of invalid blobs, even though the snapshot is verified
     #[arg(long)]
     unproven_invalid_blobs: bool,
+    /// Replace the node's marks of invalid blobs by the list, to remove a false mark [default: keep
+    /// them, and add the list]
+    #[arg(long, requires = "replace_tables")]
+    replace_marks: bool,
 }
 
 impl RecoveryArgs {
+    /// The event that the cursor in a download's header must reach. A cursor from the command line
+    /// is not in the header, so only the restore can check it.
+    #[cfg(feature = "transport")]
+    pub(crate) const fn first_event_for_header(&self) -> Option<u64> {
+        match self.resume.cursor.next_event_index {
+            Some(_) => None,
+            None => self.first_available_event,
+        }
+    }
+
     pub(crate) fn list_certificate(&self) -> Option<&Path> {
         self.list.invalid_blobs_certificate.as_deref()
     }
@@ -100,6 +114,7 @@ impl RecoveryArgs {
                 certificate: self.list_certificate().map(|path| (path, signers)),
                 expected,
                 accepts_unverified: self.list.unproven_invalid_blobs,
+                replaces_marks: self.list.replace_marks,
             },
             options: RestoreOptions {
                 replace_tables: self.replace_tables,

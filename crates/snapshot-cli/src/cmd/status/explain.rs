@@ -9,10 +9,11 @@ use snapshot_format::{BlobId, Epoch};
 use super::facts::SnapshotId;
 use super::gather::Check;
 use super::record::Diff;
-use super::repair::Repair;
+use super::repair::{Repair, Repairs};
 use super::verdict::{Difference, Status, Verdict};
 use super::{database, wording};
-use crate::output::{Escaped, Output};
+use crate::command_line::{blanks_in, cited};
+use crate::output::{Escaped, Output, counted};
 
 /// How long the download of the other snapshot may take.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -27,8 +28,18 @@ const SAME_ROWS: &str = "the three tables are equal, and only the framings or fo
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
 const REPAIR_IF_ROWS: &str = "the rows were not compared. If both snapshots have the same format \
                               version, run these commands to repair the node and keep its slivers:";
-const MARKS_UNCONFIRMED: &str = "a repair is printed once the peers that have these marks answer \
-                                 over an authenticated channel";
+const MARKS_UNCONFIRMED: &str = "a repair is printed once the peers that have these marks deliver \
+                                 their lists over an authenticated channel: try again, or ask \
+                                 their operators";
+const NO_PLAN: &str = "no repair is printed, because it would fail now: `bootstrap` needs the \
+                       snapshot, its lists of invalid blobs, and for a certified epoch a full node \
+                       with https://; try again when the warnings are gone";
+const NO_MIRROR: &str = "no peer has this node's own snapshot, and another node's file could \
+                         change more than the marks: restore the node's own file with a confirmed \
+                         list (docs/recovery.md, \"Without peers\")";
+
+/// The number of operators below which a shared error is too likely.
+const ENOUGH_OPERATORS: usize = 3;
 
 #[derive(Default, Serialize)]
 pub(super) struct Explanation {
@@ -82,7 +93,7 @@ impl Explanation {
             return explanation;
         }
         if !is_winner {
-            explanation.advice = Some(wording::no_winner(&check.facts, epoch));
+            explanation.advice = Some(wording::no_winner(&check.facts, epoch, own));
             return explanation;
         }
 
@@ -94,8 +105,10 @@ impl Explanation {
         } else {
             REPAIR
         };
-        explanation.advice = Some(advice.to_owned());
-        explanation.repair = repair(check, epoch, out);
+        match repairs(check).of_rows(epoch) {
+            Some(repair) => explanation.offer(&repair, advice, check, out),
+            None => explanation.advice = Some(NO_PLAN.to_owned()),
+        }
         explanation
     }
 
@@ -108,40 +121,103 @@ impl Explanation {
                 .count
                 .missing
                 .iter()
-                .map(|mark| mark.blob_id)
+                .map(|(blob_id, _)| *blob_id)
                 .collect(),
             advice: Some(MARKS_UNCONFIRMED.to_owned()),
             ..Self::default()
         };
-        if marks.can_repair {
-            explanation.advice = Some(REPAIR.to_owned());
-            explanation.repair = repair(check, epoch, out);
+        if marks.witnesses.is_none() {
+            return explanation;
+        }
+
+        match repairs(check).of_marks(epoch, &check.node.kept[&epoch].record) {
+            Some(mut repair) => {
+                repair.witnesses = marks.witnesses;
+                explanation.offer(&repair, REPAIR, check, out);
+            }
+            None => explanation.advice = Some(NO_MIRROR.to_owned()),
         }
         explanation
     }
+
+    /// Adds the commands of `repair` after their `introduction`, and warns of what the operator
+    /// must do before running them.
+    fn offer(&mut self, repair: &Repair, introduction: &str, check: &Check<'_>, out: &mut Output) {
+        self.advice = Some(format!("{}{introduction}", caution(repair.witnesses)));
+        self.repair = repair.commands(check.args);
+        if let Some(blanks) = blanks_in(&self.repair.join(" ")) {
+            out.warn(format_args!("before you run the repair, {blanks}"));
+        }
+        warn_of_earlier_database(check, out);
+    }
 }
 
-/// The commands of the repair. Warns of what the operator must do before running them.
-fn repair(check: &Check<'_>, epoch: Epoch, out: &mut Output) -> Vec<String> {
-    let repair = Repair::new(
-        check.args,
-        &check.facts,
-        epoch,
-        check.aggregator().is_some(),
+fn repairs<'a>(check: &'a Check<'a>) -> Repairs<'a, Check<'a>> {
+    Repairs::new(&check.facts, check, &check.args.from)
+}
+
+/// The beginning of the advice on a repair that only this number of peers prove.
+fn caution(witnesses: Option<usize>) -> String {
+    let Some(witnesses) = witnesses else {
+        return String::new();
+    };
+    let mut text = format!(
+        "this repair rests on the word of {}",
+        counted(witnesses as u64, "operator")
     );
-    if let Some(blank) = repair.blank {
-        out.warn(format_args!(
-            "the repair command hides a secret, or lacks a URL: replace {} before you run it",
-            blank.word()
-        ));
+    if witnesses < ENOUGH_OPERATORS {
+        text += ", who may share an error: first ask more operators (add them with --peer), or the \
+                 committee";
     }
+    text + "; "
+}
+
+/// Warns that the node was restored without a list of invalid blobs, and says how to add it.
+pub(super) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &mut Output) {
+    let advice = match repair_of_missing_list(check, verdict) {
+        Some(repair) => {
+            warn_of_earlier_database(check, out);
+            let command = cited(&repair.bootstrap(check.args));
+            format!(
+                "{}stop the node, and run {command}",
+                caution(repair.witnesses)
+            )
+        }
+        None => "repair it with all your peers, once most of them agree and have published a list \
+                 (docs/recovery.md, \"Invalid blobs\")"
+            .to_owned(),
+    };
+    out.warn(format_args!(
+        "this node was restored without a complete list of invalid blobs, so it may never become \
+         Active, and publishes no list: {advice}"
+    ));
+}
+
+fn repair_of_missing_list(check: &Check<'_>, verdict: &Verdict) -> Option<Repair> {
+    let facts = &check.facts;
+    let epoch = facts.epoch.or(facts.restored)?;
+    let lists = facts.peers.lists(epoch).values().count();
+    if lists == 0 {
+        return None;
+    }
+
+    let mut repair = match verdict.status {
+        Status::Agrees => repairs(check).of_marks(epoch, check.node.record(epoch)?)?,
+        // The node has no snapshot of its own yet.
+        Status::Pending if facts.epoch.is_none() => repairs(check).of_rows(epoch)?,
+        _ => return None,
+    };
+    repair.witnesses = Some(lists.min(repair.witnesses.unwrap_or(lists)));
+    Some(repair)
+}
+
+fn warn_of_earlier_database(check: &Check<'_>, out: &mut Output) {
     if let Some(kept) = database::earlier_database(&check.node.db) {
         out.warn(format_args!(
             "delete or rename {} before the repair: an earlier --keep-old left it",
             Escaped(kept.display())
         ));
     }
-    repair.commands
 }
 
 impl Display for Explanation {

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
 use snapshot_trust::ShardCount;
 
-use crate::peers::{MarkCount, NodeId, Peers, Snapshot};
+use crate::peers::{Count, LastBallots, MarkCount, Peers, Snapshot};
+use crate::recovery::plan::ChainView;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
@@ -23,7 +24,12 @@ pub(super) struct Facts {
     pub(super) chain: Option<ChainFacts>,
     /// Whether a chain is configured, and cannot be read.
     pub(super) has_chain_failed: bool,
+    /// The chain as `bootstrap` would see it.
+    pub(super) chain_for_plan: ChainView,
+    /// The answers of this run, which are all that `bootstrap` would have.
     pub(super) peers: Peers,
+    /// The same peers, with the last answer of each store that fails.
+    pub(super) recalled_peers: Peers,
     pub(super) reference: Reference,
     /// What the chain, the peers and the reference say about each epoch.
     pub(super) claims: Vec<Claim>,
@@ -70,8 +76,9 @@ pub(super) struct Weight {
 pub(super) struct MarkFacts {
     /// The count, in which a peer that failed has its list of an earlier run.
     pub(super) count: MarkCount,
-    /// Whether a mark that the node lacks also wins with the authenticated answers of this run.
-    pub(super) can_repair: bool,
+    /// The number of peers on whose word the missing marks win in this run; `None` if any of them
+    /// needs a recalled or a forgeable answer.
+    pub(super) witnesses: Option<usize>,
 }
 
 /// A source's statement about the snapshot of one epoch.
@@ -80,12 +87,6 @@ pub(super) struct Claim {
     pub(super) epoch: Epoch,
     pub(super) id: SnapshotId,
     pub(super) source: Claimant,
-    /// The nodes that a peer's store speaks for.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) nodes: Vec<NodeId>,
-    /// All named stores of that peer.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) stores: Vec<String>,
     /// `None` if the node's snapshot of that epoch was not looked at.
     #[serde(skip)]
     pub(super) rows: Option<Rows>,
@@ -110,18 +111,19 @@ pub(super) enum SnapshotId {
     File(Digest),
 }
 
-/// How the rows of another snapshot compare with the node's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How the rows of another snapshot compare with the node's, from the best result to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rows {
     Equal,
-    Different,
     /// The blob IDs cannot show it, for example because the framings or format versions differ.
     Unknown,
+    Different,
 }
 
 impl Facts {
-    /// Takes the `peers`, and adds a claim for each of their votes.
-    pub(super) fn set_peers(&mut self, peers: Peers) {
+    /// Adds a claim for each vote of the peers. A store that fails has its `last` ballot.
+    pub(super) fn add_claims_of_peers(&mut self, last: &LastBallots) {
+        let peers = self.peers.recalling(last);
         for epoch in peers.epochs() {
             for vote in peers.snapshots(epoch).votes() {
                 let Some(snapshot) = vote.value else {
@@ -129,19 +131,50 @@ impl Facts {
                 };
                 let source = Claimant::Peer(vote.voter.clone());
                 let mut claim = Claim::new(epoch, snapshot.into(), source);
-                claim.nodes = peers.publishers(&vote.voter).to_vec();
-                claim.stores = peers.stores_of_node(&vote.voter);
+                claim.is_recalled = peers.has_failed(&vote.voter);
                 self.claims.push(claim);
             }
         }
-        self.peers = peers;
+        self.recalled_peers = peers;
+    }
+
+    /// The votes of the `peers` and of this node on whether its rows of `epoch` are right.
+    pub(super) fn votes_on_rows(&self, peers: &Peers, epoch: Epoch) -> Count<Rows> {
+        let rows_of = |snapshot: Snapshot| {
+            let mut claims = self.claims_about(epoch);
+            let claim = claims.find(|claim| claim.is_of_peer() && claim.id == snapshot.into());
+            claim.and_then(|claim| claim.rows).unwrap_or(Rows::Unknown)
+        };
+        peers
+            .snapshots(epoch)
+            .map(|vote| vote.value.map(rows_of))
+            .with_own_vote(Some(Rows::Equal))
+    }
+
+    /// The peers' snapshot of `epoch` that a repair may install, and the number of its holders.
+    pub(super) fn winner_for_repair(&self, epoch: Epoch) -> Option<(Snapshot, usize)> {
+        // The node is a voter, or each side of a tie would be told to install the other's rows.
+        let count = self
+            .peers
+            .without_forgeable_votes()
+            .snapshots(epoch)
+            .with_own_vote(None);
+        let winner = count.winner()?;
+        Some((*winner, count.holders(|snapshot| snapshot == winner).len()))
     }
 
     pub(super) fn claims_about(&self, epoch: Epoch) -> impl Iterator<Item = &Claim> {
         self.claims.iter().filter(move |claim| claim.epoch == epoch)
     }
 
-    fn certification(&self, epoch: Epoch) -> Option<&Claim> {
+    /// Whether a list that cannot be read could show that the node lacks a mark.
+    pub(super) fn are_marks_uncertain(&self) -> bool {
+        self.marks
+            .as_ref()
+            .is_some_and(|marks| marks.count.is_uncertain)
+    }
+
+    pub(super) fn certification(&self, epoch: Epoch) -> Option<&Claim> {
         self.claims_about(epoch)
             .find(|claim| claim.source == Claimant::Chain)
     }
@@ -172,6 +205,12 @@ impl Facts {
     pub(super) fn is_possible(&self, epoch: Epoch) -> bool {
         let chain = self.chain.as_ref();
         chain.is_none_or(|chain| epoch.0 <= chain.epoch.0.saturating_add(1))
+    }
+
+    /// The largest number of shards for which the node's blob ID is computed. A peer could name one
+    /// for which that takes hours.
+    pub(super) fn max_shards(&self) -> u16 {
+        self.n_shards().max(ShardCount::MAINNET.get())
     }
 
     /// The number of shards of the network; Mainnet's if the chain is unknown.
@@ -207,8 +246,7 @@ impl Claim {
             epoch,
             id,
             source,
-            nodes: Vec::new(),
-            stores: Vec::new(),
+
             rows: None,
             is_recalled: false,
         }

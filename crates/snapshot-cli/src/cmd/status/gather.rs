@@ -9,21 +9,25 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::time::{Duration, Instant};
 
-use snapshot_format::{BlobId, Epoch};
+use snapshot_format::{BlobId, Epoch, FormatVersion};
 use snapshot_transport::{Catalog, Location};
 use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
-use super::facts::{Facts, Rows, SnapshotId};
+use super::facts::{Claimant, Facts, Rows, SnapshotId};
+use super::lookups::{ListCache, Lookups};
 use super::node::Node;
 use super::other::Other;
 use super::sources::Sources;
 use super::verdict::compare_with_network;
-use super::{marks, recall};
+use super::{last_ballots, marks, recall};
 use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt::cancellable_progress;
 use crate::output::Output;
 use crate::peers::ask::in_parallel;
+use crate::peers::{LastBallots, Lists};
+use crate::recovery::plan::PlannedSnapshot;
+use crate::recovery::read_version;
 
 /// How long the verdict waits for the headers of all other snapshots of an epoch.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,6 +40,7 @@ pub(super) struct Check<'a> {
     pub(super) node: Node,
     pub(super) sources: Sources,
     pub(super) facts: Facts,
+    lists: ListCache,
 }
 
 impl<'a> Check<'a> {
@@ -47,7 +52,16 @@ impl<'a> Check<'a> {
         // The directory is listed last: a boundary during the run must not make the node appear to
         // be behind.
         let node = Node::open(args, db, &mut facts)?;
+
+        // The watch script remembers no source.
+        let last = if args.as_watch {
+            LastBallots::new()
+        } else {
+            last_ballots::load(&node, &facts)
+        };
+        facts.add_claims_of_peers(&last);
         Ok(Self {
+            lists: ListCache::default(),
             args,
             node,
             sources,
@@ -64,11 +78,22 @@ impl<'a> Check<'a> {
             if is_newest || !self.facts.deciding(epoch).is_empty() {
                 self.update(epoch, out)?;
             }
-            self.evaluate_claims(epoch, out);
+            if !self.args.as_watch {
+                self.recall(epoch);
+            }
+
+            self.read_headers(epoch);
+            if !self.args.no_diff && !self.args.as_watch {
+                self.download_incomparable(epoch, out);
+            }
+            if let Some(record) = self.node.record(epoch) {
+                recall::compare_claims(&mut self.facts, epoch, record);
+            }
 
             let rows = compare_with_network(&self.facts, epoch);
             if rows == Rows::Equal && is_newest && !self.args.as_watch {
-                self.facts.marks = marks::compare(&mut self.node, epoch, &self.facts.peers, out)?;
+                self.facts.marks =
+                    marks::compare(&mut self.node, epoch, &self.facts, &self.lists, out)?;
             }
             if rows != Rows::Unknown {
                 break;
@@ -92,31 +117,24 @@ impl<'a> Check<'a> {
             numbers.push(self.facts.n_shards());
         }
 
+        numbers.retain(|n_shards| *n_shards <= self.facts.max_shards());
         let shards = numbers.into_iter().flat_map(ShardCount::new).collect();
         self.node.update(epoch, &shards, out)
     }
 
-    /// Finds out how each claim about `epoch` compares with the node's snapshot. Where a blob
-    /// ID does not show it, this reads that snapshot's header, or else its rows.
-    fn evaluate_claims(&mut self, epoch: Epoch, out: &mut Output) {
-        if !self.args.as_watch
-            && let Some(kept) = self.node.kept.get_mut(&epoch)
-        {
-            // A source that has failed in this run counts with what it claimed in the last one.
-            // The result is what the next run will recall.
-            let earlier = mem::take(&mut kept.claims);
-            kept.claims = recall::recall_claims(&mut self.facts, epoch, &kept.record, earlier);
-        }
+    /// Adds what a chain or a reference that fails has claimed about `epoch` in the last run.
+    fn recall(&mut self, epoch: Epoch) {
+        let Some(kept) = self.node.kept.get_mut(&epoch) else {
+            return;
+        };
+        let earlier = mem::take(&mut kept.claims);
 
-        self.read_headers(epoch);
-        if !self.args.no_diff && !self.args.as_watch {
-            self.download_incomparable(epoch, out);
+        // These results may rest on the peers' catalogs, which are no evidence against the chain.
+        let was_certified = earlier.iter().any(|claim| claim.source == Claimant::Chain);
+        if self.facts.is_certified(epoch) && !was_certified {
+            kept.record.is_comparable.clear();
         }
-
-        // The record now has what the downloads have shown.
-        if let Some(record) = self.node.record(epoch) {
-            recall::compare_claims(&mut self.facts, epoch, record);
-        }
+        kept.claims = recall::recall_claims(&mut self.facts, epoch, &kept.record, earlier);
     }
 
     /// The snapshots that decide about `epoch` and can be downloaded, each once.
@@ -192,7 +210,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    pub(super) fn aggregator(&self) -> Option<Location> {
+    fn aggregator(&self) -> Option<Location> {
         self.sources.chain.as_ref()?.aggregator()
     }
 
@@ -201,7 +219,7 @@ impl<'a> Check<'a> {
         let (blob_id, n_shards) = id.blob()?;
         let is_certified = self.facts.is_certified(epoch);
         let mirrors = self.mirrors_of(epoch, blob_id, is_certified);
-        if mirrors.is_empty() {
+        if mirrors.is_empty() || n_shards > self.facts.max_shards() {
             return None;
         }
 
@@ -237,6 +255,31 @@ impl<'a> Check<'a> {
             mirrors.extend(self.aggregator());
         }
         mirrors
+    }
+}
+
+impl Lookups for Check<'_> {
+    fn lists(&self, epoch: Epoch) -> Lists {
+        self.lists.get(&self.facts.peers, epoch)
+    }
+
+    fn version(&self, snapshot: &PlannedSnapshot) -> Option<FormatVersion> {
+        let PlannedSnapshot { epoch, blob_id, .. } = *snapshot;
+        if let Some(own) = self.node.record(epoch)
+            && own.has_blob_id(blob_id, snapshot.shards.get())
+        {
+            return Some(own.version);
+        }
+        if let Some((listed, version)) = self.facts.peers.versions(epoch).winner()
+            && listed.blob_id == blob_id
+        {
+            return Some(*version);
+        }
+        read_version(
+            snapshot,
+            self.mirrors_of(epoch, blob_id, snapshot.is_certified),
+            HEADER_TIMEOUT,
+        )
     }
 }
 

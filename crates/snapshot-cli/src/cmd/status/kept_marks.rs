@@ -1,20 +1,18 @@
 //! The node's marks of invalid blobs and the peers' lists, as the state keeps them.
 //!
 //! Reading the marks scans a large table, so they are kept for the rest of the epoch. So are the
-//! peers' lists, which are downloaded only if their digests differ from the node's.
+//! peers' lists, for the runs in which their stores fail.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::{BlobId, Epoch, EventId, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
-use snapshot_transport::{FetchOptions, Proof};
-use snapshot_trust::ShardCount;
 
 use super::database;
 use crate::error::Result;
-use crate::output::{Escaped, Output, joined};
-use crate::peers::{Count, MarkCount, OwnMarks, Peers, Vote, ask};
+use crate::output::Output;
+use crate::peers::{Count, Lists};
 
 /// The length of the longest list of a peer that is kept in the state. A network has a few marks.
 const MAX_KEPT_MARKS: usize = 10_000;
@@ -30,8 +28,6 @@ pub(super) struct KeptMarks {
     own: InvalidBlobsDigest,
     /// The node's list and the peers' lists.
     lists: BTreeMap<InvalidBlobsDigest, Vec<StoredMark>>,
-    /// The list that each peer's store had in the last run.
-    pub(super) votes: Vec<Vote<InvalidBlobsDigest>>,
 }
 
 /// Reads the marks of the database `db`, unless the `earlier` marks are from its present tables.
@@ -55,66 +51,38 @@ pub(super) fn own_marks(
         tables_id,
         own: list.digest(),
         lists: BTreeMap::from([(list.digest(), to_stored(&list))]),
-        votes: Vec::new(),
     })
 }
 
 impl KeptMarks {
-    /// Downloads the lists with these `digests` that are not known yet.
-    pub(super) fn download_lists(
-        &mut self,
-        peers: &Peers,
-        epoch: Epoch,
-        digests: &Count<InvalidBlobsDigest>,
-        out: &mut Output,
-    ) {
-        let unknown: BTreeSet<InvalidBlobsDigest> = digests
-            .values()
-            .filter(|digest| !self.lists.contains_key(digest))
-            .copied()
-            .collect();
-        // No snapshot is fetched, so the proof is not used.
-        let unused = Proof::BlobId {
-            blob_id: BlobId::ZERO,
-            shards: ShardCount::MAINNET,
-        };
-        let options = FetchOptions::new(Vec::new(), unused);
+    pub(super) fn own(&self) -> Vec<InvalidBlob> {
+        self.lists
+            .get(&self.own)
+            .map(|marks| from_stored(marks))
+            .unwrap_or_default()
+    }
 
-        for (digest, download) in ask::lists(peers, epoch, unknown, &options) {
-            match download {
-                Ok(fetched) => {
-                    self.lists.insert(digest, to_stored(&fetched.list));
-                }
-                Err(cause) => out.warn(format_args!(
-                    "the list of invalid blobs of {} differs from this node's, and is not counted, \
-                     because it cannot be downloaded: {cause}",
-                    Escaped(joined(digests.holders(|other| *other == digest), ", "))
-                )),
+    /// Adds the kept lists of `epoch` to those that were downloaded.
+    pub(super) fn add_to(&self, lists: &mut Lists, epoch: Epoch) {
+        for (digest, marks) in &self.lists {
+            // Only the marks of a kept list are counted, so it need not say if it is complete.
+            if let Ok(list) = InvalidBlobs::new(epoch, from_stored(marks)) {
+                lists.read.entry(*digest).or_insert(list);
+                lists.failures.remove(digest);
             }
         }
     }
 
-    /// Counts the marks of the node, and of peers that have the lists with these `digests`.
-    pub(super) fn count(&self, digests: &Count<InvalidBlobsDigest>) -> MarkCount {
-        let lists: BTreeMap<InvalidBlobsDigest, Vec<InvalidBlob>> = self
-            .lists
-            .iter()
-            .map(|(digest, marks)| (*digest, from_stored(marks)))
-            .collect();
-        let marks_of = |digest| lists.get(&digest).map(Vec::as_slice);
-
-        let of_peers = digests.map(|vote| marks_of(vote.value?));
-        let own = marks_of(self.own).unwrap_or_default();
-        MarkCount::new(&of_peers, OwnMarks::Voting(own))
-    }
-
-    /// Keeps the peers' votes and lists for the next run.
-    pub(super) fn remember(&mut self, votes: Vec<Vote<InvalidBlobsDigest>>) {
-        self.votes = votes;
-        self.lists.retain(|digest, marks| {
-            let is_listed = self.votes.iter().any(|vote| vote.value == Some(*digest));
-            *digest == self.own || (is_listed && marks.len() <= MAX_KEPT_MARKS)
-        });
+    /// Keeps the `lists` that have `votes`, for the next run.
+    pub(super) fn remember(&mut self, lists: &Lists, votes: &Count<InvalidBlobsDigest>) {
+        self.lists.retain(|digest, _| *digest == self.own);
+        for digest in votes.values() {
+            if let Some(list) = lists.read.get(digest)
+                && list.blobs().len() <= MAX_KEPT_MARKS
+            {
+                self.lists.insert(*digest, to_stored(list));
+            }
+        }
     }
 }
 

@@ -4,28 +4,31 @@
 //! differ in them. Each peer publishes its marks as a list, and its catalog has that list's digest.
 //!
 //! 1. Collect the digest of each peer's list.
-//! 2. Read the node's marks from its database, and download the lists with other digests. The state
+//! 2. Read the node's marks from its database, and download each distinct list. The state
 //!    keeps both for later runs.
 //! 3. Count each mark. The node differs if it lacks a mark that more than half of the nodes have.
 
 use snapshot_format::{Epoch, InvalidBlobsDigest};
 
-use super::facts::MarkFacts;
-use super::kept_marks::{KeptMarks, own_marks};
+use super::facts::{Facts, MarkFacts};
+use super::kept_marks::own_marks;
+use super::lookups::ListCache;
 use super::node::Node;
 use crate::error::{CliError, Result};
 use crate::interrupt::signal_behind;
 use crate::output::{Escaped, Output, joined, one_line};
-use crate::peers::{Count, Peers, describe_disputes};
+use crate::peers::{Count, MarkCount, OwnMarks, PeerLists, Peers, describe_disputes};
 
 /// Counts the marks of the node's `epoch`, and warns of disputes. Returns `None` if there is
 /// nothing to compare, or if the node's marks cannot be read.
 pub(super) fn compare(
     node: &mut Node,
     epoch: Epoch,
-    peers: &Peers,
+    facts: &Facts,
+    cache: &ListCache,
     out: &mut Output,
 ) -> Result<Option<MarkFacts>> {
+    let peers = &facts.recalled_peers;
     let Some(kept) = node.kept.get_mut(&epoch) else {
         return Ok(None);
     };
@@ -36,14 +39,7 @@ pub(super) fn compare(
         return Ok(None);
     }
 
-    // A peer that fails counts with its earlier list, as it does with its earlier snapshot.
-    let earlier_votes = match &kept.marks {
-        Some(earlier) => earlier.votes.as_slice(),
-        None => &[],
-    };
-    let votes = peers.lists_of_stores(epoch, earlier_votes);
-    let digests = Count::new(votes.clone()).once_per_node();
-
+    let digests = peers.lists(epoch);
     let has_database = node.db.join("CURRENT").exists();
     if has_database {
         warn_of_peers_without_list(peers, &digests, epoch, out);
@@ -61,21 +57,37 @@ pub(super) fn compare(
             return Ok(None);
         }
     };
-    marks.download_lists(peers, epoch, &digests, out);
+    let own = marks.own();
 
-    let count = marks.count(&digests);
-    let can_repair = would_repair_add_marks(marks, peers, epoch);
-    marks.remember(votes);
+    let downloaded = cache.get(&facts.peers, epoch);
+    let mut known = downloaded.clone();
+    marks.add_to(&mut known, epoch);
+    marks.remember(&known, &digests);
 
+    let votes = PeerLists {
+        peers,
+        epoch,
+        lists: &known,
+    };
+    let count = votes.count(OwnMarks::Voting(&own));
+    out.warn_all(votes.describe_failures());
     out.warn_all(describe_disputes(&count.disputed));
-    Ok(Some(MarkFacts { count, can_repair }))
+
+    let trusted_votes = PeerLists {
+        peers: &facts.peers.without_forgeable_votes(),
+        epoch,
+        lists: &downloaded,
+    };
+    let witnesses = witnesses(&count, &trusted_votes.count(OwnMarks::Voting(&own)));
+    Ok(Some(MarkFacts { count, witnesses }))
 }
 
-/// Counts again with only the answers that `bootstrap` would get: the authenticated answers of this
-/// run. Returns whether the node then still lacks a mark that wins.
-fn would_repair_add_marks(marks: &KeptMarks, peers: &Peers, epoch: Epoch) -> bool {
-    let digests = peers.without_forgeable_answers().lists(epoch);
-    !marks.count(&digests).missing.is_empty()
+/// The fewest peers that have one of the missing marks, if the `trusted` count finds all of them.
+fn witnesses(count: &MarkCount, trusted: &MarkCount) -> Option<usize> {
+    if trusted.missing.len() < count.missing.len() {
+        return None;
+    }
+    trusted.missing.iter().map(|(_, peers)| peers.len()).min()
 }
 
 fn warn_of_unreadable_marks(error: &CliError, out: &mut Output) {

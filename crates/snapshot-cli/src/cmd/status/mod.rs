@@ -1,8 +1,8 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
-//! 1. `gather` collects the `facts` from the `sources`, the `node` and its `marks`. `recall` adds
-//!    what sources that fail have said before.
-//! 2. `verdict` decides, and `readiness` counts without this node. Both are pure.
+//! 1. `gather` collects the `facts` from the `sources`, the `node` and its `marks`. `recall` and
+//!    `last_ballots` add what sources that fail have said before.
+//! 2. `verdict` decides, as a pure function, and `readiness` asks for the plan of a lost disk.
 //! 3. The `textfile` and the `report` publish the verdict.
 //! 4. Only then does `explain` download the `other` snapshot, and print the `repair`.
 //!
@@ -21,6 +21,8 @@ mod explain;
 mod facts;
 mod gather;
 mod kept_marks;
+mod last_ballots;
+mod lookups;
 mod marks;
 mod node;
 mod other;
@@ -51,14 +53,15 @@ use self::report::Report;
 use self::textfile::{Gauges, Textfile};
 use self::verdict::{Status, Verdict, verdict};
 use crate::error::{CliError, Exit, Result};
-use crate::interrupt::signal_behind;
-use crate::output::{Escaped, Output, require_outside_database};
+use crate::interrupt::{cancellable_progress, signal_behind};
+use crate::output::{Output, require_outside_database};
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.snapshot_dir.is_none() {
         args.chain = args.chain.or_default_config();
     }
     if args.as_watch {
+        require_state_outside(&args)?;
         return watch::run(Check::open(&args, out)?, out);
     }
 
@@ -66,9 +69,7 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
         Some(path) => Some(Textfile::open(path, args.node_name.as_deref(), out)?),
         None => None,
     };
-    if let Some(dir) = &args.state {
-        require_outside_database(dir, "--state")?;
-    }
+    require_state_outside(&args)?;
     let mut check = match Check::open(&args, out) {
         Ok(check) => check,
         Err(error) if error.exit == Exit::Usage => return Err(error),
@@ -76,13 +77,14 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     };
 
     let (verdict, errors) = judge(&mut check, out)?;
-    let readiness = readiness(&check.facts);
+    let readiness = readiness(&check.facts, &args.peer, &check);
+    cancellable_progress().check()?;
     let gauges = Gauges::new(&check.facts, verdict.status, &readiness);
     // The verdict is printed even if the textfile cannot be written.
     let written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
 
     let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
-    warn_of_risks(&check, &readiness, out);
+    warn_of_risks(&check, &verdict, &readiness, out);
     out.line(&report)?;
 
     if verdict.status == Status::Agrees
@@ -97,11 +99,19 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     written
 }
 
+fn require_state_outside(args: &StatusArgs) -> Result<()> {
+    match &args.state {
+        Some(dir) => require_outside_database(dir, "--state"),
+        None => Ok(()),
+    }
+}
+
 /// Compares the node with the sources, and saves the state. Returns the verdict, and everything
 /// that could not be read or written.
 fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliError>)> {
     let compared = check.compare(out);
-    let saved = check.node.save(out);
+    let saved =
+        last_ballots::save(&check.node, &check.facts, out).and_then(|()| check.node.save(out));
     check.facts.is_state_lost = saved.is_err();
 
     let mut errors = mem::take(&mut check.sources.errors);
@@ -132,16 +142,12 @@ fn report_failure(error: CliError, textfile: Option<&Textfile>, out: &mut Output
 }
 
 /// Warns of what does not change the verdict, but will matter later.
-fn warn_of_risks(check: &Check<'_>, readiness: &Readiness, out: &mut Output) {
+fn warn_of_risks(check: &Check<'_>, verdict: &Verdict, readiness: &Readiness, out: &mut Output) {
     if let Readiness::NotRecoverable(warning) = readiness {
-        out.warn(Escaped(warning));
+        out.warn(warning);
     }
     if database::lacks_marks(&check.node.db) {
-        out.warn(
-            "this node was restored without a complete list of invalid blobs, so it may never \
-             become Active, and publishes no list: repair it from peers that have the list \
-             (docs/recovery.md, \"Wrong tables\")",
-        );
+        explain::warn_of_missing_list(check, verdict, out);
     }
 }
 

@@ -9,7 +9,7 @@
 //!
 //! While its file exists, a record is derived again whenever that file changes (`update`). After
 //! that, it is dropped if it is 60 epochs old, or if it belongs to another *history*: the node was
-//! restored, is on another network, has gone back to an earlier epoch (`forget_other_histories`),
+//! restored, is on another network, has gone back to an earlier epoch (`still_applies`),
 //! or has written other rows for an epoch that it had before (`update`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,8 +28,9 @@ use super::args::StatusArgs;
 use super::facts::{Claim, Facts};
 use super::kept_marks::KeptMarks;
 use super::record::DigestRecord;
-use super::state_dir::StateDir;
+use super::state_dir::{STATE_FILE, StateDir};
 use crate::args::SNAPSHOTS;
+use crate::command_line::cited;
 use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::FileKind;
 use crate::input::artifacts::{Digests, changed, list, restore_record, stamp_of};
@@ -37,7 +38,7 @@ use crate::input::{InputPath, location_options};
 use crate::output::{Output, SnapshotReport};
 
 /// The number of epochs whose records are kept. A certified snapshot is stored for 53.
-const KEPT_EPOCHS: u32 = 60;
+pub(super) const KEPT_EPOCHS: u32 = 60;
 
 const SECONDS_PER_DAY: u64 = 86_400;
 
@@ -54,7 +55,7 @@ pub(super) struct Kept {
     #[serde(default)]
     restored: Option<RestoreRecord>,
     pub(super) record: DigestRecord,
-    /// What the sources last claimed about this epoch.
+    /// What the chain and the reference last claimed about this epoch.
     #[serde(default)]
     pub(super) claims: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -92,8 +93,11 @@ pub(super) struct Node {
     pub(super) present: BTreeMap<Epoch, PathBuf>,
     pub(super) kept: BTreeMap<Epoch, Kept>,
     /// The canonical path of the directory. Several nodes can share one state file.
-    key: String,
-    network: Option<String>,
+    pub(super) key: String,
+    /// Whether the state has a later epoch than the node: the node was reset or restored, or the
+    /// network was redeployed.
+    pub(super) has_gone_back: bool,
+    pub(super) network: Option<String>,
     restored: Option<RestoreRecord>,
 }
 
@@ -118,8 +122,13 @@ impl Node {
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
+        let saved = state_dir
+            .load::<State>(STATE_FILE)
+            .remove(&key)
+            .unwrap_or_default();
         let mut node = Self {
-            kept: state_dir.load::<State>().remove(&key).unwrap_or_default(),
+            kept: BTreeMap::new(),
+            has_gone_back: saved.keys().next_back() > present.keys().next_back(),
             network: args.chain.chain()?.map(|chain| chain.network.to_string()),
             state_dir,
             db,
@@ -127,7 +136,15 @@ impl Node {
             key,
             restored,
         };
-        node.forget_other_histories();
+        for (epoch, mut kept) in saved {
+            if node.is_other_network(kept.network.as_deref()) {
+                kept.claims.clear();
+            }
+            // While the file exists, `update` compares the record with it.
+            if node.present.contains_key(&epoch) || node.still_applies(epoch, &kept) {
+                node.kept.insert(epoch, kept);
+            }
+        }
 
         facts.epoch = node.newest_epoch();
         facts.age = node.age_in_days();
@@ -152,31 +169,19 @@ impl Node {
         age.map_or(0, |age| age.as_secs() / SECONDS_PER_DAY)
     }
 
-    /// Drops the records that are too old, or describe other tables or another network.
-    fn forget_other_histories(&mut self) {
-        let newest = self.newest_epoch();
-        // If the epoch went back, the node was reset or the network was redeployed.
-        let went_back = self.kept.keys().next_back().copied() > newest;
+    /// Whether the record of a deleted file is recent, and belongs to the node's present history.
+    fn still_applies(&self, epoch: Epoch, kept: &Kept) -> bool {
+        let age = self
+            .newest_epoch()
+            .map(|newest| newest.0.saturating_sub(epoch.0));
+        let is_recent = age.is_some_and(|age| age < KEPT_EPOCHS);
+        let is_of_present_tables = kept.restored == self.restored && !self.has_gone_back;
+        is_recent && is_of_present_tables && !self.is_other_network(kept.network.as_deref())
+    }
 
-        let is_other_network = |kept: &Kept| {
-            self.network.is_some() && kept.network.is_some() && self.network != kept.network
-        };
-        // A record whose file exists stays, but not what another network has claimed about it.
-        for kept in self.kept.values_mut().filter(|kept| is_other_network(kept)) {
-            kept.claims.clear();
-        }
-
-        self.kept.retain(|epoch, kept| {
-            // `update` compares the record with the file.
-            if self.present.contains_key(epoch) {
-                return true;
-            }
-
-            let age = newest.map(|newest| newest.0.saturating_sub(epoch.0));
-            let is_recent = age.is_some_and(|age| age < KEPT_EPOCHS);
-            let is_of_present_tables = kept.restored == self.restored && !went_back;
-            is_recent && is_of_present_tables && !is_other_network(kept)
-        });
+    /// Whether the node's network and the `saved` one are both known, and differ.
+    pub(super) fn is_other_network(&self, saved: Option<&str>) -> bool {
+        matches!((self.network.as_deref(), saved), (Some(ours), Some(saved)) if ours != saved)
     }
 
     pub(super) fn record(&self, epoch: Epoch) -> Option<&DigestRecord> {
@@ -232,7 +237,7 @@ impl Node {
     }
 
     pub(super) fn save(&self, out: &mut Output) -> Result<()> {
-        let mut state: State = self.state_dir.load();
+        let mut state: State = self.state_dir.load(STATE_FILE);
         // Other nodes of this host share the file. Those whose directory is gone are dropped.
         state.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
 
@@ -242,7 +247,7 @@ impl Node {
             older.marks = None;
         }
         state.insert(self.key.clone(), kept);
-        self.state_dir.save(&state, out)
+        self.state_dir.save(STATE_FILE, &state, out)
     }
 }
 
@@ -266,19 +271,23 @@ fn unreadable(dir: &Path, args: &StatusArgs, facts: &Facts, error: io::Error) ->
 /// How to create the database on a new disk, with a proof that is available to this operator.
 fn recovery_advice(args: &StatusArgs, facts: &Facts) -> String {
     let options = args.chain.as_options();
-    let bootstrap = format!("sudo -u walrus blob-snapshot bootstrap{options}");
+    let bootstrap = |proof: &str| {
+        cited(&format!(
+            "sudo -u walrus blob-snapshot bootstrap{options}{proof}"
+        ))
+    };
     if !args.peer.is_empty() {
         let peers = location_options("--peer", &args.peer);
-        return format!("run `{bootstrap}{peers}`, or see docs/recovery.md");
+        return format!("run {}, or see docs/recovery.md", bootstrap(&peers));
     }
 
     let chain = facts.chain.as_ref();
     if chain.is_some_and(|chain| chain.last_certified_epoch.is_some()) {
-        return format!("run `{bootstrap} --certified`, or see docs/recovery.md");
+        return format!("run {}, or see docs/recovery.md", bootstrap(" --certified"));
     }
     format!(
-        "run `{bootstrap} --peer URL --peer URL` with the stores of two other operators, or see \
-         \"Without peers\" in docs/recovery.md"
+        "run {}, or see \"Without peers\" in docs/recovery.md",
+        bootstrap(&" --peer STORE".repeat(3))
     )
 }
 

@@ -1,11 +1,17 @@
-//! Whether the node could be rebuilt if it lost its disk now. Nothing here does I/O.
+//! Whether the node could be rebuilt if it lost its disk now.
 //!
-//! This uses the count of `bootstrap`, without the node's own vote. It changes no verdict.
+//! This asks for the plan of `bootstrap` with the named peers and no other option. It changes no
+//! verdict.
 
 use snapshot_format::Epoch;
+use snapshot_transport::Location;
 
 use super::facts::Facts;
-use super::wording;
+use super::lookups::Lookups;
+use crate::output::Escaped;
+use crate::peers::PeerLists;
+use crate::recovery::advice;
+use crate::recovery::plan::{PlanOptions, can_be_peer, plan};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Readiness {
@@ -15,45 +21,84 @@ pub(super) enum Readiness {
     NotRecoverable(String),
 }
 
-pub(super) fn readiness(facts: &Facts) -> Readiness {
+/// `named` are all values of `--peer`, which may include the node's own store.
+pub(super) fn readiness(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Readiness {
     if facts.peers.is_empty() {
         return Readiness::NoPeers;
     }
+    match obstacle(facts, named, lookups) {
+        None => Readiness::Recoverable,
+        Some(cause) => Readiness::NotRecoverable(format!(
+            "a lost disk could not be recovered from the peers, because {cause}"
+        )),
+    }
+}
 
-    let peers = facts.peers.without_forgeable_answers();
+/// Why `bootstrap` would not create a complete database of this epoch or the one before.
+fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option<String> {
+    let peers = &facts.peers;
+    if let Some(rejected) = named.iter().find(|peer| !can_be_peer(peer)) {
+        return Some(format!(
+            "{} cannot be a proof: name an operator's store, with https://",
+            Escaped(rejected)
+        ));
+    }
+
     let current = current_epoch(facts);
     let previous = Epoch(current.0.saturating_sub(1));
-    let has_winner = peers
-        .epochs()
-        .range(previous..)
-        .any(|epoch| peers.snapshots(*epoch).winner().is_some());
-    if has_winner || facts.is_certified(current) || facts.is_certified(previous) {
-        return Readiness::Recoverable;
-    }
+    let version_of = |snapshot: &_, _| lookups.version(snapshot);
+    let planned = plan(
+        peers,
+        &facts.chain_for_plan,
+        &PlanOptions::default(),
+        version_of,
+    );
+    let expected = planned.ok().and_then(|plan| plan.expected);
+    let Some(snapshot) = expected.filter(|snapshot| snapshot.epoch >= previous) else {
+        let mut causes = advice::causes(peers, current);
+        if causes.is_empty() {
+            causes.push("their snapshot is not one that the chain accepts".to_owned());
+        }
+        return Some(format!(
+            "no snapshot of epoch {current} or {previous} has more than half of them: {}; tell \
+             their operators, and replace any peer that has retired",
+            causes.join("; ")
+        ));
+    };
 
-    let mut causes = wording::absences(facts, current);
-    for answer in facts.peers.answers() {
-        if !answer.location.is_authenticated() {
-            causes.push(format!(
-                "{} cannot be a proof without https://",
-                answer.location
-            ));
+    if matches!(lookups.has_all_marks(&snapshot, peers), Ok(true)) {
+        return None;
+    }
+    let epoch = snapshot.epoch;
+    let lists = &lookups.lists(epoch);
+    Some(format!(
+        "at most half of them deliver a complete list of invalid blobs for epoch {epoch}: {}; tell \
+         their operators",
+        missing_lists(PeerLists {
+            peers,
+            epoch,
+            lists
+        })
+        .join("; ")
+    ))
+}
+
+/// Names each peer that does not deliver a complete list, with the reason.
+fn missing_lists(votes: PeerLists<'_>) -> Vec<String> {
+    let absent = votes.peers.absent(votes.epoch);
+    let mut causes = votes.describe_failures();
+    for vote in votes.peers.lists(votes.epoch).votes() {
+        let peer = Escaped(&vote.voter);
+        let list = vote.value.and_then(|digest| votes.lists.read.get(&digest));
+        if let Some((_, absence)) = absent.iter().find(|(name, _)| *name == vote.voter) {
+            causes.push(format!("{peer} {absence}"));
+        } else if vote.value.is_none() {
+            causes.push(format!("{peer} has no list"));
+        } else if list.is_some_and(|list| !list.is_complete()) {
+            causes.push(format!("{peer} has an incomplete list"));
         }
     }
-    let listed = facts.peers.snapshots(current).among_answers();
-    if !listed.votes().is_empty() && listed.winner().is_none() {
-        causes.push("the peers disagree".to_owned());
-    }
-    if causes.is_empty() {
-        causes.push("too few of them have the same snapshot".to_owned());
-    }
-
-    Readiness::NotRecoverable(format!(
-        "a lost disk could not be recovered from the peers, because no snapshot of epoch \
-         {current} or {previous} has more than half of them: {}; tell their operators, and replace \
-         any peer that has retired",
-        causes.join("; ")
-    ))
+    causes
 }
 
 /// The network's epoch, as well as it is known.

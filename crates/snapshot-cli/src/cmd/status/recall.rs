@@ -1,7 +1,7 @@
-//! What `status` remembers of sources that fail. Nothing here does I/O.
+//! What `status` remembers of a chain or a reference that fails. Nothing here does I/O.
 //!
-//! A source that fails for one run must neither start nor end `differs`. A peer that answers
-//! and no longer lists a snapshot has withdrawn it, and is not remembered.
+//! A source that fails for one run must neither start nor end `differs`. For the peers, see
+//! `last_ballots`.
 
 use snapshot_format::Epoch;
 
@@ -9,7 +9,7 @@ use super::facts::{Claim, Claimant, Facts, Reference, Rows};
 use super::record::DigestRecord;
 
 /// Adds to `facts` each `earlier` claim about `epoch` that still counts. Then compares all
-/// claims about that epoch with the node's `record`, and returns them for the next run.
+/// claims about that epoch with the node's `record`, and returns those to remember.
 pub(super) fn recall_claims(
     facts: &mut Facts,
     epoch: Epoch,
@@ -26,7 +26,11 @@ pub(super) fn recall_claims(
     }
 
     compare_claims(facts, epoch, record);
-    facts.claims_about(epoch).cloned().collect()
+    facts
+        .claims_about(epoch)
+        .filter(|claim| !claim.is_of_peer())
+        .cloned()
+        .collect()
 }
 
 /// Compares each claim about `epoch` with the node's `record`.
@@ -56,20 +60,6 @@ fn still_counts(claim: &Claim, facts: &Facts, record: &DigestRecord) -> bool {
             Reference::Read => contradicts_node,
             Reference::Unread => true,
         },
-        Claimant::Peer(name) => facts.peers.has_failed(name) && !is_repeated(claim, facts),
+        Claimant::Peer(_) => false,
     }
-}
-
-/// Whether another store of the same node makes `claim` in this run. A node has only one vote.
-fn is_repeated(claim: &Claim, facts: &Facts) -> bool {
-    facts
-        .claims_about(claim.epoch)
-        .any(|other| other.id == claim.id && is_from_same_node(claim, other))
-}
-
-fn is_from_same_node(claim: &Claim, other: &Claim) -> bool {
-    let speaks_for = |node| other.nodes.iter().any(|id| id.is_same_node(node));
-    let shares_identity = claim.nodes.iter().any(speaks_for);
-    let shares_store = other.stores.iter().any(|name| claim.stores.contains(name));
-    shares_identity || shares_store
 }

@@ -115,26 +115,27 @@ impl DigestRecord {
         match id {
             SnapshotId::Content(content) => of_rows(content == self.content),
             SnapshotId::File(digest) => of_rows(self.digests.contains(&digest)),
-            SnapshotId::Blob(blob_id, shards) => self.evidence_of_blob_id(blob_id, shards),
+            SnapshotId::Blob(blob_id, shards) if self.has_blob_id(blob_id, shards) => {
+                Evidence::SameRows
+            }
+            SnapshotId::Blob(_, shards) if !self.has_counted_id(shards) => Evidence::Incomparable,
+            SnapshotId::Blob(blob_id, _) => match self.is_comparable.get(&blob_id) {
+                Some(true) => Evidence::OtherRows,
+                Some(false) => Evidence::Incomparable,
+                None => Evidence::HeaderMissing,
+            },
         }
     }
 
-    fn evidence_of_blob_id(&self, blob_id: BlobId, shards: u16) -> Evidence {
-        // The node may have deleted its file before an ID for this number of shards was needed.
-        let Some(own_ids) = self.blob_ids.get(&shards) else {
-            return Evidence::Incomparable;
-        };
-        if own_ids.contains(&blob_id) {
-            return Evidence::SameRows;
-        }
-        if !self.has_cursor {
-            return Evidence::Incomparable;
-        }
+    pub(super) fn has_blob_id(&self, blob_id: BlobId, shards: u16) -> bool {
+        self.blob_ids
+            .get(&shards)
+            .is_some_and(|ids| ids.contains(&blob_id))
+    }
 
-        match self.is_comparable.get(&blob_id) {
-            Some(true) => Evidence::OtherRows,
-            Some(false) => Evidence::Incomparable,
-            None => Evidence::HeaderMissing,
-        }
+    /// Whether the ID of the counted framing is known. The node may have deleted its file before an
+    /// ID for this number of shards was needed.
+    fn has_counted_id(&self, shards: u16) -> bool {
+        self.has_cursor && self.blob_ids.contains_key(&shards)
     }
 }

@@ -1,136 +1,207 @@
 //! The commands that repair a node that differs: stop the node, run `bootstrap`, start the node,
 //! and update the verdict.
 //!
-//! `bootstrap` counts the peers again, but without this node. Its options are chosen so that it
-//! cannot install a snapshot that `status` would not accept.
+//! Each goal has a few candidates for the options of `bootstrap`. The first one whose plan reaches
+//! the goal is printed. Every candidate names all peers, so that `bootstrap` counts again, and
+//! excludes older epochs, which might win after a peer has gone down.
 
 use std::env;
 use std::path::Path;
 
-use snapshot_format::Epoch;
-use snapshot_transport::Location;
+use snapshot_format::{BlobId, Epoch};
+use snapshot_transport::{Location, Proof};
+use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
 use super::facts::{Facts, Rows};
+use super::lookups::Lookups;
+use super::record::DigestRecord;
 use crate::input::{HEADER_VARIABLE, location_options};
+use crate::peers::Peers;
+use crate::recovery::plan::{Authority, PlanOptions, PlannedSnapshot, can_be_peer, plan};
 
 /// The textfile of `blob-snapshot-status.service`.
 const SERVICE_TEXTFILE: &str = "/var/lib/blob-snapshot/blob-snapshot.prom";
 
-/// What the operator must fill in before running the commands.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Blank {
-    /// The `***` in place of a password, token or query.
-    Secret,
-    FullNode,
-    Mirror,
+pub(super) struct Repair {
+    options: PlanOptions,
+    peers: Vec<Location>,
+    /// The number of peers that prove the rows; `None` if the chain does, or the node's own file.
+    pub(super) witnesses: Option<usize>,
 }
 
-impl Blank {
-    pub(super) const fn word(self) -> &'static str {
-        match self {
-            Self::Secret => "***",
-            Self::FullNode => "URL",
-            Self::Mirror => "MIRROR",
+/// Finds the repairs of one node.
+pub(super) struct Repairs<'a, L> {
+    facts: &'a Facts,
+    lookups: &'a L,
+    /// All peers that `bootstrap` accepts.
+    peers: Peers,
+    from: &'a [Location],
+}
+
+impl<'a, L: Lookups> Repairs<'a, L> {
+    pub(super) fn new(facts: &'a Facts, lookups: &'a L, from: &'a [Location]) -> Self {
+        let peers = facts.peers.only(can_be_peer);
+        Self {
+            facts,
+            lookups,
+            peers,
+            from,
         }
     }
-}
 
-pub(super) struct Repair {
-    pub(super) commands: Vec<String>,
-    pub(super) blank: Option<Blank>,
+    /// The repair that installs the snapshot that has won `epoch`, or a later winner.
+    pub(super) fn of_rows(&self, epoch: Epoch) -> Option<Repair> {
+        let exactly = |authority| self.options(authority, epoch);
+        let or_later = |authority| PlanOptions {
+            epoch: None,
+            min_epoch: Some(epoch),
+            ..exactly(authority)
+        };
+
+        let mut candidates = Vec::new();
+        if self.facts.is_certified(epoch) {
+            candidates.extend([or_later(Authority::Chain), exactly(Authority::Chain)]);
+            // A private network has no aggregator, so the operator must name a mirror.
+            let from = vec![Location::Directory("MIRROR".into())];
+            candidates.push(PlanOptions {
+                from,
+                ..or_later(Authority::Chain)
+            });
+        }
+        candidates.extend([or_later(Authority::Peers), exactly(Authority::Peers)]);
+        candidates
+            .into_iter()
+            .find_map(|options| self.toward_winner(options))
+    }
+
+    /// The repair that adds the marks of `epoch`, and keeps the rows in the node's record `own`.
+    pub(super) fn of_marks(&self, epoch: Epoch, own: &DigestRecord) -> Option<Repair> {
+        // Another file with these rows may have another cursor, or marks of its own.
+        for listed in self.peers.snapshots(epoch).values() {
+            let blob_id = listed.blob_id;
+            if own.has_blob_id(blob_id, listed.n_shards)
+                && let Ok(shards) = ShardCount::new(listed.n_shards)
+            {
+                let authority = Authority::Given(Proof::BlobId { blob_id, shards });
+                let snapshot = PlannedSnapshot {
+                    epoch,
+                    blob_id,
+                    shards,
+                    is_certified: false,
+                };
+                return self.installing(&snapshot, self.options(authority, epoch), None);
+            }
+        }
+
+        // No peer has the node's file. The chain or a majority may have its rows in another one.
+        let mut claims = self.facts.claims_about(epoch);
+        let winner = self.winner(epoch)?;
+        let has_own_rows = claims.any(|claim| {
+            claim.is(Rows::Equal) && claim.id.blob().is_some_and(|(id, _)| id == winner)
+        });
+        if !has_own_rows {
+            return None;
+        }
+        self.toward_winner(self.options(Authority::Peers, epoch))
+    }
+
+    fn options(&self, authority: Authority, epoch: Epoch) -> PlanOptions {
+        PlanOptions {
+            authority,
+            epoch: Some(epoch),
+            from: self.from.to_vec(),
+            ..PlanOptions::default()
+        }
+    }
+
+    /// The blob ID that `status` takes to be right in `epoch`.
+    fn winner(&self, epoch: Epoch) -> Option<BlobId> {
+        match self.facts.certification(epoch) {
+            Some(claim) => claim.id.blob().map(|(blob_id, _)| blob_id),
+            None => self
+                .facts
+                .winner_for_repair(epoch)
+                .map(|(snapshot, _)| snapshot.blob_id),
+        }
+    }
+
+    /// The repair with these `options`, if their plan has only winners. `bootstrap` counts without
+    /// this node, so its own winner may be only one side of a tie.
+    fn toward_winner(&self, options: PlanOptions) -> Option<Repair> {
+        let version_of = |snapshot: &_, _| self.lookups.version(snapshot);
+        let plan = plan(
+            &self.peers,
+            &self.facts.chain_for_plan,
+            &options,
+            version_of,
+        )
+        .ok()?;
+        let wins =
+            |snapshot: &PlannedSnapshot| self.winner(snapshot.epoch) == Some(snapshot.blob_id);
+        if !plan.snapshots.iter().all(wins) {
+            return None;
+        }
+
+        let snapshot = plan.expected?;
+        let mut witnesses = None;
+        if !snapshot.is_certified {
+            let (_, holders) = self.facts.winner_for_repair(snapshot.epoch)?;
+            witnesses = Some(holders);
+        }
+        self.installing(&snapshot, options, witnesses)
+    }
+
+    /// The repair, unless it would fail at the lists of `snapshot` after the node was stopped.
+    fn installing(
+        &self,
+        snapshot: &PlannedSnapshot,
+        options: PlanOptions,
+        witnesses: Option<usize>,
+    ) -> Option<Repair> {
+        self.lookups.has_all_marks(snapshot, &self.peers).ok()?;
+        Some(Repair {
+            options,
+            peers: self.peers.named(),
+            witnesses,
+        })
+    }
 }
 
 impl Repair {
-    /// The commands that install the network's snapshot of `epoch` with its marks.
-    pub(super) fn new(
-        args: &StatusArgs,
-        facts: &Facts,
-        epoch: Epoch,
-        has_aggregator: bool,
-    ) -> Self {
-        // `bootstrap` gets all peers that it accepts, so that it counts again. It accepts neither
-        // an unauthenticated peer nor an aggregator, which has no catalog.
-        let peers: Vec<Location> = facts
-            .peers
-            .answers()
-            .map(|answer| answer.location.clone())
-            .filter(|peer| peer.is_authenticated() && !matches!(peer, Location::Walrus(_)))
-            .collect();
-        let mut mirrors = location_options("--peer", &peers);
-        mirrors += &location_options("--from", &args.from);
-
-        let mut blank = None;
-        if args.peer.iter().chain(&args.from).any(has_hidden_part) {
-            blank = Some(Blank::Secret);
-        } else if args.chain.has_hidden_endpoint() {
-            blank = Some(Blank::FullNode);
-        }
-        if mirrors.is_empty() && !has_aggregator {
-            mirrors += " --from MIRROR";
-            blank.get_or_insert(Blank::Mirror);
-        }
-
-        let bootstrap = format!(
-            "{} bootstrap{} --replace-tables --keep-old{}{}{mirrors}",
-            as_node_user(),
-            args.chain.as_options(),
-            proof_options(facts, epoch),
-            args.db_option()
-        );
-        let commands = vec![
+    pub(super) fn commands(&self, args: &StatusArgs) -> Vec<String> {
+        vec![
             "sudo systemctl stop walrus-node".to_owned(),
-            bootstrap,
+            self.bootstrap(args),
             "sudo systemctl start walrus-node".to_owned(),
             refresh_command(args),
-        ];
-        Self { commands, blank }
+        ]
     }
-}
 
-/// The options with which `bootstrap` takes the snapshot that won in `epoch`, or a later winner:
-///
-/// - `--certified`, if the chain has certified it;
-/// - the node's own blob ID, if its rows are right but do not win among the peers alone;
-/// - `--epoch`, if a later epoch is a tie;
-/// - otherwise none, because the peers are the proof.
-pub(super) fn proof_options(facts: &Facts, epoch: Epoch) -> String {
-    if facts.is_certified(epoch) {
-        return " --certified".to_owned();
-    }
-    let peers = facts.peers.without_forgeable_answers();
-
-    // The node's own rows may win only with its own vote, which `bootstrap` does not count. Such a
-    // node lacks only marks.
-    if peers.snapshots(epoch).winner().is_none() {
-        let mut equal = facts
-            .claims_about(epoch)
-            .filter(|claim| claim.is(Rows::Equal));
-        if let Some((blob_id, shards)) = equal.find_map(|claim| claim.id.blob()) {
-            return format!(" --expect-blob-id={blob_id} --n-shards {shards}");
+    pub(super) fn bootstrap(&self, args: &StatusArgs) -> String {
+        let options = &self.options;
+        let mut command = format!(
+            "{} bootstrap{} --replace-tables --keep-old",
+            as_node_user(),
+            args.chain.as_options()
+        );
+        match &options.authority {
+            Authority::Given(Proof::BlobId { blob_id, shards }) => {
+                command += &format!(" --expect-blob-id={blob_id} --n-shards {shards}");
+            }
+            Authority::Chain => command += " --certified",
+            _ => {}
         }
-    }
-
-    // `bootstrap` takes the newest winner. In a later epoch, a snapshot may win among the peers
-    // alone, and be only one side of a tie once this node counts as a voter too.
-    let is_tie = |later: &Epoch| {
-        let count = peers.snapshots(*later);
-        count.winner().is_some() && count.with_own_vote(None).winner().is_none()
-    };
-    let mut later_epochs = peers.epochs().into_iter().filter(|later| *later > epoch);
-    if later_epochs.any(|later| is_tie(&later)) {
-        return format!(" --epoch {epoch}");
-    }
-    String::new()
-}
-
-/// Whether `location` is printed with `***` in place of a secret.
-fn has_hidden_part(location: &Location) -> bool {
-    match location {
-        Location::Directory(_) => false,
-        Location::Http(url) | Location::Walrus(url) | Location::Bucket(url) => {
-            url.query().is_some() || url.password().is_some() || !url.username().is_empty()
+        if let Some(epoch) = options.epoch {
+            command += &format!(" --epoch {epoch}");
         }
+        if let Some(epoch) = options.min_epoch {
+            command += &format!(" --min-epoch {epoch}");
+        }
+
+        command += &args.db_option();
+        command += &location_options("--peer", &self.peers);
+        command + &location_options("--from", &options.from)
     }
 }
 

@@ -15,6 +15,7 @@ use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit, FailureKind};
 use crate::output::{Escaped, Output, grouped_rows, one_line};
+use crate::peers::Dispute;
 
 #[derive(Serialize)]
 pub(super) struct Report {
@@ -29,6 +30,7 @@ pub(super) struct Report {
     /// Its text is printed later than the rest.
     #[serde(flatten)]
     pub(super) explanation: Explanation,
+    disputed_marks: Vec<Dispute>,
     problems: Vec<String>,
 }
 
@@ -102,6 +104,11 @@ impl Report {
             compared_epoch: verdict.compared,
             comparisons,
             explanation: Explanation::default(),
+            disputed_marks: facts
+                .marks
+                .iter()
+                .flat_map(|marks| marks.count.disputed.clone())
+                .collect(),
             problems,
         }
     }
@@ -130,11 +137,16 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
             "the reference cannot be used in full",
             "correct the other error, and run the command again",
         )
+    } else if facts.are_marks_uncertain() {
+        (
+            "the marks of invalid blobs cannot be judged",
+            "try again, or ask the operators whose lists cannot be downloaded",
+        )
     } else if has_support && !facts.peers.is_empty() {
         (
             "too few answers confirm this node",
-            "more than half of the nodes must agree, and every named peer counts: tell the \
-             operators of the missing peers, and remove any peer that has retired",
+            "more than half of the nodes must agree, and every named peer counts: try again, or \
+             ask the operators of the missing peers, and replace any peer that has retired",
         )
     } else if facts.peers.is_empty() && facts.reference == Reference::NotGiven {
         (
@@ -221,7 +233,8 @@ fn missing_marks(facts: &Facts, epoch: Epoch) -> Vec<Comparison> {
     facts
         .marks
         .iter()
-        .flat_map(|marks| &marks.count.holders_of_missing)
+        .flat_map(|marks| &marks.count.missing)
+        .flat_map(|(blob_id, peers)| peers.iter().map(move |peer| (peer, blob_id)))
         .filter(|(peer, _)| with_same_rows.contains(peer))
         .map(|(peer, blob_id)| Comparison {
             source: peer.clone(),

@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
-use snapshot_transport::{Catalog, Chain, ChainState};
-use snapshot_trust::ShardCount;
+use snapshot_transport::{Chain, ChainState};
 
 use super::args::StatusArgs;
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
 use super::reference::{self, Value};
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{host_id, read_chain};
+use crate::input::{can_be_proof, host_id, read_chain};
 use crate::output::{Escaped, Output};
 use crate::peers::{NodeId, ask};
+use crate::recovery::plan::ChainView;
 
 #[derive(Default)]
 pub(super) struct Sources {
@@ -21,7 +21,7 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// Adds the chain, the peers and all claims to `facts`. `db` is the node's database.
+    /// Adds the chain, the peers and the reference to `facts`. `db` is the node's database.
     pub(super) fn read(
         args: &StatusArgs,
         db: &Path,
@@ -30,7 +30,10 @@ impl Sources {
     ) -> Result<Self> {
         let mut sources = Self::default();
         if let Some(chain) = args.chain.chain()? {
-            match read_chain(&chain, out) {
+            let state = read_chain(&chain, out);
+            let trusted = state.as_ref().ok().filter(|_| can_be_proof(&chain));
+            facts.chain_for_plan = ChainView::new(trusted, chain.aggregator());
+            match state {
                 Ok(state) => add_chain(&chain, &state, facts),
                 Err(error) => {
                     facts.has_chain_failed = true;
@@ -49,15 +52,9 @@ impl Sources {
     }
 
     fn read_peers(&mut self, args: &StatusArgs, own: &NodeId, facts: &mut Facts, out: &mut Output) {
-        let (mut peers, warnings) = ask::catalogs(&args.peer, Some(own), ask::TIME_LIMIT);
+        let chain_epoch = facts.chain.as_ref().map(|chain| chain.epoch);
+        let (peers, warnings) = ask::catalogs(&args.peer, chain_epoch, Some(own), ask::TIME_LIMIT);
         out.warn_all(warnings.into_iter().map(Escaped));
-        peers.review(|answer| {
-            if let Ok(catalog) = &answer.catalog
-                && let Err(cause) = require_same_network(catalog, facts)
-            {
-                answer.catalog = Err(cause);
-            }
-        });
 
         for answer in peers.answers() {
             let peer = &answer.location;
@@ -67,13 +64,19 @@ impl Sources {
                      https://"
                 ));
             }
-            if let Err(cause) = &answer.catalog {
-                let error = CliError::new(FailureKind::Transport, cause.as_str());
-                self.errors
-                    .push(error.context(format!("cannot use the peer {peer}")));
-            }
+            let limit = facts.max_shards();
+            let cause = match &answer.catalog {
+                Err(cause) => cause.clone(),
+                Ok(catalog) if catalog.entries().any(|entry| entry.n_shards > limit) => {
+                    format!("its blob IDs for more than {limit} shards are not compared")
+                }
+                Ok(_) => continue,
+            };
+            let error = CliError::new(FailureKind::Transport, cause);
+            self.errors
+                .push(error.context(format!("cannot use the peer {peer}")));
         }
-        facts.set_peers(peers);
+        facts.peers = peers;
     }
 
     fn read_reference(&mut self, path: &Path, as_watch: bool, facts: &mut Facts, out: &mut Output) {
@@ -128,29 +131,6 @@ impl Sources {
                 .push(CliError::new(FailureKind::Transport, message));
         }
     }
-}
-
-/// Fails if a peer's `catalog` cannot be from the node's network.
-fn require_same_network(catalog: &Catalog, facts: &Facts) -> Result<(), String> {
-    if let Some(newest) = catalog.entries().next_back()
-        && let Some(chain) = &facts.chain
-        && newest.epoch > chain.epoch
-    {
-        let epoch = newest.epoch;
-        return Err(format!(
-            "it has epoch {epoch}, which the chain has not reached"
-        ));
-    }
-
-    // The node's blob ID must be computed for each number, which takes hours for a large one.
-    let limit = facts.n_shards().max(ShardCount::MAINNET.get());
-    for entry in catalog.entries() {
-        let shards = ShardCount::new(entry.n_shards).map_err(|error| error.to_string())?;
-        if shards.get() > limit {
-            return Err(format!("it has more than {limit} shards"));
-        }
-    }
-    Ok(())
 }
 
 fn add_chain(chain: &Chain, state: &ChainState, facts: &mut Facts) {

@@ -15,7 +15,7 @@ use crate::error::{CliError, Result};
 use crate::hint::chown;
 use crate::output::{ForceArg, Output, OutputPath};
 
-const STATE_FILE: &str = "status.json";
+pub(super) const STATE_FILE: &str = "status.json";
 /// The maximum size of the state file in bytes. One node needs less than 1 MiB.
 const MAX_STATE: u64 = 64 << 20;
 
@@ -59,17 +59,17 @@ impl StateDir {
         OutputPath::of(self.file(name)?).write_whole(text.as_bytes(), ForceArg { replace }, out)
     }
 
-    /// The saved state. A missing or corrupt file counts as empty.
-    pub(super) fn load<T: DeserializeOwned + Default>(&self) -> T {
-        let Ok(file) = File::open(self.0.join(STATE_FILE)) else {
+    /// The state in the file `name`. A missing or corrupt file counts as empty.
+    pub(super) fn load<T: DeserializeOwned + Default>(&self, name: &str) -> T {
+        let Ok(file) = File::open(self.0.join(name)) else {
             return T::default();
         };
         serde_json::from_reader(BufReader::new(file.take(MAX_STATE))).unwrap_or_default()
     }
 
-    pub(super) fn save(&self, state: &impl Serialize, out: &mut Output) -> Result<()> {
+    pub(super) fn save(&self, name: &str, state: &impl Serialize, out: &mut Output) -> Result<()> {
         let json = serde_json::to_string(state).map_err(io::Error::from)?;
-        self.write(STATE_FILE, &json, out)
+        self.write(name, &json, out)
     }
 }
 

@@ -6,15 +6,19 @@
 use std::collections::BTreeMap;
 
 use snapshot_format::{ContentDigest, Epoch, FormatVersion};
-use snapshot_transport::Catalog;
+use snapshot_transport::{Catalog, Location};
+use snapshot_trust::ShardCount;
 
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
+use super::lookups::Lookups;
 use super::readiness::{Readiness, readiness};
 use super::recall::recall_claims;
 use super::record::DigestRecord;
+use super::repair::Repairs;
 use super::verdict::{Difference, Status, Verdict, verdict};
-use crate::peers::Peers;
 use crate::peers::tests::{answer, blob_id, publish};
+use crate::peers::{LastBallots, Lists, Peers};
+use crate::recovery::plan::PlannedSnapshot;
 
 /// The epoch in which a wrong node gets its error, and a repaired node its tables.
 const FIRST: u32 = 10;
@@ -80,8 +84,25 @@ struct World {
     now: u32,
 }
 
-/// The claims that `status` keeps between runs.
-type State = BTreeMap<u32, Vec<Claim>>;
+/// What `status` keeps between runs.
+#[derive(Clone, Default)]
+struct State {
+    claims: BTreeMap<u32, Vec<Claim>>,
+    ballots: LastBallots,
+}
+
+/// These worlds are about rows, so no snapshot needs a list.
+struct WithoutLists;
+
+impl Lookups for WithoutLists {
+    fn lists(&self, _: Epoch) -> Lists {
+        Lists::default()
+    }
+
+    fn version(&self, _: &PlannedSnapshot) -> Option<FormatVersion> {
+        Some(FormatVersion::V2)
+    }
+}
 
 fn id(tables: Tables, epoch: u32) -> SnapshotId {
     SnapshotId::Blob(blob_id(tables as u8, epoch), SHARDS)
@@ -262,7 +283,7 @@ impl World {
                 (*peer != Peer::Dead).then_some(catalog),
             )
         });
-        Peers::new(answers.collect(), None).0
+        Peers::new(answers.collect(), None, None).0
     }
 
     fn record(own: Tables, epoch: u32) -> DigestRecord {
@@ -298,12 +319,21 @@ impl World {
                 ReferenceFile::Missing => Reference::Unread,
                 _ => Reference::Read,
             },
+            peers: self.named_peers(),
             ..Facts::default()
         };
-        facts.set_peers(self.named_peers());
+        facts.add_claims_of_peers(&state.ballots);
+        state.ballots = facts.recalled_peers.ballots();
+        facts.chain_for_plan.aggregator = Some(Location::Directory("aggregator".into()));
 
         for epoch in epochs.clone() {
             if self.is_certified(epoch) && !self.is_chain_down() {
+                facts.chain_for_plan.certified.push(PlannedSnapshot {
+                    epoch: Epoch(epoch),
+                    blob_id: blob_id(Tables::Right as u8, epoch),
+                    shards: ShardCount::new(SHARDS).expect("valid"),
+                    is_certified: true,
+                });
                 let certified = id(Tables::Right, epoch);
                 facts
                     .claims
@@ -317,9 +347,9 @@ impl World {
         }
         for epoch in epochs {
             if let Some(own) = self.own(epoch) {
-                let earlier = state.remove(&epoch).unwrap_or_default();
+                let earlier = state.claims.remove(&epoch).unwrap_or_default();
                 let record = Self::record(own, epoch);
-                state.insert(
+                state.claims.insert(
                     epoch,
                     recall_claims(&mut facts, Epoch(epoch), &record, earlier),
                 );
@@ -379,7 +409,7 @@ impl Run {
 /// Calls `check` with the runs of each world in both epochs.
 fn for_each_history(mut check: impl FnMut(&Run, &Run)) {
     for world in World::all() {
-        let first = Run::new(world, State::new());
+        let first = Run::new(world, State::default());
         check(&first, &first.then(first.world.next()));
     }
 }
@@ -440,6 +470,11 @@ fn assert_repairs_only_toward_a_winner(run: &Run) -> bool {
         expected.map(|tables| id(tables, epoch)),
         "{world:?}"
     );
+    if is_winner && !world.is_chain_down() {
+        let repair = Repairs::new(&run.facts, &WithoutLists, &[]).of_rows(Epoch(epoch));
+        let witnesses = repair.expect("a winner can be installed").witnesses;
+        assert_eq!(witnesses.is_none(), world.is_certified(epoch), "{world:?}");
+    }
     is_winner && !world.is_certified(epoch)
 }
 
@@ -454,7 +489,7 @@ fn assert_ready_only_if_bootstrap_finds_a_snapshot(run: &Run) {
             || all.any(|tables| 2 * world.peers_with(tables, epoch) > world.peers.len())
     };
 
-    match readiness(&run.facts) {
+    match readiness(&run.facts, &run.facts.peers.named(), &WithoutLists) {
         Readiness::NoPeers => assert!(world.peers.is_empty()),
         found => assert_eq!(
             found == Readiness::Recoverable,
@@ -490,7 +525,7 @@ fn verdict_is_not_changed_for_the_better_or_the_worse_by_a_source_that_fails() {
         if !matches!(world.node, Node::Right | Node::Wrong) {
             continue;
         }
-        let before = Run::new(world, State::new());
+        let before = Run::new(world, State::default());
         for world in before.world.with_one_failure() {
             let is_emptied = world.reference == ReferenceFile::Empty;
             let after = before.then(world);
@@ -531,7 +566,7 @@ fn verdict_forgets_a_snapshot_that_a_peer_has_withdrawn() {
         node: Node::Right,
         now: FIRST,
     };
-    let before = Run::new(world.clone(), State::new());
+    let before = Run::new(world.clone(), State::default());
     assert_eq!(before.verdict.status, Status::Differs);
 
     world.peers = vec![Peer::StoppedAt(0)];
@@ -544,12 +579,12 @@ fn verdict_of_a_repaired_node_is_pending_until_it_misses_a_boundary() {
         if world.node != Node::Repaired {
             continue;
         }
-        let repaired = Run::new(world.clone(), State::new()).verdict;
+        let repaired = Run::new(world.clone(), State::default()).verdict;
         assert_eq!(repaired.status, Status::Pending, "{world:?}");
         assert!(repaired.reason.contains("repaired"), "{world:?}");
 
         world.now += 2;
-        let mut facts = world.facts(&mut State::new());
+        let mut facts = world.facts(&mut State::default());
         facts.epoch = None;
         facts.age = 31;
         for claim in &mut facts.claims {

@@ -22,7 +22,7 @@ use snapshot_format::Epoch;
 
 use super::facts::{Claim, Claimant, Facts, Reference, Rows, SnapshotId};
 use super::wording::{self, Due};
-use crate::peers::{Absence, Count, Vote};
+use crate::peers::{Absence, Peers};
 
 /// Two epochs of Mainnet, in days.
 const MAX_AGE: u64 = 30;
@@ -159,64 +159,45 @@ pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
         return Rows::Unknown;
     }
 
-    // A claim of the chain or of the reference is binding: it cannot be outvoted.
-    let (of_peers, binding): (Vec<&Claim>, Vec<&Claim>) =
-        claims.iter().partition(|claim| claim.is_of_peer());
-    if binding.iter().any(|claim| claim.is(Rows::Different)) || lacks_majority(&of_peers) {
-        return Rows::Different;
+    // The chain and each line of the reference must match: they cannot be outvoted.
+    let binding = claims.iter().filter(|claim| !claim.is_of_peer());
+    let mut results: Vec<Rows> = binding
+        .map(|claim| claim.rows.unwrap_or(Rows::Unknown))
+        .collect();
+    if !facts.is_certified(epoch) {
+        results.push(compare_with_peers(facts, &facts.recalled_peers, epoch));
     }
-    if !binding.iter().all(|claim| claim.is(Rows::Equal)) {
+    results.into_iter().max().unwrap_or(Rows::Unknown)
+}
+
+fn compare_with_peers(facts: &Facts, peers: &Peers, epoch: Epoch) -> Rows {
+    let votes = facts.votes_on_rows(peers, epoch);
+    if votes.has_majority(|rows| *rows == Rows::Equal) {
+        return Rows::Equal;
+    }
+    // A snapshot that cannot be compared may be on the node's side.
+    if votes
+        .among_answers()
+        .has_majority(|rows| *rows != Rows::Different)
+    {
         return Rows::Unknown;
     }
-
-    if facts.is_certified(epoch) || wins_among_peers(facts, epoch, &of_peers) {
-        Rows::Equal
-    } else {
-        Rows::Unknown
-    }
-}
-
-/// Whether the node lacks a majority among itself and the peers that have the epoch, as in a
-/// tie. A snapshot that cannot be compared may be on the node's side, so it counts for the node.
-fn lacks_majority(of_peers: &[&Claim]) -> bool {
-    let votes = of_peers.iter().enumerate().map(|(node, claim)| Vote {
-        node,
-        voter: claim.source.to_string(),
-        value: Some(claim.rows.unwrap_or(Rows::Unknown)),
-    });
-    let count = Count::new(votes.collect()).with_own_vote(Some(Rows::Equal));
-    !count.has_majority(|rows| *rows != Rows::Different)
-}
-
-/// Whether the node's snapshot of `epoch` has a majority among the node and all named peers. A peer
-/// without one of the `claims` is a voter that does not support it.
-fn wins_among_peers(facts: &Facts, epoch: Epoch, claims: &[&Claim]) -> bool {
-    let rows_of_voter = |voter: &str| {
-        let source = Claimant::Peer(voter.to_owned());
-        claims.iter().find(|claim| claim.source == source)?.rows
-    };
-    facts
-        .peers
-        .snapshots(epoch)
-        .map(|vote| rows_of_voter(&vote.voter))
-        .with_own_vote(Some(Rows::Equal))
-        .has_majority(|rows| *rows == Rows::Equal)
+    Rows::Different
 }
 
 /// Whether the answers of this run show that the node's snapshot of `ours` is right. Success is
 /// never reported because something could not be seen.
 fn is_confirmed(facts: &Facts, ours: Epoch) -> bool {
-    let fresh: Vec<&Claim> = facts
-        .claims_about(ours)
-        .filter(|claim| !claim.is_recalled)
-        .collect();
-    if !fresh.iter().any(|claim| claim.is(Rows::Equal)) {
+    let mut claims = facts.claims_about(ours);
+    let has_fresh_support = claims.any(|claim| !claim.is_recalled && claim.is(Rows::Equal));
+    if !has_fresh_support || facts.are_marks_uncertain() {
         return false;
     }
     if facts.is_certified(ours) {
         return true;
     }
-    facts.reference != Reference::Unread && wins_among_peers(facts, ours, &fresh)
+    facts.reference != Reference::Unread
+        && compare_with_peers(facts, &facts.peers, ours) == Rows::Equal
 }
 
 /// The snapshot of `epoch` from which the node differs.
@@ -224,7 +205,9 @@ fn other_rows(facts: &Facts, epoch: Epoch) -> Option<Difference> {
     let mut different = facts.deciding(epoch);
     different.retain(|claim| claim.is(Rows::Different));
 
-    let winner = winner_for_repair(facts, epoch);
+    let winner = facts
+        .winner_for_repair(epoch)
+        .map(|(snapshot, _)| SnapshotId::from(snapshot));
     let wins = |claim: &&&Claim| claim.source == Claimant::Chain || Some(claim.id) == winner;
     if let Some(claim) = different.iter().find(wins) {
         return Some(Difference::Rows {
@@ -242,15 +225,6 @@ fn other_rows(facts: &Facts, epoch: Epoch) -> Option<Difference> {
     })
 }
 
-/// The peers' snapshot of `epoch` that a node which differs may install.
-fn winner_for_repair(facts: &Facts, epoch: Epoch) -> Option<SnapshotId> {
-    // `bootstrap` must find the same winner, and it accepts no answer that can be forged.
-    let peers = facts.peers.without_forgeable_answers();
-    // The node counts as a voter, or each side of a tie would be told to install the other's rows.
-    let count = peers.snapshots(epoch).with_own_vote(None);
-    count.winner().copied().map(SnapshotId::from)
-}
-
 fn lacks_marks(facts: &Facts) -> bool {
     let marks = facts.marks.as_ref();
     marks.is_some_and(|marks| !marks.count.missing.is_empty())
@@ -259,7 +233,8 @@ fn lacks_marks(facts: &Facts) -> bool {
 /// The reason to think that the node has missed an epoch boundary.
 pub(super) fn overdue(facts: &Facts) -> Option<String> {
     let ours = facts.epoch.or(facts.restored)?;
-    if let Some(latest) = facts.claims.iter().max_by_key(|claim| claim.epoch)
+    let answered = facts.claims.iter().filter(|claim| !claim.is_recalled);
+    if let Some(latest) = answered.max_by_key(|claim| claim.epoch)
         && latest.epoch > ours
     {
         return Some(format!("{} has epoch {}", latest.source, latest.epoch));

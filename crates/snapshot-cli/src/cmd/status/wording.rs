@@ -3,8 +3,9 @@
 use snapshot_format::Epoch;
 
 use super::facts::{Claim, Claimant, Facts, Rows};
+use super::record::DigestRecord;
 use crate::output::{counted, joined};
-use crate::peers::Absence;
+use crate::recovery::advice;
 
 /// The source from which an answer is due.
 #[derive(Clone, Copy)]
@@ -53,6 +54,10 @@ pub(super) fn pending(facts: &Facts, ours: Epoch, due: Due) -> String {
 
 /// Says what each source has in place of a usable answer about `ours`.
 pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
+    if facts.are_marks_uncertain() {
+        return "a list that cannot be read may have a mark that this node lacks".to_owned();
+    }
+
     let mut parts = Vec::new();
     if let Some(chain) = &facts.chain {
         if let Some(vote) = &chain.vote
@@ -91,7 +96,7 @@ pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
 }
 
 /// Why a node that differs in `epoch` gets no repair, and how to find out which side is wrong.
-pub(super) fn no_winner(facts: &Facts, epoch: Epoch) -> String {
+pub(super) fn no_winner(facts: &Facts, epoch: Epoch, own: &DigestRecord) -> String {
     let mut claims = facts.claims_about(epoch);
     // The reference cannot be outvoted, so the count among the peers may not be the cause.
     if claims.any(|claim| claim.is_of_reference() && claim.is(Rows::Different)) {
@@ -100,26 +105,24 @@ pub(super) fn no_winner(facts: &Facts, epoch: Epoch) -> String {
             .to_owned();
     }
 
-    let mut steps = Vec::new();
-    let absent = facts.peers.absent(epoch);
-    let has_stopped = |(_, absence): &(String, Absence)| matches!(absence, Absence::Stopped(_));
-    if absent.iter().any(has_stopped) {
-        steps.push("remove any peer that has retired");
-    }
-    if !absent.iter().all(has_stopped) {
-        steps.push("wait for the missing answers");
-    }
+    let mut steps = advice::on_absent_peers(&facts.peers, epoch);
+    let downloaded = own.diffs.iter().map(|diff| diff.version);
+    steps.extend(advice::on_versions(
+        &facts.peers,
+        epoch,
+        downloaded.chain([own.version]),
+    ));
     let mut answers = facts.peers.answers();
     if answers.any(|answer| !answer.location.is_authenticated()) {
-        steps.push("use https://, because an http:// peer cannot justify a repair");
+        steps.push("use https://, because an http:// peer cannot justify a repair".to_owned());
     }
-    steps.push("add more operators with --peer");
+    steps.push("add more operators with --peer".to_owned());
 
     format!(
         "no snapshot has more than half of the nodes, counting this one, so either side may be \
          wrong: {}, or compare fingerprints with them (docs/divergence.md, \"Find the wrong \
          node\")",
-        steps.join(", ")
+        steps.join("; ")
     )
 }
 
@@ -134,7 +137,7 @@ fn sources(facts: &Facts, epoch: Epoch, claims: &[&Claim], rows: Rows) -> String
     // The other claims are lines of the reference.
     let (peers, lines): (Vec<&Claim>, Vec<&Claim>) =
         matching.iter().partition(|claim| claim.is_of_peer());
-    let voters = facts.peers.snapshots(epoch).votes().len();
+    let voters = facts.recalled_peers.snapshots(epoch).votes().len();
 
     let mut parts = Vec::new();
     match (&peers[..], voters) {
@@ -160,8 +163,9 @@ fn sources(facts: &Facts, epoch: Epoch, claims: &[&Claim], rows: Rows) -> String
 /// How many peers have no vote in `epoch`, and why; `None` if all have one.
 fn missing_answers(facts: &Facts, epoch: Epoch) -> Option<String> {
     let absences = absences(facts, epoch);
-    let voters = facts.peers.snapshots(epoch).votes().len();
-    let how_many = match absences.len() {
+    let count = facts.peers.snapshots(epoch);
+    let voters = count.votes().len();
+    let how_many = match voters - count.values().count() {
         0 => return None,
         1 if voters == 1 => "the only peer's answer is".to_owned(),
         1 => format!("1 of {voters} answers is"),
@@ -171,7 +175,7 @@ fn missing_answers(facts: &Facts, epoch: Epoch) -> Option<String> {
 }
 
 /// A sentence for each peer that has no vote in `epoch`.
-pub(super) fn absences(facts: &Facts, epoch: Epoch) -> Vec<String> {
+fn absences(facts: &Facts, epoch: Epoch) -> Vec<String> {
     let absent = facts.peers.absent(epoch).into_iter();
     absent
         .map(|(name, absence)| format!("{name} {absence}"))

@@ -5,23 +5,22 @@
 //! 3. If too few peers have a list, another mirror's list is fetched. It is unverified, unless it
 //!    has a certificate.
 
-use snapshot_format::{Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
+use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_transport::{FetchOptions, fetch_invalid_blobs};
 
 use super::Mirrors;
 use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt;
 use crate::output::{Escaped, Reporter, joined};
-use crate::recovery::peer_lists::{self, PeerLists};
+use crate::peers::{Dispute, Lists, PeerLists, ask, describe_disputes};
+use crate::recovery::peer_lists::{FormerMarks, ListPlan, Offer, plan_list};
 
 /// The result of looking for a list of invalid blobs.
 pub(crate) struct ListSearch {
     /// The list, or why there is none.
     pub(crate) found: Result<FetchedList, String>,
-    /// The digests of the peers' lists that the operator could add with a second command.
-    pub(crate) lists_to_suggest: Vec<InvalidBlobsDigest>,
-    /// Whether a peer has a mark that the node neither keeps nor gets.
-    pub(crate) lacks_disputed_marks: bool,
+    pub(crate) disputed: Vec<Dispute>,
+    pub(in crate::recovery) offers: Vec<Offer>,
 }
 
 /// A list of invalid blobs from the mirrors.
@@ -33,21 +32,22 @@ pub(crate) struct FetchedList {
 }
 
 impl Mirrors {
-    /// Looks for the list of `epoch`. `kept` returns the marks that the node keeps in any case. It
+    /// Looks for the list of `epoch`. `former` returns the marks that the node has now. It
     /// reads the database, so it is called only if the peers' lists are counted.
     pub(crate) fn list(
         &self,
         epoch: Epoch,
         expected: Option<InvalidBlobsDigest>,
-        kept: impl FnOnce() -> Vec<InvalidBlob>,
+        former: impl FnOnce() -> FormerMarks,
         reporter: Reporter<'_>,
     ) -> Result<ListSearch> {
         // A peer is asked only for the list that its catalog names.
         let mut options = self.options();
-        options.sources.clone_from(&self.others);
+        options.sources.clone_from(&self.plan.mirrors);
 
         let has_peer_lists = self.peers.lists(epoch).values().next().is_some();
-        let mut of_peers = PeerLists::default();
+        let mut lists = Lists::default();
+        let mut of_peers = ListPlan::default();
         if expected.is_some() {
             let holders = self
                 .peers
@@ -55,24 +55,39 @@ impl Mirrors {
             options.sources.extend(holders);
         } else if has_peer_lists {
             interrupt::clean_up_on_signals();
-            let counted = peer_lists::count(&self.peers, epoch, &kept(), &options, reporter);
+            lists = ask::lists(&self.peers, epoch, &options);
             // After a signal, the downloads have failed only because they were cancelled.
             interrupt::cancellable_progress().check()?;
-            of_peers = counted?;
+
+            let votes = PeerLists {
+                peers: &self.peers,
+                epoch,
+                lists: &lists,
+            };
+            of_peers = plan_list(votes, &former())?;
+            for warning in [
+                votes.describe_failures(),
+                describe_disputes(&of_peers.disputed),
+            ]
+            .concat()
+            {
+                reporter.warn(warning);
+            }
         }
 
         let found = match of_peers.list {
             Some(list) => Some(FetchedList {
+                // A certificate applies only if the winners are exactly one peer's list.
+                signed: lists.signed.get(&list.digest()).copied(),
                 list,
-                signed: of_peers.signed,
                 is_verified: true,
             }),
             None => self.fetch_list(&options, epoch, expected, reporter)?,
         };
         Ok(ListSearch {
             found: found.ok_or_else(|| self.why_no_list(epoch)),
-            lists_to_suggest: of_peers.lists_to_suggest,
-            lacks_disputed_marks: of_peers.lacks_disputed_marks,
+            disputed: of_peers.disputed,
+            offers: of_peers.offers,
         })
     }
 

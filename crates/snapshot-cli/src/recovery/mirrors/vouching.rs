@@ -6,7 +6,8 @@ use snapshot_transport::Found;
 use super::Mirrors;
 use crate::input::Proof;
 use crate::output::{Escaped, Reporter, counted, joined};
-use crate::recovery::no_winner;
+use crate::recovery::advice;
+use crate::recovery::plan::Authority;
 
 impl Mirrors {
     fn certified_blob_id(&self, epoch: Epoch) -> Option<BlobId> {
@@ -18,9 +19,7 @@ impl Mirrors {
         if found.signed.is_some() {
             return Proof::Certificate;
         }
-        // In spite of its name, `certified` also has the snapshots that win among the peers. It is
-        // empty only if the command line has the proof.
-        if self.options.certified.is_empty() {
+        if matches!(self.asked.authority, Authority::Given(_)) {
             return Proof::ExpectedBlobId;
         }
         match self.certified_blob_id(found.header.epoch()) {
@@ -58,7 +57,7 @@ impl Mirrors {
 
         let peers_prove_snapshot = self.proof_of(found) == Proof::Peers;
         if peers_prove_snapshot
-            && let Some(warning) = no_winner::of_newer_epoch(&self.peers, &self.options, epoch)
+            && let Some(warning) = advice::on_newer_epoch(&self.peers, &self.asked, epoch)
         {
             reporter.warn(warning);
         }

@@ -92,6 +92,17 @@ impl Fleet {
         )
     }
 
+    fn peer_without_list(&self, name: &str, file: &str) {
+        fs::create_dir(self.path(name)).expect("created");
+        self.run(&format!("publish {file} --n-shards 10 --to {name}"))
+            .exits(0);
+    }
+
+    fn lose_list(&self, peer: &str) {
+        let list = self.path(&format!("{peer}/6/snapshot_epoch_6.invalid-blobs"));
+        fs::remove_file(list).expect("published");
+    }
+
     fn dispute(&self, mark: usize, holders: &str) -> String {
         let blob_id = self.marks[mark].blob_id;
         format!("{blob_id} is disputed, because it is held only by {holders}: ")
@@ -173,11 +184,10 @@ fn status_repairs_marks_if_the_rows_win_only_with_its_own_vote() {
 }
 
 #[test]
-fn status_reads_the_marks_once_and_downloads_no_equal_list() {
+fn status_reads_the_marks_once() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
-    fs::remove_file(fleet.path("b/6/snapshot_epoch_6.invalid-blobs")).expect("published");
     assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
 
     fs::write(fleet.path("db/CURRENT"), "MANIFEST-999999\n").expect("written");
@@ -194,6 +204,18 @@ fn status_warns_of_a_restore_without_a_list() {
     fleet.run("restore 6.bin --db db").exits(0);
     let warnings = fleet.status("pending", "b")["warnings"].to_string();
     assert!(warnings.contains("without a complete list"), "{warnings}");
+    // One peer's word must not replace the rows.
+    assert!(!warnings.contains("bootstrap"), "{warnings}");
+
+    fleet.peer("c", &[0, 1]);
+    fleet.peer_without_list("d", "6.bin");
+    let warnings = fleet.status("pending", "b c d")["warnings"].to_string();
+    assert!(
+        warnings.contains("--peer b --peer c --peer d`"),
+        "{warnings}"
+    );
+    follow(fleet.dir.path(), &warnings.replace("sudo -u walrus ", "")).exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
 }
 
 #[test]
@@ -230,4 +252,164 @@ fn publish_config_replaces_the_list_of_a_certified_snapshot_after_a_repair() {
     // The origin is recorded, so the snapshot is not read again.
     let again = fleet.run(publish).exits(0).text();
     assert!(!again.contains("blob ID"), "{again}");
+}
+
+#[test]
+fn status_is_ready_exactly_if_bootstrap_gets_the_marks() {
+    let fleet = Fleet::new();
+    fleet.node(&[0, 1]);
+    for peer in ["b", "c", "lost"] {
+        fleet.peer(peer, &[0, 1]);
+    }
+    fleet.lose_list("lost");
+    fleet.peer_without_list("none", "6.bin");
+    fs::copy(fixture("../real-node/counted-v2.bin"), fleet.path("v2.bin")).expect("copied");
+    fleet.peer_without_list("v2", "v2.bin");
+
+    for (peers, is_ready) in [
+        ("b c none", true),
+        ("b lost", true),
+        ("v2", true),
+        ("b none", false),
+        ("lost", false),
+        ("b gone", false),
+    ] {
+        let peers = peers.replace(' ', " --peer ");
+        let status = fleet.run(&format!(
+            "status --config node.yaml --state state --textfile a.prom --peer {peers}"
+        ));
+        let metrics = fs::read_to_string(fleet.path("a.prom")).expect("written");
+        let gauge = format!("\nblob_snapshot_recoverable {}\n", u8::from(is_ready));
+        assert!(metrics.contains(&gauge), "{peers}: {status:?}");
+        if !is_ready {
+            let culprit = peers.rsplit(' ').next().expect("a peer");
+            let (_, cause) = status
+                .stderr
+                .split_once("from the peers, because")
+                .expect("a warning");
+            assert!(cause.contains(culprit), "{cause}");
+        }
+
+        let _ = fs::remove_dir_all(fleet.path("new"));
+        fleet.run(&format!("bootstrap --db new --peer {peers}"));
+        assert_eq!(
+            fleet.run("digest new v2.bin").code == Some(0),
+            is_ready,
+            "{peers}"
+        );
+    }
+}
+
+#[test]
+fn status_does_not_agree_while_an_unreadable_list_could_decide() {
+    let fleet = Fleet::new();
+    fleet.node(&[1]);
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("c", &[0, 1, 2]);
+    fleet.peer("same", &[1]);
+    fleet.lose_list("c");
+    fleet.lose_list("same");
+
+    let problems = fleet.status("unchecked", "b c")["problems"].to_string();
+    assert!(problems.contains("cannot be judged"), "{problems}");
+    // The node's own digest shows which marks that list has.
+    fleet.status("agrees", "same c");
+}
+
+#[test]
+fn status_repairs_marks_with_the_blob_id_of_its_own_file() {
+    let fleet = Fleet::new();
+    fleet.node(&[1]);
+    fleet.peer_without_list(
+        "v2",
+        &fixture("../real-node/counted-v2.bin").to_string_lossy(),
+    );
+    for peer in ["b", "c", "d"] {
+        fleet.peer(peer, &[0, 1]);
+    }
+
+    let own = fleet.run("blob-id 6.bin --n-shards 10").text();
+    let report = fleet.status("differs", "v2 b c d");
+    assert!(
+        report["repair"][1].to_string().contains(&own[..43]),
+        "{report}"
+    );
+    let advice = report["advice"].to_string();
+    assert!(
+        advice.contains("word of 3 operators; to repair"),
+        "{advice}"
+    );
+    let advice = fleet.status("differs", "b c")["advice"].to_string();
+    assert!(advice.contains("first ask more operators"), "{advice}");
+}
+
+#[test]
+fn bootstrap_names_every_disputed_mark_in_json() {
+    let fleet = Fleet::new();
+    let marks = (0..15).map(|byte| InvalidBlob {
+        blob_id: BlobId::new([byte; 32]),
+        ..fleet.marks[0]
+    });
+    let list = InvalidBlobs::complete(Epoch(6), marks.collect()).expect("a list");
+    fs::write(fleet.path("list"), list.encode()).expect("written");
+    fleet.peer_without_list("b", "6.bin");
+    fleet
+        .run("publish 6.bin --invalid-blobs list --n-shards 10 --to b")
+        .exits(0);
+    fleet.peer("c", &[]);
+
+    let dispute = |mark: &InvalidBlob| json!({ "blob_id": mark.blob_id, "peers": ["b"], "node_has_it": false });
+    let expected: Value = list.blobs().iter().map(dispute).collect();
+    for name in [
+        "fetch -o new.bin",
+        "bootstrap --db db --dry-run",
+        "bootstrap --db db",
+    ] {
+        let report = fleet
+            .run(&format!("{name} --json --peer b --peer c"))
+            .exits(0)
+            .json();
+        assert_eq!(report["disputed_marks"], expected, "{name}");
+    }
+}
+
+#[test]
+fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
+    let fleet = Fleet::new();
+    fleet.node(&[0, 1, 2]);
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("c", &[0, 1]);
+    fleet.peer("late", &[1]);
+    let warnings = fleet.status("agrees", "b c")["warnings"].to_string();
+    assert!(warnings.contains("--replace-marks"), "{warnings}");
+
+    let options = "--db db --replace-tables --replace-marks";
+    fleet
+        .run(&format!("restore 6.bin {options}"))
+        .refused(3, &["needs a complete list"]);
+    fleet
+        .run(&format!(
+            "bootstrap {options} --peer b --peer late --peer gone"
+        ))
+        .refused(3, &["would remove the mark"]);
+    assert_eq!(fleet.marks_of_node(), [0, 1, 2]);
+
+    let repair = format!("bootstrap {options} --peer b --peer c --peer gone");
+    fleet.run(&repair).exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
+    assert!(fleet.run(&repair).text().contains("nothing was changed"));
+
+    let text = fleet
+        .run(&format!("bootstrap {options} --peer b --peer late"))
+        .exits(0)
+        .text();
+    assert!(
+        text.contains("committee") && !text.contains("--replace-marks"),
+        "{text}"
+    );
+    fleet.write_list(&[0]);
+    fleet
+        .run(&format!("restore 6.bin {options} --invalid-blobs list"))
+        .exits(0);
+    assert_eq!(fleet.marks_of_node(), [0]);
 }

@@ -129,7 +129,10 @@ fn peers_without_a_majority_prove_nothing() {
     let outcome = bootstrap(dir.path(), "b unlisted", "").exits(0);
     let cause = "has a list of invalid blobs for epoch 6 (only these list one: b)";
     assert!(outcome.stderr.contains(cause), "{outcome:?}");
-    assert!(outcome.text().contains("next: add the list"), "{outcome:?}");
+    assert!(
+        outcome.text().contains("next: if the committee"),
+        "{outcome:?}"
+    );
     assert_complete(dir.path(), follow(dir.path(), &outcome.text()));
 }
 
@@ -144,13 +147,34 @@ pub(super) fn follow(dir: &Path, advice: &str) -> Outcome {
 #[test]
 fn peers_without_a_majority_are_awaited_only_if_an_answer_is_due() {
     let dir = &stores();
-    bootstrap(dir.path(), "ahead b", " --min-epoch 7").refused(1, &["not published yet by b"]);
-    let tie = bootstrap(dir.path(), "b liar", "").refused(1, &["either side may be wrong"]);
+    bootstrap(dir.path(), "ahead b", " --min-epoch 7")
+        .refused(1, &["not published yet by b", "two hours"]);
+    let tie = bootstrap(dir.path(), "b liar", "")
+        .refused(1, &["either side may be wrong", "format version"]);
     assert!(!tie.stderr.contains('`'), "{tie:?}");
 
     let outcome = bootstrap(dir.path(), "b gone", "").refused(1, &["only 1 peer (b)"]);
-    assert!(!outcome.stderr.contains("retry"), "{outcome:?}");
+    let outcome = outcome.refused(
+        1,
+        &[
+            "hint: first try again",
+            "gone for good: confirm the blob ID",
+        ],
+    );
     assert_complete(dir.path(), follow(dir.path(), &outcome.stderr));
+
+    // A node that has its tables can wait.
+    let repair = command(
+        dir.path(),
+        "bootstrap --db db --replace-tables --peer liar --peer gone",
+    )
+    .refused(1, &["hint: first try again"]);
+    assert!(!repair.stderr.contains('`'), "{repair:?}");
+
+    // The command installs nothing but the snapshot that was confirmed.
+    fs::remove_dir_all(dir.path().join("db")).expect("removed");
+    command(dir.path(), "publish wrong.bin --n-shards 10 --to b --force").exits(0);
+    assert_ne!(follow(dir.path(), &outcome.stderr).code, Some(0));
 }
 
 #[test]
@@ -244,9 +268,10 @@ fn peers_supply_only_the_list_for_a_certified_epoch() {
     );
     let json = bootstrap(path, "b", &format!("{options} --no-fallback")).json();
     assert_eq!(json["blob_id"], blob_id("later.bin"));
-    // A peer's older epoch that the chain has not certified does not win against the chain.
+    // The peers may vouch for the epoch before, unless only the chain is the proof.
     chain.describe(json!({ "epoch": 7, "shards": [10], "certified": [entry(7, "later.bin")] }));
-    let json = bootstrap(path, "liar", &options).json();
+    assert_complete(path, bootstrap(path, "b c", &options));
+    let json = bootstrap(path, "liar", &format!("{options} --certified")).json();
     assert_eq!(json["blob_id"], blob_id("later.bin"));
 
     chain.describe(json!({ "epoch": 6, "shards": [10], "certified": [entry(6, "good.bin")] }));
@@ -357,4 +382,42 @@ fn peers_that_remain_are_not_only_the_one_that_publishes_first() {
     let outcome = bootstrap(dir.path(), "liar b c gone gone-2 gone-3", "")
         .refused(1, &["only 2 peers (b, c)"]);
     assert_complete(dir.path(), follow(dir.path(), &outcome.stderr));
+}
+
+#[test]
+fn peers_with_a_secret_are_left_to_fill_in_with_their_source() {
+    let dir = &stores();
+    let store = dir.path().join("b");
+    let server = Scripted::start(move |request| file(request, &store.join(&request.path)));
+    let peer = server.url().replace("//", "//user:SECRET@");
+    let outcome =
+        bootstrap(dir.path(), &format!("{peer} gone"), "").refused(1, &["(replace *** with"]);
+    assert!(!outcome.stderr.contains("SECRET"), "{outcome:?}");
+    let text = bootstrap(dir.path(), &format!("{peer} unlisted"), "").text();
+    assert!(text.contains("(replace URL with"), "{text}");
+}
+
+#[test]
+fn bootstrap_compares_the_first_available_event_with_a_given_cursor() {
+    let dir = &stores();
+    command(dir.path(), "create healthy --epoch 6 -o bare.bin").exits(0);
+    command(
+        dir.path(),
+        "publish bare.bin --n-shards 10 --to unlisted --force",
+    )
+    .exits(0);
+    let cursor = format!(
+        "--event-tx-digest {} --event-seq 0 --next-event-index 100",
+        "1".repeat(32)
+    );
+    let with_first = |first: u32| {
+        command(
+            dir.path(),
+            &format!(
+                "bootstrap --db db --peer unlisted --dry-run {cursor} --first-available-event {first}"
+            ),
+        )
+    };
+    with_first(99).exits(0);
+    assert_ne!(with_first(100).code, Some(0));
 }

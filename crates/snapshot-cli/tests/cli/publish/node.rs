@@ -563,3 +563,79 @@ fn publish_config_recognizes_its_store_after_the_public_host_has_changed() {
     node.run(PUBLISH).exits(0);
     node.assert_has("store", &right(11));
 }
+
+/// What the node's own backup keeps: the names and contents of RocksDB's files.
+struct Backup(Vec<(String, Vec<u8>)>);
+
+impl Backup {
+    fn of(node: &Node) -> Self {
+        let db = node.path("db");
+        let mut files = names(&db);
+        files.retain(|name| db.join(name).is_file() && name != "TABLES_ORIGIN");
+        let with_content = |name: String| {
+            let content = fs::read(db.join(&name)).expect("read");
+            (name, content)
+        };
+        Self(files.into_iter().map(with_content).collect())
+    }
+
+    /// Replaces all files of the database, and leaves its subdirectories.
+    fn restore(&self, node: &Node) {
+        let db = node.path("db");
+        for name in names(&db).iter().filter(|name| db.join(name).is_file()) {
+            fs::remove_file(db.join(name)).expect("removed");
+        }
+        for (name, content) in &self.0 {
+            fs::write(db.join(name), content).expect("written");
+        }
+    }
+}
+
+#[test]
+fn publish_config_and_status_know_a_restore_after_a_backup_of_its_tables() {
+    let node = Node::new();
+    let publish = format!("{PUBLISH} --n-shards 10");
+    node.writes(&wrong(10));
+    node.run(&publish).exits(0);
+    let before = Backup::of(&node);
+    node.restores(&right(11), " --replace-tables");
+    node.run(&publish).exits(0);
+    let catalog = node.catalog();
+
+    Backup::of(&node).restore(&node);
+    node.run(&publish).exits(0);
+    assert_eq!(node.catalog(), catalog);
+    let status = node.run("status --config node.yaml --state state");
+    assert!(status.exits(0).text().contains("was repaired"));
+
+    before.restore(&node);
+    node.run(&publish).exits(0);
+    assert_eq!(node.listed("snapshots"), [10]);
+}
+
+#[test]
+fn publish_config_does_not_take_a_backup_of_a_lost_disk_for_the_restored_tables() {
+    let node = Node::new();
+    let rebuild = |snapshot: &[u8]| {
+        fs::remove_dir_all(node.path("db")).expect("removed");
+        node.restores(snapshot, "");
+        Backup::of(&node)
+    };
+    let of_lost_disk = rebuild(&right(10));
+    rebuild(&right(11));
+
+    of_lost_disk.restore(&node);
+    node.run(PUBLISH).exits(0);
+    assert_eq!(node.listed("snapshots"), [0; 0]);
+}
+
+#[test]
+fn publish_config_rejects_a_kept_snapshot_with_another_cursor() {
+    let node = Node::new();
+    node.restores(&right(11), " --replace-tables");
+    let mut other = right(11);
+    other[20] ^= 1;
+    fs::write(node.path("db/blob_info_snapshots/RESTORED_SNAPSHOT"), other).expect("written");
+    node.run(&format!("{PUBLISH} --n-shards 10"))
+        .refused(1, &["is not the snapshot"]);
+}

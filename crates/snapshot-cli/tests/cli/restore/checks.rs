@@ -354,10 +354,10 @@ fn recovery_advice_about_the_missing_list_can_be_followed() {
             "invalid-blobs healthy --all --snapshot s.bin -o LIST --json",
         );
         let digest = list.exits(0).json()["digest"].to_string();
-        fs::create_dir(path.join("URL")).expect("created");
+        fs::create_dir(path.join("STORE")).expect("created");
         command(
             path,
-            "publish s.bin --n-shards 10 --invalid-blobs LIST --to URL",
+            "publish s.bin --n-shards 10 --invalid-blobs LIST --to STORE",
         )
         .exits(0);
 

@@ -46,7 +46,9 @@ fn status_follows_the_majority_of_peers() {
     let tool = "sudo -u walrus blob-snapshot";
     let repair = [
         "sudo systemctl stop walrus-node",
-        &format!("{tool} bootstrap --config node.yaml --replace-tables --keep-old {peers}"),
+        &format!(
+            "{tool} bootstrap --config node.yaml --replace-tables --keep-old --min-epoch 11 {peers}"
+        ),
         "sudo systemctl start walrus-node",
         &format!("{tool} status --config node.yaml {peers} --state state"),
     ];
@@ -130,7 +132,7 @@ fn status_advises_only_an_available_proof_for_a_lost_disk() {
     for options in [chain.as_str(), ""] {
         let outcome = node
             .status(options)
-            .refused(3, &["--peer URL", "Without peers"]);
+            .refused(3, &["--peer STORE", "replace STORE with", "Without peers"]);
         assert!(!outcome.stderr.contains("--certified"), "{outcome:?}");
     }
 }
@@ -197,7 +199,7 @@ fn status_waits_for_a_peer_only_one_epoch() {
 }
 
 #[test]
-fn status_ignores_a_peer_that_is_ahead_of_the_chain() {
+fn status_ignores_only_the_epoch_that_is_ahead_of_the_chain() {
     let node = Node::new();
     node.publish("11.bin", "b");
     node.publish("wrong.bin", "ahead");
@@ -205,10 +207,10 @@ fn status_ignores_a_peer_that_is_ahead_of_the_chain() {
     let (_servers, chain) = node.serve(node.chain(11, &[]));
     let report = node.is("agrees", &format!("{chain} --peer ahead --peer b"));
     assert!(
-        text(&report["warnings"]).contains("ahead: it has epoch 12"),
+        text(&report["warnings"]).contains("ahead lists epoch 12, which is ignored"),
         "{report}"
     );
-    node.is("unchecked", &format!("{chain} --peer ahead"));
+    node.is("differs", &format!("{chain} --peer ahead"));
 }
 
 #[test]
@@ -428,7 +430,7 @@ fn status_without_a_winner_gives_only_advice_that_applies() {
         node.publish(file, peer);
     }
     let advice = text(&node.is("differs", "--peer b --peer c --peer gone")["advice"]);
-    assert!(advice.contains("wait for the missing answers"), "{advice}");
+    assert!(advice.contains("first try again"), "{advice}");
     assert!(!advice.contains("http://"), "{advice}");
 
     let outcome = node.status("--peer b --peer same --peer gone").exits(3);
@@ -437,4 +439,48 @@ fn status_without_a_winner_gives_only_advice_that_applies() {
     node.write("reference", format!("11 {}", node.content("wrong.bin")));
     let advice = text(&node.is("differs", "--reference reference")["advice"]);
     assert!(advice.contains("Without peers"), "{advice}");
+}
+
+#[test]
+fn status_forgets_the_format_version_that_a_peer_states_once_the_chain_certifies() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    fs::create_dir(node.dir().join("liar")).expect("created");
+    node.run("publish 11.bin --to liar --n-shards 10").exits(0);
+    let mut catalog: Value = serde_json::from_str(&node.read("liar/catalog.json")).expect("JSON");
+    catalog["nodes"] = json!({ "x": { "11": { "modified": 0, "content": WRONG, "version": 2 } } });
+    node.write("liar/catalog.json", catalog.to_string());
+
+    let (servers, chain) = node.serve(node.chain(11, &[]));
+    let options = format!("{chain} --peer liar --no-diff");
+    node.is("unchecked", &options);
+    servers.describe(node.chain(11, &[(11, "11.bin")]));
+    assert_ne!(node.is("differs", &options)["repair"], json!([]));
+
+    // A remembered certification justifies no repair, because `bootstrap` cannot read it.
+    servers.describe(json!({ "fail": 3 }));
+    assert_eq!(node.is("differs", &options)["repair"], json!([]));
+}
+
+#[test]
+fn status_names_the_format_versions_if_they_split_the_peers() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    node.write("v2.bin", crate::support::fixture_bytes("counted-v2.bin"));
+    for (file, peer) in [("11.bin", "b"), ("v2.bin", "c")] {
+        fs::create_dir(node.dir().join(peer)).expect("created");
+        node.run(&format!("publish {file} --to {peer} --n-shards 10"))
+            .exits(0);
+    }
+    let advice = text(&node.is("differs", "--peer b --peer c")["advice"]);
+    assert!(advice.contains("format versions 1 and 2"), "{advice}");
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn watch_rejects_a_state_directory_in_the_database() {
+    let node = Node::new();
+    node.run("restore 11.bin --db db").exits(0);
+    node.run("status --as-watch --snapshot-dir db/blob_info_snapshots --state db/state")
+        .refused(2, &["--state"]);
 }

@@ -74,9 +74,21 @@ fn textfile_is_readable_under_any_umask() {
     assert_eq!(metadata.permissions().mode() & 0o777, 0o644);
 }
 
+/// A node with snapshots of format version 2, which a recovery can use without a list.
+fn node_of_version_2() -> Node {
+    let node = Node::new();
+    for epoch in 10..=12 {
+        let mut bytes = crate::support::fixture_bytes("counted-v2.bin");
+        bytes[9] = epoch;
+        node.write(&format!("{epoch}.bin"), bytes);
+    }
+    node.has(11, "11.bin");
+    node
+}
+
 #[test]
 fn textfiles_of_two_nodes_have_distinct_series() {
-    let node = Node::new();
+    let node = node_of_version_2();
     node.publish("11.bin", "store");
     node.is("agrees", "--peer store --textfile a.prom");
     let report = node.is("agrees", "--peer store --textfile b.prom");
@@ -100,7 +112,7 @@ fn textfiles_of_two_nodes_have_distinct_series() {
 
 #[test]
 fn textfile_says_whether_a_lost_disk_could_be_recovered() {
-    let node = Node::new();
+    let node = node_of_version_2();
     node.has(12, "12.bin");
     for (file, peer) in [("12.bin", "b"), ("12.bin", "c"), ("10.bin", "retired")] {
         node.publish(file, peer);

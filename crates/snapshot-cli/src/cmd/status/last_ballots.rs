@@ -1,0 +1,117 @@
+//! Keeps the last ballot of each peer's store between runs.
+//!
+//! A store that fails counts with that ballot, so that an outage neither starts nor ends `differs`.
+//! A store that answers replaces all of it, and so withdraws what it no longer lists.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use snapshot_format::{Epoch, InvalidBlobsDigest};
+
+use super::facts::{Claimant, Facts, SnapshotId};
+use super::node::{KEPT_EPOCHS, Node};
+use super::state_dir::STATE_FILE;
+use crate::error::Result;
+use crate::output::Output;
+use crate::peers::{LastBallots, NodeId, Snapshot};
+
+const FILE: &str = "peers.json";
+
+/// The file has an entry for each node of the host, by the directory of its snapshots.
+type ByNode<T> = BTreeMap<String, T>;
+
+#[derive(Default, Serialize, Deserialize)]
+struct SavedBallots {
+    network: Option<String>,
+    ballots: LastBallots,
+}
+
+pub(super) fn load(node: &Node, facts: &Facts) -> LastBallots {
+    let mut all: ByNode<SavedBallots> = node.state_dir.load(FILE);
+    let mut saved = all
+        .remove(&node.key)
+        .unwrap_or_else(|| from_release_0_4(node));
+    if node.has_gone_back || node.is_other_network(saved.network.as_deref()) {
+        return LastBallots::new();
+    }
+
+    if let Some(chain) = &facts.chain {
+        for ballot in saved.ballots.values_mut() {
+            ballot.retain_epochs(|epoch| epoch <= chain.epoch);
+        }
+    }
+    saved.ballots
+}
+
+pub(super) fn save(node: &Node, facts: &Facts, out: &mut Output) -> Result<()> {
+    if facts.peers.is_empty() {
+        return Ok(());
+    }
+
+    // A catalog can list any number of epochs, but only those near the node's can be compared.
+    let mut ballots = facts.recalled_peers.ballots();
+    let ours = facts.epoch.or(facts.restored).unwrap_or(Epoch(0));
+    for ballot in ballots.values_mut() {
+        ballot.retain_epochs(|epoch| epoch.0.abs_diff(ours.0) < KEPT_EPOCHS);
+    }
+
+    let mut all: ByNode<SavedBallots> = node.state_dir.load(FILE);
+    all.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
+    let network = node.network.clone();
+    all.insert(node.key.clone(), SavedBallots { network, ballots });
+    node.state_dir.save(FILE, &all, out)
+}
+
+/// Releases 0.3 and 0.4 kept the peers' votes with each of the node's records.
+fn from_release_0_4(node: &Node) -> SavedBallots {
+    #[derive(Deserialize)]
+    struct OldRecord {
+        network: Option<String>,
+        #[serde(default)]
+        claims: Vec<OldClaim>,
+        marks: Option<OldMarks>,
+    }
+    #[derive(Deserialize)]
+    struct OldClaim {
+        id: SnapshotId,
+        source: Claimant,
+        #[serde(default)]
+        nodes: Vec<NodeId>,
+    }
+    #[derive(Deserialize)]
+    struct OldMarks {
+        #[serde(default)]
+        votes: Vec<OldVote>,
+    }
+    #[derive(Deserialize)]
+    struct OldVote {
+        voter: String,
+        value: Option<InvalidBlobsDigest>,
+    }
+
+    let mut state: ByNode<BTreeMap<Epoch, OldRecord>> = node.state_dir.load(STATE_FILE);
+    let mut saved = SavedBallots::default();
+    for (epoch, record) in state.remove(&node.key).unwrap_or_default() {
+        saved.network = record.network;
+        for claim in record.claims {
+            if let Claimant::Peer(name) = claim.source
+                && let SnapshotId::Blob(blob_id, n_shards) = claim.id
+            {
+                let ballot = saved.ballots.entry(name).or_default();
+                ballot.publishers = claim.nodes;
+                ballot
+                    .snapshots
+                    .insert(epoch, Snapshot { blob_id, n_shards });
+            }
+        }
+        for vote in record.marks.into_iter().flat_map(|marks| marks.votes) {
+            if let Some(ballot) = saved.ballots.get_mut(&vote.voter)
+                && let Some(digest) = vote.value
+            {
+                ballot.lists.insert(epoch, digest);
+            }
+        }
+    }
+    saved
+}

@@ -1,0 +1,58 @@
+//! What a plan depends on besides the catalogs and the chain. `status` downloads it on demand.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use snapshot_format::{Epoch, FormatVersion, InvalidBlobs};
+
+use crate::error::Result;
+use crate::peers::{Lists, PeerLists, Peers, ask};
+use crate::recovery::peer_lists::{FormerMarks, plan_list};
+use crate::recovery::plan::PlannedSnapshot;
+
+pub(super) trait Lookups {
+    /// The lists of `epoch` that the peers name in this run.
+    fn lists(&self, epoch: Epoch) -> Lists;
+
+    /// The format version of `snapshot`, if it can be found out.
+    fn version(&self, snapshot: &PlannedSnapshot) -> Option<FormatVersion>;
+
+    /// Whether a recovery of `snapshot` from these `peers` gets all marks of invalid blobs. Fails
+    /// if that recovery would.
+    fn has_all_marks(&self, snapshot: &PlannedSnapshot, peers: &Peers) -> Result<bool> {
+        let epoch = snapshot.epoch;
+        let lists = &self.lists(epoch);
+        let has_list = plan_list(
+            PeerLists {
+                peers,
+                epoch,
+                lists,
+            },
+            &FormerMarks::default(),
+        )
+        .map(|plan| plan.list.as_ref().is_some_and(InvalidBlobs::is_complete));
+
+        // The version is asked last, because it can cost a request.
+        if matches!(has_list, Ok(true))
+            || self.version(snapshot).is_some_and(FormatVersion::has_marks)
+        {
+            return Ok(true);
+        }
+        has_list
+    }
+}
+
+/// Downloads the peers' lists of each epoch once in a run.
+#[derive(Default)]
+pub(super) struct ListCache(RefCell<BTreeMap<Epoch, Lists>>);
+
+impl ListCache {
+    pub(super) fn get(&self, peers: &Peers, epoch: Epoch) -> Lists {
+        let download = || ask::lists(peers, epoch, &ask::transfer_from(Vec::new()));
+        self.0
+            .borrow_mut()
+            .entry(epoch)
+            .or_insert_with(download)
+            .clone()
+    }
+}

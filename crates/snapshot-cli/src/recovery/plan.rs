@@ -1,0 +1,295 @@
+//! The one plan: which snapshots a recovery may take, on whose word, and from which mirrors.
+//! Nothing here does I/O.
+//!
+//! `bootstrap` and `fetch` carry out the plan. `status` asks for it, and so cannot promise another
+//! recovery than theirs. `peer_lists` is its second half, for the lists of the chosen epoch.
+
+use std::collections::BTreeMap;
+
+use snapshot_format::{BlobId, Epoch, FormatVersion};
+use snapshot_transport::{Catalog, ChainState, Location, Proof};
+use snapshot_trust::ShardCount;
+
+use crate::peers::Peers;
+
+/// Whose word proves a snapshot.
+#[derive(Clone, Default)]
+pub(crate) enum Authority {
+    /// The command line has a blob ID or committees.
+    Given(Proof),
+    Chain,
+    /// The peers, except for an epoch that the chain has certified.
+    #[default]
+    Peers,
+}
+
+/// The options that a plan depends on. The default is a command with only `--peer`.
+#[derive(Clone, Default)]
+pub(crate) struct PlanOptions {
+    pub(crate) authority: Authority,
+    pub(crate) epoch: Option<Epoch>,
+    pub(crate) min_epoch: Option<Epoch>,
+    pub(crate) no_fallback: bool,
+    pub(crate) from: Vec<Location>,
+}
+
+impl PlanOptions {
+    pub(super) fn allow(&self, epoch: Epoch) -> bool {
+        self.epoch.is_none_or(|only| epoch == only)
+            && self.min_epoch.is_none_or(|oldest| epoch >= oldest)
+    }
+}
+
+/// What a plan takes from the chain.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ChainView {
+    /// `None` if the chain was not read, or its answer can be forged.
+    pub(crate) epoch: Option<Epoch>,
+    /// The certified snapshots that Walrus still stores.
+    pub(crate) certified: Vec<PlannedSnapshot>,
+    /// The epochs of the other certified snapshots.
+    pub(crate) expired: Vec<Epoch>,
+    pub(crate) aggregator: Option<Location>,
+}
+
+impl ChainView {
+    pub(crate) fn new(state: Option<&ChainState>, aggregator: Option<Location>) -> Self {
+        let mut view = Self {
+            aggregator,
+            ..Self::default()
+        };
+        let Some(state) = state else {
+            return view;
+        };
+
+        view.epoch = Some(state.epoch);
+        for snapshot in state.snapshots.iter().flat_map(|all| &all.certified) {
+            if snapshot.end_epoch <= state.epoch {
+                view.expired.push(snapshot.epoch);
+                continue;
+            }
+            view.certified.push(PlannedSnapshot {
+                epoch: snapshot.epoch,
+                blob_id: snapshot.blob_id,
+                shards: state.shards,
+                is_certified: true,
+            });
+        }
+        view
+    }
+}
+
+/// A snapshot that the chain or the peers vouch for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PlannedSnapshot {
+    pub(crate) epoch: Epoch,
+    pub(crate) blob_id: BlobId,
+    pub(crate) shards: ShardCount,
+    pub(crate) is_certified: bool,
+}
+
+impl PlannedSnapshot {
+    pub(crate) fn is_in(&self, catalog: &Catalog) -> bool {
+        catalog
+            .get(self.epoch)
+            .is_some_and(|entry| entry.blob_id == self.blob_id)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct RecoveryPlan {
+    /// Newest first, as they are tried. Empty if the command line has the proof.
+    pub(crate) snapshots: Vec<PlannedSnapshot>,
+    /// The first of them that a mirror can be expected to have.
+    pub(crate) expected: Option<PlannedSnapshot>,
+    /// The newer certified epoch that is left out, because its lists are not published yet.
+    pub(super) postponed: Option<Epoch>,
+    /// The mirrors that are not peers.
+    pub(super) mirrors: Vec<Location>,
+    /// The peers that may have one of the snapshots.
+    pub(super) holders: Vec<Location>,
+}
+
+/// Why there is no plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoPlan {
+    NoPeers,
+    NoWinner,
+    NotCertified,
+    NoMirror,
+}
+
+/// Whether `bootstrap` and `fetch` accept `location` as a peer. An aggregator has no catalog.
+pub(crate) fn can_be_peer(location: &Location) -> bool {
+    location.is_authenticated() && !matches!(location, Location::Walrus(_))
+}
+
+/// Plans a recovery. `version_of` gives the format version in a snapshot's header, if the mirrors
+/// send it. It is asked only about a certified snapshot that the peers do not have yet.
+pub(crate) fn plan(
+    peers: &Peers,
+    chain: &ChainView,
+    options: &PlanOptions,
+    version_of: impl FnOnce(&PlannedSnapshot, Vec<Location>) -> Option<FormatVersion>,
+) -> Result<RecoveryPlan, NoPlan> {
+    let mut snapshots = vouched_for(peers, chain, options)?;
+    let holders = match options.authority {
+        Authority::Given(_) => peers.locations(|_| true),
+        _ => peers.locations(|catalog| snapshots.iter().any(|snapshot| snapshot.is_in(catalog))),
+    };
+
+    // The network's aggregator is the default mirror, unless only peers can have the snapshots.
+    let mut mirrors = options.from.clone();
+    let is_on_walrus = snapshots.iter().any(|snapshot| snapshot.is_certified);
+    if mirrors.is_empty() && (is_on_walrus || holders.is_empty()) {
+        mirrors.extend(chain.aggregator.clone());
+    }
+    if mirrors.is_empty() && holders.is_empty() {
+        return Err(NoPlan::NoMirror);
+    }
+    let mirrors_of = |snapshot: &PlannedSnapshot| {
+        [
+            mirrors.clone(),
+            peers.locations(|catalog| snapshot.is_in(catalog)),
+        ]
+        .concat()
+    };
+
+    let mut postponed = None;
+    if let [newest, previous, ..] = snapshots[..]
+        && !options.no_fallback
+        && only_previous_has_lists(peers, newest.epoch, previous.epoch)
+        && !version_of(&newest, mirrors_of(&newest)).is_some_and(FormatVersion::has_marks)
+    {
+        postponed = Some(snapshots.remove(0).epoch);
+    }
+
+    let expected = snapshots
+        .iter()
+        .copied()
+        .find(|snapshot| !mirrors_of(snapshot).is_empty());
+    Ok(RecoveryPlan {
+        snapshots,
+        expected,
+        postponed,
+        mirrors,
+        holders,
+    })
+}
+
+/// The snapshots of the requested epochs that the authority vouches for, newest first.
+fn vouched_for(
+    peers: &Peers,
+    chain: &ChainView,
+    options: &PlanOptions,
+) -> Result<Vec<PlannedSnapshot>, NoPlan> {
+    let (mut by_epoch, if_none) = match options.authority {
+        Authority::Given(_) => return Ok(Vec::new()),
+        Authority::Chain => (BTreeMap::new(), NoPlan::NotCertified),
+        Authority::Peers if peers.is_empty() => (BTreeMap::new(), NoPlan::NoPeers),
+        Authority::Peers => (winners(peers), NoPlan::NoWinner),
+    };
+
+    // The chain decides each epoch that it has certified. The events after an expired snapshot may
+    // be gone, so the peers' copy is of no use either.
+    by_epoch.extend(
+        chain
+            .certified
+            .iter()
+            .map(|snapshot| (snapshot.epoch, *snapshot)),
+    );
+    by_epoch.retain(|epoch, _| options.allow(*epoch) && !chain.expired.contains(epoch));
+    if by_epoch.is_empty() {
+        return Err(if_none);
+    }
+    Ok(by_epoch.into_values().rev().collect())
+}
+
+fn winners(peers: &Peers) -> BTreeMap<Epoch, PlannedSnapshot> {
+    let mut winners = BTreeMap::new();
+    for epoch in peers.epochs() {
+        if let Some(winner) = peers.snapshots(epoch).winner()
+            && let Ok(shards) = ShardCount::new(winner.n_shards)
+        {
+            let snapshot = PlannedSnapshot {
+                epoch,
+                blob_id: winner.blob_id,
+                shards,
+                is_certified: false,
+            };
+            winners.insert(epoch, snapshot);
+        }
+    }
+    winners
+}
+
+/// Peers publish some time after the chain has certified the `newest` epoch. Until most have, only
+/// the epoch before it has enough lists of invalid blobs.
+fn only_previous_has_lists(peers: &Peers, newest: Epoch, previous: Epoch) -> bool {
+    let is_published = peers.snapshots(newest).has_majority(|_| true);
+    !is_published && previous.0 + 1 == newest.0 && peers.lists(previous).has_majority(|_| true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peers::tests::{RIGHT, blob_id, peers, publish, store_with_list};
+
+    /// The epoch that is taken after the chain has certified epoch 7. Three peers have epoch 6 with
+    /// its list, and the first `publishers` of them also have epoch 7.
+    fn taken(publishers: usize, version: FormatVersion, options: &PlanOptions) -> u32 {
+        let mut answers = ["b", "c", "d"].map(|name| store_with_list(name, name, &[1]));
+        for answer in &mut answers[..publishers] {
+            publish(
+                answer.catalog.as_mut().expect("a catalog"),
+                None,
+                &[(7, RIGHT)],
+            );
+        }
+        let certified = PlannedSnapshot {
+            epoch: Epoch(7),
+            blob_id: blob_id(RIGHT, 7),
+            shards: ShardCount::new(10).expect("valid"),
+            is_certified: true,
+        };
+        let chain = ChainView {
+            certified: vec![certified],
+            aggregator: Some(Location::Directory("aggregator".into())),
+            ..ChainView::default()
+        };
+
+        let plan = plan(&peers(answers.into()), &chain, options, |_, _| {
+            Some(version)
+        });
+        plan.expect("a plan").expected.expect("a mirror").epoch.0
+    }
+
+    #[test]
+    fn plan_waits_for_the_lists_of_a_certified_snapshot_of_version_1() {
+        let options = &PlanOptions::default();
+        assert_eq!(taken(0, FormatVersion::V1, options), 6);
+        assert_eq!(taken(1, FormatVersion::V1, options), 6);
+        assert_eq!(taken(2, FormatVersion::V1, options), 7);
+        assert_eq!(taken(0, FormatVersion::V2, options), 7);
+    }
+
+    #[test]
+    fn plan_takes_no_older_epoch_against_the_options() {
+        for options in [
+            PlanOptions {
+                authority: Authority::Chain,
+                ..PlanOptions::default()
+            },
+            PlanOptions {
+                min_epoch: Some(Epoch(7)),
+                ..PlanOptions::default()
+            },
+            PlanOptions {
+                no_fallback: true,
+                ..PlanOptions::default()
+            },
+        ] {
+            assert_eq!(taken(0, FormatVersion::V1, &options), 7);
+        }
+    }
+}
