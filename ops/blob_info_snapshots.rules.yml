@@ -270,7 +270,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }} could not recover from its peers after a lost disk"
-          description: "For a day, no recent snapshot has had a majority of the peers. `journalctl -u blob-snapshot-status` names those that are unreachable or have stopped publishing."
+          description: "For a day, too few peers have had a recent snapshot and its list of invalid blobs. `journalctl -u blob-snapshot-status` gives the cause."
           runbook_url: docs/operations.md#blobsnapshotnotrecoverable
 
       - alert: BlobSnapshotStatusNotRun
