@@ -24,7 +24,8 @@ fn boundary() -> EpochBoundary {
 #[tokio::test]
 async fn what_a_released_hook_left_is_kept_and_exported() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors/stored");
-    for commit in names(&root) {
+    // No directory of the hook was recorded for release 0.4.0.
+    for commit in names(&root).into_iter().filter(|name| name != "2cb26754") {
         for (mode, file) in [
             (Mode::Checkpoint, "checkpoint_epoch_11/BOUNDARY"),
             (Mode::Snapshot, "snapshot_epoch_11.bin"),
