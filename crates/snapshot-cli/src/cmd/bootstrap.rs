@@ -18,7 +18,7 @@ use crate::command_line::{self, DATABASE_FLAGS};
 use crate::error::{Result, with_exit_codes};
 use crate::input::Proof;
 use crate::output::{Escaped, Output, bytes};
-use crate::recovery::{self, Mirrors, Origin, Outcome, Request};
+use crate::recovery::{self, Mirrors, Outcome, Request, RestoreInput};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Downloads the newest snapshot that the chain has certified, or that more than half of the \
@@ -76,10 +76,10 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         "interrupted: no database was created or changed, and the same command resumes the \
          download",
     );
-    let mirrors = fetching.mirrors(args.recovery.first_available_event, Some(db), out)?;
+    let mirrors = fetching.mirrors(args.recovery.first_event_for_header(), Some(db), out)?;
     let mut request = args.recovery.request(
         db,
-        Origin::Mirrors(&mirrors),
+        RestoreInput::Mirrors(&mirrors),
         args.expect_invalid_blobs,
         fetching.signers(),
     );
@@ -138,6 +138,7 @@ fn print_outcome(
         "restore": restore,
         "check": outcome.check,
         "peers": mirrors.trusted_peers(found),
+        "disputed_marks": outcome.disputed_marks,
     }))
 }
 
@@ -192,5 +193,6 @@ fn print_plan(
         "size": found.size,
         "needed_bytes": outcome.needed,
         "free_bytes": outcome.free,
+        "disputed_marks": outcome.disputed_marks,
     }))
 }

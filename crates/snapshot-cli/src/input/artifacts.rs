@@ -16,8 +16,8 @@ use snapshot_format::{Epoch, FormatVersion};
 
 pub(crate) use self::digests::Digests;
 use crate::args::{OpenArgs, SNAPSHOTS, WalMode};
-use crate::error::{CliError, Result};
-use crate::input::{HeaderArgs, Input, ReadArgs, Source, recorded_version};
+use crate::error::{CliError, FailureKind, Result};
+use crate::input::{HeaderArgs, Input, InputPath, ReadArgs, recorded_version};
 use crate::output::Output;
 
 /// The finished artifacts in `dir`. A snapshot replaces the checkpoint of its epoch.
@@ -68,7 +68,11 @@ fn finished_artifact(path: &Path) -> Option<ArtifactName> {
 /// The record of the last restore of the database `db`.
 pub(crate) fn restore_record(db: &Path) -> Result<Option<RestoreRecord>> {
     let path = db.join(RestoreRecord::FILE);
-    RestoreRecord::read(db).map_err(|error| CliError::scratch("read", &path, error))
+    #[cfg(feature = "database")]
+    let record = snapshot_store::restore::last_restore(db);
+    #[cfg(not(feature = "database"))]
+    let record = RestoreRecord::read(db);
+    record.map_err(|error| CliError::scratch("read", &path, error))
 }
 
 /// Where a restore of `db` keeps its snapshot. A node would vote for a file with the usual name.
@@ -79,7 +83,7 @@ pub(crate) fn restored_snapshot(db: &Path) -> PathBuf {
 /// A text that changes whenever the file at `path` is modified or replaced.
 pub(crate) fn stamp_of(path: &Path) -> Result<String> {
     let metadata = fs::metadata(path)
-        .map_err(|error| CliError::new("snapshot", error).context(path.display()))?;
+        .map_err(|error| CliError::new(FailureKind::Snapshot, error).context(path.display()))?;
     let times = [
         metadata.mtime(),
         metadata.mtime_nsec(),
@@ -113,5 +117,5 @@ pub(crate) fn open(path: &Path, like: Option<FormatVersion>, out: &mut Output) -
     // `open_like` would take the newer of the two versions.
     let records_version = recorded_version(path).is_some();
     let like = if records_version { None } else { like };
-    args.open_like(&Source::of(path.into()), like, out)
+    args.open_like(&InputPath::of(path.into()), like, out)
 }

@@ -1,7 +1,7 @@
 //! What several commands read: snapshots, databases and documents, and what is expected of them.
 //!
-//! A [`Source`] is a path from the command line. Opening it gives an [`Input`], which reads a file,
-//! a stream or a database in the same way. Start with `opened.rs`.
+//! An [`InputPath`] is a path from the command line. Opening it gives an [`Input`], which reads a
+//! file, a stream or a database in the same way. Start with `opened.rs`.
 //!
 //! | subject | modules |
 //! |---|---|
@@ -44,7 +44,7 @@ mod trust;
 pub(crate) use self::blob::{Blob, Bytes, blob_id, shards};
 pub(crate) use self::causes::{CauseReport, Causes, Others};
 #[cfg(feature = "transport")]
-pub(crate) use self::chain::{ChainArgs, HEADER_VARIABLE, read_chain};
+pub(crate) use self::chain::{ChainArgs, HEADER_VARIABLE, can_be_proof, read_chain};
 #[cfg(feature = "database")]
 pub(crate) use self::database::{open_database, open_families};
 pub(crate) use self::expect::{
@@ -72,8 +72,8 @@ pub(crate) use self::temporary::temporary_file;
 #[cfg(feature = "transport")]
 pub(crate) use self::transport::{location, location_options, note_delay, with_store};
 pub(crate) use self::trust::{
-    CertificateArgs, Claim, Signers, TrustArgs, is_about_list, judge_list, judge_snapshot,
+    CertificateArgs, RequiredBlob, Signers, TrustArgs, is_about_list, judge_list, judge_snapshot,
     parse_blob_id, parse_expected_blob_id, read_committee, unknown_keys, unusable,
     warn_of_low_threshold,
 };
-pub(crate) use crate::source::{Proof, Source, Summary};
+pub(crate) use crate::source::{InputPath, Proof, Summary};

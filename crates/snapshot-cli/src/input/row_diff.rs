@@ -17,8 +17,8 @@ use snapshot_tools::rows::{Interrupted, RowReceiver, RowSender, passes, side_by_
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::statistics::Statistics;
 
-use crate::error::{CliError, Result};
-use crate::input::{Input, Source, Summary, known_version};
+use crate::error::{CliError, FailureKind, Result};
+use crate::input::{Input, InputPath, Summary, known_version};
 use crate::interrupt::cancellable_progress;
 use crate::output::one_line;
 
@@ -46,12 +46,12 @@ pub(crate) struct ComparedRows {
 /// Databases come last, and `open` is given the newest version among the other inputs. `version`
 /// finds it in a result.
 pub(crate) fn open_each<T>(
-    sources: &[Source],
-    mut open: impl FnMut(&Source, Option<FormatVersion>) -> Result<T>,
+    sources: &[InputPath],
+    mut open: impl FnMut(&InputPath, Option<FormatVersion>) -> Result<T>,
     version: impl Fn(&T) -> FormatVersion,
 ) -> Vec<Result<T>> {
     let mut databases_last: Vec<_> = sources.iter().enumerate().collect();
-    databases_last.sort_by_key(|(_, source)| matches!(source, Source::Database(_)));
+    databases_last.sort_by_key(|(_, source)| matches!(source, InputPath::Database(_)));
 
     // The version of a stream is known only when it has been opened.
     let mut newest = sources.iter().filter_map(known_version).max();
@@ -108,7 +108,7 @@ pub(crate) fn diff_rows(
         |rows_a, rows_b| comparison.run(rows_a, rows_b, &mut on_event),
     )
     .map_err(|error| {
-        CliError::new("limit", error).context(
+        CliError::new(FailureKind::Limit, error).context(
             "cannot spawn 2 threads: raise the limit on processes (`ulimit -u`, TasksMax of a \
              service, or pids.max of a container)",
         )
@@ -216,7 +216,10 @@ fn last_registration(input: &mut Input, progress: &Progress) -> Result<Option<Ep
 
 /// The error of inputs that are sound, and cannot be compared for another reason.
 pub(crate) fn not_comparable(why: impl Display) -> CliError {
-    CliError::new("snapshot", format!("cannot compare row by row: {why}"))
+    CliError::new(
+        FailureKind::Snapshot,
+        format!("cannot compare row by row: {why}"),
+    )
 }
 
 /// Reads an input as often as it takes to send its tables in the order of the framing `order`.

@@ -10,8 +10,8 @@ use snapshot_store::restore::{RestoreReport, RestoreWarning};
 
 use super::warning::Warning;
 use super::wording::{EXPIRED, contradictions, other_blobs};
-use super::{Origin, Request};
-use crate::error::{CliError, Result};
+use super::{Request, RestoreInput};
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::Proof;
 
 /// The number of epochs for which the network keeps its events.
@@ -45,9 +45,9 @@ pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>
     let problem = format!("{epochs}: {problem}");
     let action = "restore a current snapshot";
     match request.origin {
-        Origin::Files(..) => Ok(Some(Warning::needing(problem, action.to_owned()))),
+        RestoreInput::Files(..) => Ok(Some(Warning::needing(problem, action.to_owned()))),
         #[cfg(feature = "transport")]
-        Origin::Mirrors(_) => Err(CliError::unexpected(problem).advise(action)),
+        RestoreInput::Mirrors(_) => Err(CliError::unexpected(problem).advise(action)),
     }
 }
 
@@ -91,7 +91,7 @@ pub(super) fn rejections(
     if !request.allow_other_blobs {
         for problem in signs_of_other_network(request, report) {
             let message = format!("nothing was installed: {problem}");
-            rejections.push(CliError::rejection("restore", message).advise(
+            rejections.push(CliError::rejection(FailureKind::Restore, message).advise(
                 "check that the snapshot and the database belong to the same network; if they do, \
                  pass --allow-other-blobs",
             ));

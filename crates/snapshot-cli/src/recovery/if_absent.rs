@@ -12,7 +12,8 @@ use snapshot_store::restore::{self, Destination, RestoreError, RestoreOptions};
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
-use crate::error::{CliError, Result};
+use crate::command_line::cited;
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{FilesCondition, check_files};
 use crate::output::one_line;
 
@@ -54,7 +55,7 @@ pub(crate) fn is_present(
                 "{} has a database, but a node cannot resume from it",
                 db.display()
             );
-            Err(CliError::new("database", cause)
+            Err(CliError::new(FailureKind::Database, cause)
                 .context(context)
                 .advise(advice_on_unusable(db, again, reporter)))
         }
@@ -73,7 +74,7 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
         }
     };
     if files.condition == FilesCondition::Restoring {
-        return Err(CliError::new("restore", files.text).context(db.display()));
+        return Err(CliError::new(FailureKind::Restore, files.text).context(db.display()));
     }
 
     let Some(database) = files.complete else {
@@ -97,11 +98,13 @@ fn advice_on_unusable(db: &Path, again: &str, reporter: Reporter<'_>) -> String 
         .stages(|progress| Destination::examine_with(db, &replacing, progress)?.require_clear());
 
     if preflight.is_ok() {
-        return format!("replace its tables with `{again} --replace-tables`");
+        let repair = cited(&format!("{again} --replace-tables"));
+        return format!("replace its tables with {repair}");
     }
     format!(
         "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` shows \
          why; to begin anew, move its files aside as in \"A lost database\" in docs/recovery.md, \
-         and run `{again}`"
+         and run {}",
+        cited(again)
     )
 }

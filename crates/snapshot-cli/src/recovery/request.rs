@@ -10,12 +10,12 @@ use snapshot_store::restore::{Action, BlobCounts, RestoreOptions, RestoreReport}
 use snapshot_trust::chain::SnapshotState;
 
 use crate::error::CliError;
-use crate::input::{Claim, Proof, Signers};
+use crate::input::{Proof, RequiredBlob, Signers};
 
 /// The options of `restore` or `bootstrap`, resolved.
 pub(crate) struct Request<'a> {
     pub(crate) db: &'a Path,
-    pub(crate) origin: Origin<'a>,
+    pub(crate) origin: RestoreInput<'a>,
     pub(crate) list: ListRequest<'a>,
     pub(crate) options: RestoreOptions,
     pub(crate) allow_other_blobs: bool,
@@ -28,19 +28,12 @@ pub(crate) struct Request<'a> {
 }
 
 /// Where the snapshot comes from, and what proves it.
-pub(crate) enum Origin<'a> {
+pub(crate) enum RestoreInput<'a> {
     /// One file, `-` for standard input, or all chunks of one snapshot.
-    Files(&'a [PathBuf], Option<(Proof, Box<Claim>)>),
+    Files(&'a [PathBuf], Option<(Proof, Box<RequiredBlob>)>),
     #[cfg(feature = "transport")]
     Mirrors(&'a super::Mirrors),
 }
-
-/// The options that name or verify a list of invalid blobs.
-pub(crate) const LIST_OPTIONS: [&str; 3] = [
-    "--invalid-blobs",
-    "--invalid-blobs-certificate",
-    "--expect-invalid-blobs",
-];
 
 /// What the command line says about the list of invalid blobs.
 pub(crate) struct ListRequest<'a> {
@@ -48,6 +41,8 @@ pub(crate) struct ListRequest<'a> {
     pub(crate) certificate: Option<(&'a Path, Signers<'a>)>,
     pub(crate) expected: Option<InvalidBlobsDigest>,
     pub(crate) accepts_unverified: bool,
+    /// Whether the node loses each mark that the list does not have.
+    pub(crate) replaces_marks: bool,
 }
 
 /// What a recovery did, or would do in a dry run.
@@ -60,6 +55,8 @@ pub(crate) struct Outcome {
     pub(crate) check: Option<CheckReport>,
     #[cfg(feature = "transport")]
     pub(crate) found: Option<snapshot_transport::Found>,
+    #[cfg(feature = "transport")]
+    pub(crate) disputed_marks: Vec<crate::peers::Dispute>,
     pub(crate) proof: Option<Proof>,
     /// The estimated disk space in bytes.
     pub(crate) needed: u64,
@@ -94,7 +91,7 @@ pub(crate) struct Times {
     pub(crate) install: f64,
 }
 
-impl Origin<'_> {
+impl RestoreInput<'_> {
     /// The chain's current epoch and the snapshots that it has certified, if the chain was read.
     pub(super) fn chain(&self) -> Option<(Epoch, Option<&SnapshotState>)> {
         match self {

@@ -10,7 +10,7 @@ use super::preflight::Preflight;
 use super::report::{Action, RestoreReport, RestoreWarning};
 use super::source::Counts;
 use super::target::Target;
-use super::{missing_marks, renames, staging, stale};
+use super::{record, renames, staging, stale};
 
 /// The state that all stages share.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ pub(super) struct Run {
     pub(super) target: Target,
     /// The caller's list of invalid blobs, for a snapshot of format version 1.
     pub(super) list: Option<InvalidBlobs>,
+    /// Whether that list replaces the target's marks.
+    pub(super) replaces_marks: bool,
     /// The network's current epoch, if the caller knows it.
     pub(super) chain_epoch: Option<Epoch>,
     /// Whether neither the snapshot, the list nor the target has all marks of invalid blobs.
@@ -38,9 +40,11 @@ impl Run {
         let preflight = &mut self.preflight;
         preflight.check_digests(&snapshot, &target.options);
 
-        let listed = MarkSource::of(&snapshot, list).listed();
+        let marks = MarkSource::of(&snapshot, list, self.replaces_marks);
+        let previous = target.previous.as_ref();
         let has_tables_already = preflight.findings.is_empty()
-            && target.holds(&snapshot, listed, preflight.resume, progress);
+            && target.holds(&snapshot, marks.listed(), preflight.resume, progress)
+            && !previous.is_some_and(|previous| marks.removes_marks_of(previous));
         if has_tables_already {
             preflight.action = Action::Nothing;
             preflight.work_findings.clear();
@@ -135,16 +139,16 @@ impl Verified {
         Some(record)
     }
 
-    /// Notes whether the installed tables lack marks, in a place that survives the node's backup.
-    pub(super) fn note_missing_marks(&self) -> Result<(), RestoreError> {
+    /// Copies the record to a place that survives the node's own backup and restore.
+    pub(super) fn preserve_record(&self) -> Result<(), RestoreError> {
         let preflight = &self.run.preflight;
         // Without an event cursor, no node runs on the tables.
-        let lacks_marks = self.run.lacks_marks && preflight.resume.is_some();
-        missing_marks::note(&preflight.target, lacks_marks).map_err(|source| {
-            RestoreError::Unfinished {
-                path: preflight.target.clone(),
-                source: Box::new(source),
-            }
+        if preflight.resume.is_none() {
+            return Ok(());
+        }
+        record::preserve(&preflight.target).map_err(|source| RestoreError::Unfinished {
+            path: preflight.target.clone(),
+            source: Box::new(source),
         })
     }
 

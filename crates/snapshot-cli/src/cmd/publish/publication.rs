@@ -9,9 +9,9 @@ use snapshot_trust::{BlobMetadata, Certificate, ShardCount};
 
 use super::args::PublishArgs;
 use super::list::{CertifiedList, ListAdvice};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::hint::advice_on_mounting;
-use crate::input::{Blob, Source, Summary, note_delay, require_whole, with_store};
+use crate::input::{Blob, InputPath, Summary, note_delay, require_whole, with_store};
 use crate::mount;
 use crate::output::{Escaped, Output, replace_if};
 
@@ -32,7 +32,7 @@ impl<'a> Publication<'a> {
     /// Verifies and encodes a snapshot.
     pub(super) fn read(
         args: &'a PublishArgs,
-        source: &Source,
+        source: &InputPath,
         shards: ShardCount,
         out: &Output,
     ) -> Result<Self> {
@@ -216,7 +216,7 @@ pub(super) fn require_mounted(location: &Location) -> Result<()> {
             "{} is listed in /etc/fstab, but is not mounted",
             point.display()
         );
-        return Err(CliError::new("transport", cause)
+        return Err(CliError::new(FailureKind::Transport, cause)
             .context(format_args!("cannot publish to {location}"))
             .advise(advice_on_mounting(&point)));
     }
