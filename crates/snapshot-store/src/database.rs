@@ -29,7 +29,6 @@ use crate::rocks::{Db, limit_open_files};
 
 pub use self::directory::require_finished;
 pub(crate) use self::directory::{UNFINISHED_FAMILY, UNFINISHED_FILE, WORKING};
-pub(crate) use self::error::unreadable;
 pub use self::error::{OpenError, OpenWarning, OptionsFileError};
 pub(crate) use self::examine::{Damage, examine};
 pub use self::examine::{OpenOptions, WalRecovery};

@@ -131,6 +131,8 @@ pub(super) fn steps() -> Vec<Step> {
         step("faults", "a sample of the fault campaign passes", Task(faults)).slow(),
         step("fleet", "operators who follow the advice end up right", Task(fleet)).slow()
             .needs(FLEET_PROBE, "user namespaces, and Debian's package `strace`"),
+        step("disks", "a recovery works on each kind of file system", Task(disks)).slow()
+            .needs("unshare --mount true", "root, and mount namespaces"),
         step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow(),
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
         step("api", "the public API matches api/", Task(|_| api::run(true, "dev"))).slow(),
@@ -258,6 +260,17 @@ fn package(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
 fn hosts(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
     setup::run(Install::ask_unless(*yes), &[setup::DEBOOTSTRAP])?;
     dist::test_on_hosts(sh, Profile::Dev)
+}
+
+fn disks(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    let binary = cargo::build(sh, Profile::Dev, &["blob-snapshot"])?.join("blob-snapshot");
+    // The mounts and the FUSE daemon end with these namespaces.
+    let isolated = ["--mount", "--pid", "--fork", "--mount-proc"];
+    Ok(cmd!(
+        sh,
+        "unshare {isolated...} xtask/src/tasks/disks.sh {binary}"
+    )
+    .run()?)
 }
 
 /// The programs that the fault campaign and the fleets run.

@@ -150,7 +150,9 @@ impl Trial<'_> {
         {
             // A restore is complete without the snapshot that it keeps, and warns if that is lost.
             let is_kept_snapshot = path.ancestors().any(|dir| dir.ends_with(STALE));
-            let is_warned = is_kept_snapshot && ran.stderr.contains("cannot keep the snapshot");
+            let is_warned = is_kept_snapshot && ran.stderr.contains("cannot keep the snapshot")
+                // The cleanup begins when the switch is durable.
+                || ran.stderr.contains("the cleanup failed");
             let is_output = self.is_output(*inode) && !is_warned;
             self.require(!is_output, || {
                 format!("success although the sync of {} failed", path.display())

@@ -72,6 +72,13 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         return print_present(db, out);
     }
 
+    // A peer may take long to answer, and systemd may start the node meanwhile.
+    let reservation = if args.recovery.dry_run {
+        None
+    } else {
+        Some(recovery::reserve(db, &args.recovery.options())?)
+    };
+
     out.if_interrupted(
         "interrupted: no database was created or changed, and the same command resumes the \
          download",
@@ -83,6 +90,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         args.expect_invalid_blobs,
         fetching.signers(),
     );
+    request.reservation = reservation;
     // The options name a chain, but it could not be read.
     request.is_chain_unread = mirrors.chain().is_none() && fetching.chain.chain()?.is_some();
 

@@ -249,7 +249,10 @@ fn advice_on_finding(finding: &Finding) -> Advice {
     match finding {
         Finding::Path { path, what } => match what {
             Obstacle::Exists => {
-                "to replace its blob info tables, stop the node and use --replace-tables".into()
+                "to replace its blob info tables, stop the node and use --replace-tables; if the \
+                 node created it by starting too early on a new disk, move its files aside instead \
+                 (docs/recovery.md, \"A lost database\")"
+                    .into()
             }
             Obstacle::NoPermission => advice_on_permission(path).into(),
             Obstacle::ReadOnly => advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem).into(),

@@ -34,15 +34,15 @@ use crate::output::{Escaped, OUTPUT_DISK, bytes, one_line};
 /// every check has passed.
 pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outcome> {
     let mut recovery = Recovery::new(request, reporter);
-    target::require_mounted(request.db)?;
-    if !request.dry_run {
-        // An earlier restore may have been interrupted.
-        restore::recover(request.origin.files(), request.db, &request.options)?;
+    if request.dry_run {
+        target::require_mounted(request.db)?;
+    } else if request.reservation.is_none() {
+        target::prepare(request.db, request.origin.files(), &request.options)?;
     }
 
     let destination = reporter
         .meter
-        .stages(|progress| Destination::examine_with(request.db, &request.options, progress))?;
+        .stages(|progress| examine(request, progress))?;
     match &request.origin {
         RestoreInput::Files(files, claim) => {
             let claim = claim.as_ref().map(|(_, claim)| &**claim);
@@ -52,6 +52,13 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
         RestoreInput::Mirrors(mirrors) => recovery.restore_download(destination, mirrors)?,
     }
     Ok(recovery.outcome)
+}
+
+fn examine(request: &Request<'_>, progress: &Progress) -> Result<Destination, RestoreError> {
+    match &request.reservation {
+        Some(reservation) => reservation.examine(&request.options, progress),
+        None => Destination::examine_with(request.db, &request.options, progress),
+    }
 }
 
 struct Recovery<'a> {
@@ -80,6 +87,7 @@ impl<'a> Recovery<'a> {
             },
             needed: 0,
             free: None,
+            kept: None,
             wal: Wal::default(),
             seconds: Times::default(),
             obstacles: None,
@@ -204,9 +212,8 @@ impl<'a> Recovery<'a> {
         let tables = download.build(mirrors, reporter, |source, found| {
             let destination = match examined.take() {
                 Some(destination) => destination,
-                // The download has fallen back to an older snapshot, and the abandoned build has
-                // released the lock.
-                None => Destination::examine(request.db, &request.options)?,
+                // The download has fallen back to an older snapshot.
+                None => examine(request, &Progress::new())?,
             };
             self.plan_download(destination, source, found, mirrors)
         });
@@ -290,6 +297,7 @@ impl<'a> Recovery<'a> {
 
         self.outcome.action = preflight.action;
         self.outcome.needed = preflight.needed;
+        self.outcome.kept = preflight.kept().map(Path::to_path_buf);
         self.outcome.free = preflight.available;
         self.outcome.wal = Wal {
             size: preflight.wal_bytes(),

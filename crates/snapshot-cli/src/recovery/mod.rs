@@ -61,4 +61,6 @@ pub(crate) use self::mirrors::{ChainSource, Mirrors, read_version};
 pub(crate) use self::partial::require_resumable;
 #[cfg(feature = "database")]
 pub(crate) use self::request::{ListRequest, Outcome, Request, RestoreInput, Times, Wal};
+#[cfg(all(feature = "database", feature = "transport"))]
+pub(crate) use self::target::reserve;
 use crate::output::{Notice, Reporter};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use snapshot_format::{Epoch, InvalidBlobsDigest, Versioned};
 use snapshot_store::check::CheckReport;
-use snapshot_store::restore::{Action, BlobCounts, RestoreOptions, RestoreReport};
+use snapshot_store::restore::{Action, BlobCounts, Reservation, RestoreOptions, RestoreReport};
 use snapshot_trust::chain::SnapshotState;
 
 use crate::error::CliError;
@@ -21,6 +21,8 @@ pub(crate) struct Request<'a> {
     pub(crate) allow_other_blobs: bool,
     /// Whether the options name a chain that could not be read.
     pub(crate) is_chain_unread: bool,
+    /// The lock of `db`, if it was taken before the snapshot was known.
+    pub(crate) reservation: Option<Reservation>,
     pub(crate) dry_run: bool,
     /// The command line without the options for a list and for an existing database, which advice
     /// adds.
@@ -61,6 +63,8 @@ pub(crate) struct Outcome {
     /// The estimated disk space in bytes.
     pub(crate) needed: u64,
     pub(crate) free: Option<u64>,
+    /// Where `--keep-old` puts the old database.
+    pub(crate) kept: Option<PathBuf>,
     pub(crate) wal: Wal,
     pub(crate) seconds: Times,
     /// In a dry run: everything that prevents the restore, and the error that the real run would

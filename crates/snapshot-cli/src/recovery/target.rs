@@ -1,11 +1,11 @@
-//! The checks of the database's directory that depend on the host: its disk and its owner.
+//! Locks the database's directory, and checks what depends on the host: its disk and its owner.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{self, Path};
+use std::path::{self, Path, PathBuf};
 use std::{fs, iter};
 
 use snapshot_file::{filesystem, space};
-use snapshot_store::restore::{Action, Finding, Preflight, RestoreError};
+use snapshot_store::restore::{self, Action, Finding, Preflight, RestoreError, RestoreOptions};
 
 use super::warning::Warning;
 use crate::args::SNAPSHOTS;
@@ -15,6 +15,19 @@ use crate::mount;
 use crate::output::Escaped;
 
 const ROOT: u32 = 0;
+
+/// Keeps the node from starting on `db` while the caller looks for a snapshot.
+#[cfg(feature = "transport")]
+pub(crate) fn reserve(db: &Path, options: &RestoreOptions) -> Result<restore::Reservation> {
+    prepare(db, &[], options)?;
+    Ok(restore::Reservation::new(db, options)?)
+}
+
+/// Finishes an interrupted restore of `db`. `files` are the files of the next snapshot.
+pub(super) fn prepare(db: &Path, files: &[PathBuf], options: &RestoreOptions) -> Result<()> {
+    require_mounted(db)?;
+    Ok(restore::recover(files, db, options)?)
+}
 
 /// Rejects a directory whose disk is not mounted: the disk would hide the new database from the
 /// node.

@@ -143,9 +143,28 @@ fn word(request: &Request<'_>, db: &Path, warning: &RestoreWarning) -> Option<Wa
             Warning::needing(other_blobs(db, *known, *found), CONFIRM.to_owned())
         }
         RestoreWarning::ExpiredBlobs => Warning::needing(EXPIRED, CONFIRM.to_owned()),
+        RestoreWarning::CleanupFailed { cause } => Warning::from(format!(
+            "the tables are restored, but the cleanup failed: {}; the node can start, and the same \
+             command retries the cleanup until then",
+            Escaped(cause)
+        )),
+        RestoreWarning::Leftover { path, old_database } => leftover(path, old_database.as_deref()),
         _ => return None,
     };
     Some(worded)
+}
+
+/// The warning about the working directory `path`, which may contain the `old_database`.
+fn leftover(path: &Path, old_database: Option<&Path>) -> Warning {
+    let advice = match old_database {
+        Some(old) => format!(
+            "{} is the previous database, so delete it only when the node is Active",
+            Escaped(old.display())
+        ),
+        None => "the node does not need it".to_owned(),
+    };
+    let path = Escaped(path.display());
+    Warning::from(format!("a restore has left {path}: {advice}"))
 }
 
 /// What it means for the node that the column `family` of its database cannot be read.

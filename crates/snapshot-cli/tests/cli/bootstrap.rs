@@ -1,5 +1,6 @@
 //! `bootstrap`: from mirrors to a database, or to nothing at all.
 
+mod early_node;
 mod marks_of_peers;
 pub(crate) mod peers;
 

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "transport")]
 mod checks;
+mod cleanup;
 mod newer_node;
 mod proofs;
 #[cfg(feature = "transport")]

@@ -67,6 +67,7 @@ pub enum RestoreError {
          make them durable"
     )]
     NotDurable { path: PathBuf, source: Box<Self> },
+    #[deprecated = "never returned: a failed cleanup is a warning"]
     #[error("{path} has the restored tables, but the restore could not clean up: run it again")]
     Unfinished { path: PathBuf, source: Box<Self> },
     #[error(transparent)]

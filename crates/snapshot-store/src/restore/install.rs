@@ -111,7 +111,7 @@ impl<'a> WorkingCopy<'a> {
     /// right owner.
     pub(super) fn switch(
         self,
-        mut staging: Staging,
+        staging: &mut Staging,
         record: Option<RestoreRecord>,
         warnings: &[RestoreWarning],
         progress: &Progress,
@@ -121,7 +121,6 @@ impl<'a> WorkingCopy<'a> {
             publish::move_files(&self.path, self.target, &names, staging.owner, progress)
                 .map_err(cannot("move files into", self.target))?;
         staging.switch(&manifest_name(&self.manifest), record, warnings)?;
-        staging.finish()?;
         Ok(has_owner)
     }
 }
@@ -300,7 +299,8 @@ fn require_same_others(
 
 fn is_same_family(was: &Family, is: &Family) -> bool {
     was.name == is.name
-        && was.comparator == is.comparator
+        // A node that failed while it created its database has not recorded the comparator yet.
+        && (was.comparator.is_empty() || was.comparator == is.comparator)
         && was.log_number == is.log_number
         && was.tables == is.tables
         // A new manifest lacks the blob files that hold no value any more.

@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
-use super::staging;
+use super::old_database;
 use crate::database::UNFINISHED_FILE;
 use crate::files::{exists, if_exists};
 use snapshot_file::{filesystem, publish};
@@ -170,7 +170,7 @@ pub(super) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> 
 
     // The rename above changes what is left.
     match find_leftover(target, keep_old).map_err(&read)? {
-        Leftover::Old(old) => staging::name_old(&old, target)?,
+        Leftover::Old(old) => old_database::rename(&old, target)?,
         Leftover::Waste => {}
         Leftover::Nothing | Leftover::Unnamed(_) | Leftover::Unknown(_) => return Ok(()),
     }

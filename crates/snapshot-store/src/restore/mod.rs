@@ -6,7 +6,7 @@
 //!
 //! 1. [`recover`] finishes an interrupted restore.
 //! 2. [`Plan::new`] locks and examines the target. A caller that has no snapshot yet begins with a
-//!    [`Destination`].
+//!    [`Destination`], or with a [`Reservation`], which only locks.
 //! 3. [`Plan::build`] writes the snapshot's tables while it verifies the snapshot. If the target
 //!    already has these tables, the remaining stages write none.
 //! 4. [`Tables::build_aggregate`] writes the derived tables.
@@ -28,6 +28,7 @@ mod error;
 mod install;
 mod legacy;
 mod logs;
+mod old_database;
 mod options;
 mod plan;
 mod preflight;
@@ -44,6 +45,7 @@ mod stale;
 mod state;
 mod tables;
 mod target;
+mod target_lock;
 mod verified;
 
 use std::path::{Path, PathBuf};
@@ -59,14 +61,14 @@ pub use self::condition::Inspection;
 pub use self::condition::{Condition, condition};
 use self::error::cannot;
 pub use self::error::{Finding, Obstacle, RestoreError};
+pub use self::old_database::kept;
 pub use self::options::{CursorError, MAX_THREADS, OtherFamilies, RestoreOptions, ToldCursor};
-pub use self::plan::{Destination, Plan};
+pub use self::plan::{Destination, Plan, Reservation};
 pub use self::preflight::{Preflight, needed_space};
 pub use self::previous::KeptMarks;
 pub use self::record::{lacks_marks, last_restore};
 pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
 pub use self::source::Source;
-pub use self::staging::kept;
 pub use self::tables::{Built, Tables};
 pub use self::target::unfinished_wipe;
 pub use self::verified::Verified;
@@ -84,8 +86,7 @@ pub use self::verified::Verified;
 ///
 /// If the snapshot is damaged or not the expected one, if there is an obstacle, or if something
 /// cannot be written. The database then has its old rows, except after
-/// [`RestoreError::NotDurable`] and [`RestoreError::Unfinished`]. A second call finishes a restore
-/// that was interrupted.
+/// [`RestoreError::NotDurable`]. A second call finishes a restore that was interrupted.
 pub fn restore(
     files: &[PathBuf],
     target: &Path,
@@ -125,6 +126,7 @@ pub fn recover(
         && !staging::is_held(&target)?
         && let Ok(Ok(_held)) = lock::hold(&target)
     {
+        // The restore warns about a working directory that remains.
         staging::clear(&target)?;
     }
     Ok(())

@@ -6,7 +6,8 @@
 //! the target does not have the tables.
 
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::{Epoch, Framing, InvalidBlob, InvalidBlobs, marks_size};
@@ -14,24 +15,60 @@ use snapshot_format::{Epoch, Framing, InvalidBlob, InvalidBlobs, marks_size};
 use super::aggregate::Rebuilt;
 use super::build::{self, Scope};
 use super::error::{Finding, RestoreError};
-use super::legacy;
 use super::options::RestoreOptions;
 use super::preflight::Preflight;
 use super::previous::{KeptMarks, Previous};
 use super::report::{Action, READING, RestoreReport};
 use super::sample::BlobSample;
 use super::source::{Counts, Row, Source};
-use super::staging::{self, OLD, Staging};
+use super::staging::{OLD, Staging};
 use super::tables::{Built, Tables, Work};
 use super::target::{self, Target};
+use super::target_lock::TargetLock;
 use super::verified::{Run, Verified};
+use super::{legacy, old_database};
+
+/// Keeps a node from starting on a target until this is dropped, even if the target is empty. It is
+/// for a caller that still has to find and download the snapshot.
+#[derive(Debug)]
+pub struct Reservation {
+    target: PathBuf,
+    lock: Option<Arc<TargetLock>>,
+}
+
+impl Reservation {
+    /// Locks `target`, and creates it for a new database. Call [`recover`](super::recover) first.
+    ///
+    /// # Errors
+    ///
+    /// If `target` cannot be examined, or its lock cannot be created. A target with an obstacle,
+    /// such as a running node, is left alone, and [`Self::examine`] reports the obstacle.
+    pub fn new(target: &Path, options: &RestoreOptions) -> Result<Self, RestoreError> {
+        let target = target::resolve(target)?;
+        let lock = target::lock_early(&target, options)?.map(Arc::new);
+        Ok(Self { target, lock })
+    }
+
+    /// As [`Destination::examine_with`], under this lock.
+    ///
+    /// # Errors
+    ///
+    /// As [`Destination::examine`].
+    pub fn examine(
+        &self,
+        options: &RestoreOptions,
+        progress: &Progress,
+    ) -> Result<Destination, RestoreError> {
+        Destination::examine_locked(&self.target, self.lock.clone(), options, progress)
+    }
+}
 
 /// A target that is locked and examined, before the snapshot is known.
 #[derive(Debug)]
 pub struct Destination(Run);
 
 impl Destination {
-    /// Locks and examines `target`. Nothing is written.
+    /// Locks and examines `target`. The database is not changed.
     ///
     /// # Errors
     ///
@@ -50,12 +87,22 @@ impl Destination {
         options: &RestoreOptions,
         progress: &Progress,
     ) -> Result<Self, RestoreError> {
+        Self::examine_locked(target, None, options, progress)
+    }
+
+    /// Examines `target`, whose `lock` the caller may have taken already.
+    fn examine_locked(
+        target: &Path,
+        lock: Option<Arc<TargetLock>>,
+        options: &RestoreOptions,
+        progress: &Progress,
+    ) -> Result<Self, RestoreError> {
         let mut preflight = Preflight::new(target::resolve(target)?);
         if let Some(finding) = legacy::obstacle(&preflight.target)? {
             preflight.findings.push(finding);
         }
 
-        let target = Target::examine(options, &mut preflight, progress)?;
+        let target = Target::examine(lock, options, &mut preflight, progress)?;
         Ok(Self(Run {
             target,
             list: None,
@@ -120,7 +167,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Examines the header and the target. Nothing is written.
+    /// Examines the header and the target. The database is not changed.
     ///
     /// # Errors
     ///
@@ -260,7 +307,7 @@ impl Plan {
         let target = &mut run.target;
         let staging = Staging::make(&target.path, target.lock.take())?;
         if target.options.keep_old {
-            staging::keep(&target.path, &staging.path.join(OLD), progress)?;
+            old_database::keep(&target.path, &staging.path.join(OLD), progress)?;
         }
         let (snapshot, written) =
             build::write_tables(source, scope, target, &staging.path, progress)?;

@@ -30,6 +30,7 @@ pub struct Preflight {
     pub available: Option<u64>,
     pub(super) wal_bytes: u64,
     pub(super) wal_time: Duration,
+    pub(super) kept: Option<PathBuf>,
     /// All obstacles.
     pub findings: Vec<Finding>,
     /// What the user should know about the database in the target.
@@ -49,6 +50,7 @@ impl Preflight {
             available: space::available(&target).ok(),
             wal_bytes: 0,
             wal_time: Duration::ZERO,
+            kept: None,
             findings: Vec::new(),
             warnings: Vec::new(),
             resume: None,
@@ -67,6 +69,12 @@ impl Preflight {
     #[must_use]
     pub const fn wal_time(&self) -> Duration {
         self.wal_time
+    }
+
+    /// Where the old database will be, if it is kept.
+    #[must_use]
+    pub fn kept(&self) -> Option<&Path> {
+        self.kept.as_deref()
     }
 
     pub(super) fn require_clear(&mut self) -> Result<(), RestoreError> {

@@ -96,6 +96,15 @@ pub enum RestoreWarning {
     /// The node created `path` from its previous tables, for an epoch boundary that it will replay.
     /// The restore renames it to `renamed`, so that the node does not vote for it.
     StaleArtifact { path: PathBuf, renamed: PathBuf },
+    /// The database has the new tables, but a step after the switch failed. The same restore
+    /// retries that step.
+    CleanupFailed { cause: String },
+    /// The working directory `path` of this restore or an earlier one could not be removed. It may
+    /// contain the `old_database` that the restore was to keep.
+    Leftover {
+        path: PathBuf,
+        old_database: Option<PathBuf>,
+    },
 }
 
 /// A restored column family, with the number and the total length of its SST files.

@@ -7,28 +7,34 @@
 //! next run recognises and removes those of a killed one.
 //!
 //! 1. [`Staging::make`] creates the directory with its [`MARKER`].
-//! 2. [`keep`] links or copies the old database into it, if that is to be kept.
+//! 2. [`old_database::keep`] puts the old database into it, if that is to be kept.
 //! 3. [`Staging::switch`] renames `CURRENT`. From then on, the database has the new tables.
 //! 4. [`clear`] removes the directory: after the switch, after a failure, or in the next run if
 //!    this one is killed. So it learns from the files alone whether the switch has happened.
+//!
+//! A directory that cannot be removed is only a warning. The next run retries, and renames it if
+//! it is still in the way.
 
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
 use rocksdb_logs::{Manifest, TableFiles};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
-use super::renames;
-use super::report::{KEEPING, RestoreWarning};
+use super::report::RestoreWarning;
 use super::state::is_replaced;
+use super::target_lock::{self, TargetLock};
+use super::{old_database, renames};
 use crate::database::{OpenError, WORKING};
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
-use snapshot_file::filesystem::{Owner, is_immutable};
-use snapshot_file::lock::HeldLock;
-use snapshot_file::{Progress, RestoreRecord, filesystem, lock, publish};
+use snapshot_file::filesystem::Owner;
+use snapshot_file::{RestoreRecord, filesystem};
 
 /// The file in the working directory that a run keeps locked. Its first line is the smallest number
 /// of a file that the run adds to the database. If tables are replaced, the second line has the ID
@@ -50,70 +56,16 @@ pub(super) struct Staging {
     marker: Option<File>,
     /// The owner, group and mode that new files get.
     pub(super) owner: Owner,
-    /// Keeps a node from starting. A database that was never opened for writing has no lock file,
-    /// and no such protection.
-    lock: HeldLock,
-    /// Whether this run made the directory of the database.
-    made_target: bool,
+    lock: Arc<TargetLock>,
     is_switched: bool,
     /// Files of the old database that are removed after the switch.
     obsolete: Vec<PathBuf>,
-}
-
-/// The owner of new files in `target`: that of the database there, or of the directory in which a
-/// new one appears.
-fn owner(target: &Path) -> io::Result<Owner> {
-    if let Ok(current) = fs::metadata(target.join("CURRENT")) {
-        return Ok(Owner::of(&current));
-    }
-    let dir = fs::metadata(first_dir(target))?;
-    Ok(Owner::of_parent(&dir, false))
-}
-
-/// The directory in which a restore makes its first file or directory: `target` if that exists,
-/// otherwise its parent.
-fn first_dir(target: &Path) -> &Path {
-    if target.is_dir() {
-        target
-    } else {
-        filesystem::parent(target)
-    }
-}
-
-/// Whether this user may give new files the owner that they should have. A file without a name is
-/// made to find out.
-pub(super) fn may_give_owner(target: &Path) -> bool {
-    let given = || owner(target)?.give_if_permitted(&publish::unnamed_file(first_dir(target))?);
-    // A file that cannot be made is reported by the preflight.
-    given().unwrap_or(true)
 }
 
 /// Whether `file` is in the working directory of a restore to `target`, which will be removed.
 pub(super) fn contains(target: &Path, file: &Path) -> bool {
     file.canonicalize()
         .is_ok_and(|file| file.starts_with(target.join(WORKING)))
-}
-
-/// Where [`RestoreOptions::keep_old`](super::RestoreOptions::keep_old) puts the old database of
-/// `target`: beside `target`, or inside it if nothing can be renamed out of `target`.
-#[must_use]
-pub fn kept(target: &Path) -> PathBuf {
-    let mut name = OsString::from(target.file_name().unwrap_or_default());
-    name.push(".old");
-    let parent = filesystem::parent(target);
-    let can_leave = !filesystem::is_mount_point(target).unwrap_or(true)
-        && filesystem::require_writable_dir(parent).is_ok();
-    let dir = if can_leave { parent } else { target };
-    dir.join(name)
-}
-
-/// Renames `old`, the old database of `target`, to the path at which it is kept.
-pub(super) fn name_old(old: &Path, target: &Path) -> Result<(), RestoreError> {
-    let kept = kept(target);
-    if exists(&kept).map_err(cannot("read", &kept))? {
-        return Err(Obstacle::Kept.at(&kept).into());
-    }
-    Ok(publish::publish_dir(old, &kept)?)
 }
 
 /// Whether a restore to `target` is running.
@@ -174,7 +126,7 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
         }
 
         let is_hidden = name.as_encoded_bytes().starts_with(b".");
-        if name != "LOCK" && !is_hidden && !entry.file_type()?.is_dir() {
+        if !is_from_failed_start(&name) && !is_hidden && !entry.file_type()?.is_dir() {
             has_other_files = true;
         }
     }
@@ -185,20 +137,27 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
     Ok(None)
 }
 
+/// Whether RocksDB creates a file of this name before it has a database. A node that finds the
+/// directory locked has already written its `LOG`, and renamed the previous one.
+fn is_from_failed_start(name: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    matches!(&*name, "LOCK" | "LOG" | "IDENTITY") || name.starts_with("LOG.old.")
+}
+
 impl Staging {
     /// Removes what a killed run left in `target`, and makes the working directory. `lock` is the
-    /// lock of the database there; `None` begins a new database.
-    pub(super) fn make(target: &Path, lock: Option<HeldLock>) -> Result<Self, RestoreError> {
+    /// lock of `target`; `None` creates the lock of a new database.
+    pub(super) fn make(target: &Path, lock: Option<Arc<TargetLock>>) -> Result<Self, RestoreError> {
         let path = target.join(WORKING);
-        let made_target = !exists(target).map_err(cannot("read", target))?;
-        let owner = owner(target).map_err(cannot("read", target))?;
-
+        let owner = target_lock::owner(target).map_err(cannot("read", target))?;
         let lock = match lock {
             Some(lock) => lock,
-            None => lock_new_database(target, owner)?,
+            None => Arc::new(TargetLock::of_new_database(target)?),
         };
 
-        clear(target)?;
+        if let Cleared::Partly(_) = clear(target)? {
+            set_aside(&path).map_err(cannot("remove or rename", &path))?;
+        }
         let first = 1 + largest_number(target).map_err(cannot("read", target))?;
 
         // The value exists before the directory does, so that a failure below cleans up.
@@ -209,7 +168,6 @@ impl Staging {
             target: target.to_path_buf(),
             owner,
             lock,
-            made_target,
             is_switched: false,
             obsolete: Vec::new(),
         };
@@ -250,7 +208,7 @@ impl Staging {
         record: Option<RestoreRecord>,
         warnings: &[RestoreWarning],
     ) -> Result<(), RestoreError> {
-        if !self.lock.is_held(&self.target) {
+        if !self.lock.is_held() {
             return Err(Obstacle::Started.at(&self.target).into());
         }
         self.obsolete = obsolete_tables(&self.target).unwrap_or_default();
@@ -290,16 +248,22 @@ impl Staging {
 
     /// Called after the switch. Renames the old database if it is kept, and removes the working
     /// directory.
-    pub(super) fn finish(self) -> Result<(), RestoreError> {
+    pub(super) fn finish(mut self) -> Result<(), RestoreError> {
         for file in &self.obsolete {
             // A file that cannot be removed leads to a warning when the database is read, but to no
             // wrong row.
             let _ = fs::remove_file(file);
         }
-        clear(&self.target).map_err(|source| RestoreError::Unfinished {
-            path: self.target.clone(),
-            source: Box::new(source),
-        })
+        match self.close_and_clear()? {
+            Cleared::Completely => Ok(()),
+            Cleared::Partly(cause) => Err(cause),
+        }
+    }
+
+    fn close_and_clear(&mut self) -> Result<Cleared, RestoreError> {
+        // NFS and FUSE keep a removed file in its directory until the file is closed.
+        self.marker = None;
+        clear(&self.target)
     }
 }
 
@@ -309,60 +273,25 @@ impl Drop for Staging {
             return;
         }
         // The next run removes what cannot be removed now.
-        let _ = clear(&self.target);
-
-        let has_no_database = matches!(exists(&self.target.join("CURRENT")), Ok(false));
-        if has_no_database {
-            let _ = fs::remove_file(self.target.join("LOCK"));
-            if self.made_target {
-                let _ = fs::remove_dir(&self.target);
-            }
-        }
+        let _ = self.close_and_clear();
     }
 }
 
-/// Creates and takes the lock of a new database in `target`.
-fn lock_new_database(target: &Path, owner: Owner) -> Result<HeldLock, RestoreError> {
-    make_lock(target, owner).map_err(cannot("create", target))?;
-    let Ok(held) = lock::hold(target).map_err(OpenError::from)? else {
-        return Err(Obstacle::Busy.at(&target.join(WORKING)).into());
-    };
-
-    // The target was examined without a lock, so a node may have created a database since.
-    if exists(&target.join("CURRENT")).map_err(cannot("read", target))? {
-        return Err(Obstacle::Started.at(target).into());
-    }
-    Ok(held)
-}
-
-/// Makes a lock file in `target`, and that directory if it is missing. A node that starts before
-/// the new database is complete would otherwise make an empty one.
-fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
-    let parent = filesystem::parent(target);
-    match fs::create_dir(target) {
-        Ok(()) => {
-            let like = Owner::of_parent(&fs::metadata(parent)?, true);
-            like.give_if_permitted(&File::open(target)?)?;
-            filesystem::sync_dir(parent)?;
-        }
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(error),
-    }
-    match File::create_new(target.join("LOCK")) {
-        Ok(file) => owner.give_if_permitted(&file).map(drop),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(error) => Err(error),
-    }
+/// The result of [`clear`]. In both cases, the database no longer needs the working directory.
+pub(super) enum Cleared {
+    Completely,
+    /// The working directory may still exist, for this reason.
+    Partly(RestoreError),
 }
 
 /// Removes what a killed or failed run made in `target`. If that run had switched the database and
 /// was to keep the old one, the old one is renamed first, as is the record of the restore. The
 /// caller holds the lock of the database.
-pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
+pub(super) fn clear(target: &Path) -> Result<Cleared, RestoreError> {
     let path = target.join(WORKING);
     let read = cannot("read", target);
     if !is_left(target).map_err(&read)? {
-        return Ok(());
+        return Ok(Cleared::Completely);
     }
     renames::undo_renames(target)?;
 
@@ -378,11 +307,6 @@ pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
 
     move_or_remove_record(target, has_current)?;
 
-    let old = path.join(OLD);
-    if has_current && has_switched(&marker, &manifest) && exists(&old).map_err(&read)? {
-        name_old(&old, target)?;
-    }
-
     // A manifest with a higher number is the new one of that run, or of a node that has removed all
     // other files.
     if let Some(first) = first_number(&marker)
@@ -391,8 +315,67 @@ pub(super) fn clear(target: &Path) -> Result<(), RestoreError> {
         remove_added_files(target, &manifest, first)?;
     }
 
-    filesystem::remove_tree(&path).map_err(cannot("remove", &path))?;
+    let is_switched = has_current && has_switched(&marker, &manifest);
+    Ok(match remove_working_directory(target, is_switched) {
+        Ok(()) => Cleared::Completely,
+        Err(cause) => Cleared::Partly(cause),
+    })
+}
+
+/// Removes the working directory. After a switch, the old database is moved out of it first.
+fn remove_working_directory(target: &Path, is_switched: bool) -> Result<(), RestoreError> {
+    let path = target.join(WORKING);
+    let old = path.join(OLD);
+    if is_switched && exists(&old).map_err(cannot("read", &old))? {
+        old_database::rename(&old, target)?;
+    }
+
+    remove_closed_tree(&path).map_err(cannot("remove", &path))?;
     filesystem::sync_dir(target).map_err(cannot("sync", target))
+}
+
+/// Removes a directory whose files were just closed. FUSE learns of that a moment later, and keeps
+/// the files under hidden names until then.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "no event tells when FUSE has released a file"
+)]
+fn remove_closed_tree(path: &Path) -> io::Result<()> {
+    const RETRIES: u32 = 10;
+
+    for _ in 0..RETRIES {
+        match filesystem::remove_tree(path) {
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
+                thread::sleep(Duration::from_millis(20));
+            }
+            result => return result,
+        }
+    }
+    filesystem::remove_tree(path)
+}
+
+/// Renames a working directory that cannot be removed. It may contain the old database, so only
+/// the operator deletes it afterwards.
+fn set_aside(path: &Path) -> io::Result<()> {
+    let numbered = |number: u32| path.with_file_name(format!("{WORKING}.{number}"));
+    let mut number = 1;
+    while exists(&numbered(number))? {
+        number += 1;
+    }
+    if_exists(fs::rename(path, numbered(number))).map(drop)
+}
+
+/// A warning for each working directory in `target`, including those that were set aside.
+pub(super) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
+    let mut warnings = Vec::new();
+    for entry in fs::read_dir(target).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(WORKING) {
+            let path = entry.path();
+            let old_database = Some(path.join(OLD)).filter(|old| old.join("CURRENT").exists());
+            warnings.push(RestoreWarning::Leftover { path, old_database });
+        }
+    }
+    warnings
 }
 
 /// Moves the [`RestoreRecord`] from the working directory into the database if the switch has made
@@ -482,81 +465,4 @@ fn replaced_family(marker: &str) -> Option<(u32, &str)> {
     let line = marker.strip_suffix('\n')?.lines().nth(1)?;
     let (id, name) = line.split_once(' ')?;
     Some((id.parse().ok()?, name))
-}
-
-/// The bytes that must be copied to keep the database in `target`. Adds obstacles to `findings`.
-pub(super) fn bytes_to_keep(target: &Path, findings: &mut Vec<Finding>) -> io::Result<u64> {
-    let mut copied = 0;
-    let kept = kept(target);
-    if exists(&kept)? {
-        findings.push(Obstacle::Kept.at(&kept));
-    }
-    for file in files_to_keep(target)? {
-        if !is_shared(&file) {
-            copied += fs::metadata(&file)?.len();
-        } else if is_immutable(&file) {
-            findings.push(Obstacle::Immutable.at(&file));
-        }
-    }
-    Ok(copied)
-}
-
-/// Links or copies the files of the database in `target` into the new directory `old`, durably.
-pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
-    let read = cannot("read", target);
-    let target_metadata = fs::metadata(target).map_err(&read)?;
-    let copy = |file: &Path, to: &Path| -> io::Result<()> {
-        progress.check()?;
-        let bytes = fs::copy(file, to)?;
-        let copy = File::open(to)?;
-        Owner::of(&fs::metadata(file)?).give_if_permitted(&copy)?;
-        copy.sync_all()?;
-        progress.advance(bytes);
-        Ok(())
-    };
-
-    let total = bytes_to_keep(target, &mut Vec::new()).map_err(&read)?;
-    progress.enter(KEEPING, total);
-    fs::create_dir(old).map_err(cannot("create", old))?;
-    for file in files_to_keep(target).map_err(&read)? {
-        let to = old.join(file.file_name().unwrap_or_default());
-        if is_shared(&file) {
-            fs::hard_link(&file, &to).map_err(|source| {
-                let path = target.to_path_buf();
-                RestoreError::from(Finding::CannotLink { path, source })
-            })?;
-        } else {
-            copy(&file, &to).map_err(cannot("copy", &file))?;
-        }
-    }
-
-    let owner = Owner::of(&target_metadata);
-    let given = File::open(old).and_then(|dir| owner.give_if_permitted(&dir));
-    let synced = given.and_then(|_| filesystem::sync_dir(old));
-    synced.map_err(cannot("sync", old))
-}
-
-/// Whether a kept database can share the file by a hard link, because the file never changes. Logs
-/// do change: RocksDB truncates the last one when it opens them.
-fn is_shared(file: &Path) -> bool {
-    file.extension()
-        .is_some_and(|extension| extension == "sst" || extension == "blob")
-}
-
-/// The files of a database except its lock and temporary files. Directories in it do not belong to
-/// the database.
-fn files_to_keep(target: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(target)? {
-        let path = entry?.path();
-        let extension = path.extension().and_then(OsStr::to_str);
-        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-        // The prefix includes the download of `bootstrap`.
-        let is_temporary =
-            name.starts_with(b".blob-snapshot-") || matches!(extension, Some("trash" | "dbtmp"));
-        if !is_temporary && !path.ends_with("LOCK") && fs::metadata(&path)?.is_file() {
-            files.push(path);
-        }
-    }
-    Ok(files)
 }

@@ -8,15 +8,15 @@
 
 use std::path::Path;
 
-use snapshot_file::{Progress, SnapshotSummary};
+use snapshot_file::{Progress, SnapshotSummary, with_causes};
 use snapshot_format::{InvalidBlobs, Versioned};
 
 use super::aggregate::{BlobCounts, Rebuilt};
 use super::build::{self, MarkSource, Scope, Written};
 use super::error::RestoreError;
 use super::install::WorkingCopy;
-use super::report::{self, CHECKING, INSTALLING, RestoreReport};
-use super::staging::Staging;
+use super::report::{self, CHECKING, INSTALLING, RestoreReport, RestoreWarning};
+use super::staging::{self, Staging};
 use super::verified::{Run, Verified};
 use super::{legacy, read_back, renames};
 use crate::check::{CheckOptions, CheckReport, Violation, check_versioned};
@@ -117,8 +117,8 @@ impl Built {
     ///
     /// If something cannot be written, or the installed tables are not those of the snapshot. A new
     /// database then does not appear, and an existing one has its old rows; only an end of its WAL
-    /// that the node would drop may have been cut off. After [`RestoreError::NotDurable`] and
-    /// [`RestoreError::Unfinished`] the tables are there.
+    /// that the node would drop may have been cut off. After [`RestoreError::NotDurable`]
+    /// the tables are there. Any later failure is only a warning.
     pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
         self.install_if(progress, |_, _| Ok(true))
     }
@@ -154,14 +154,21 @@ impl Built {
         let action = verified.preflight().action;
         let warnings = &verified.preflight().warnings;
 
-        let report = match self.work {
+        let mut cleanup = Vec::new();
+        let mut report = match self.work {
             Work::Unneeded => {
                 if approve(verified, None)? {
                     finish_without_switch(verified)?;
+                    // Even if the caller did not ask for a change, this may be the rerun of a
+                    // restore that was killed before this step. The copy changes no fact.
+                    cleanup.push(verified.preserve_record());
                 }
+                // An earlier run may have failed or been killed directly after its switch, so this
+                // makes the tables durable, even if `approve` has found violations in them.
+                legacy::remove_markers(&target.path)?;
                 verified.report()
             }
-            Work::Staged(staging, rebuilt) => {
+            Work::Staged(mut staging, rebuilt) => {
                 progress.enter(INSTALLING, 0);
                 let list = verified.run.list.as_ref().map(InvalidBlobs::digest);
                 let content = (verified.snapshot.digest, list);
@@ -176,10 +183,12 @@ impl Built {
                     }
                 }
 
-                let has_owner = copy.switch(staging, verified.record(), warnings, progress)?;
+                let has_owner = copy.switch(&mut staging, verified.record(), warnings, progress)?;
+                cleanup.push(staging.finish());
                 if self.scope == Scope::AllTables {
-                    verified.preserve_record()?;
+                    cleanup.push(verified.preserve_record());
                 }
+                cleanup.push(legacy::remove_markers(&target.path));
                 RestoreReport {
                     families: report::families(&rebuilt.files),
                     aggregate: rebuilt.summary,
@@ -188,9 +197,13 @@ impl Built {
             }
         };
 
-        // Also without work: an earlier run may have been killed between its switch and this step.
-        // The tables are complete then, even if `approve` has found violations in them.
-        legacy::remove_markers(&target.path)?;
+        for error in cleanup.into_iter().filter_map(Result::err) {
+            let cause = with_causes(&error);
+            report
+                .warnings
+                .push(RestoreWarning::CleanupFailed { cause });
+        }
+        report.warnings.extend(staging::leftovers(&target.path));
         Ok(report)
     }
 }
@@ -265,8 +278,5 @@ fn finish_without_switch(verified: &Verified) -> Result<(), RestoreError> {
         renames::record(&target.path, &preflight.warnings, verified.record())?;
         renames::rename(&target.path, &preflight.warnings)?;
     }
-
-    // Even if the caller did not ask to change the database, this may be the rerun of a restore
-    // that was killed before this step. The copy only repeats the record, so it changes no fact.
-    verified.preserve_record()
+    Ok(())
 }

@@ -10,13 +10,14 @@
 //!   its tables in place and succeeds, so an existing database is no obstacle to it.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Instant;
 use std::{fs, io};
 
 use node_tables::{ColumnFamily, StoredEventCursor};
 use rocksdb_logs::{Extract, Family, Loss};
 use snapshot_file::filesystem::is_immutable;
-use snapshot_file::lock::HeldLock;
+use snapshot_file::lock::LockState;
 use snapshot_file::{Progress, SnapshotSummary, filesystem, lock};
 use snapshot_format::{InvalidBlob, Versioned};
 
@@ -27,7 +28,8 @@ use super::previous::Previous;
 use super::report::{Action, COMPARING, RestoreWarning};
 use super::sample::BlobSample;
 use super::state::{self, BYTEWISE, REVERSE};
-use super::{logs, staging};
+use super::target_lock::{self, TargetLock};
+use super::{logs, old_database, staging};
 use crate::check::{CheckOptions, check_versioned};
 use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 use crate::files::{exists, if_exists};
@@ -38,7 +40,7 @@ pub(super) struct Target {
     /// The caller's options, with the recovery mode that the logs of this database need.
     pub(super) options: RestoreOptions,
     /// The lock of the database. It is taken before the database is examined.
-    pub(super) lock: Option<HeldLock>,
+    pub(super) lock: Option<Arc<TargetLock>>,
     /// The database, if its tables can be replaced.
     pub(super) previous: Option<Previous>,
     pub(super) sample: BlobSample,
@@ -55,6 +57,7 @@ pub(super) struct Target {
 impl Target {
     /// Locks and examines the target of `preflight`, and records the results there.
     pub(super) fn examine(
+        lock: Option<Arc<TargetLock>>,
         options: &RestoreOptions,
         preflight: &mut Preflight,
         progress: &Progress,
@@ -62,7 +65,7 @@ impl Target {
         let mut target = Self {
             path: preflight.target.clone(),
             options: options.clone(),
-            lock: None,
+            lock,
             previous: None,
             sample: BlobSample::default(),
             shards: 0,
@@ -196,7 +199,10 @@ impl Target {
             let checked = self.check_database(preflight, progress);
             // A cancelled pass over the WAL is not an obstacle.
             progress.check().map_err(&unreadable)?;
-            preflight.note(checked);
+            if preflight.note(checked).is_some() {
+                self.check_keeping(preflight)
+                    .map_err(cannot("prepare to keep", &target))?;
+            }
         } else {
             let finding = self.find_creation_obstacle().map_err(&unreadable)?;
             preflight.findings.extend(finding);
@@ -206,6 +212,10 @@ impl Target {
 
     /// The obstacle, if any, in a target that has no database.
     fn find_creation_obstacle(&self) -> io::Result<Option<Finding>> {
+        // A node has the lock before it has created its database.
+        if let Ok(LockState::Held { pid }) = lock::holder(&self.path) {
+            return Ok(Some(target_lock::held_by(&self.path, pid)));
+        }
         let finding = staging::find_obstacle(&self.path)?;
 
         // A caller who wants to replace tables has probably given the wrong path. Only the remains
@@ -228,11 +238,10 @@ impl Target {
         &mut self,
         preflight: &mut Preflight,
         progress: &Progress,
-    ) -> Result<(), OpenError> {
+    ) -> Result<(), Finding> {
         let path = self.path.clone();
-        match lock::hold(&path)? {
-            Ok(held) => self.lock = Some(held),
-            Err(pid) => return Err(OpenError::InUse { path, pid }),
+        if self.lock.is_none() {
+            self.lock = Some(Arc::new(TargetLock::of_database(&path)?));
         }
 
         let reading = OpenOptions {
@@ -273,10 +282,6 @@ impl Target {
         if is_immutable(&current) {
             preflight.findings.push(Obstacle::Immutable.at(&current));
         }
-        if self.options.keep_old {
-            let copied = staging::bytes_to_keep(path, &mut preflight.work_findings);
-            preflight.needed += copied.map_err(database::unreadable(path))?;
-        }
 
         let manifest = rocksdb_logs::read_manifest(path)?;
         if let Some(loss) = &self.loss {
@@ -313,6 +318,16 @@ impl Target {
         Ok(())
     }
 
+    /// Checks that the old database can be kept, if the caller asks for that.
+    fn check_keeping(&self, preflight: &mut Preflight) -> io::Result<()> {
+        if self.options.replace_tables && self.options.keep_old {
+            let place = old_database::try_keeping(&self.path, &mut preflight.work_findings)?;
+            preflight.kept = Some(place);
+            preflight.needed += old_database::bytes_to_copy(&self.path)?;
+        }
+        Ok(())
+    }
+
     /// Whether `family` stays, and needs a comparator that neither RocksDB nor the caller has.
     fn lacks_comparator(&self, family: &Family) -> bool {
         let is_built_in = ["", BYTEWISE, REVERSE].contains(&family.comparator.as_str());
@@ -320,6 +335,24 @@ impl Target {
             && !state::is_replaced(&family.name)
             && self.options.other_families.of(&family.name).is_none()
     }
+}
+
+/// Locks `target` without reading its database. `None` if an obstacle prevents that.
+pub(super) fn lock_early(
+    target: &Path,
+    options: &RestoreOptions,
+) -> Result<Option<TargetLock>, RestoreError> {
+    if matches!(exists(&target.join("CURRENT")), Ok(true)) {
+        return Ok(TargetLock::of_database(target).ok());
+    }
+
+    // No lock file may appear in a directory that is used for something else.
+    let mut preflight = Preflight::new(target.to_path_buf());
+    Target::examine(None, options, &mut preflight, &Progress::new())?;
+    if !preflight.findings.is_empty() {
+        return Ok(None);
+    }
+    TargetLock::of_new_database(target).map(Some)
 }
 
 /// The nearest directory above `target` that is a database.

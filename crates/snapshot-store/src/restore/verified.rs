@@ -10,7 +10,7 @@ use super::preflight::Preflight;
 use super::report::{Action, RestoreReport, RestoreWarning};
 use super::source::Counts;
 use super::target::Target;
-use super::{record, renames, staging, stale};
+use super::{record, renames, stale, target_lock};
 
 /// The state that all stages share.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl Verified {
     pub fn report(&self) -> RestoreReport {
         let preflight = &self.run.preflight;
         let has_owner =
-            preflight.action == Action::Nothing || staging::may_give_owner(&preflight.target);
+            preflight.action == Action::Nothing || target_lock::may_give_owner(&preflight.target);
         // The report has what was done, and not what is planned.
         self.report_of(Action::Nothing, has_owner)
     }
@@ -146,10 +146,7 @@ impl Verified {
         if preflight.resume.is_none() {
             return Ok(());
         }
-        record::preserve(&preflight.target).map_err(|source| RestoreError::Unfinished {
-            path: preflight.target.clone(),
-            source: Box::new(source),
-        })
+        record::preserve(&preflight.target)
     }
 
     /// The report of a restore that did `action`. `has_owner` says whether all files could be given

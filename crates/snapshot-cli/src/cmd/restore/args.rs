@@ -95,6 +95,23 @@ impl RecoveryArgs {
         self.list.invalid_blobs_certificate.as_deref()
     }
 
+    pub(crate) fn options(&self) -> RestoreOptions {
+        let cursor = self.resume.cursor;
+        RestoreOptions {
+            replace_tables: self.replace_tables,
+            keep_old: self.keep_old,
+            wal_recovery: self.wal_recovery.into(),
+            cursor: ToldCursor {
+                event_id: cursor.event_id(),
+                next_event_index: cursor.next_event_index,
+            },
+            without_cursor: self.resume.without_cursor,
+            first_available_event: self.first_available_event,
+            threads: self.threads,
+            ..RestoreOptions::default()
+        }
+    }
+
     /// The request to restore `db`. The list of invalid blobs is verified by its `expected` digest
     /// or by `signers`.
     pub(crate) fn request<'a>(
@@ -104,7 +121,6 @@ impl RecoveryArgs {
         expected: Option<InvalidBlobsDigest>,
         signers: Signers<'a>,
     ) -> Request<'a> {
-        let cursor = self.resume.cursor;
         Request {
             db,
             origin,
@@ -116,19 +132,8 @@ impl RecoveryArgs {
                 accepts_unverified: self.list.unproven_invalid_blobs,
                 replaces_marks: self.list.replace_marks,
             },
-            options: RestoreOptions {
-                replace_tables: self.replace_tables,
-                keep_old: self.keep_old,
-                wal_recovery: self.wal_recovery.into(),
-                cursor: ToldCursor {
-                    event_id: cursor.event_id(),
-                    next_event_index: cursor.next_event_index,
-                },
-                without_cursor: self.resume.without_cursor,
-                first_available_event: self.first_available_event,
-                threads: self.threads,
-                ..RestoreOptions::default()
-            },
+            options: self.options(),
+            reservation: None,
             allow_other_blobs: self.allow_other_blobs,
             dry_run: self.dry_run,
             again: command_line::without(&DATABASE_FLAGS, &LIST_OPTIONS),

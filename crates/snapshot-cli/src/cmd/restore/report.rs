@@ -7,7 +7,7 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 use snapshot_format::{EventId, Framing, Versioned};
-use snapshot_store::restore::{self, Action, AggregateSummary, BlobCounts, FamilySummary};
+use snapshot_store::restore::{Action, AggregateSummary, BlobCounts, FamilySummary};
 
 use crate::input::Proof;
 use crate::output::{Escaped, Output, SnapshotReport, bytes, counted, seconds};
@@ -192,10 +192,11 @@ impl RestoreResult {
             out.completed("the tables are in the database; only the summary could not be printed");
         }
 
-        let kept = restore::kept(&report.target);
+        let kept = outcome.kept.as_ref();
         // After an interrupted run replaced the tables, this one only finds the database that was
         // kept.
-        let is_kept = options.keep_old && (outcome.action == Action::Replace || kept.exists());
+        let is_planned = request.dry_run && outcome.action == Action::Replace;
+        let kept = kept.filter(|kept| is_planned || kept.is_dir());
         let is_restored = !request.dry_run && outcome.action != Action::Nothing;
 
         Some(Self {
@@ -203,7 +204,7 @@ impl RestoreResult {
             db: report.target.display().to_string(),
             action: Change::new(outcome.action, options.replace_tables),
             dry_run: request.dry_run,
-            previous_db: is_kept.then(|| kept.display().to_string()),
+            previous_db: kept.map(|kept| kept.display().to_string()),
             needed_bytes: outcome.needed,
             free_bytes: outcome.free,
             proven_by,

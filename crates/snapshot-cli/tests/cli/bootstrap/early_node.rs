@@ -1,0 +1,104 @@
+//! A node that starts on the empty disk before, during or after `bootstrap`. This process is the
+//! node.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::sync::mpsc;
+
+use rustix::fs::{FlockOperation, fcntl_lock};
+use snapshot_store::Db;
+use test_support::scripted::{self, Scripted};
+
+use crate::support::databases::{make_database, tables};
+use crate::support::{TempDir, command, fixture, names, temp_dir};
+
+const BOOTSTRAP: &str = "bootstrap --db db --n-shards 10 --peer store";
+
+fn with_store() -> TempDir {
+    let dir = temp_dir();
+    fs::copy(fixture("counted-v2.bin"), dir.path().join("s.bin")).expect("copied");
+    fs::create_dir(dir.path().join("store")).expect("created");
+    command(dir.path(), "publish s.bin --to store --n-shards 10").exits(0);
+    dir
+}
+
+fn node_starts(dir: &Path) -> bool {
+    Db::open_default(dir.join("db")).is_ok()
+}
+
+/// Requires that `bootstrap` refuses the node's database, and that its advice works.
+fn assert_advice_works(dir: &Path) {
+    command(dir, BOOTSTRAP).refused(3, &["already holds a database", "--replace-tables"]);
+    command(dir, &format!("{BOOTSTRAP} --replace-tables")).exits(0);
+    command(dir, "check db").exits(0);
+    make_database(&dir.join("db"), &tables());
+}
+
+#[test]
+fn bootstrap_locks_the_directory_before_it_asks_a_peer() {
+    let dir = with_store();
+    let path = dir.path().to_owned();
+    let (send, attempts) = mpsc::channel();
+    let peer = Scripted::start(move |request| {
+        if request.number == 0 {
+            // The second start renames the `LOG` of the first.
+            let has_started = node_starts(&path) || node_starts(&path);
+            let other_restore = command(&path, "restore s.bin --db db");
+            send.send((has_started, other_restore)).expect("sent");
+        }
+        scripted::file(request, &path.join("store").join(&request.path))
+    });
+
+    command(dir.path(), &BOOTSTRAP.replace("store", &peer.url())).exits(0);
+    let (has_started, other_restore) = attempts.try_recv().expect("a request");
+    assert!(!has_started);
+    other_restore.refused(3, &["another restore"]);
+    command(dir.path(), "check db").exits(0);
+}
+
+#[test]
+fn bootstrap_removes_its_lock_if_no_peer_answers() {
+    let dir = temp_dir();
+    command(dir.path(), BOOTSTRAP).exits(3);
+    assert_eq!(names(dir.path()), [""; 0]);
+}
+
+#[test]
+fn bootstrap_names_a_node_that_is_still_creating_its_database() {
+    let dir = with_store();
+    fs::create_dir(dir.path().join("db")).expect("created");
+    fs::write(dir.path().join("db/LOG"), "").expect("written");
+    let lock = File::create(dir.path().join("db/LOCK")).expect("created");
+    fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive).expect("locked");
+
+    let pid = std::process::id().to_string();
+    command(dir.path(), BOOTSTRAP).refused(3, &["stop the node", &pid]);
+    drop(lock);
+    command(dir.path(), BOOTSTRAP).exits(0);
+}
+
+#[test]
+fn bootstrap_replaces_the_database_of_a_node_that_started_first() {
+    let dir = with_store();
+    assert!(node_starts(dir.path()));
+    assert_advice_works(dir.path());
+}
+
+#[test]
+fn bootstrap_recovers_from_a_node_that_started_after_an_interruption() {
+    let dir = with_store();
+    // This is the state just before the switch: all new files are in place, except `CURRENT`.
+    command(dir.path(), BOOTSTRAP).exits(0);
+    let db = dir.path().join("db");
+    let working = db.join(".blob-snapshot-restore");
+    fs::create_dir(&working).expect("created");
+    fs::write(working.join("restore"), "1\n").expect("written");
+    for name in ["CURRENT", "TABLES_ORIGIN"] {
+        fs::rename(db.join(name), working.join(name)).expect("renamed");
+    }
+    fs::remove_dir_all(db.join("blob_info_snapshots")).expect("removed");
+
+    // RocksDB writes its first manifest, and then rejects the restore's log.
+    assert!(!node_starts(dir.path()));
+    assert_advice_works(dir.path());
+}

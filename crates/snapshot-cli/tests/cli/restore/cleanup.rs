@@ -1,0 +1,62 @@
+//! What a restore cannot remove or rename after its switch is a warning, and blocks no later run.
+
+use std::fs;
+use std::io::Write as _;
+use std::process::Stdio;
+
+use crate::support::{blob_snapshot, command, fixture, fixture_bytes, temp_dir};
+
+#[test]
+fn restore_succeeds_if_the_old_database_cannot_be_renamed() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    fs::copy(fixture("counted.bin"), dir.join("first.bin")).expect("copied");
+    fs::copy(fixture("sealed.bin"), dir.join("third.bin")).expect("copied");
+    command(dir, "restore first.bin --db db").exits(0);
+
+    // Something else takes the name `db.old` while the restore waits for the end of its snapshot.
+    let mut restore = blob_snapshot()
+        .current_dir(dir)
+        .args(["restore", "-", "--db=db", "--replace-tables", "--keep-old"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("started");
+    let stdin = restore.stdin.as_mut().expect("a pipe");
+    stdin
+        .write_all(&fixture_bytes("counted-v2.bin"))
+        .expect("written");
+    while !dir.join("db/.blob-snapshot-restore/old").exists() {
+        assert_eq!(restore.try_wait().expect("a status"), None);
+        std::thread::yield_now();
+    }
+    fs::write(dir.join("db.old"), "not ours").expect("written");
+
+    let ended = restore.wait_with_output().expect("ended");
+    let stderr = String::from_utf8_lossy(&ended.stderr);
+    let stdout = String::from_utf8_lossy(&ended.stdout);
+    assert!(ended.status.success(), "{stderr}");
+    assert!(stderr.contains("db.old already exists"), "{stderr}");
+    assert!(
+        stderr.contains("restore/old is the previous database"),
+        "{stderr}"
+    );
+    assert!(
+        stdout.contains("\nnext: ") && !stdout.contains("db.old"),
+        "{stdout}"
+    );
+
+    let later = command(
+        dir,
+        "restore third.bin --db db --replace-tables --without-cursor",
+    )
+    .exits(0);
+    assert!(
+        later
+            .stderr
+            .contains("restore.1/old is the previous database")
+    );
+    command(dir, "check db/.blob-snapshot-restore.1/old").exits(0);
+    assert_eq!(fs::read(dir.join("db.old")).expect("read"), b"not ours");
+}

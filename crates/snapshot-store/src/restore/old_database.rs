@@ -1,0 +1,187 @@
+//! Keeps the database whose tables are replaced, so that the operator can go back to it.
+//!
+//! Its files are linked or copied into the working directory. After the switch, they are renamed to
+//! `<name>.old`: next to the database if a directory can be renamed out of it, and otherwise inside.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use snapshot_file::filesystem::{Owner, is_immutable};
+use snapshot_file::{Progress, filesystem, publish};
+
+use super::error::{Finding, Obstacle, RestoreError, cannot};
+use super::report::KEEPING;
+use crate::files::{exists, if_exists};
+
+/// The name of the directory with which a rename and a hard link are tried.
+const TRIAL: &str = ".blob-snapshot-trial";
+
+/// Where [`RestoreOptions::keep_old`](super::RestoreOptions::keep_old) has put the old database of
+/// `target`: beside `target`, or inside it if nothing can be renamed out of `target`.
+///
+/// This writes nothing, so before a restore it can only guess.
+/// [`Preflight::kept`](super::Preflight::kept) has the result of a trial.
+#[must_use]
+pub fn kept(target: &Path) -> PathBuf {
+    let (beside, inside) = (beside(target), inside(target));
+    let is_only_inside = inside.exists() && !beside.exists();
+    if is_only_inside || !may_write_beside(target) {
+        return inside;
+    }
+    beside
+}
+
+fn beside(target: &Path) -> PathBuf {
+    with_suffix(target, ".old")
+}
+
+fn inside(target: &Path) -> PathBuf {
+    target.join(beside(target).file_name().unwrap_or_default())
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(suffix);
+    path.with_file_name(name)
+}
+
+fn may_write_beside(target: &Path) -> bool {
+    !filesystem::is_mount_point(target).unwrap_or(true)
+        && filesystem::require_writable_dir(filesystem::parent(target)).is_ok()
+}
+
+/// Finds the path for the old database of `target` by renaming an empty directory. Nothing else
+/// shows every boundary: a btrfs subvolume or a project quota is not a mount point.
+fn find_place(target: &Path) -> io::Result<PathBuf> {
+    if !may_write_beside(target) {
+        return Ok(inside(target));
+    }
+
+    // The rename replaces an empty directory that a killed run has left.
+    let (trial, renamed) = (new_trial(target)?, with_suffix(target, TRIAL));
+    if let Err(error) = fs::rename(&trial, &renamed) {
+        fs::remove_dir(&trial)?;
+        return match error.kind() {
+            io::ErrorKind::CrossesDevices => Ok(inside(target)),
+            _ => Err(error),
+        };
+    }
+    fs::remove_dir(&renamed)?;
+    Ok(beside(target))
+}
+
+/// Creates an empty directory in `target`, whose lock the caller holds.
+fn new_trial(target: &Path) -> io::Result<PathBuf> {
+    let trial = target.join(TRIAL);
+    if_exists(fs::remove_dir_all(&trial))?;
+    fs::create_dir(&trial)?;
+    Ok(trial)
+}
+
+/// Tries what keeping the database in `target` needs, and adds the obstacles to `findings`.
+/// Returns the path that the old database will have.
+pub(super) fn try_keeping(target: &Path, findings: &mut Vec<Finding>) -> io::Result<PathBuf> {
+    let place = find_place(target)?;
+    if exists(&place)? {
+        findings.push(Obstacle::Kept.at(&place));
+    }
+
+    let shared = files_to_keep(target)?
+        .into_iter()
+        .filter(|file| is_shared(file));
+    let (immutable, others): (Vec<_>, Vec<_>) = shared.partition(|file| is_immutable(file));
+    findings.extend(immutable.iter().map(|file| Obstacle::Immutable.at(file)));
+
+    if let Some(file) = others.first() {
+        let trial = new_trial(target)?;
+        findings.extend(link(target, file, &trial.join("link")).err());
+        fs::remove_dir_all(&trial)?;
+    }
+    Ok(place)
+}
+
+fn link(target: &Path, file: &Path, to: &Path) -> Result<(), Finding> {
+    fs::hard_link(file, to).map_err(|source| {
+        let path = target.to_path_buf();
+        Finding::CannotLink { path, source }
+    })
+}
+
+/// Renames `old`, the old database of `target`, to the path at which it is kept.
+pub(super) fn rename(old: &Path, target: &Path) -> Result<(), RestoreError> {
+    let place = find_place(target).map_err(cannot("rename a directory out of", target))?;
+    if exists(&place).map_err(cannot("read", &place))? {
+        return Err(cannot("rename", old)(Obstacle::Kept.at(&place)));
+    }
+    Ok(publish::publish_dir(old, &place)?)
+}
+
+/// The bytes that must be copied to keep the database in `target`.
+pub(super) fn bytes_to_copy(target: &Path) -> io::Result<u64> {
+    let mut copied = 0;
+    for file in files_to_keep(target)? {
+        if !is_shared(&file) {
+            copied += fs::metadata(&file)?.len();
+        }
+    }
+    Ok(copied)
+}
+
+/// Links or copies the files of the database in `target` into the new directory `old`, durably.
+pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
+    let read = cannot("read", target);
+    let target_metadata = fs::metadata(target).map_err(&read)?;
+    let copy = |file: &Path, to: &Path| -> io::Result<()> {
+        progress.check()?;
+        let bytes = fs::copy(file, to)?;
+        let copy = File::open(to)?;
+        Owner::of(&fs::metadata(file)?).give_if_permitted(&copy)?;
+        copy.sync_all()?;
+        progress.advance(bytes);
+        Ok(())
+    };
+
+    let total = bytes_to_copy(target).map_err(&read)?;
+    progress.enter(KEEPING, total);
+    fs::create_dir(old).map_err(cannot("create", old))?;
+    for file in files_to_keep(target).map_err(&read)? {
+        let to = old.join(file.file_name().unwrap_or_default());
+        if is_shared(&file) {
+            link(target, &file, &to)?;
+        } else {
+            copy(&file, &to).map_err(cannot("copy", &file))?;
+        }
+    }
+
+    let owner = Owner::of(&target_metadata);
+    let given = File::open(old).and_then(|dir| owner.give_if_permitted(&dir));
+    let synced = given.and_then(|_| filesystem::sync_dir(old));
+    synced.map_err(cannot("sync", old))
+}
+
+/// Whether a kept database can share the file by a hard link, because the file never changes. Logs
+/// do change: RocksDB truncates the last one when it opens them.
+fn is_shared(file: &Path) -> bool {
+    file.extension()
+        .is_some_and(|extension| extension == "sst" || extension == "blob")
+}
+
+/// The files of a database except its lock and temporary files. Directories in it do not belong to
+/// the database.
+fn files_to_keep(target: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(target)? {
+        let path = entry?.path();
+        let extension = path.extension().and_then(OsStr::to_str);
+        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+        // The prefix includes the download of `bootstrap`.
+        let is_temporary =
+            name.starts_with(b".blob-snapshot-") || matches!(extension, Some("trash" | "dbtmp"));
+        if !is_temporary && !path.ends_with("LOCK") && fs::metadata(&path)?.is_file() {
+            files.push(path);
+        }
+    }
+    Ok(files)
+}

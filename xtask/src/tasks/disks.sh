@@ -1,0 +1,109 @@
+#!/bin/bash
+# Runs a restore, `publish`, `bootstrap`, both kinds of repair and the manual's "Going back" on real file systems.
+# It skips a file system that this machine cannot mount. The step `disks` runs it as root, in its own namespaces.
+set -euo pipefail
+binary=$(realpath "$1")
+repository=$(realpath "$(dirname "$0")/../../..")
+fixtures=$repository/crates/snapshot-store/tests/fixtures/real-node
+snapshot=$fixtures/counted-v2.bin
+
+scratch=$(mktemp -d)
+mount -t tmpfs none "$scratch"
+trap 'cd /; umount --lazy "$scratch"; rmdir "$scratch"' EXIT
+
+fail() {
+    echo "error: $kind: $1" >&2
+    exit 1
+}
+
+# Formats an image with the command $@, and mounts it at disk/.
+mount_image() { truncate --size=320M image && "$@" image && mount -o loop image disk; }
+
+unpack_database() { tar --zstd -xf "$fixtures/behind.tar.zst" -C "$1" --strip-components=1 --no-same-owner; }
+
+# Each of these functions creates the directory disk/db.
+ext4() { mount_image mkfs.ext4 && mkdir disk/db; }
+xfs() { mount_image mkfs.xfs && mkdir disk/db; }
+btrfs_subvolume() { mount_image mkfs.btrfs && btrfs subvolume create disk/db; }
+mounted_btrfs_subvolume() { btrfs_subvolume && mount -o subvol=db "$(findmnt -no SOURCE disk)" disk/db; }
+fuse() { mkdir -p files/db && bindfs files disk; }
+# The database is in the lower layer, as in a container's image.
+overlay() {
+    mount_image mkfs.ext4 && mkdir -p disk/{lower/db,upper,work} && unpack_database disk/lower/db &&
+        mount -t overlay none -o lowerdir=disk/lower,upperdir=disk/upper,workdir=disk/work disk
+}
+
+# Runs blob-snapshot, which must succeed and leave no temporary file.
+run() {
+    "$binary" "$@" 2> log || fail "$*: $(cat log)"
+    if grep 'cleanup failed\|cannot keep\|cannot remove' log >&2; then fail "$*: a step failed"; fi
+
+    local left
+    left=$(find disk -name '*.blob-snapshot-*' -o -name '*.part')
+    [ -z "$left" ] || fail "$*: left $left"
+}
+
+content_of() { run digest "$1" --epoch 6 --format-version 2 | cut -d ' ' -f 1; }
+
+require_content() {
+    [ "$(content_of disk/db)" = "$1" ] || fail "wrong rows $2"
+    run check disk/db --files > /dev/null
+}
+
+go_back() {
+    local commands
+    commands=$(sed -n '/^### Going back/,/^```$/p' "$repository/docs/recovery.md" | sed '1,/^```sh/d; $d')
+    bash -euc "$(sed -E 's|/opt/walrus/db|disk/db|g; s/sudo( -u walrus)? //g' <<< "$commands")" > /dev/null
+}
+
+test_repairs() {
+    local repair=(bootstrap --db disk/db --peer disk/store --n-shards 10 --replace-tables) old planned kept
+    [ -e disk/db/CURRENT ] || unpack_database disk/db
+    old=$(content_of disk/db)
+    [ "$old" != "$right" ] || fail "the database needs no repair"
+
+    planned=$(run restore "$snapshot" --db disk/db --replace-tables --keep-old --dry-run --json | jq -r .previous_db)
+    kept=$(run "${repair[@]}" --keep-old --json | jq -r .restore.previous_db)
+    [ "$kept" = "$planned" ] || fail "the dry run announced $planned, but the database is in $kept"
+    require_content "$right" "after the repair with --keep-old"
+
+    # Release 0.4.0 left the old database here if it could not rename it. The marker names the first
+    # new file, and a column family that the switch has dropped.
+    mkdir disk/db/.blob-snapshot-restore
+    mv "$kept" disk/db/.blob-snapshot-restore/old
+    printf '1\n1 per_object_blob_info\n' > disk/db/.blob-snapshot-restore/restore
+    run "${repair[@]}" > /dev/null
+
+    go_back
+    require_content "$old" "after going back"
+    run "${repair[@]}" > /dev/null
+    require_content "$right" "after the repair"
+}
+
+test_new_databases() {
+    find disk/db -mindepth 1 -delete
+    # Release 0.4.0 left this directory on NFS and FUSE.
+    mkdir disk/db/.blob-snapshot-restore
+    run restore "$snapshot" --db disk/db > /dev/null
+    require_content "$right" "after the restore"
+
+    find disk/db -mindepth 1 -delete
+    run bootstrap --db disk/db --peer disk/store --n-shards 10 > /dev/null
+    require_content "$right" "after bootstrap"
+}
+
+for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse; do
+    mkdir -p "$scratch/$kind/disk"
+    cd "$scratch/$kind"
+    if ! "$kind" > log 2>&1; then
+        echo "$kind: skipped: $(tail -n 1 log)"
+        continue
+    fi
+
+    right=$(content_of "$snapshot")
+    mkdir disk/store
+    run publish "$snapshot" --to disk/store --n-shards 10 > /dev/null
+    test_repairs
+    test_new_databases
+    echo "$kind: passed"
+done
