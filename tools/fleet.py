@@ -1,9 +1,9 @@
 """A model test of `publish --config`, `prune`, `status --peer` and `bootstrap --peer`.
 
-Each seed is one history of a few operators who name each other as peers, on a network that
-certifies nothing and writes format version 1. Their nodes are `reference-node` processes. Faults
-and timers happen in a random order, and the operators follow the advice that is printed. Then the
-faults stop for two epochs. The exit code is 1 if a rule in fleet_model/rules.py is broken.
+Each seed is one history of a few operators who name each other as peers. Their nodes are
+`reference-node` processes. Faults and timers happen in a random order, and the operators follow the
+advice that is printed. Then the faults stop. Each result is judged against a node without faults.
+The exit code is 1 if a rule in fleet_model/rules.py is broken.
 
 The test needs Linux, `unshare` and `strace`. It runs in its own namespaces, with only loopback.
 """
@@ -19,28 +19,16 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from fleet_model.faults import FAULTS
 from fleet_model.history import MOST_OPERATORS, History, Plan
 from fleet_model.network import Network, Programs
 from fleet_model.rules import Rule
-
-# Histories in which release 0.3.0 breaks the rule that the comment names.
-REGRESSIONS = [
-    # repair-without-majority: two against two, and one side is told to install the other's rows.
-    Plan(6, operators=4, faults=("shared-row",), epochs=1),
-    # bootstrap-without-majority: a wrong node's store and its late mirror count as two peers.
-    Plan(13349, operators=3, faults=("wrong-row", "late-mirror", "lost-disk")),
-    # serves-wrong-rows: after a rename, a repair does not withdraw the wrong snapshot.
-    Plan(3, operators=3, faults=("wrong-row", "rename"), epochs=2),
-    # bootstrap-loses-mark: one short list makes `bootstrap` restore no marks.
-    Plan(14, operators=3, faults=("joined-late", "lost-disk"), epochs=2),
-    # store-lacks-newest: a repair empties the node's store.
-    Plan(213, operators=3, faults=("wrong-row",), epochs=2),
-    # unready-unmentioned, bootstrap-no-way-out: a retired peer goes unnoticed until a disk is lost.
-    Plan(66, operators=3, faults=("retired", "lost-disk")),
-]
+from fleet_model.stories import STORIES, Script
+from fleet_model.truth import Chain
 
 
 def seed_range(text: str) -> range:
@@ -65,7 +53,13 @@ def parse_options() -> argparse.Namespace:
     add = parser.add_argument
     add("binary", type=Path, help="blob-snapshot, with reference-node next to it")
     add("--seeds", type=seed_range, default=range(1, 7), help="N or FIRST-LAST [default: 1-6]")
-    add("--regressions", action="store_true", help="play the histories that 0.3.0 fails instead")
+    add(
+        "--regressions",
+        nargs="*",
+        choices=STORIES,
+        metavar="NAME",
+        help="play these or all histories of fleet_model/stories.py instead",
+    )
     sizes = range(2, MOST_OPERATORS + 1)
     add("--operators", type=int, choices=sizes, help="[default: each size in turn]")
     add("--epochs", type=int, default=Plan.epochs, help="the number of epochs with faults")
@@ -91,16 +85,24 @@ def isolate() -> None:
     tempfile.tempdir = "/dev/shm"
 
 
-def play(plan: Plan, programs: Programs, verbosity: int) -> tuple[dict[Rule, str], Counter[str]]:
+@contextmanager
+def stand_in() -> Iterator[Chain]:
+    description = Path(tempfile.mkdtemp()) / "chain.json"
+    command = [sys.executable, "-B", str(Path(__file__).with_name("stand_in.py")), str(description)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
+        assert server.stdout
+        yield Chain(description, *server.stdout.readline().decode().split())
+
+
+def play(plan: Plan, script: Script, programs: Programs, chain: Chain, verbosity: int) -> History:
     with tempfile.TemporaryDirectory() as directory:
-        root = Path(directory).resolve()
-        stand_in = Path(__file__).with_name("stand_in.py")
-        command = [sys.executable, "-B", str(stand_in), str(root / "chain.json")]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as chain:
-            assert chain.stdout
-            rpc = chain.stdout.readline().decode().split()[0]
-            network = Network(programs, plan.seed, root, verbosity)
-            return History(plan, network, rpc).play(), network.counts
+        network = Network(
+            programs, chain.from_genesis(), plan.seed, Path(directory).resolve(), verbosity
+        )
+        history = History(plan, network)
+        history.begin()
+        script(history)
+        return history
 
 
 def as_options(plan: Plan) -> str:
@@ -115,26 +117,37 @@ def as_options(plan: Plan) -> str:
     return options
 
 
+def selected(options: argparse.Namespace) -> dict[str, tuple[Plan, Script]]:
+    """The histories to play, by the options that play each one again."""
+    if options.regressions is not None:
+        return {f"--regressions {name}": STORIES[name] for name in options.regressions or STORIES}
+
+    settings = options.operators, options.faults, options.epochs, options.rate
+    plans = [Plan(seed, *settings) for seed in options.seeds]
+    return {as_options(plan): (plan, History.play) for plan in plans}
+
+
 def main() -> int:
     options = parse_options()
     binary = options.binary.resolve()
-    programs = Programs(binary, binary.with_name("reference-node"))
-    for program in programs.binary, programs.node:
+    node = binary.with_name("reference-node")
+    for program in binary, node:
         if not program.is_file():
             sys.exit(f"{program} is missing: run `cargo build --release --workspace`")
     isolate()
 
-    settings = options.operators, options.faults, options.epochs, options.rate
-    plans = REGRESSIONS if options.regressions else [Plan(n, *settings) for n in options.seeds]
+    programs = Programs(binary, node, cache=Path(tempfile.mkdtemp()))
+    plans = selected(options)
     totals: Counter[str] = Counter()
     failures: Counter[Rule] = Counter()
-    for plan in plans:
-        print(as_options(plan), flush=True)
-        broken, counts = play(plan, programs, options.verbose)
-        totals += counts
-        failures.update(broken.keys())
-        for rule, detail in broken.items():
-            print(f"  {rule}: {' '.join(detail.split())}", flush=True)
+    with stand_in() as chain:
+        for name, (plan, script) in plans.items():
+            print(name, flush=True)
+            history = play(plan, script, programs, chain, options.verbose)
+            totals += history.network.counts
+            failures.update(history.judge.broken.keys())
+            for rule, detail in history.judge.broken.items():
+                print(f"  {rule}: {' '.join(detail.split())}", flush=True)
 
     print(", ".join(f"{count} {name}" for name, count in sorted(totals.items())))
     for rule, count in failures.items():

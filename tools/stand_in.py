@@ -12,6 +12,8 @@ client. DESCRIPTION is a JSON file that is read again for each request:
     tally        {"epoch", "weights": [[blob ID, weight]]}
     blobs        {blob ID: path}, which the aggregator serves
 
+With a `system_object` in hex, it is a private Walrus network.
+
 These make the full node misbehave: `age_seconds` of its latest checkpoint, another `chain_id`, the
 gRPC status with which all calls `fail`, a list of `missing` objects ("system", "package", "inner",
 "snapshots"), and a number of `trailing` bytes after the snapshot state. `turns` is a list of such
@@ -73,8 +75,8 @@ def blob_id(text: str) -> bytes:
     return base64.urlsafe_b64decode(text + "=")
 
 
-def dynamic_field(key: bytes, type_tag: bytes, value: bytes) -> tuple[bytes, bytes]:
-    hashed = b"\xf0" + SYSTEM + struct.pack("<Q", len(key)) + key + type_tag
+def dynamic_field(parent: bytes, key: bytes, type_tag: bytes, value: bytes) -> tuple[bytes, bytes]:
+    hashed = b"\xf0" + parent + struct.pack("<Q", len(key)) + key + type_tag
     name = hashlib.blake2b(hashed, digest_size=32).digest()
     return name, field(8, field(2, name + key + value))
 
@@ -93,18 +95,22 @@ def snapshot_state(chain: dict[str, Any]) -> bytes:
 
 def objects(chain: dict[str, Any]) -> dict[bytes, bytes]:
     """The `Object` message of each object, by its ID."""
+    system_id = bytes.fromhex(chain.get("system_object", SYSTEM.hex()).removeprefix("0x"))
     shards = chain.get("shards", [1000])
     members = [sized(bytes(96)) + struct.pack("<H32x", weight) for weight in shards]
     inner = vector(members) + struct.pack("<HI", sum(shards), chain["epoch"]) + b"more"
     system = field(6, b"0x1::system::System") + field(
-        8, field(2, SYSTEM + VERSION + PACKAGE + b"\0")
+        8, field(2, system_id + VERSION + PACKAGE + b"\0")
     )
-    found = {"system": (SYSTEM, system), "inner": dynamic_field(VERSION, b"\x02", inner)}
+    found = {
+        "system": (system_id, system),
+        "inner": dynamic_field(system_id, VERSION, b"\x02", inner),
+    }
     types = [b"System"]
     if chain.get("certified") is not None:
         types.append(b"SnapshotStateKey")
         tag = b"\x07" + ORIGIN + sized(b"system") + sized(types[-1]) + b"\0"
-        found["snapshots"] = dynamic_field(b"\0", tag, snapshot_state(chain))
+        found["snapshots"] = dynamic_field(system_id, b"\0", tag, snapshot_state(chain))
     package = field(3, b"0x" + ORIGIN.hex().encode())
     origins = [field(5, field(1, b"system") + field(2, name) + package) for name in types]
     found["package"] = PACKAGE, field(9, b"".join(origins))

@@ -1,18 +1,21 @@
-"""Who votes, and what wins. The model knows each store's owner, so it reads no identity.
+"""Who votes, who is right, and what wins, just before a command.
 
-A value wins if more than half of the voters hold it. Where the product has a choice, as when a
-store and its mirror contradict each other, a value *may* win. Otherwise it *must*.
+The model knows each store's owner, so it reads no identity. A value wins if more than half of the
+voters hold it. Where the product cannot know the voters, as when a mirror is offline or a store
+claims another's identity, a value *may* win. Otherwise it *must*.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from .files import Marks, Store
+from .files import Listing, Snapshot, Store
+from .network import Network
 from .operators import Operator
+from .truth import Flaw
 
 Value = TypeVar("Value")
 
@@ -24,78 +27,94 @@ def winners(votes: Iterable[Iterable[Value]], voters: int) -> set[Value]:
 
 @dataclass(frozen=True)
 class Peer:
-    """A node, and the locations of its stores that a command names."""
+    """A node, and what each of its named stores lists."""
 
     operator: Operator
-    stores: list[Store]
+    stores: dict[Store, dict[int, Listing]]
 
-    def rows(self, epoch: int) -> set[str]:
-        listed = [store.rows(epoch) for store in self.stores]
-        return {rows for rows in listed if rows is not None}
+    def listings(self, epoch: int) -> list[Listing]:
+        return [listed[epoch] for listed in self.stores.values() if epoch in listed]
 
-    def lists(self, epoch: int) -> set[Marks]:
-        listed = [store.marks(epoch) for store in self.stores]
-        return {marks for marks in listed if marks is not None}
-
-    def rows_or_remembered(self, epoch: int) -> set[str]:
-        """`status` remembers what a peer that is offline has listed."""
-        if all(store.is_online for store in self.stores):
-            return self.rows(epoch)
-        return {rows for listed, rows in self.operator.ever_listed if listed == epoch and rows}
+    def marks(self, epoch: int) -> set[bytes]:
+        return {blob for listing in self.listings(epoch) for blob in listing.marks or ()}
 
     @property
     def newest_epoch(self) -> int:
-        return max((epoch for store in self.stores for epoch in store.snapshots()), default=0)
+        return max((epoch for listed in self.stores.values() for epoch in listed), default=0)
 
-    @property
-    def most_voters(self) -> int:
-        """A store that is offline or empty names no node, so it is one more voter."""
-        anonymous = sum(not store.snapshots() for store in self.stores)
-        return anonymous + (anonymous < len(self.stores))
+    def most_voters(self, epoch: int) -> int:
+        """Each distinct answer is a voter, and so is each store that is offline or empty."""
+        if self.operator.is_impostor:
+            return len(self.stores)
+        answers = {listed.get(epoch) for listed in self.stores.values() if listed}
+        return len(answers) + sum(not listed for listed in self.stores.values())
 
 
 class Count:
-    """The votes of the peers that a command names."""
+    """The peers that a command names."""
 
-    def __init__(self, operators: Sequence[Operator], words: Sequence[str]) -> None:
+    def __init__(self, network: Network, who: Operator, words: Sequence[str]) -> None:
+        self.truth = network.truth
         self.peers = []
-        for operator in operators:
+        for operator in network.peers(who):
             named = [store for store in operator.locations if str(store.path) in words]
             if named:
-                self.peers.append(Peer(operator, named))
-        self.names_blob_id = any(word.startswith("--expect-blob-id") for word in words)
-        self.fewest_voters = len(self.peers)
-        self.most_voters = sum(peer.most_voters for peer in self.peers)
+                self.peers.append(Peer(operator, {store: store.listings() for store in named}))
+        # An impostor may be counted with the node that it poses as, so no rule relies on its vote.
+        self.genuine = [peer for peer in self.peers if not peer.operator.is_impostor]
 
     def __str__(self) -> str:
-        stores = [store for peer in self.peers for store in peer.stores]
-        return ", ".join(f"{store.path} {sorted(store.snapshots())}" for store in stores)
+        stores = [store for peer in self.peers for store in peer.stores.items()]
+        return ", ".join(f"{store.path} {sorted(listed)}" for store, listed in stores)
 
     @property
     def is_all_online(self) -> bool:
         return all(store.is_online for peer in self.peers for store in peer.stores)
 
-    def rows_that_may_win(self, epoch: int, own: Sequence[str] = ()) -> set[str]:
-        """For `status`, the rows of the node are one more vote."""
-        votes = [peer.rows(epoch) for peer in self.peers] + [{rows} for rows in own]
-        return winners(votes, self.fewest_voters + len(own))
+    def outline(self, epoch: int) -> Hashable:
+        """What the peers say about this epoch and the one before, without their names."""
+        outlines: Counter[Hashable] = Counter()
+        for peer in self.peers:
+            recent = [(listed.get(epoch - 1), listed.get(epoch)) for listed in peer.stores.values()]
+            outlines[(peer.operator.lie, peer.operator.has_old_catalog, *recent)] += 1
+        # With an impostor, it matters who is who.
+        names = str(self) if self.genuine != self.peers else ""
+        return names, frozenset(outlines.items())
 
-    def rows_that_must_win(self, epoch: int) -> set[str]:
-        votes = [peer.rows(epoch) for peer in self.peers]
-        return winners((vote for vote in votes if len(vote) == 1), self.most_voters)
+    def most_voters(self, epoch: int) -> int:
+        return sum(peer.most_voters(epoch) for peer in self.peers)
 
-    def marks_that_may_win(self, epoch: int) -> set[bytes]:
-        votes = [{mark for marks in peer.lists(epoch) for mark in marks} for peer in self.peers]
-        return winners(votes, self.fewest_voters)
+    def listings(self, epoch: int) -> list[Listing]:
+        return [listing for peer in self.peers for listing in peer.listings(epoch)]
 
-    def marks_that_must_win(self, epoch: int, rows: str, other_voters: int = 0) -> set[bytes]:
-        """Counts only the lists that accompany these rows."""
-        lists = [peer.lists(epoch) for peer in self.peers if peer.rows(epoch) == {rows}]
-        votes = [marks for of_peer in lists if len(of_peer) == 1 for marks in of_peer]
-        return winners(votes, self.most_voters + other_voters)
+    def may_win(
+        self, epoch: int, supports: Callable[[Listing], bool], own: Sequence[bool] = ()
+    ) -> bool:
+        """An impostor gains at most what a vote would. `own` has the node's vote, if it has one."""
+        votes = [
+            peer.operator.is_impostor or any(map(supports, peer.listings(epoch)))
+            for peer in self.peers
+        ]
+        votes += own
+        return 2 * sum(votes) > len(votes)
 
-    def marks_of_any(self, epoch: int, rows: str) -> set[bytes]:
-        """The marks of the peers that have these rows and one list."""
-        lists = [peer.lists(epoch) for peer in self.peers if peer.rows(epoch) == {rows}]
-        single = [marks for of_peer in lists if len(of_peer) == 1 for marks in of_peer]
-        return {mark for marks in single for mark in marks}
+    def may_rows_win(self, snapshot: Snapshot, own: Sequence[bool] = ()) -> bool:
+        return self.may_win(snapshot.epoch, lambda other: other.snapshot.rows == snapshot.rows, own)
+
+    def may_mark_win(self, blob: bytes, epoch: int) -> bool:
+        return self.may_win(epoch, lambda listing: blob in (listing.marks or ()))
+
+    def is_of_majority(self, flaw: Flaw, epoch: int) -> bool:
+        """Whether most peers publish this flaw. The product's promise ends there."""
+        return self.may_win(epoch, lambda listing: flaw in self.truth.flaws_of_listing(listing))
+
+    def must_have_winner(self, epoch: int) -> bool:
+        votes = [{listing.blob_id for listing in peer.listings(epoch)} for peer in self.genuine]
+        return bool(winners(votes, self.most_voters(epoch)))
+
+    def marks_that_must_win(self, epoch: int, other_voters: int = 0) -> set[bytes]:
+        votes = [peer.marks(epoch) for peer in self.genuine]
+        return winners(votes, self.most_voters(epoch) + other_voters)
+
+    def marks_of_any(self, epoch: int) -> set[bytes]:
+        return {blob for peer in self.genuine for blob in peer.marks(epoch)}

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import os
-import shutil
-import struct
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from pathlib import Path
 from random import Random
 
-from .files import INVENTED, Snapshot, Table, epoch_of_mark
-from .network import Network
-from .operators import SNAPSHOTS, Operator
+from .files import INVENTED, Table, epoch_of_mark, invented_mark, invented_row
+from .lies import serve
+from .network import Network, replace_files
+from .operators import SNAPSHOTS, Database, Lie, Operator
 from .routine import Routine
+from .truth import NEVER
+
+# What the node's own backup has.
+ROCKSDB_FILES = ("CURRENT", "MANIFEST-*", "OPTIONS-*", "*.sst", "*.blob", "*.log")
 
 
 @dataclass(frozen=True)
@@ -32,17 +36,17 @@ def change_tables(network: Network, who: Operator, change: Callable[[Table, Tabl
     if not (who.is_running and who.has_disk):
         return
     now = network.tables(who)
-    truth = network.truth[network.epoch]
+    truth = network.truth.snapshots[network.epoch]
     rows = truth.tables[0] | now.invented_rows
     marks = now.marks_before(network.epoch)
     change(rows, marks)
 
     path = network.root / "wrong.bin"
-    Snapshot(truth.header, [rows, *truth.tables[1:]], marks).write_version_2(path)
+    changed = replace(truth, tables=[rows, *truth.tables[1:]], marks=marks)
+    path.write_bytes(changed.encode())
     with network.untouched(who.db / SNAPSHOTS), network.untouched(who.db / "TABLES_ORIGIN"):
-        run = network.run(who, "restore", path, "--db", who.db, "--replace-tables")
-    if run.code:
-        raise RuntimeError(f"cannot change {who.db}: {run.err}")
+        network.tool("restore", path, "--db", who.db, "--replace-tables")
+    who.database.flaws |= network.truth.flaws(changed)
     who.changed_in = network.epoch
     network.restart_at(who, network.epoch)
 
@@ -50,8 +54,8 @@ def change_tables(network: Network, who: Operator, change: Callable[[Table, Tabl
 def add_row(incident: Incident, victims: list[Operator]) -> None:
     key = incident.new_key()
     # One such row in three expires during the history.
-    end_epoch = incident.random.choice([incident.network.epoch + 2, 1000, 1000])
-    row = struct.pack("<B32sIBIBB32sQB", 0, key, 1, 0, end_epoch, 1, 32, key, 0, 0)
+    end_epoch = incident.random.choice([incident.network.epoch + 2, NEVER, NEVER])
+    row = invented_row(key, end_epoch)
     for victim in victims:
         change_tables(incident.network, victim, lambda rows, _: rows.update({key: row}))
 
@@ -76,7 +80,7 @@ def missing_mark(incident: Incident) -> None:
 
 def false_mark(incident: Incident) -> None:
     key = incident.new_key()
-    mark = struct.pack("<BIB32sQ", 0, 1, 32, key, 0)
+    mark = invented_mark(key)
     change_tables(incident.network, incident.victim, lambda _, marks: marks.update({key: mark}))
 
 
@@ -104,33 +108,60 @@ def timer_off(incident: Incident) -> None:
 
 
 def lost_disk(incident: Incident) -> None:
-    victim = incident.victim
-    shutil.rmtree(victim.db, ignore_errors=True)
-    victim.delete_old_db()
-    victim.newest = None
+    incident.victim.lose_disk()
+
+
+def return_to(network: Network, who: Operator, files: Path, earlier: Database) -> None:
+    """Replaces the database by an earlier copy. The node's snapshot files stay."""
+    network.log(f"{who.name} returns to {files}")
+    replace_files(who.db, files)
+
+    present = who.database
+    is_same_restore = earlier.restored is present.restored
+    newest = present.newest if is_same_restore else None
+    # The files that stay may show the flaws of either database.
+    who.database = replace(earlier, newest=newest, flaws=earlier.flaws | present.flaws, runs=None)
+    who.changed_in = network.epoch
+    who.has_published = False
+    network.catch_up(who)
 
 
 def going_back(incident: Incident) -> None:
     """An operator who has repaired a node follows "Going back" in docs/recovery.md."""
-    able = [who for who in incident.network.active if who.next_event_of_old is not None]
-    if not able:
-        return
-    who = incident.random.choice(able)
-    incident.network.log(f"{who.name} goes back")
+    able = [(who, who.kept_old) for who in incident.network.active if who.kept_old]
+    if able:
+        who, kept = incident.random.choice(able)
+        return_to(incident.network, who, who.old_db, kept)
+        who.delete_old_db()
 
-    for path in who.db.iterdir():
-        if path.is_file():
-            path.unlink()
-    for path in who.old_db.iterdir():
-        if path.is_file() and not path.name.startswith("."):
-            path.rename(who.db / path.name)
 
-    who.next_event = who.next_event_of_old or 0
-    who.newest = None
-    who.to_withdraw = set()
-    who.changed_in = incident.network.epoch
-    who.delete_old_db()
-    incident.network.catch_up(who)
+def take_backup(who: Operator) -> None:
+    if who.has_disk:
+        replace_files(who.backup, who.db, ROCKSDB_FILES)
+        who.backed_up = replace(who.database)
+
+
+def restore_backup(network: Network, who: Operator) -> None:
+    if who.backed_up:
+        return_to(network, who, who.backup, who.backed_up)
+
+
+def rather_restored(incident: Incident) -> Operator:
+    """A backup matters most to a node that was restored."""
+    restored = [who for who in incident.network.active if who.database.restored]
+    return incident.random.choice(restored or [incident.victim])
+
+
+def fresh_backup(incident: Incident) -> None:
+    """The node's own backup and restore, one directly after the other."""
+    who = rather_restored(incident)
+    take_backup(who)
+    restore_backup(incident.network, who)
+
+
+def old_backup(incident: Incident) -> None:
+    """The node restores its last backup, which may be from before a repair."""
+    restore_backup(incident.network, rather_restored(incident))
 
 
 def killed_publish(incident: Incident) -> None:
@@ -141,7 +172,7 @@ def killed_publish(incident: Incident) -> None:
     if "strace:" in run.err:
         raise RuntimeError(f"strace fails: {run.err}")
     incident.routine.judge.store_is_complete(victim)
-    victim.serve()
+    serve(incident.network, victim)
 
 
 def rename(incident: Incident) -> None:
@@ -168,12 +199,60 @@ def retired(incident: Incident) -> None:
 
 def old_catalog(incident: Incident) -> None:
     """From now on, the other operators see the catalog as release 0.3.0 writes it."""
-    victim = incident.victim
-    victim.has_old_catalog = True
-    victim.serve()
-    victim.update_mirror()
-    if victim.address.is_online:
-        victim.go_online()
+    incident.victim.has_old_catalog = True
+    serve(incident.network, incident.victim)
+    incident.victim.update_mirror()
+
+
+def liar(incident: Incident) -> Operator:
+    """Only one store lies. A new lie replaces its earlier one."""
+    return next((who for who in incident.network.operators if who.lie), incident.victim)
+
+
+def tell(network: Network, who: Operator, lie: Lie | None) -> None:
+    network.log(f"{who.name} tells {lie}")
+    who.lie = lie
+    serve(network, who)
+    who.update_mirror()
+
+
+def false_identity(incident: Incident) -> None:
+    who = liar(incident)
+    other = incident.random.choice(incident.network.peers(who))
+    has_false_row = incident.random.random() < 0.7
+    tell(incident.network, who, Lie(poses_as=other.served, has_false_row=has_false_row))
+
+
+def future_epoch(incident: Incident) -> None:
+    tell(incident.network, liar(incident), Lie(epochs_ahead=incident.random.choice([1, 200])))
+
+
+def forged_marks(incident: Incident) -> None:
+    """The store has the right rows, adds a false mark, and omits a true one."""
+    tell(incident.network, liar(incident), Lie(has_false_marks=True))
+
+
+def forged_file(incident: Incident) -> None:
+    """The same in format version 2, whose marks replace the node's, maybe with a false cursor."""
+    has_false_cursor = incident.random.random() < 0.5
+    lie = Lie(has_false_marks=True, has_version_2=True, has_false_cursor=has_false_cursor)
+    tell(incident.network, liar(incident), lie)
+
+
+def certification(incident: Incident) -> None:
+    """The chain certifies this epoch and all later ones."""
+    incident.network.certify()
+
+
+def version_2(incident: Incident) -> None:
+    """The format changes at the next boundary. The victim may be upgraded an epoch too late."""
+    network = incident.network
+    if network.chain.version_2_from != NEVER:
+        return
+    network.chain.version_2_from = network.epoch + 1
+    for operator in network.operators:
+        operator.version_2_from = network.epoch + 1
+    incident.victim.version_2_from += incident.random.choice([0, 1])
 
 
 FAULTS: dict[str, Callable[[Incident], None]] = {
@@ -195,5 +274,13 @@ FAULTS: dict[str, Callable[[Incident], None]] = {
         late_mirror,
         retired,
         old_catalog,
+        fresh_backup,
+        old_backup,
+        false_identity,
+        future_epoch,
+        forged_marks,
+        forged_file,
+        certification,
+        version_2,
     ]
 }

@@ -2,44 +2,48 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import json
 import shutil
 import struct
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
-from snapshot_decoder import MAGIC
+from snapshot_decoder import INVALID_BLOBS_CONTEXT, INVALID_BLOBS_MAGIC, MAGIC, Blake3
 
 # Begins the keys of the rows and marks that the network never had.
 INVENTED = b"\xfa" * 8
 
 Table = dict[bytes, bytes]
-# The IDs of the blobs that are marked as invalid.
-Marks = frozenset[bytes]
+# A mark in a snapshot, and in a list.
+MARK = struct.Struct("<BIB32sQ")
+LIST_ENTRY = struct.Struct(">32sI32sQ")
 
 
 @dataclass(frozen=True)
 class Snapshot:
-    """A snapshot in the counted framing. In format version 1, it has no marks."""
+    """A snapshot in the counted framing. In format version 1, its file has no marks."""
 
     header: bytes
     tables: list[Table]
     marks: Table
+    version: int
 
     @staticmethod
     def read(path: Path) -> Snapshot:
         return decode(path.read_bytes())
 
-    def write_version_2(self, path: Path) -> None:
-        data = struct.pack(">IIB", MAGIC, 2, len(self.header)) + self.header
-        for tag, rows in enumerate([*self.tables, self.marks], 1):
+    def encode(self) -> bytes:
+        data = struct.pack(">IIB", MAGIC, self.version, len(self.header)) + self.header
+        sections = [*self.tables, self.marks] if self.version == 2 else self.tables
+        for tag, rows in enumerate(sections, 1):
             data += struct.pack(">BQ", tag, len(rows))
             for key, value in sorted(rows.items()):
                 data += bytes([len(key)]) + key + bytes([len(value)]) + value
-        path.write_bytes(data)
+        return data
 
     @property
     def epoch(self) -> int:
@@ -74,11 +78,56 @@ def decode(data: bytes) -> Snapshot:
             rows[data[offset + 1 : offset + 33]] = data[offset + 34 : end]
             offset = end
         sections.append(rows)
-    return Snapshot(header, sections[:3], sections[3] if len(sections) > 3 else {})
+    version = data[7]
+    return Snapshot(header, sections[:3], sections[3] if version == 2 else {}, version)
+
+
+def encode_list(snapshot: Snapshot) -> bytes:
+    """The complete list of invalid blobs. Its last 32 bytes are its digest."""
+    data = struct.pack(">IIIQ", INVALID_BLOBS_MAGIC, 2, snapshot.epoch, len(snapshot.marks))
+    for blob, mark in sorted(snapshot.marks.items()):
+        _, epoch, _, transaction, sequence = MARK.unpack(mark)
+        data += LIST_ENTRY.pack(blob, epoch, transaction, sequence)
+    hasher = Blake3(INVALID_BLOBS_CONTEXT)
+    hasher.update(data)
+    return data + hasher.digest()
+
+
+def decode_list(data: bytes) -> Table:
+    return {
+        blob: MARK.pack(0, epoch, 32, transaction, sequence)
+        for blob, epoch, transaction, sequence in LIST_ENTRY.iter_unpack(data[20:-32])
+    }
+
+
+def decode_blob_id(text: str) -> bytes:
+    return base64.urlsafe_b64decode(text + "=")
+
+
+def invented_row(key: bytes, end_epoch: int) -> bytes:
+    return struct.pack("<B32sIBIBB32sQB", 0, key, 1, 0, end_epoch, 1, 32, key, 0, 0)
+
+
+def invented_mark(key: bytes) -> bytes:
+    return MARK.pack(0, 1, 32, key, 0)
 
 
 def epoch_of_mark(mark: bytes) -> int:
     return int.from_bytes(mark[1:5], "little")
+
+
+@dataclass(frozen=True)
+class Listing:
+    """What a store has for one epoch."""
+
+    blob_id: str
+    list_file: bytes | None
+    snapshot: Snapshot = field(compare=False)
+
+    @cached_property
+    def marks(self) -> Table | None:
+        """The marks in the list, if there is one."""
+        return decode_list(self.list_file) if self.list_file else None
 
 
 @dataclass(frozen=True)
@@ -95,6 +144,9 @@ class Store:
         path = self.path / "catalog.json"
         return dict(json.loads(path.read_bytes())) if path.exists() else {}
 
+    def write_catalog(self, catalog: dict[str, Any]) -> None:
+        (self.path / "catalog.json").write_text(json.dumps(catalog))
+
     def snapshots(self) -> dict[int, Any]:
         return {entry["epoch"]: entry for entry in self.catalog().get("snapshots", [])}
 
@@ -104,16 +156,9 @@ class Store:
     def file(self, epoch: int, kind: str) -> Path:
         return self.path / str(epoch) / f"snapshot_epoch_{epoch}.{kind}"
 
-    def rows(self, epoch: int) -> str | None:
-        if epoch not in self.snapshots():
-            return None
-        return Snapshot.read(self.file(epoch, "bin")).rows
-
-    def marks(self, epoch: int) -> Marks | None:
-        if epoch not in self.epochs_with_list():
-            return None
-        entries = self.file(epoch, "invalid-blobs").read_bytes()[20:-32]
-        return frozenset(blob for blob, *_ in struct.iter_unpack(">32sI32sQ", entries))
+    def listings(self) -> dict[int, Listing]:
+        path = self.path / "catalog.json"
+        return read_listings(self, path.read_bytes()) if path.exists() else {}
 
     def copy_to(self, copy: Store) -> None:
         shutil.rmtree(copy.path, ignore_errors=True)
@@ -130,4 +175,16 @@ class Store:
         known = ("format", "snapshots", "invalid_blobs", "out_of_order")
         old = {name: catalog[name] for name in known if name in catalog}
         old["nodes"] = {node_id: origins}
-        (self.path / "catalog.json").write_text(json.dumps(old))
+        self.write_catalog(old)
+
+
+@lru_cache(maxsize=256)
+def read_listings(store: Store, _catalog: bytes) -> dict[int, Listing]:
+    """Reads the files once for each catalog."""
+    with_list = store.epochs_with_list()
+    listings = {}
+    for epoch, entry in store.snapshots().items():
+        list_file = store.file(epoch, "invalid-blobs").read_bytes() if epoch in with_list else None
+        snapshot = Snapshot.read(store.file(epoch, "bin"))
+        listings[epoch] = Listing(entry["blob_id"], list_file, snapshot)
+    return listings

@@ -6,17 +6,26 @@ from collections import Counter
 from dataclasses import dataclass
 from random import Random
 
-from .count import winners
-from .faults import FAULTS, Incident
+from .faults import FAULTS, Incident, take_backup, tell
+from .judge import Judge
 from .network import Network
 from .operators import Operator
-from .routine import Routine
-from .rules import Judge, Rule
+from .routine import Reaction, Routine
+from .rules import Rule
+from .truth import NEVER, Flaw, Kind, of_kind
 
 MOST_OPERATORS = 7
 CALM_EPOCHS = 2
-# The chances, in each turn, that an operator fixes an outage and follows the printed advice.
-HEALS, FOLLOWS_ADVICE = 0.4, 0.7
+# The chance, in each turn, that an operator fixes an outage.
+HEALS = 0.4
+# These faults lead to advice, and most others matter only then. The others have the weight 1.
+WEIGHTS = {"lost-disk": 4, "wrong-row": 3, "missing-mark": 2, "offline": 2}
+REACTIONS = {
+    Reaction.AT_ONCE: 0.5,
+    Reaction.LATER: 0.2,
+    Reaction.AFTER_OUTAGE: 0.15,
+    Reaction.NEVER: 0.15,
+}
 
 
 @dataclass(frozen=True)
@@ -27,7 +36,7 @@ class Plan:
     faults: tuple[str, ...] = tuple(FAULTS)
     epochs: int = 3
     # The chance of a fault before each turn.
-    rate: float = 0.35
+    rate: float = 0.5
 
     @property
     def size(self) -> int:
@@ -35,25 +44,29 @@ class Plan:
 
 
 class History:
-    def __init__(self, plan: Plan, network: Network, rpc: str) -> None:
+    def __init__(self, plan: Plan, network: Network) -> None:
         self.plan = plan
         self.network = network
         self.random = Random(plan.seed)
         self.judge = Judge(network)
         self.routine = Routine(network, self.judge, keep=self.random.choice([2, 5]))
         for name in "abcdefg"[: plan.size]:
-            network.add_operator(name, rpc)
+            network.add_operator(name)
 
-    def play(self) -> dict[Rule, str]:
-        """Returns the first violation of each rule that is broken."""
+    def begin(self) -> None:
         self.network.next_epoch()
         for operator in self.network.operators:
             run = self.routine.publish(operator)
             if run.code:
                 raise RuntimeError(f"a healthy node cannot publish: {run.err}")
 
+    def play(self) -> None:
         for _ in range(self.plan.epochs):
             self.round_with_faults()
+            if self.network.chain.certified:
+                self.network.certify()
+            for operator in self.network.operators:
+                take_backup(operator)
             self.network.later_in_epoch()
             self.round_with_faults()
             unlucky = self.random.choice(self.network.operators)
@@ -61,7 +74,6 @@ class History:
             self.boundary(without_snapshot=unlucky if misses_snapshot else None)
 
         self.calm()
-        return self.judge.broken
 
     def shuffled(self) -> list[Operator]:
         return self.random.sample(self.network.operators, len(self.network.operators))
@@ -71,25 +83,35 @@ class History:
             operator.update_mirror()
         self.network.next_epoch(without_snapshot)
 
+        # The vote may end before any operator has published, or after all have.
+        is_vote_fast = self.random.random() < 0.5
+        if is_vote_fast and self.network.chain.certified:
+            self.network.certify()
+
     def round_with_faults(self) -> None:
+        weights = [WEIGHTS.get(fault, 1) for fault in self.plan.faults]
         for operator in self.shuffled():
             # Each turn draws the same numbers, so a seed has the same faults with any binary.
             heals = self.random.random() < HEALS
             has_fault = self.random.random() < self.plan.rate
-            fault = self.random.choice(self.plan.faults)
+            [fault] = self.random.choices(self.plan.faults, weights)
             of_fault = Random(self.random.random())
-            follows_advice = self.random.random() < FOLLOWS_ADVICE
+            [reaction] = self.random.choices(list(REACTIONS), list(REACTIONS.values()))
             if operator.is_retired:
                 continue
 
             if heals:
                 self.heal(operator)
             if has_fault:
-                self.network.log(f"FAULT {fault} at {operator.name}")
-                self.network.counts["faults"] += 1
-                FAULTS[fault](Incident(self.network, self.routine, operator, of_fault))
+                self.strike(fault, operator, of_fault)
             if not operator.is_retired:
-                self.routine.hour(operator, follows_advice)
+                self.routine.hour(operator, reaction)
+
+    def strike(self, fault: str, victim: Operator, random: Random | None = None) -> None:
+        self.network.log(f"FAULT {fault} at {victim.name}")
+        self.network.counts["faults"] += 1
+        victim.has_published = False
+        FAULTS[fault](Incident(self.network, self.routine, victim, random or self.random))
 
     def heal(self, who: Operator) -> None:
         """Ends the outages. Wrong rows and marks stay."""
@@ -102,45 +124,94 @@ class History:
     def calm(self) -> None:
         network = self.network
         network.log("the faults stop")
+        for operator in network.operators:
+            if operator.lie:
+                tell(network, operator, None)
         for operator in network.active:
             self.heal(operator)
-        with_disk = [operator for operator in network.active if operator.has_disk]
-        sides = Counter(frozenset(network.tables(who).invented_rows) for who in with_disk)
+        before = self.present_flaws()
 
-        if len(sides) == 1:
-            # The nodes without a disk can only recover these rows.
-            sides = Counter(dict.fromkeys(sides, len(network.active)))
+        self.calm_epoch()
+        for _ in range(CALM_EPOCHS):
+            self.boundary()
+            verdicts = self.calm_epoch()
+            # Another epoch of a fleet that has healed would only take time.
+            if set(verdicts.values()) == {"agrees"} and not any(self.present_flaws().values()):
+                break
 
-        for epoch in range(CALM_EPOCHS + 1):
-            if epoch:
-                self.boundary()
-            for operator in self.shuffled() + self.shuffled():
-                if not operator.is_retired:
-                    self.routine.hour(operator, follows_advice=True)
-
-        # A fleet in which no majority has the same rows needs a person.
-        if network.is_majority(max(sides.values(), default=0)):
-            self.require_healed(was_right=network.is_majority(sides[frozenset()]))
+        if self.can_heal(before):
+            self.require_healed(before, verdicts)
         else:
             network.counts["histories without a majority"] += 1
 
-    def require_healed(self, was_right: bool) -> None:
+    def calm_epoch(self) -> dict[Operator, str]:
+        """Runs the timers until no operator acts, at most twice. Returns the last verdicts."""
+        network = self.network
+        if network.chain.certified:
+            network.certify()
+
+        order = [who for who in self.shuffled() if not who.is_retired]
+        for _ in range(2):
+            for who in order:
+                if who.has_disk and not who.has_published:
+                    self.routine.publish(who)
+                who.update_mirror()
+            restores = network.counts["restores"]
+            verdicts = {who: self.routine.hour(who) for who in order}
+            if network.counts["restores"] == restores:
+                break
+        return verdicts
+
+    def present_flaws(self) -> dict[Operator, set[Flaw]]:
+        """The flaws of each running node that has a database."""
+        network = self.network
+        flaws: dict[Operator, set[Flaw]] = {}
+        for who in network.active:
+            if who.database.runs is not None:
+                flaws[who] = set()
+            elif who.has_disk:
+                tables = network.tables(who)
+                flaws[who] = {Flaw(Kind.ROW, key) for key in tables.invented_rows}
+                marks = tables.marks_before(network.epoch)
+                flaws[who] |= network.truth.flaws_of_marks(marks, network.epoch)
+        return flaws
+
+    def can_heal(self, flaws: dict[Operator, set[Flaw]]) -> bool:
+        """Without the chain, a fleet in which no majority writes one snapshot needs a person."""
+        network = self.network
+        in_snapshot = [Kind.ROW] if network.chain.version_2_from == NEVER else list(Kind)
+        sides = Counter(frozenset(of_kind(own, *in_snapshot)) for own in flaws.values())
+
+        # If all databases are right, the nodes without a disk can only join them.
+        are_all_right = list(sides) == [frozenset()]
+        has_majority = network.is_majority(max(sides.values(), default=0))
+        return bool(network.chain.certified) or are_all_right or has_majority
+
+    def require_healed(
+        self, before: dict[Operator, set[Flaw]], verdicts: dict[Operator, str]
+    ) -> None:
         network = self.network
         require = self.judge.require
-        marks = {}
-        for who in network.active:
-            require(who.has_disk, Rule.STUCK, who, "it has no database")
-            if not who.has_disk:
-                continue
-            published = self.routine.publish(who)
-            require(published.code == 0, Rule.STUCK, who, published.problem)
-            _, report = self.routine.status(who)
-            require(report["status"] == "agrees", Rule.STUCK, who, report["status"])
+        for who, verdict in verdicts.items():
+            require(verdict == "agrees", Rule.STUCK, who, verdict)
+            require(who.has_published, Rule.STUCK, who, "`publish` fails")
 
-            tables = network.tables(who)
-            require(not (was_right and tables.invented_rows), Rule.ENDS_WRONG_ROWS, who)
-            marks[who] = set(tables.marks_before(network.epoch))
+        def is_minority(flaw: Flaw, fleet: dict[Operator, set[Flaw]]) -> bool:
+            return network.is_majority(sum(flaw not in own for own in fleet.values()))
 
-        of_majority = winners(marks.values(), len(network.operators))
-        for who, own in marks.items():
-            require(of_majority <= own, Rule.ENDS_WITHOUT_MARK, who)
+        after = self.present_flaws()
+        for who, flaws in after.items():
+            for flaw in flaws:
+                is_outvoted = is_minority(flaw, before) or is_minority(flaw, after)
+                if flaw.kind is Kind.ROW:
+                    require(
+                        not is_outvoted and not network.chain.certified,
+                        Rule.ENDS_WRONG_ROWS,
+                        who,
+                        flaw,
+                    )
+                elif flaw.kind is Kind.MISSING_MARK:
+                    require(not is_outvoted, Rule.ENDS_WITHOUT_MARK, who, flaw)
+                else:
+                    is_alone = sum(flaw in own for own in after.values()) == 1
+                    require(not (is_alone and is_outvoted), Rule.ENDS_WITH_FALSE_MARK, who, flaw)

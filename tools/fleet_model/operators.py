@@ -2,14 +2,42 @@
 
 from __future__ import annotations
 
-import hashlib
 import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .files import Snapshot, Store
+from .advice import Advice
+from .files import Listing, Snapshot, Store
+from .truth import NEVER, Flaw
 
 SNAPSHOTS = "blob_info_snapshots"
+
+
+@dataclass(frozen=True)
+class Lie:
+    """How a dishonest store differs from what its node has published."""
+
+    poses_as: Store | None = None
+    epochs_ahead: int = 0
+    has_false_row: bool = False
+    has_false_marks: bool = False
+    has_false_cursor: bool = False
+    has_version_2: bool = False
+
+
+@dataclass
+class Database:
+    """What the model knows of a database. It is copied with the files, as in a backup."""
+
+    next_event: int = 0
+    # The snapshot from which `bootstrap` last restored it.
+    restored: Snapshot | None = None
+    # The newest snapshot that the node wrote from these tables, or else the restored one.
+    newest: Snapshot | None = None
+    # Every flaw that the tables have had since that restore.
+    flaws: frozenset[Flaw] = frozenset()
+    # The options of each run of the node; `None` once anything else has changed the database.
+    runs: str | None = ""
 
 
 @dataclass(eq=False)
@@ -19,30 +47,34 @@ class Operator:
     host: str
 
     # The node.
-    next_event: int = 0
+    database: Database = field(default_factory=Database)
+    kept_old: Database | None = None
+    backed_up: Database | None = None
     is_running: bool = True
     is_retired: bool = False
-    # The node has yet to start on restored tables.
-    is_restored: bool = False
-    # The newest snapshot that the node wrote from its present tables, or was restored from.
-    newest: Snapshot | None = None
+    version_2_from: int = NEVER
     # The last epoch in which a fault changed the tables.
     changed_in: int = 0
-    # Where the node stood when `--keep-old` kept its database.
-    next_event_of_old: int | None = None
 
     # The store.
     is_timer_off: bool = False
-    # `publish` has succeeded since the node last ran, so the test need not repeat it.
+    # `publish` has succeeded since the last boundary or fault, so the test need not repeat it.
     has_published: bool = False
     has_old_catalog: bool = False
-    # The epochs and rows that other operators may have seen in the store.
-    ever_listed: set[tuple[int, str | None]] = field(default_factory=set)
-    # The wrong snapshots that a repair has replaced, by epoch and rows.
-    to_withdraw: set[tuple[int, str | None]] = field(default_factory=set)
+    lie: Lie | None = None
 
     # The operator passes the node's own store as `--peer` too.
     names_own_store: bool = False
+    # Commands that the operator has copied, and will run in the next turn.
+    postponed: Advice | None = None
+    # Each store's last answer to `status`, with the node's own snapshot at that time.
+    last_answers: dict[Store, tuple[dict[int, Listing], Snapshot | None]] = field(
+        default_factory=dict
+    )
+
+    @property
+    def is_impostor(self) -> bool:
+        return self.lie is not None and self.lie.poses_as is not None
 
     @property
     def db(self) -> Path:
@@ -51,6 +83,10 @@ class Operator:
     @property
     def old_db(self) -> Path:
         return self.home / "db.old"
+
+    @property
+    def backup(self) -> Path:
+        return self.home / "backup"
 
     @property
     def has_disk(self) -> bool:
@@ -71,7 +107,7 @@ class Operator:
     @property
     def served(self) -> Store:
         """The store as others see it."""
-        return Store(self.home / "old-store") if self.has_old_catalog else self.store
+        return Store(self.home / "served") if self.has_old_catalog or self.lie else self.store
 
     @property
     def address(self) -> Store:
@@ -98,17 +134,16 @@ class Operator:
     def go_offline(self) -> None:
         self.address.path.unlink(missing_ok=True)
 
-    def serve(self) -> None:
-        """Shows the present content of the store to the other operators."""
-        if self.has_old_catalog:
-            self.store.copy_to(self.served)
-            self.served.rewrite_as_release_0_3(hashlib.sha256(self.name.encode()).hexdigest()[:32])
-        self.ever_listed |= {(epoch, self.store.rows(epoch)) for epoch in self.store.snapshots()}
-
     def update_mirror(self) -> None:
         if self.mirror.is_online:
             self.served.copy_to(self.mirror)
 
     def delete_old_db(self) -> None:
         shutil.rmtree(self.old_db, ignore_errors=True)
-        self.next_event_of_old = None
+        self.kept_old = None
+
+    def lose_disk(self) -> None:
+        shutil.rmtree(self.db, ignore_errors=True)
+        self.delete_old_db()
+        self.database = Database(runs=None)
+        self.backed_up = None

@@ -3,22 +3,38 @@
 from __future__ import annotations
 
 import json
-import shlex
-from collections.abc import Sequence
+import re
+from collections.abc import Hashable
 from dataclasses import replace
+from enum import Enum, auto
+from random import Random
 from typing import Any
 
+from . import advice
+from .advice import Advice
 from .count import Count
-from .files import Snapshot
-from .network import Network, Run
-from .operators import Operator
-from .rules import PRINTED_BOOTSTRAP, Judge, Rule
+from .files import Snapshot, encode_list
+from .judge import Judge, Restore
+from .lies import serve
+from .network import Network, Run, event_index
+from .operators import SNAPSHOTS, Database, Operator
+from .rules import Rule
+from .truth import Kind, of_kind
+
+READINESS_GAUGE = re.compile(r"^blob_snapshot_recoverable\S* (\d)", re.MULTILINE)
+# The number of commands in a row that may each print a further one.
+LONGEST_CHAIN = 4
 
 
-def arguments_of(printed: str) -> list[str]:
-    """The arguments of a printed `blob-snapshot` command; none for another program."""
-    words = shlex.split(printed)
-    return words[words.index("blob-snapshot") + 1 :] if "blob-snapshot" in words else []
+class Reaction(Enum):
+    """When an operator runs a printed command."""
+
+    AT_ONCE = auto()
+    # In the operator's next turn, which may be in the next epoch.
+    LATER = auto()
+    # After the store of a peer has gone offline.
+    AFTER_OUTAGE = auto()
+    NEVER = auto()
 
 
 class Routine:
@@ -26,6 +42,9 @@ class Routine:
         self.network = network
         self.judge = judge
         self.keep = keep
+        self.random = Random(network.seed)
+        # Whether an empty disk was recovered, by the situation.
+        self.drills: dict[Hashable, bool] = {}
 
     def run(self, who: Operator, *words: object) -> Run:
         run = self.network.run(who, *words)
@@ -36,23 +55,46 @@ class Routine:
         stores = [store for peer in self.network.peers(who) for store in peer.locations]
         if who.names_own_store:
             stores.append(who.store)
-        return [word for store in stores for word in ("--peer", str(store.path))]
+        options = [word for store in stores for word in ("--peer", str(store.path))]
+        if self.network.chain.certified:
+            options += ["--from", self.network.chain.aggregator]
+        return options
 
-    def hour(self, who: Operator, follows_advice: bool) -> None:
-        """Runs an operator's timers once."""
+    def everyone(self, who: Operator) -> Count:
+        return Count(self.network, who, self.peer_options(who))
+
+    def recovery_command(self, who: Operator) -> list[str]:
+        return ["bootstrap", "--config", str(who.config), *self.peer_options(who)]
+
+    def hour(self, who: Operator, reaction: Reaction = Reaction.AT_ONCE) -> str:
+        """Runs an operator's timers once, and returns the verdict."""
+        postponed, who.postponed = who.postponed, None
+        if postponed:
+            self.network.counts["postponed commands"] += 1
+            self.carry_out(who, postponed, Reaction.AT_ONCE, must_succeed=False)
+            self.start_node(who)
+
         if not who.has_disk:
-            if follows_advice:
-                self.recover_lost_disk(who)
-            return
+            if reaction is not Reaction.NEVER:
+                self.carry_out(
+                    who, Advice([self.recovery_command(who)]), reaction, must_succeed=False
+                )
+                self.start_node(who)
+            return "no database"
 
         if not who.is_timer_off and not who.has_published:
             published = self.publish(who)
-            if published.code and follows_advice:
-                self.follow_advice_of_publish(who, published)
+            if published.code and reaction is not Reaction.NEVER:
+                self.follow_advice_of_publish(who, published, reaction)
+                self.start_node(who)
+                if not who.has_disk:
+                    return "no database"
 
         run, report = self.status(who)
-        if report["repair"] and follows_advice:
-            self.repair(who, run, report["repair"])
+        if reaction is not Reaction.NEVER:
+            self.follow_advice_of_status(who, run, report, reaction)
+            self.start_node(who)
+        return str(report["status"])
 
     # Timers
 
@@ -72,7 +114,7 @@ class Routine:
             self.judge.store_is_complete(who)
             run = run if run.code else pruned
 
-        who.serve()
+        serve(self.network, who)
         who.has_published = run.code == 0
         listed = f"{sorted(who.store.snapshots())}, lists {who.store.epochs_with_list()}"
         self.network.log(f"{who.name} publishes: {run.problem if run.code else listed}")
@@ -87,80 +129,204 @@ class Routine:
         repair = ", with a repair" if report["repair"] else ""
         self.network.log(f"{who.name} {report['status']} ({report['compared_epoch']}){repair}")
 
-        count = Count(self.network.peers(who), peers)
+        count = self.everyone(who)
         self.judge.verdict(who, count, run, report)
-        self.judge.readiness(who, count, run)
+        found = READINESS_GAUGE.search(who.textfile.read_text())
+        gauge = found[1] == "1" if found else None
+        self.judge.readiness(who, count, run, gauge, self.drill(who, count, gauge))
         return run, report
+
+    def drill(self, who: Operator, count: Count, gauge: bool | None) -> bool:
+        """Whether `bootstrap` on an empty disk gives a complete and recent database."""
+        network = self.network
+        situation = (
+            network.epoch,
+            len(network.chain.certified),
+            who.names_own_store,
+            count.outline(network.epoch),
+        )
+        # An earlier result may confirm the gauge, but only a new one may contradict it.
+        if gauge is not None and self.drills.get(situation) == gauge:
+            return gauge
+
+        network.counts["drills"] += 1
+        with network.untouched(who.db):
+            _, restore = self.bootstrap(who, self.recovery_command(who))
+        recovers = (
+            restore is not None and restore.is_complete and restore.epoch >= network.epoch - 1
+        )
+        self.drills[situation] = recovers
+        return recovers
 
     # Advice
 
-    def follow_advice_of_publish(self, who: Operator, run: Run) -> None:
-        if "peers that have the list" in run.err:
-            who.delete_old_db()
-            options = ["--replace-tables", "--keep-old", *self.peer_options(who)]
-            self.bootstrap(who, ["bootstrap", "--config", str(who.config), *options])
+    def follow_advice_of_publish(self, who: Operator, run: Run, reaction: Reaction) -> None:
+        if "Wrong tables" in run.err:
+            self.repair_by_manual(who, reaction)
         elif "--force" in run.err:
             forced = self.publish(who, "--force")
             self.judge.require(forced.code == 0, Rule.PRINTED_FAILS, who, forced.problem)
 
-    def repair(self, who: Operator, status: Run, commands: Sequence[str]) -> None:
-        self.network.counts["printed repairs"] += 1
-        if "delete or rename" in status.err:
+    def follow_advice_of_status(
+        self, who: Operator, run: Run, report: dict[str, Any], reaction: Reaction
+    ) -> None:
+        if "delete or rename" in run.err:
             who.delete_old_db()
+        if not report["repair"]:
+            self.follow_warnings(who, run.err, reaction)
+            return
 
-        for words in filter(None, map(arguments_of, commands)):
-            if words[0] == "bootstrap":
-                run = self.bootstrap(who, words)
-                succeeds = run.code == 0
-            else:
-                run = self.run(who, *words)
-                # The refreshed verdict may be `behind`.
-                succeeds = run.code < 2
-            self.judge.require(succeeds, Rule.PRINTED_FAILS, who, run.problem)
-            if not succeeds:
+        self.network.counts["printed repairs"] += 1
+        count = self.everyone(who)
+        own = who.written_snapshot()
+        commands = [words for words in map(advice.arguments_of, report["repair"]) if words]
+        restore = self.react(who, Advice(commands), reaction)
+        if restore and reaction is Reaction.AT_ONCE:
+            self.judge.announced(who, count, report, own, restore)
+
+    def follow_warnings(self, who: Operator, warnings: str, reaction: Reaction) -> None:
+        for printed in advice.after("warning:", warnings, warnings):
+            self.network.counts["warnings with a command"] += 1
+            self.react(who, printed, reaction)
+
+        for blob, option in advice.options_that_remove_marks(warnings).items():
+            if not self.network.truth.is_invalid(blob):
+                self.network.counts["warnings of a false mark"] += 1
+                self.repair_by_manual(who, reaction, option)
                 return
 
-    def recover_lost_disk(self, who: Operator) -> None:
-        command = ["bootstrap", "--config", str(who.config), *self.peer_options(who)]
-        run = self.bootstrap(who, command)
-        printed = PRINTED_BOOTSTRAP.search(run.err)
-        if run.code and printed:
-            self.network.counts["recoveries from fewer peers"] += 1
-            run = self.bootstrap(who, arguments_of(printed[1]))
-            self.judge.require(run.code == 0, Rule.PRINTED_FAILS, who, run.problem)
+    def repair_by_manual(self, who: Operator, reaction: Reaction, *options: str) -> None:
+        """Follows "Wrong tables" in docs/recovery.md."""
+        who.delete_old_db()
+        command = [*self.recovery_command(who), "--replace-tables", "--keep-old", *options]
+        self.carry_out(who, Advice([command]), reaction, must_succeed=False)
 
-    def bootstrap(self, who: Operator, words: Sequence[str]) -> Run:
-        """Runs a `bootstrap` command with the node stopped, judges it, and starts the node."""
+    def react(
+        self, who: Operator, printed: Advice, reaction: Reaction, depth: int = 0
+    ) -> Restore | None:
+        """Follows advice that was printed just now, if its conditions hold."""
+        if not self.conditions_hold(who, printed):
+            self.network.log(f"{who.name} finds that the advice does not apply")
+            return None
+        if reaction is Reaction.LATER or printed.needs_waiting:
+            self.network.log(f"{who.name} postpones the advice")
+            who.postponed = printed
+            return None
+
+        if reaction is Reaction.AFTER_OUTAGE:
+            peer = self.random.choice(self.network.peers(who))
+            self.network.log(f"FAULT offline at {peer.name}")
+            self.network.counts["commands after an outage"] += 1
+            peer.go_offline()
+        return self.carry_out(
+            who, printed, Reaction.AT_ONCE, must_succeed=reaction is Reaction.AT_ONCE, depth=depth
+        )
+
+    def conditions_hold(self, who: Operator, printed: Advice) -> bool:
         network = self.network
-        count = Count(network.peers(who), words)
-        asked = int(words[words.index("--epoch") + 1]) if "--epoch" in words else network.epoch
+        if printed.needs_retirement:
+            named = {peer.operator for peer in Count(network, who, printed.commands[0]).peers}
+            if not all(peer in named or peer.is_retired for peer in network.peers(who)):
+                return False
+
+        # The operator who confirms a value is not one of the fleet, and is right.
+        count = self.everyone(who)
+        listed = [listing for epoch in network.truth.snapshots for listing in count.listings(epoch)]
+        right = {listing.blob_id for listing in listed if not network.truth.flaws(listing.snapshot)}
+        right |= {encode_list(truth)[-32:].hex() for truth in network.truth.snapshots.values()}
+        return printed.to_confirm <= right and all(
+            map(network.truth.is_invalid, printed.if_invalid)
+        )
+
+    def carry_out(
+        self, who: Operator, printed: Advice, reaction: Reaction, must_succeed: bool, depth: int = 0
+    ) -> Restore | None:
+        """Runs commands until one fails, and reacts to what they print. Returns their restore."""
+        if depth == LONGEST_CHAIN:
+            self.judge.require(False, Rule.STUCK, who, "each command prints another")
+            return None
+
+        restore = None
+        for words in printed.commands:
+            if words[0] != "bootstrap":
+                self.refresh_verdict(who, words)
+                continue
+
+            run, restore = self.bootstrap(who, words)
+            outcome = f"epoch {restore.epoch}" if restore else run.problem
+            self.network.log(f"{who.name} runs {' '.join(words)}: {outcome}")
+            self.judge.require(restore or not must_succeed, Rule.PRINTED_FAILS, who, run.problem)
+            if restore is None:
+                for hint in advice.after("hint:", run.err):
+                    self.network.counts["hints with a command"] += 1
+                    self.react(who, hint, reaction, depth + 1)
+                return None
+
+            self.note_restore(who, restore)
+            for next_line in advice.after("next:", run.out, warnings=run.err):
+                self.network.counts["next lines with a command"] += 1
+                self.react(who, self.filled_in(next_line, restore.epoch), reaction, depth + 1)
+        return restore
+
+    def refresh_verdict(self, who: Operator, words: list[str]) -> None:
+        self.start_node(who)
+        if who.has_disk:
+            run = self.run(who, *words)
+            # The new verdict may be `behind`.
+            self.judge.require(run.code < 2, Rule.PRINTED_FAILS, who, run.problem)
+
+    def filled_in(self, printed: Advice, epoch: int) -> Advice:
+        """Gets the list of invalid blobs from a healthy node's operator, if a command needs it."""
+        data = encode_list(self.network.truth.snapshots[epoch])
+        path = self.network.root / f"truth-{epoch}.invalid-blobs"
+        path.write_bytes(data)
+        values = {"LIST": str(path), "DIGEST": data[-32:].hex()}
+        commands = [[values.get(word, word) for word in words] for words in printed.commands]
+        return replace(printed, commands=commands)
+
+    # Restores
+
+    def bootstrap(self, who: Operator, words: list[str]) -> tuple[Run, Restore | None]:
+        """Runs a `bootstrap` command with the node stopped, and judges it."""
+        network = self.network
+        everyone = self.everyone(who)
+        named = Count(network, who, words)
         before = network.tables(who) if who.has_disk else None
 
-        run = self.run(who, "--json", *words)
-        network.counts["bootstraps"] += 1
-        network.log(f"{who.name} bootstraps from {count}: {run.problem if run.code else 'done'}")
+        run = self.run(who, *words)
         if run.code:
-            self.judge.failed_bootstrap(who, count, run, asked)
-            return run
+            self.judge.failed_bootstrap(who, named, words, run)
+            return run, None
 
-        epoch = json.loads(run.out)["restore"]["epoch"]
-        after = replace(network.tables(who), header=network.truth[epoch].header)
-        self.judge.restored_rows(who, count, before, after, asked)
-        self.judge.restored_marks(who, count, run, before, after)
+        # Each restore gets its own object, by which `Database` tells it from an equal one.
+        file = replace(Snapshot.read(who.db / SNAPSHOTS / "RESTORED_SNAPSHOT"))
+        after = replace(network.tables(who), header=file.header)
+        record = json.loads((who.db / "TABLES_ORIGIN").read_text())
+        restore = Restore(words, run, file, before, after, is_complete=not record["lacks_marks"])
+        self.judge.restore_by_truth(who, everyone, restore)
+        self.judge.restored_rows(who, named, restore)
+        self.judge.restored_marks(who, named, restore)
+        return run, restore
 
-        self.note_restore(who, after, is_repair=before is not None)
-        if before is not None and "--keep-old" in words:
-            who.next_event_of_old = who.next_event
-        network.restart_at(who, epoch)
-        return run
+    def note_restore(self, who: Operator, restore: Restore) -> None:
+        self.network.counts["restores"] += 1
+        if restore.before and "--keep-old" in restore.words:
+            who.kept_old = who.database
+        flaws = frozenset(self.network.truth.flaws(restore.after))
+        who.database = Database(restored=restore.file, newest=restore.file, flaws=flaws, runs=None)
+        who.postponed = None
 
-    def note_restore(self, who: Operator, restored: Snapshot, is_repair: bool) -> None:
-        """Records what the next `publish` owes."""
-        who.newest = restored
-        who.to_withdraw = set()
-        if restored.invented_rows or not is_repair:
+    def start_node(self, who: Operator) -> None:
+        """Starts the node, if it has not run since a restore."""
+        restored = who.database.restored
+        if restored is None or who.database.next_event:
             return
-        for epoch in who.store.snapshots():
-            rows = who.store.rows(epoch)
-            if rows != self.network.truth[epoch].rows:
-                who.to_withdraw.add((epoch, rows))
+        if of_kind(who.database.flaws, Kind.CURSOR):
+            self.network.log(f"{who.name} cannot start with a wrong cursor, and wipes the disk")
+            who.lose_disk()
+            return
+
+        # The node itself fails if the cursor's event is not the one with that index.
+        resumed_at = self.network.restart_at(who, restored.epoch)
+        is_at_boundary = resumed_at == event_index(restored.epoch, -1)
+        self.judge.require(is_at_boundary, Rule.RESUMES_ELSEWHERE, who, resumed_at)
