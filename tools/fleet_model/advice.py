@@ -29,6 +29,8 @@ class Advice:
     if_invalid: frozenset[bytes] = frozenset()
     # The peers must publish something first.
     needs_waiting: bool = False
+    # A command from the manual was not chosen for this moment, so it may fail.
+    is_from_manual: bool = False
 
 
 def arguments_of(printed: str) -> list[str]:

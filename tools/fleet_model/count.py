@@ -18,6 +18,8 @@ from .operators import Operator
 from .truth import Flaw
 
 Value = TypeVar("Value")
+# A blob, and the event that made it invalid.
+Mark = tuple[bytes, bytes]
 
 
 def winners(votes: Iterable[Iterable[Value]], voters: int) -> set[Value]:
@@ -35,8 +37,8 @@ class Peer:
     def listings(self, epoch: int) -> list[Listing]:
         return [listed[epoch] for listed in self.stores.values() if epoch in listed]
 
-    def marks(self, epoch: int) -> set[bytes]:
-        return {blob for listing in self.listings(epoch) for blob in listing.marks or ()}
+    def marks(self, epoch: int) -> set[Mark]:
+        return {mark for listing in self.listings(epoch) for mark in (listing.marks or {}).items()}
 
     @property
     def newest_epoch(self) -> int:
@@ -112,9 +114,9 @@ class Count:
         votes = [{listing.blob_id for listing in peer.listings(epoch)} for peer in self.genuine]
         return bool(winners(votes, self.most_voters(epoch)))
 
-    def marks_that_must_win(self, epoch: int, other_voters: int = 0) -> set[bytes]:
+    def marks_that_must_win(self, epoch: int, other_voters: int = 0) -> set[Mark]:
         votes = [peer.marks(epoch) for peer in self.genuine]
         return winners(votes, self.most_voters(epoch) + other_voters)
 
-    def marks_of_any(self, epoch: int) -> set[bytes]:
-        return {blob for peer in self.genuine for blob in peer.marks(epoch)}
+    def marked_by_any(self, epoch: int) -> set[bytes]:
+        return {blob for peer in self.genuine for blob, _ in peer.marks(epoch)}

@@ -18,13 +18,15 @@ MOST_OPERATORS = 7
 CALM_EPOCHS = 2
 # The chance, in each turn, that an operator fixes an outage.
 HEALS = 0.4
-# These faults lead to advice, and most others matter only then. The others have the weight 1.
-WEIGHTS = {"lost-disk": 4, "wrong-row": 3, "missing-mark": 2, "offline": 2}
+# Faults that lead to advice are more frequent, because most others matter only then. Certification
+# is rarer, because it ends the vote on rows. Any other fault has the weight 1.
+WEIGHTS = {"lost-disk": 3, "wrong-row": 3, "missing-mark": 2, "offline": 2, "certification": 0.6}
+# After the faults have stopped, the operators always act at once.
 REACTIONS = {
-    Reaction.AT_ONCE: 0.5,
-    Reaction.LATER: 0.2,
-    Reaction.AFTER_OUTAGE: 0.15,
-    Reaction.NEVER: 0.15,
+    Reaction.AT_ONCE: 0.3,
+    Reaction.LATER: 0.35,
+    Reaction.AFTER_OUTAGE: 0.25,
+    Reaction.NEVER: 0.1,
 }
 
 

@@ -140,8 +140,8 @@ class Judge:
             return
         marks = set(published.marks)
         winning = count.marks_that_must_win(epoch, other_voters=1)
-        self.require(winning <= marks, Rule.AGREES_WITHOUT_MARK, who, count)
-        is_disputed = not count.marks_of_any(epoch) <= marks
+        self.require(winning <= published.marks.items(), Rule.AGREES_WITHOUT_MARK, who, count)
+        is_disputed = not count.marked_by_any(epoch) <= marks
         is_warned = MARK_WARNING.search(run.err)
         self.require(is_warned or not is_disputed, Rule.DISPUTE_UNMENTIONED, who, count)
 
@@ -306,10 +306,11 @@ class Judge:
         # The operator has chosen a list, so the peers' lists are not counted.
         if has_option(restore.words, "--expect-invalid-blobs"):
             return
-        self.require(count.marks_that_must_win(epoch) <= has, Rule.BOOTSTRAP_LOSES_MARK, who, count)
+        has_winners = count.marks_that_must_win(epoch) <= restore.after.marks.items()
+        self.require(has_winners, Rule.BOOTSTRAP_LOSES_MARK, who, count)
         all_win = all(count.may_mark_win(blob, epoch) for blob in has - kept)
         self.require(all_win, Rule.BOOTSTRAP_ADDS_MARK, who, count)
 
-        is_disputed = not count.marks_of_any(epoch) <= has
+        is_disputed = not count.marked_by_any(epoch) <= has
         is_warned = MARK_WARNING.search(restore.run.err)
         self.require(is_warned or not is_disputed, Rule.DISPUTE_UNMENTIONED, who, count)

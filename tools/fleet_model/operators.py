@@ -66,7 +66,7 @@ class Operator:
     # The operator passes the node's own store as `--peer` too.
     names_own_store: bool = False
     # Commands that the operator has copied, and will run in the next turn.
-    postponed: Advice | None = None
+    postponed: list[Advice] = field(default_factory=list)
     # Each store's last answer to `status`, with the node's own snapshot at that time.
     last_answers: dict[Store, tuple[dict[int, Listing], Snapshot | None]] = field(
         default_factory=dict

@@ -68,10 +68,10 @@ class Routine:
 
     def hour(self, who: Operator, reaction: Reaction = Reaction.AT_ONCE) -> str:
         """Runs an operator's timers once, and returns the verdict."""
-        postponed, who.postponed = who.postponed, None
-        if postponed:
+        postponed, who.postponed = who.postponed, []
+        for printed in postponed:
             self.network.counts["postponed commands"] += 1
-            self.carry_out(who, postponed, Reaction.AT_ONCE, must_succeed=False)
+            self.carry_out(who, printed, Reaction.AT_ONCE, must_succeed=False)
             self.start_node(who)
 
         if not who.has_disk:
@@ -151,7 +151,14 @@ class Routine:
 
         network.counts["drills"] += 1
         with network.untouched(who.db):
-            _, restore = self.bootstrap(who, self.recovery_command(who))
+            run, restore = self.bootstrap(who, self.recovery_command(who))
+            # Disks are rarely lost at a bad moment, so the drill also tries the way out.
+            for hint in advice.after("hint:", run.err):
+                if self.conditions_hold(who, hint):
+                    network.counts["drills with fewer peers"] += 1
+                    run, _ = self.bootstrap(who, hint.commands[0])
+                    self.judge.require(run.code == 0, Rule.PRINTED_FAILS, who, run.problem)
+
         recovers = (
             restore is not None and restore.is_complete and restore.epoch >= network.epoch - 1
         )
@@ -199,7 +206,7 @@ class Routine:
         """Follows "Wrong tables" in docs/recovery.md."""
         who.delete_old_db()
         command = [*self.recovery_command(who), "--replace-tables", "--keep-old", *options]
-        self.carry_out(who, Advice([command]), reaction, must_succeed=False)
+        self.react(who, Advice([command], is_from_manual=True), reaction)
 
     def react(
         self, who: Operator, printed: Advice, reaction: Reaction, depth: int = 0
@@ -210,7 +217,7 @@ class Routine:
             return None
         if reaction is Reaction.LATER or printed.needs_waiting:
             self.network.log(f"{who.name} postpones the advice")
-            who.postponed = printed
+            who.postponed.append(printed)
             return None
 
         if reaction is Reaction.AFTER_OUTAGE:
@@ -218,9 +225,8 @@ class Routine:
             self.network.log(f"FAULT offline at {peer.name}")
             self.network.counts["commands after an outage"] += 1
             peer.go_offline()
-        return self.carry_out(
-            who, printed, Reaction.AT_ONCE, must_succeed=reaction is Reaction.AT_ONCE, depth=depth
-        )
+        must_succeed = reaction is Reaction.AT_ONCE and not printed.is_from_manual
+        return self.carry_out(who, printed, Reaction.AT_ONCE, must_succeed, depth)
 
     def conditions_hold(self, who: Operator, printed: Advice) -> bool:
         network = self.network
@@ -314,7 +320,7 @@ class Routine:
             who.kept_old = who.database
         flaws = frozenset(self.network.truth.flaws(restore.after))
         who.database = Database(restored=restore.file, newest=restore.file, flaws=flaws, runs=None)
-        who.postponed = None
+        who.postponed = []
 
     def start_node(self, who: Operator) -> None:
         """Starts the node, if it has not run since a restore."""

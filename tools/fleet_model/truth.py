@@ -50,8 +50,9 @@ class Truth:
 
     def flaws_of_marks(self, marks: Table, epoch: int) -> set[Flaw]:
         right = self.snapshots[epoch].marks
-        false = {Flaw(Kind.FALSE_MARK, blob) for blob, _ in marks.items() - right.items()}
-        return false | {Flaw(Kind.MISSING_MARK, blob) for blob in right.keys() - marks.keys()}
+        false = {Flaw(Kind.FALSE_MARK, blob) for blob in marks.keys() - right.keys()}
+        # A blob can be declared invalid twice. A mark of the second event is not the right one.
+        return false | {Flaw(Kind.MISSING_MARK, blob) for blob, _ in right.items() - marks.items()}
 
     def flaws(self, snapshot: Snapshot) -> set[Flaw]:
         right = self.snapshots[snapshot.epoch]
