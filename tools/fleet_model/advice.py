@@ -43,6 +43,10 @@ def has_option(words: list[str], option: str) -> bool:
     return any(word.partition("=")[0] == option for word in words)
 
 
+def replaces_marks(words: list[str]) -> bool:
+    return any(map(MARKS_OPTION.fullmatch, words))
+
+
 def disputed_blobs(text: str) -> frozenset[bytes]:
     return frozenset(map(decode_blob_id, QUESTION_FOR_COMMITTEE.findall(text)))
 

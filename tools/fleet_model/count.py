@@ -89,6 +89,10 @@ class Count:
     def listings(self, epoch: int) -> list[Listing]:
         return [listing for peer in self.peers for listing in peer.listings(epoch)]
 
+    def has_all_lists(self, epoch: int) -> bool:
+        stores = [listed for peer in self.peers for listed in peer.stores.values()]
+        return all(epoch in listed and listed[epoch].marks is not None for listed in stores)
+
     def may_win(
         self, epoch: int, supports: Callable[[Listing], bool], own: Sequence[bool] = ()
     ) -> bool:

@@ -248,6 +248,10 @@ class Judge:
         if any(word.startswith("--expect-") for word in words):
             return
         epoch = self.asked_epoch(words)
+        # A list that is missing may have a true mark, which the node must not lose.
+        if advice.replaces_marks(words) and not count.has_all_lists(epoch):
+            return
+
         has_winner = count.must_have_winner(epoch) and "--certified" not in words
         self.require(not has_winner, Rule.BOOTSTRAP_FAILS, who, run.problem)
         if "--replace-tables" in words:
@@ -299,7 +303,7 @@ class Judge:
         epoch = restore.epoch
         has = set(restore.after.marks_before(epoch))
         kept = set(restore.before.marks_before(epoch)) if restore.before else set()
-        if any(map(advice.MARKS_OPTION.fullmatch, restore.words)):
+        if advice.replaces_marks(restore.words):
             kept = set()
         self.require(kept <= has, Rule.BOOTSTRAP_LOSES_MARK, who, "the node had it")
 
