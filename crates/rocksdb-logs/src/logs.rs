@@ -15,7 +15,7 @@ use crate::batch::HEAD;
 use crate::error::{Fault, LogKind, WalError};
 use crate::files::{reported_ingestions, was_killed};
 use crate::manifest::{Manifest, read_manifest};
-use crate::physical::{BLOCK, Log, Tail};
+use crate::physical::{BLOCK, Log, PAGE, Tail};
 use crate::records::{Fragment, LogicalRecord, read_fragments};
 
 /// RocksDB packs a sequence number and an operation type into 64 bits.
@@ -248,7 +248,6 @@ impl WalVerifier {
 /// closed the database leaves only whole records.
 #[must_use]
 pub fn is_killed_write(dir: &Path, error: &WalError) -> bool {
-    const PAGE: u64 = 4096;
     /// A piece of 1 MiB has at least this many whole blocks.
     const BLOCKS_OF_PIECE: u64 = 31;
 

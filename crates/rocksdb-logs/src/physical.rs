@@ -10,6 +10,8 @@ use crate::error::{Fault, LogKind, WalError, io_error};
 
 /// Records never cross the border of a block of this many bytes.
 pub(crate) const BLOCK: usize = 32 * 1024;
+/// The kernel appends to a file in pages of this many bytes (`generic_perform_write`).
+pub(crate) const PAGE: u64 = 4096;
 /// Checksum 4, length 2, type 1.
 const HEADER: usize = 7;
 /// The log number that follows the header in the record types for recycled files.
@@ -205,7 +207,12 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         let here = self.rest().to_vec();
         let Lengths { header, payload } = Lengths::of(&here);
         let claimed = header + payload;
-        let found = self.read_remainder()?;
+        let mut found = self.read_remainder()?;
+        if self.log.kind == LogKind::Wal && matches!(fault, Fault::TruncatedPayload { .. }) {
+            // A user's blob can contain log records, so an intact one alone shows no corruption.
+            found.has_record &= self.ends_after_complete_write(offset, &here);
+        }
+
         let fault = match fault {
             // Zeroes shorter than a header are no damage either. They could begin a record that was
             // cut, but a cut right behind the last record would not show at all. RocksDB drops them
@@ -263,6 +270,22 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
                 return Ok(remainder);
             }
         }
+    }
+
+    /// Whether the file, whose bytes from `offset` on are `rest`, ends with an intact record.
+    ///
+    /// An unfinished write ends with a page. A record that ends there may be a part of its payload.
+    fn ends_after_complete_write(&self, offset: u64, rest: &[u8]) -> bool {
+        let file_length = offset + rest.len() as u64;
+        if file_length.is_multiple_of(PAGE) {
+            return false;
+        }
+
+        (1..rest.len()).any(|start| {
+            let last = &rest[start..];
+            let Lengths { header, payload } = Lengths::of(last);
+            header + payload == last.len() && self.is_own(last)
+        })
     }
 
     /// Whether `rest` begins with an intact record of this file.

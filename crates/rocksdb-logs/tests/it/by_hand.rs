@@ -152,6 +152,38 @@ fn log_of(sequence: u64) -> Vec<u8> {
 }
 
 #[test]
+fn unfinished_write_may_contain_log_records() {
+    const PAGE: usize = 4096;
+
+    // With one of these paddings, a record inside the write ends exactly with the page.
+    let inner = log_of(2);
+    for padding in 0..inner.len() {
+        let mut writer = LogWriter::default();
+        writer.batch(1, 1, 10);
+        writer.record(&[batch(2, 1, padding), inner.repeat(2000)].concat());
+
+        let inside_inner_record = writer.bytes.len() - 1;
+        for length in [PAGE, BLOCK + PAGE, inside_inner_record] {
+            let (_, fault) = damage(verify(&writer.bytes[..length]));
+            let is_unfinished = matches!(fault, Fault::TruncatedPayload { .. });
+            assert!(is_unfinished, "{padding}, {length}: {fault}");
+        }
+    }
+}
+
+#[test]
+fn corrupt_header_before_intact_records_is_not_an_unfinished_write() {
+    let mut writer = LogWriter::default();
+    writer.batch(1, 1, 10).batch(2, 1, 10).batch(3, 1, 10);
+    // Both the checksum and the length are wrong.
+    let second = writer.ends[0];
+    writer.bytes[second..second + 6].fill(0x11);
+
+    let (_, fault) = damage(verify(&writer.bytes));
+    assert!(matches!(fault, Fault::WrongLength { .. }), "{fault}");
+}
+
+#[test]
 fn fragments_out_of_place_are_rejected() {
     let whole = batch(1, 1, 50);
     let (head, tail) = whole.split_at(4);
