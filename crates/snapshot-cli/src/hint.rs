@@ -41,6 +41,12 @@ impl Advice {
         self.0.extend(next.into().0);
         self
     }
+
+    /// Removes the steps about `--option`, where the command has it but it would change nothing.
+    #[cfg(feature = "database")]
+    pub(crate) fn omit(&mut self, option: &str) {
+        self.0.retain(|step| step.option != Some(option));
+    }
 }
 
 impl<T: Into<String>> From<T> for Advice {

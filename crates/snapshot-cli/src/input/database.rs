@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use node_tables::ColumnFamily;
 use rustix::process::{Resource, getrlimit, setrlimit};
+use snapshot_file::lock::{self, LockState};
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::{FormatVersion, Header, Table};
 use snapshot_store::{
@@ -76,10 +77,19 @@ pub(super) fn open_running(
     limit.current = limit.maximum;
     let _ = setrlimit(Resource::Nofile, limit);
 
-    open_with(path, families, out, |mut opener| {
+    let mut opened = open_with(path, families, out, |mut opener| {
         opener.with_node_state = true;
         opener.open_running(args.wal_recovery.into(), |_| {})
-    })
+    });
+
+    // A running node is always read in the same way, whatever these options say.
+    if let Err(error) = &mut opened
+        && let Ok(LockState::Held { .. }) = lock::holder(path)
+    {
+        error.advice.omit("wal-recovery");
+        error.advice.omit("allow-live");
+    }
+    opened
 }
 
 /// Calls `open`, shows its progress, and prints the database's warnings.

@@ -176,7 +176,7 @@ pub enum OpenError {
         needed: u64,
     },
     /// The log is damaged at a place from where on other tables already hold rows. With `torn`, its
-    /// last record is incomplete and nothing else is wrong.
+    /// last record is incomplete, nothing else is wrong, and dropping only it was not yet tried.
     #[error(
         "{path} cannot be recovered: its write-ahead log is corrupt, and tables hold rows from \
          after the corruption; copy the database again with all its .log files, or use a checkpoint"

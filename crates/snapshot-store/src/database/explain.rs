@@ -58,9 +58,12 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
 
     // These are the messages of RocksDB 8.10 and 11.8 (`DBImpl::RecoverLogFiles`).
     if text.contains("ahead of WALs") || text.contains("beyond the point of corruption") {
+        let was_tolerated = damage
+            .modes
+            .contains(&rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
         return OpenError::AheadOfLogs {
             path,
-            torn: damage.is_torn_tail,
+            torn: damage.is_torn_tail && !was_tolerated,
             source,
         };
     }

@@ -1,7 +1,10 @@
 //! A database that a running process holds.
 
+use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
+
+use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::support::databases::{database_with_wal, make_database, object_id, row, tables};
 use crate::support::{blob_snapshot, run, temp_dir};
@@ -44,6 +47,28 @@ fn a_held_database_is_refused_with_its_holder() {
     let outcome = create(&[]).exits(0);
     assert!(outcome.stderr.contains("2 rows"), "{}", outcome.stderr);
     assert!(!outcome.stderr.contains("warning"), "{}", outcome.stderr);
+}
+
+#[test]
+fn corrupt_wal_suggests_recovery_only_where_it_has_an_effect() {
+    let dir = temp_dir();
+    let db = database_with_wal(dir.path());
+    let log = db.join("000022.log");
+    let mut bytes = fs::read(&log).expect("a log");
+    bytes[1000] ^= 1;
+    fs::write(&log, bytes).expect("written");
+
+    let mut list = blob_snapshot();
+    list.args(["invalid-blobs", "--all", "--epoch=11", "--output=-"])
+        .arg(&db);
+    run(&mut list).refused(3, &["is corrupt", "--wal-recovery"]);
+    let check = run(blob_snapshot().args(["check", "--files"]).arg(&db));
+    assert!(!check.stderr.contains("--wal-recovery"), "{check:?}");
+
+    let lock = File::create(db.join("LOCK")).expect("created");
+    fcntl_lock(&lock, FlockOperation::LockExclusive).expect("locked");
+    let running = run(&mut list).refused(3, &["is corrupt"]);
+    assert!(!running.stderr.contains("--wal-recovery"), "{running:?}");
 }
 
 /// A process that was killed has its locks until the kernel has torn it down, which takes as long
