@@ -11,7 +11,8 @@ pub(crate) fn line(text: &str) {
 
 pub(crate) fn heading(text: &str) {
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-    if is_plain || !std::io::stdout().is_terminal() {
+    let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
+    if is_plain || is_dumb || !std::io::stdout().is_terminal() {
         line(&format!("==> {text}"));
     } else {
         line(&format!("\u{1b}[1m==> {text}\u{1b}[0m"));

@@ -59,6 +59,23 @@ const ERROR: Style = AnsiColor::Red.on_default().bold();
 const WARNING: Style = AnsiColor::Yellow.on_default().bold();
 const NOTE: Style = AnsiColor::Cyan.on_default();
 
+/// Whether the terminal shows control sequences as text, as an editor's shell or a CI log does.
+fn is_dumb_terminal() -> bool {
+    std::env::var_os("TERM").is_some_and(|term| term == "dumb")
+}
+
+fn choose_colors(choice: ColorChoice) {
+    let is_forced = std::env::var_os("CLICOLOR_FORCE").is_some_and(|value| !value.is_empty());
+    let choice = match choice {
+        ColorChoice::Always => anstream::ColorChoice::Always,
+        ColorChoice::Never => anstream::ColorChoice::Never,
+        // anstream would use colors there if `CI` or `CLICOLOR` is set.
+        ColorChoice::Auto if is_dumb_terminal() && !is_forced => anstream::ColorChoice::Never,
+        ColorChoice::Auto => return,
+    };
+    choice.write_global();
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     /// The highest exit code so far: a command with several inputs goes on after one of them
@@ -83,11 +100,7 @@ pub(crate) struct Output {
 
 impl Output {
     pub(crate) fn new(args: &GlobalArgs, options: CommandOptions) -> Self {
-        match args.color {
-            ColorChoice::Auto => {}
-            ColorChoice::Always => anstream::ColorChoice::Always.write_global(),
-            ColorChoice::Never => anstream::ColorChoice::Never.write_global(),
-        }
+        choose_colors(args.color);
         Self {
             is_json: args.json,
             quiet: args.quiet,
@@ -98,6 +111,7 @@ impl Output {
 
     /// The output for errors that occur without a parsed command line.
     pub(crate) fn unparsed() -> Self {
+        choose_colors(ColorChoice::Auto);
         Self {
             is_json: std::env::args_os().any(|arg| arg == "--json"),
             ..Self::default()
@@ -109,9 +123,9 @@ impl Output {
         self.print(&text.trim_end_matches('\n'))
     }
 
-    /// Shows progress as a bar if standard error is a terminal, unless `--quiet` is given.
+    /// Shows progress as a bar if standard error can draw one, unless `--quiet` is given.
     pub(crate) fn meter(&self) -> Meter {
-        if !self.quiet && io::stderr().is_terminal() {
+        if !self.quiet && io::stderr().is_terminal() && !is_dumb_terminal() {
             Meter::Bar
         } else {
             Meter::Hidden

@@ -1,0 +1,36 @@
+//! Control sequences on a pseudoterminal.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use crate::prune::of_epoch;
+use crate::support::{cleaned, command, run, temp_dir};
+
+/// Runs the binary with the words of `line` on a terminal of the type `term`, as in a CI job.
+fn on_terminal(dir: &Path, term: &str, line: &str) -> String {
+    let mut python = cleaned(Command::new("python3"));
+    python
+        .args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])"])
+        .arg(env!("CARGO_BIN_EXE_blob-snapshot"))
+        .args(line.split(' '))
+        .envs([("TERM", term), ("CI", "true")]);
+    run(python.current_dir(dir)).exits(0).text()
+}
+
+#[test]
+fn dumb_terminal_gets_no_control_sequence() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    fs::create_dir(dir.join("store")).expect("created");
+    of_epoch(dir, 11);
+    command(dir, "publish 11.bin --to store --n-shards 10").exits(0);
+
+    for (term, has_sequences) in [("xterm", true), ("dumb", false)] {
+        let bootstrap = format!("bootstrap --peer store --db {term}");
+        for line in [&bootstrap, "verify missing", "--help", "--unknown"] {
+            let shown = on_terminal(dir, term, line);
+            assert_eq!(shown.contains('\x1b'), has_sequences, "{term}: {shown}");
+        }
+    }
+}
