@@ -1,9 +1,9 @@
 //! The arguments that name a command's inputs, and the options for the databases among them.
 
-use clap::{Args, ValueHint};
+use clap::{Args, ValueEnum as _, ValueHint};
 use snapshot_format::FormatVersion;
 
-use crate::args::OpenArgs;
+use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
 use crate::input::{HeaderArgs, Input, InputPath};
 use crate::output::Output;
@@ -29,7 +29,7 @@ pub(crate) struct InputsArgs {
 }
 
 /// Options for databases among the inputs.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ReadArgs {
     #[command(flatten)]
     pub(crate) header: HeaderArgs,
@@ -54,6 +54,27 @@ impl ReadArgs {
             );
         }
         Ok(())
+    }
+
+    /// The options with which a suggested command reads the same rows from a database that was
+    /// read in `version`. Each starts with a space.
+    pub(crate) fn database_options(&self, version: FormatVersion) -> String {
+        let mut options = String::new();
+        if version != FormatVersion::default() || self.header.format_version.is_some() {
+            options += &format!(" --format-version {version}");
+        }
+        if let Some(epoch) = self.header.epoch {
+            options += &format!(" --epoch {epoch}");
+        }
+        if self.open.wal_recovery != WalMode::default()
+            && let Some(mode) = self.open.wal_recovery.to_possible_value()
+        {
+            options += &format!(" --wal-recovery {}", mode.get_name());
+        }
+        if self.open.allow_live {
+            options += " --allow-live";
+        }
+        options
     }
 
     /// Opens `source`. Without `--format-version`, a database gets the later of two versions:

@@ -213,6 +213,25 @@ fn many_rows_are_cut_off_with_the_command_for_the_rest() {
 }
 
 #[test]
+#[cfg(feature = "database")]
+fn report_suggests_a_diff_that_reads_databases_in_the_same_way() {
+    let dir = with_fixture();
+    let command = |line: &str| crate::support::command(dir.path(), line);
+    let half = altered(11, |index, row| (index % 2 == 0).then_some(*row));
+    fs::write(dir.path().join("half.bin"), half).expect("written");
+    command("restore half.bin --db half").exits(0);
+    checkpoint(dir.path());
+
+    let inputs = "checkpoint_epoch_11 half --format-version 2 --epoch 11 \
+        --wal-recovery point-in-time --allow-live";
+    report(dir.path(), &inputs.split(' ').collect::<Vec<_>>()).exits(1);
+
+    let diff = format!("diff {inputs} --table per_object_blob_info --limit all");
+    assert!(page(dir.path()).contains(&diff));
+    assert!(command(&diff).exits(1).text().contains("invalid_blobs"));
+}
+
+#[test]
 fn nobody_is_called_wrong_without_a_majority() {
     let dir = with_fixture();
     fs::write(dir.path().join("less.bin"), variant(11, Some(100))).expect("written");

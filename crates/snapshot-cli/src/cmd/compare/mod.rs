@@ -69,7 +69,7 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     out.check(epochs.len() <= 1 && epochs.iter().all(VersionedEpoch::agree));
     out.result(&CompareReport {
         agree: out.exit == Exit::Ok,
-        commands: NextCommands::new(&epochs, &inputs.reports),
+        commands: NextCommands::new(&epochs, &inputs.reports, &args.read),
         inputs: inputs.reports,
         unusable: inputs.unusable,
         epochs,

@@ -4,12 +4,12 @@
 //! fingerprint of a smaller range of keys, and another `compare` reads these files.
 
 use serde::Serialize;
-use snapshot_format::FormatVersion;
 use snapshot_tools::compare::{VersionedDifference, VersionedEpoch};
 use snapshot_tools::fingerprint::{InputKind, Prefix};
 use snapshot_tools::table::AnyTable;
 
 use super::inputs::InputReport;
+use crate::input::ReadArgs;
 use crate::output::quoted;
 
 /// The commands to run next, ready to be pasted into a shell.
@@ -28,7 +28,7 @@ pub(super) struct NextCommands {
 }
 
 impl NextCommands {
-    pub(super) fn new(epochs: &[VersionedEpoch], inputs: &[InputReport]) -> Self {
+    pub(super) fn new(epochs: &[VersionedEpoch], inputs: &[InputReport], read: &ReadArgs) -> Self {
         let differences = epochs
             .iter()
             .flat_map(|epoch| [&epoch.vote].into_iter().chain(&epoch.marks))
@@ -40,18 +40,18 @@ impl NextCommands {
             let a = &inputs[difference.inputs.a];
             let b = &inputs[difference.inputs.b];
             if !a.is_document && !b.is_document {
-                commands.add_diff(a, b);
+                commands.add_diff(a, b, read);
             } else if let Some(prefix) = difference.located.next() {
-                commands.add_fingerprints(difference, prefix, inputs);
+                commands.add_fingerprints(difference, prefix, inputs, read);
             }
         }
         commands
     }
 
-    fn add_diff(&mut self, a: &InputReport, b: &InputReport) {
-        let version = version_option(&[a, b]);
+    fn add_diff(&mut self, a: &InputReport, b: &InputReport, read: &ReadArgs) {
+        let options = read_options(&[a, b], read);
         let command = format!(
-            "blob-snapshot diff {} {}{version}",
+            "blob-snapshot diff {} {}{options}",
             quoted(&a.of),
             quoted(&b.of)
         );
@@ -65,6 +65,7 @@ impl NextCommands {
         difference: &VersionedDifference,
         prefix: Prefix,
         inputs: &[InputReport],
+        read: &ReadArgs,
     ) {
         let range = range_options(difference.table, prefix);
         let compare_number = self.compares.len() + 1;
@@ -73,10 +74,10 @@ impl NextCommands {
         for index in [difference.inputs.a, difference.inputs.b] {
             let input = &inputs[index];
             let snapshot = quoted(&input.of);
-            let version = version_option(&[input]);
+            let options = read_options(&[input], read);
             let file = quoted(&next_file_name(inputs, index, compare_number));
 
-            let command = format!("blob-snapshot fingerprint {snapshot}{version} {range}");
+            let command = format!("blob-snapshot fingerprint {snapshot}{options} {range}");
             push_unique(&mut self.next, &command);
             push_unique(&mut self.fingerprints, &format!("{command} > {file}"));
             files.push(file);
@@ -92,13 +93,19 @@ fn push_unique(commands: &mut Vec<String>, command: &str) {
     }
 }
 
-/// The option that reads `inputs` in the same format version again. Only a database needs it,
-/// because it does not record its version.
-fn version_option(inputs: &[&InputReport]) -> &'static str {
-    let is_needed = inputs
+/// The options that read the same rows from `inputs` again. Only a database needs any.
+fn read_options(inputs: &[&InputReport], read: &ReadArgs) -> String {
+    let databases = inputs
         .iter()
-        .any(|input| input.kind == InputKind::Database && input.version == FormatVersion::V2);
-    if is_needed { " --format-version 2" } else { "" }
+        .filter(|input| input.kind == InputKind::Database);
+    match databases.max_by_key(|database| database.version) {
+        None => String::new(),
+        // Another command has read this database, with options that are not known.
+        Some(database) if database.is_document => {
+            ReadArgs::default().database_options(database.version)
+        }
+        Some(database) => read.database_options(database.version),
+    }
 }
 
 /// The options of `fingerprint` that select the keys of `table` that begin with `prefix`.

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use snapshot_file::Unit;
 use snapshot_tools::diff::{Cause, Difference};
 use snapshot_tools::fields::Field;
-use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::side::Side;
 use snapshot_tools::table::AnyTable;
 
 use super::charts::{Cell, Column, column_chart, key_map, legend, shown};
@@ -31,7 +31,7 @@ pub(super) fn within_epoch(compared: &EpochComparison, findings: &Findings) -> M
             @let names = paths(pair.of, &findings.inputs);
             h3 { (Plain(names.b)) " compared with " (Plain(names.a)) }
             (causes(pair))
-            (rows(pair, names))
+            (rows(pair, &findings.inputs))
         }
         @if compared.divergence.groups.len() > 1 {
             h3 { "Differences by key range" }
@@ -109,7 +109,12 @@ fn causes(pair: &PairComparison) -> Markup {
 }
 
 /// Lists the first suspicious rows of each table, and the command that prints the remaining rows.
-fn rows(pair: &PairComparison, names: Sides<&str>) -> Markup {
+fn rows(pair: &PairComparison, inputs: &[InputFindings]) -> Markup {
+    let names = paths(pair.of, inputs);
+    let options = [pair.of.a, pair.of.b]
+        .into_iter()
+        .find_map(|index| inputs[index].database_options.as_deref())
+        .unwrap_or_default();
     let of_table = |table: AnyTable| {
         let rows = pair.suspicious.first.iter();
         rows.filter(move |row| row.table == table)
@@ -139,7 +144,7 @@ fn rows(pair: &PairComparison, names: Sides<&str>) -> Markup {
             @if more > 0 {
                 p { "and " (grouped(more)) " more:" }
                 pre {
-                    "blob-snapshot diff " (quoted(names.a)) " " (quoted(names.b))
+                    "blob-snapshot diff " (quoted(names.a)) " " (quoted(names.b)) (options)
                     " --table " (table.name()) " --limit all"
                 }
             }
@@ -197,7 +202,7 @@ pub(super) fn between_epochs(series: &EpochSeries, findings: &Findings) -> Marku
             @if is_related(pair) && !pair.suspicious.first.is_empty() {
                 @let names = paths(pair.of, &findings.inputs);
                 h3 { "From " (Plain(names.a)) " to " (Plain(names.b)) }
-                (rows(pair, names))
+                (rows(pair, &findings.inputs))
             }
         }
         (growth(&inputs))

@@ -44,6 +44,9 @@ pub(super) struct InputFindings {
     pub(super) snapshot: SnapshotReport,
     pub(super) checks: Vec<Check>,
     pub(super) overview: VersionedOverview,
+    /// The options with which another command reads the same rows; `None` for a file.
+    #[serde(skip)]
+    pub(super) database_options: Option<String>,
 }
 
 #[derive(Debug, Serialize)]

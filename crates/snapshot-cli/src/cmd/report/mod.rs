@@ -201,6 +201,10 @@ fn inspect(
         None
     });
 
+    let database_options = match source {
+        InputPath::Database(_) => Some(args.inputs.read.database_options(input.version)),
+        _ => None,
+    };
     let findings = InputFindings {
         path: source.name(),
         kind: source.kind(),
@@ -208,6 +212,7 @@ fn inspect(
         snapshot: SnapshotReport::from(&summary),
         checks: checks_versioned(&overview),
         overview,
+        database_options,
     };
     Ok((input, findings))
 }
