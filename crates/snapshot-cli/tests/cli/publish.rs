@@ -1,6 +1,8 @@
 //! `publish` to directories: what lies where, what is sent again, and what is refused.
 
 #[cfg(feature = "database")]
+mod azure;
+#[cfg(feature = "database")]
 mod node;
 mod remote_stores;
 

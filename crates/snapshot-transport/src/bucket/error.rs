@@ -95,8 +95,11 @@ pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
     let text = if code.is_empty() {
         answer.chars().take(500).collect()
     } else {
-        format!("{code}: {}", element(&answer, "Message"))
+        // Azure appends lines with the ID and the time of the request.
+        let message = element(&answer, "Message").split("\nRequestId:").next();
+        format!("{code}: {}", message.unwrap_or_default())
     };
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let text = text.trim_end_matches([':', ' ', '.']);
     format!("{text}{}", advice(&answer, code))
 }
@@ -114,7 +117,12 @@ fn advice(answer: &str, code: &str) -> &'static str {
         | "AuthorizationHeaderMalformed"
         | "IllegalLocationConstraintException" => "; set AWS_REGION to the region of the bucket",
         code if NO_BUCKET.contains(&code) => "; check the bucket name in the URL",
-        "AccessDenied" => "; fetching needs read access, publishing also write, list and delete",
+        "AuthenticationFailed" | "AuthorizationFailure" => {
+            "; check the account's name, and its key or token"
+        }
+        "AccessDenied" | "AuthorizationPermissionMismatch" => {
+            "; fetching needs read access, publishing also write, list and delete"
+        }
         _ => "",
     }
 }

@@ -20,8 +20,11 @@ use crate::secrets::Secrets;
 /// Settings of Amazon's tools that have no effect here, by their names in a profile, and what to
 /// use instead.
 const IGNORED: [(&str, &str); 5] = [
-    ("ca_bundle", "set SSL_CERT_FILE"),
-    ("proxy_ca_certificate", "set SSL_CERT_FILE"),
+    ("ca_bundle", "add the CA to the system's CA certificates"),
+    (
+        "proxy_ca_certificate",
+        "add the CA to the system's CA certificates",
+    ),
     ("use_fips_endpoint", "set AWS_ENDPOINT_URL"),
     ("use_dualstack_endpoint", "set AWS_ENDPOINT_URL"),
     ("ignore_configured_endpoint_urls", "unset the endpoint URLs"),
@@ -82,7 +85,7 @@ impl Settings {
             settings.choose_credentials(&profile)?
         } else {
             // The library finds the credentials of the other providers itself.
-            Access::Decided(format!("a public bucket needs {prefix}SKIP_SIGNATURE=true"))
+            Access::Decided(settings.describe_credentials(prefix))
         };
 
         settings.validate()?;
@@ -92,6 +95,17 @@ impl Settings {
         // Files are removed one by one, which all stores support.
         settings.set("aws_disable_bulk_delete", "true");
         Ok((settings, access))
+    }
+
+    /// Describes the access to a bucket of Google or Azure, whose variables start with `prefix`.
+    fn describe_credentials(&self, prefix: &str) -> String {
+        if self.is_anonymous() {
+            format!("without credentials: {prefix}SKIP_SIGNATURE is set")
+        } else if self.values_for_library().any(|(name, _)| is_secret(name)) {
+            "with the given credentials".to_owned()
+        } else {
+            format!("a public bucket needs {prefix}SKIP_SIGNATURE=true")
+        }
     }
 
     /// The values that the library reads. The provider's tools have many other variables.
@@ -149,11 +163,10 @@ impl Settings {
     pub(super) fn secrets(&self) -> Secrets {
         let mut secrets = Secrets::of(&self.url);
         for (name, value) in &self.values {
-            let last_word = name.trim_end_matches("_base64").rsplit('_').next();
             if let Some((_, signature)) = value.split_once("sig=") {
                 // Only this parameter of Azure's shared access signature is secret.
                 secrets.add(signature.split('&').next().unwrap_or_default());
-            } else if matches!(last_word, Some("key" | "secret" | "token")) {
+            } else if is_secret(name) {
                 secrets.add(value);
             } else if let Ok(url) = Url::parse(value)
                 && let Some(password) = url.password()
@@ -338,6 +351,11 @@ pub fn ignored_settings(location: &Location) -> Vec<String> {
 
 pub(super) fn is_true(value: &str) -> bool {
     ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())
+}
+
+fn is_secret(name: &str) -> bool {
+    let last_word = name.trim_end_matches("_base64").rsplit('_').next();
+    matches!(last_word, Some("key" | "secret" | "token"))
 }
 
 /// Whether the library can use a setting: it panics for one that it cannot use.
