@@ -7,6 +7,7 @@ use std::error::Error;
 use std::{env, io};
 
 use hyper_util::client::proxy::matcher::Matcher;
+use rustls::AlertDescription;
 
 use crate::tls;
 
@@ -71,6 +72,11 @@ fn explain_cause(error: &(dyn Error + 'static), server: &Server<'_>) -> Option<S
     let message = error.to_string();
     if message.ends_with("proxy authorization required") {
         return Some(PROXY_PASSWORD.to_owned());
+    }
+    // In TLS 1.3 this alert follows the handshake, and HTTP/2 keeps only its text.
+    let no_certificate = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
+    if message == no_certificate.to_string() {
+        return tls::explain(&no_certificate, server.host, server.plain_url);
     }
     if message.starts_with("SOCKS error") {
         return Some(explain_socks(error));
@@ -139,8 +145,6 @@ fn explain_connection(error: &io::Error, server: &Server<'_>) -> Option<String> 
             "connection refused by {host}: check the host and port in the URL, and that the server \
              is running"
         ))
-    } else if message == "tls handshake eof" {
-        Some(tls::not_encrypted(host, server.plain_url))
     } else if message.ends_with(UNKNOWN_HOST) {
         Some(format!("cannot resolve {host}: check the URL"))
     } else {

@@ -10,24 +10,40 @@ use crate::net::{AUTHORITIES, lacks_authorities, read_text};
 pub(crate) fn explain(error: &Error, host: &str, plain: &str) -> Option<String> {
     match error {
         Error::InvalidCertificate(reason) => Some(explain_certificate(reason, host)),
-        Error::InvalidMessage(_) => Some(not_encrypted(host, plain)),
+        Error::InvalidMessage(_) => Some(format!(
+            "{host} does not support TLS: if it serves plain HTTP, use {plain}"
+        )),
         Error::AlertReceived(AlertDescription::UnrecognisedName) => Some(format!(
             "{host} has no TLS certificate for this host name: check the URL; if it is right, the \
              server's operator must add the name"
         )),
+        // Caddy, and other servers that are written in Go, send this for a name they do not know.
+        Error::AlertReceived(AlertDescription::InternalError) => Some(format!(
+            "{host} ended the TLS handshake with an internal error, usually because it has no \
+             certificate for this host name: check the URL; if it is right, the server's operator \
+             must add the name, or look in the server's log"
+        )),
+        Error::AlertReceived(
+            AlertDescription::CertificateRequired | AlertDescription::BadCertificate,
+        ) => Some(format!(
+            "{host} requires a TLS client certificate, which this tool cannot send: the server's \
+             operator must allow access without one"
+        )),
+        Error::AlertReceived(AlertDescription::AccessDenied) => Some(format!(
+            "{host} denied access in the TLS handshake: the server's operator must allow this \
+             machine, without a client certificate"
+        )),
         Error::PeerIncompatible(_)
         | Error::AlertReceived(
-            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion,
+            AlertDescription::HandshakeFailure
+            | AlertDescription::InsufficientSecurity
+            | AlertDescription::ProtocolVersion,
         ) => Some(format!(
             "{host} rejected the TLS handshake: the server's operator must offer TLS 1.2 or 1.3 \
              for this host name, with a current cipher and without a client certificate"
         )),
         _ => None,
     }
-}
-
-pub(crate) fn not_encrypted(host: &str, plain: &str) -> String {
-    format!("{host} does not support TLS: if it serves plain HTTP, use {plain}")
 }
 
 fn explain_certificate(reason: &CertificateError, host: &str) -> String {
@@ -58,8 +74,8 @@ fn explain_certificate(reason: &CertificateError, host: &str) -> String {
         CertificateError::Other(other) => match other.0.downcast_ref() {
             Some(webpki::Error::CaUsedAsEndEntity) => format!(
                 "is self-signed as a CA certificate (CA:TRUE), which a server must not use: the \
-                 server's operator must get one from a public CA, or create one with CA:FALSE, \
-                 which you then add to {AUTHORITIES}"
+                 server's operator must get one from a public CA, or create one with CA:FALSE; \
+                 {TRUST_PRIVATE}"
             ),
             Some(webpki::Error::UnsupportedCertVersion) => {
                 format!("has the obsolete X.509 version 1, which lists no host names: {REPLACE}")
@@ -76,13 +92,32 @@ const RENEW: &str = "the server's operator must renew it and reload the server, 
 
 const REPLACE: &str = "the server's operator must replace it";
 
-/// The verifier reports all three causes alike: it found no path to a trusted CA.
+/// Unlike a variable, this keeps the public CAs, and also applies under `sudo` and systemd.
+const TRUST_PRIVATE: &str = "to trust a private CA or a self-signed certificate, copy it to \
+                             /usr/local/share/ca-certificates/NAME.crt and run \
+                             `sudo update-ca-certificates`";
+
+/// The verifier reports all of these causes alike: it found no path to a trusted CA.
 fn unknown_issuer() -> String {
+    const SEND_CHAIN: &str = "the server's operator must send a public CA's certificate with its \
+                              intermediate certificates (fullchain.pem, not cert.pem)";
+    const CAUSES: &str =
+        "comes with an incomplete chain, is self-signed, or was issued by an unknown CA";
+
+    let is_set = |name: &&str| env::var_os(name).is_some_and(|path| !path.is_empty());
+    let overrides: Vec<&str> = [AUTHORITIES, "SSL_CERT_DIR"]
+        .into_iter()
+        .filter(is_set)
+        .collect();
+    if overrides.is_empty() {
+        return format!("{CAUSES}: {SEND_CHAIN}; {TRUST_PRIVATE}");
+    }
     format!(
-        "comes with an incomplete chain, is self-signed, or was issued by an unknown CA: the \
-         server's operator must send a public CA's certificate with its intermediate certificates \
-         (fullchain.pem, not cert.pem); to trust a private CA or a self-signed certificate \
-         instead, set {AUTHORITIES} to a PEM file with it"
+        "is not from a CA in this machine's {}, which replaces the system's CA certificates: add \
+         those there too, or run `unset {}`; if it still fails, the certificate {CAUSES}, and \
+         {SEND_CHAIN}",
+        overrides.join(" or "),
+        overrides.join(" ")
     )
 }
 

@@ -116,6 +116,12 @@ impl Shared {
     fn serve(&self, mut stream: &TcpStream, behaviour: impl Fn(&Request) -> Fault) -> Option<()> {
         let mut first = [0];
         stream.peek(&mut first).ok()?;
+        // The start of a TLS handshake, which is a bad request for a web server without TLS.
+        if first == [22] {
+            answer(400, "").send(&mut stream)?;
+            // Closing with unread bytes would reset the connection.
+            return stream.read_to_end(&mut Vec::new()).ok().map(drop);
+        }
         // The version of SOCKS. As a proxy, this server connects to itself, whatever address it is
         // asked for.
         if first == [5] {

@@ -1,13 +1,18 @@
-//! Tests that each faulty certificate of a real TLS server is explained in words.
+//! Tests that each failure of a TLS handshake is explained in words, or retried.
 
-use std::io::BufReader;
+use std::io::{self, BufReader, Write as _};
+use std::net::{Shutdown, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{AlertDescription, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
+use tempfile::TempDir;
 use test_support::scripted::{Request, answer, listen};
 
 use crate::publish::program::fetching;
@@ -18,6 +23,7 @@ const CERTIFICATES: &str = r"
     new() { name=$1; shift; openssl req -x509 -key key -subj /CN=$name -out $name.pem $@; }
     server='-addext basicConstraints=CA:FALSE -addext subjectAltName'
     new ca
+    new valid -CA ca.pem -CAkey key $server=IP:127.0.0.1
     new intermediate -CA ca.pem -CAkey key
     new incomplete -CA intermediate.pem -CAkey key $server=IP:127.0.0.1
     new other-name -CA ca.pem -CAkey key $server=DNS:other.example.com
@@ -37,35 +43,78 @@ const CERTIFICATES: &str = r"
     dated future 21000101000000Z 21000401000000Z
 ";
 
-/// Starts a server that has no files, with the certificate `name` in `dir`. Returns its URL.
-fn serve(dir: &Path, name: &str) -> String {
-    let certificate = CertificateDer::from_pem_file(dir.join(format!("{name}.pem")));
-    let key = PrivateKeyDer::from_pem_file(dir.join("key")).expect("a key");
-    #[expect(deprecated, reason = "any cryptography will do")]
-    let config = ServerConfig::builder().with_no_client_auth();
-    let config = config.with_single_cert(vec![certificate.expect("a certificate")], key);
-    let config = Arc::new(config.expect("they belong together"));
-
-    let address = listen(move |client| {
-        let connection = ServerConnection::new(Arc::clone(&config)).expect("a connection");
-        let mut reader = BufReader::new(StreamOwned::new(connection, client));
-        Request::read(&mut reader)?;
-        answer(404, "").send(reader.get_mut())
-    });
-    format!("https://{address}")
-}
-
-#[test]
-fn tls_failure_names_its_cause_and_who_can_fix_it() {
+/// A directory with the [`CERTIFICATES`].
+fn certificates() -> Option<TempDir> {
     if let Err(error) = Command::new("openssl").arg("version").output() {
-        return test_support::skip(&format!("openssl: {error}"));
+        test_support::skip(&format!("openssl: {error}"));
+        return None;
     }
     let dir = tempfile::tempdir().expect("a directory");
     let mut script = Command::new("sh");
     script.args(["-ec", CERTIFICATES]).current_dir(&dir);
     let created = script.output().expect("started");
     assert!(created.status.success(), "{created:?}");
+    Some(dir)
+}
 
+fn certificate(dir: &Path, name: &str) -> CertificateDer<'static> {
+    CertificateDer::from_pem_file(dir.join(format!("{name}.pem"))).expect("a certificate")
+}
+
+/// The settings of a server with the certificate `name` in `dir`.
+fn settings(dir: &Path, name: &str, clients: Arc<dyn ClientCertVerifier>) -> ServerConfig {
+    let key = PrivateKeyDer::from_pem_file(dir.join("key")).expect("a key");
+    #[expect(deprecated, reason = "any cryptography will do")]
+    let config = ServerConfig::builder().with_client_cert_verifier(clients);
+    let config = config.with_single_cert(vec![certificate(dir, name)], key);
+    config.expect("they belong together")
+}
+
+/// Starts a server that has no files, and returns its address.
+fn serve_with(config: ServerConfig) -> String {
+    let config = Arc::new(config);
+    listen(move |client| {
+        let connection = ServerConnection::new(Arc::clone(&config)).expect("a connection");
+        let mut reader = BufReader::new(StreamOwned::new(connection, &client));
+        if Request::read(&mut reader).is_some() {
+            answer(404, "").send(reader.get_mut());
+        }
+        close(&client)
+    })
+}
+
+fn serve(dir: &Path, name: &str) -> String {
+    serve_with(settings(dir, name, WebPkiClientVerifier::no_client_auth()))
+}
+
+/// Closes a connection without the reset that unread bytes would cause.
+fn close(mut client: &TcpStream) -> io::Result<u64> {
+    client.shutdown(Shutdown::Write)?;
+    io::copy(&mut client, &mut io::sink())
+}
+
+fn send_alert(mut client: &TcpStream, alert: AlertDescription) -> io::Result<u64> {
+    client.write_all(&[21, 3, 3, 0, 2, 2, alert.into()])?;
+    close(client)
+}
+
+/// The error of a fetch from `address`. `authorities` is a variable with the trusted CAs.
+fn error_of(address: &str, authorities: Option<(&str, &Path)>) -> String {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut fetch = fetching(
+        &format!("https://{address}"),
+        &dir.path().join("fetched"),
+        "",
+    );
+    fetch.env_remove("SSL_CERT_FILE").env_remove("SSL_CERT_DIR");
+    let output = fetch.envs(authorities).output().expect("started");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[test]
+fn tls_failure_names_its_cause_and_who_can_fix_it() {
+    let Some(dir) = certificates() else { return };
+    let ca = dir.path().join("ca.pem");
     for (name, cause) in [
         ("incomplete", "an incomplete chain"),
         ("self-signed", "is self-signed"),
@@ -75,12 +124,81 @@ fn tls_failure_names_its_cause_and_who_can_fix_it() {
         ("expired", " days ago"),
         ("future", "is not valid yet"),
     ] {
-        let mut fetch = fetching(&serve(dir.path(), name), &dir.path().join("fetched"), "");
-        fetch.env("SSL_CERT_FILE", dir.path().join("ca.pem"));
-        let stderr = fetch.output().expect("started").stderr;
-
-        let stderr = String::from_utf8_lossy(&stderr);
+        let stderr = error_of(&serve(dir.path(), name), Some(("SSL_CERT_FILE", &ca)));
         assert!(stderr.contains(cause), "{name}: {stderr}");
         assert!(stderr.contains("operator must"), "{name}: {stderr}");
     }
+}
+
+#[test]
+fn tls_unknown_ca_names_a_variable_only_as_the_cause() {
+    let (Some(dir), Some(other)) = (certificates(), certificates()) else {
+        return;
+    };
+    let server = serve(dir.path(), "valid");
+
+    let error = error_of(&server, None);
+    assert!(error.contains("update-ca-certificates"), "{error}");
+    assert!(!error.contains("SSL_CERT"), "{error}");
+
+    let file = other.path().join("ca.pem");
+    for (name, path) in [("SSL_CERT_FILE", &*file), ("SSL_CERT_DIR", other.path())] {
+        let error = error_of(&server, Some((name, path)));
+        assert!(
+            error.contains(&format!("{name}, which replaces")),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn tls_client_certificate_is_explained() {
+    let Some(dir) = certificates() else { return };
+    let ca = dir.path().join("ca.pem");
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate(dir.path(), "ca")).expect("a CA");
+    let clients = WebPkiClientVerifier::builder(roots.into())
+        .build()
+        .expect("a verifier");
+
+    for protocol in ["http/1.1", "h2"] {
+        let mut config = settings(dir.path(), "valid", Arc::clone(&clients));
+        config.alpn_protocols = vec![protocol.into()];
+        let error = error_of(&serve_with(config), Some(("SSL_CERT_FILE", &ca)));
+        assert!(
+            error.contains("requires a TLS client"),
+            "{protocol}: {error}"
+        );
+    }
+}
+
+#[test]
+fn tls_alert_is_explained() {
+    for (alert, cause) in [
+        (AlertDescription::UnrecognisedName, "for this host name"),
+        (AlertDescription::InternalError, "for this host name"),
+        (AlertDescription::BadCertificate, "client certificate"),
+        (AlertDescription::AccessDenied, "denied access"),
+        (AlertDescription::InsufficientSecurity, "a current cipher"),
+    ] {
+        let error = error_of(&listen(move |client| send_alert(&client, alert)), None);
+        assert!(error.contains(cause), "{error}");
+        assert!(error.contains("operator must"), "{error}");
+    }
+}
+
+#[test]
+fn tls_handshake_that_the_server_closes_is_retried() {
+    let has_closed = AtomicBool::new(false);
+    let server = listen(move |client| {
+        if has_closed.swap(true, Ordering::SeqCst) {
+            send_alert(&client, AlertDescription::AccessDenied)
+        } else {
+            close(&client)
+        }
+    });
+
+    let error = error_of(&server, None);
+    assert!(error.contains("denied access"), "{error}");
+    assert!(!error.contains("does not support TLS"), "{error}");
 }

@@ -72,10 +72,7 @@ fn an_authority_is_read_from_the_file_that_the_environment_names() {
     fs::write(&marked, format!("\u{feff}{text}")).expect("written");
     for (file, expected) in [
         (marked, "status: 400"),
-        (
-            other.path().join("ca.pem"),
-            "set SSL_CERT_FILE to a PEM file",
-        ),
+        (other.path().join("ca.pem"), "unset SSL_CERT_FILE"),
         (
             dir.path().join("missing"),
             "missing, which SSL_CERT_FILE names",
