@@ -46,7 +46,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut needs = setup::PACKAGING.to_vec();
     needs.push(setup::CARGO_AUDITABLE);
     if options.test {
-        needs.extend([setup::DEBOOTSTRAP, setup::LINTIAN]);
+        needs.extend([setup::DEBOOTSTRAP, setup::LINTIAN, setup::QEMU]);
     }
     setup::run(Install::ask_unless(options.yes), &needs)?;
 
@@ -68,6 +68,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     print::heading("test");
     test_packing_again(&sh)?;
     test_unpacked(&sh, Profile::Release)?;
+    test_on_old_cpu(&sh, Profile::Release)?;
     test_policy(&sh, Profile::Release)?;
     test_on_hosts(&sh, Profile::Release)
 }
@@ -128,8 +129,20 @@ pub(super) fn test_on_hosts(sh: &Shell, profile: Profile) -> Result<()> {
 
 /// Runs the main job with each of the packed files. This does not need root.
 pub(super) fn test_unpacked(sh: &Shell, profile: Profile) -> Result<()> {
+    run_on_files(sh, profile, "dist_unpacked.sh")
+}
+
+/// Runs every command of the packed binary on an emulated CPU of the first x86-64 generation.
+pub(super) fn test_on_old_cpu(sh: &Shell, profile: Profile) -> Result<()> {
+    // Its error says how to create the files.
+    written_package(sh, profile)?;
+    run_on_files(sh, profile, "dist_old_cpu.sh")
+}
+
+/// Runs `script` in an empty directory, with the paths of the packed files and of the fixtures.
+fn run_on_files(sh: &Shell, profile: Profile, script: &str) -> Result<()> {
     let root = sh.current_dir();
-    let script = root.join("xtask/src/tasks/dist_unpacked.sh");
+    let script = root.join("xtask/src/tasks").join(script);
     let fixtures = root.join("crates/snapshot-store/tests/fixtures/node-b");
     let dist = output_directory(sh, profile)?;
     let scratch = sh.create_temp_dir()?;
@@ -266,7 +279,7 @@ fn pack(sh: &Shell, profile: Profile, directory: &Path) -> Result<PathBuf> {
     let mut options = vec![profile.option()];
     if profile == Profile::Dev {
         // The binary is large, and nobody downloads this package.
-        options.extend(["--fast", "--compress-system"]);
+        options.extend(["--fast", "--compress-system", "--compress-type=gzip"]);
     }
     let package = cmd!(
         sh,
@@ -279,13 +292,19 @@ fn pack(sh: &Shell, profile: Profile, directory: &Path) -> Result<PathBuf> {
     // The archive has a directory of its own at the top, so that it can be unpacked anywhere.
     let _here = sh.push_dir(directory);
     cmd!(sh, "dpkg-deb --extract {package} {name}").run()?;
+    // The directory is empty, so that copying a newer archive to / overwrites no settings.
+    sh.create_dir(Path::new(name).join("etc/blob-snapshot"))?;
     cmd!(
         sh,
         "tar --create --file {name}.tar --format=gnu --sort=name --mtime=@{date}
             --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX {name}"
     )
     .run()?;
-    cmd!(sh, "gzip --best --no-name {name}.tar").run()?;
+    let level = match profile {
+        Profile::Dev => "--fast",
+        Profile::Release => "--best",
+    };
+    cmd!(sh, "gzip {level} --no-name {name}.tar").run()?;
     let version = cmd!(sh, "dpkg-deb --field {package} Version").read()?;
     let binary = format!("blob-snapshot-{version}-{ARCH}-linux");
     sh.copy_file(Path::new(name).join("usr/bin/blob-snapshot"), &binary)?;

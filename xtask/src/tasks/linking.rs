@@ -77,6 +77,22 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
         "a node that does not ask for blob IDs links what computes them: it belongs behind a \
          feature"
     );
+    require_plain_blst(sh)
+}
+
+/// A feature of `blst` would apply to the node's own signatures, and can conflict with its choice.
+fn require_plain_blst(sh: &Shell) -> Result<()> {
+    let format = "{f}";
+    let features = cmd!(
+        sh,
+        "cargo tree --locked --workspace --exclude=snapshot-cli --all-features --edges=normal
+            --invert=blst --depth=0 --format={format}"
+    )
+    .read()?;
+    ensure!(
+        features.trim().is_empty(),
+        "a library enables features of blst ({features}): only snapshot-cli may"
+    );
     Ok(())
 }
 

@@ -127,6 +127,13 @@ pub(crate) const LINTIAN: Need = Need {
     probe: "lintian --version",
 };
 
+/// Needed for the test of a release's binary.
+pub(crate) const QEMU: Need = Need {
+    package: "qemu-user",
+    what: "qemu-user, which emulates an old CPU",
+    probe: "qemu-x86_64 --version",
+};
+
 /// Makes sure that the tools of every build and those in `more` are installed, and prints their
 /// versions in one line. If tools are missing and not to be installed, the error contains the
 /// command that installs them.

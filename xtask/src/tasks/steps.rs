@@ -137,6 +137,9 @@ pub(super) fn steps() -> Vec<Step> {
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
         step("api", "the public API matches api/", Task(|_| api::run(true, "dev"))).slow(),
         step("package", "each release file runs the main job", Task(package)).slow(),
+        step("old-cpu", "that binary runs on any x86-64 CPU",
+            Task(|c| dist::test_on_old_cpu(c.sh, Profile::Dev))).slow()
+            .needs("qemu-x86_64 --version", "Debian's package `qemu-user`"),
         step("lintian", "that package follows Debian's policy",
             Task(|c| dist::test_policy(c.sh, Profile::Dev))).slow()
             .needs("lintian --version", "Debian's package `lintian`"),
@@ -248,7 +251,7 @@ fn run_tests(sh: &Shell, selection: &[&str], filter: &[&str]) -> Result<()> {
     Ok(tests.args(filter).run()?)
 }
 
-/// Packs the binary of the tests. `cargo xtask dist --test` repeats this step and the two after it
+/// Packs the binary of the tests. `cargo xtask dist --test` repeats this step and those after it
 /// with the optimized binary.
 fn package(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
     setup::run(Install::ask_unless(*yes), &setup::PACKAGING)?;
