@@ -99,7 +99,7 @@ pass_boundary() {
     epoch=$((epoch + 1))
     step "epoch $epoch begins"
     echo "BOUNDARIES=$((epoch - 1))" > "$scratch/shared/boundaries"
-    echo "{\"epoch\": $epoch, \"certified\": null}" > "$scratch/next.json"
+    echo "{\"epoch\": $epoch, \"certified\": null, \"shards\": [10]}" > "$scratch/next.json"
     mv "$scratch/next.json" "$scratch/chain.json"
     for host in "${hosts[@]}"; do
         on "$host" 'systemctl restart walrus-node'
@@ -137,7 +137,7 @@ has_alerts() {
 }
 
 step "three hosts boot"
-echo '{"epoch": 1, "certified": null}' > "$scratch/chain.json"
+echo '{"epoch": 1, "certified": null, "shards": [10]}' > "$scratch/chain.json"
 for host in "${hosts[@]}"; do
     create "$host"
     install_node "$host"
@@ -147,7 +147,7 @@ for host in "${hosts[@]}"; do
 done
 for host in "${hosts[@]}"; do
     wait_for "host $host to boot" on "$host" 'systemctl is-active multi-user.target'
-    on "$host" 'useradd --system walrus'
+    on "$host" 'useradd --system walrus; ln -s /test/*.deb .'
     new_disk "$host"
 done
 pass_boundary
@@ -177,7 +177,7 @@ on a 'chmod 644 /var/lib/blob-snapshot-store/catalog.json'
 wait_for "no alert" has_alerts 'firing|pending' ""
 
 step "the tables of host a become wrong"
-on a "cp /var/lib/blob-snapshot-store/$epoch/*.{bin,invalid-blobs} ."
+on a "cp /var/lib/blob-snapshot-store/$epoch/*.{bin,invalid-blobs} /test"
 # Copies 20 rows to new object IDs. No event touches those, and some of them outlive the next boundary.
 python3 - "$scratch/shared/snapshot_epoch_$epoch.bin" << 'END'
 import sys
@@ -194,7 +194,7 @@ for number in range(20):
 more = (int.from_bytes(data[count:first], "big") + 20).to_bytes(8, "big")
 file.write_bytes(data[:count] + more + copies + data[first:])
 END
-quietly a "sudo -u walrus blob-snapshot restore snapshot_epoch_$epoch.bin --db /opt/walrus/db --replace-tables"
+quietly a "sudo -u walrus blob-snapshot restore /test/snapshot_epoch_$epoch.bin --db /opt/walrus/db --replace-tables"
 pass_boundary
 wait_for "the critical alert" has_alerts firing BlobSnapshotStatusDiffers
 wait_for "host a to publish its wrong snapshot" has_published a "$epoch"
@@ -234,17 +234,28 @@ pass_boundary
 all_agree
 wait_for "no alert" has_alerts 'firing|pending' ""
 
-step "host c runs the timer of release 0.1, and purges the package"
-quietly c 'echo BLOB_SNAPSHOT_DIR=/opt/walrus/db/blob_info_snapshots > /etc/blob-snapshot/watch.env
-    systemctl enable blob-snapshot-watch.timer
-    systemctl start blob-snapshot-watch
-    rm -r /etc/systemd/system/blob-snapshot-.*.d
-    systemctl daemon-reload
-    dpkg --purge blob-snapshot'
-left=$(on c 'find /etc /usr /var/lib -name "*blob-snapshot*" -prune; systemctl list-units --state=active --no-legend "blob-snapshot*"')
-# The operator created the first two files.
-[ "$(sort <<< "$left")" = "/etc/letsencrypt/renewal-hooks/deploy/blob-snapshot
+# Purges the package on host c, and checks what remains.
+purge() {
+    local left
+    quietly c 'dpkg --purge blob-snapshot'
+    left=$(on c 'find /etc /usr /var/lib -name "*blob-snapshot*" -prune ! -name "blob-snapshot-.*.d"
+        systemctl list-units --state=active --no-legend "blob-snapshot*"')
+    # The operator created the first two files.
+    [ "$(sort <<< "$left")" = "/etc/letsencrypt/renewal-hooks/deploy/blob-snapshot
 /etc/nginx/sites-enabled/blob-snapshot.conf
 /var/lib/blob-snapshot-store" ] || fail "only the store and its site may remain: $left"
+}
+
+step "host c runs the timer of release 0.1, and purges the package"
+# From here on, the other hosts would only use the CPUs.
+on a 'systemctl stop prometheus "blob-snapshot-*.timer"'
+on b 'systemctl stop "blob-snapshot-*.timer"'
+quietly c 'sed -i "s/^#BLOB_SNAPSHOT_DIR/BLOB_SNAPSHOT_DIR/" /etc/blob-snapshot/watch.env
+    systemctl enable blob-snapshot-watch.timer
+    systemctl start blob-snapshot-watch'
+purge
 on c 'nginx -t -q'
+
+# shellcheck source=xtask/src/tasks/dist_upgrade.sh
+. "$here/dist_upgrade.sh"
 step "passed"

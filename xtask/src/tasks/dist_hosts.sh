@@ -108,9 +108,10 @@ connect() {
         ip address add $3/64 dev eth0 nodad"
 }
 
-# Runs the shell command $2 as root of the host $1, in its directory /test, which all hosts share.
+# Runs the shell command $2 as root of the host $1, in /root, which other users cannot enter.
+# All hosts share the directory /test.
 on() {
-    nsenter --all --target "${init[$1]}" env -i PATH=/usr/sbin:/usr/bin LC_ALL=C bash -euo pipefail -c "cd /test; $2" < /dev/null
+    nsenter --all --target "${init[$1]}" env -i PATH=/usr/sbin:/usr/bin LC_ALL=C bash -euo pipefail -c "cd /root; $2" < /dev/null
 }
 
 # Runs a program of this machine in the network namespace of the host $1.
