@@ -92,7 +92,7 @@ certify() {
     done
 }
 
-new_disk() { on "$1" 'mount -t tmpfs -o uid=walrus,gid=walrus,mode=755 none /opt/walrus/db'; }
+new_disk() { on "$1" 'mount -t tmpfs -o mode=755 none /opt/walrus/db'; }
 
 epoch=1
 pass_boundary() {
@@ -149,6 +149,7 @@ for host in "${hosts[@]}"; do
     wait_for "host $host to boot" on "$host" 'systemctl is-active multi-user.target'
     on "$host" 'useradd --system walrus; ln -s /test/*.deb .'
     new_disk "$host"
+    on "$host" 'chown walrus:walrus /opt/walrus/db'
 done
 pass_boundary
 
@@ -158,6 +159,11 @@ pass_boundary
 step "the node's own store is not a peer"
 on a 'sudo -u walrus blob-snapshot status --peer https://node-a.example.com || echo "exit code $?"' > "$scratch/log" 2>&1
 [ "$(grep -c "own store\|^exit code 3$" "$scratch/log")" -ge 2 ] || fail "the node's own store counts as a peer: $(cat "$scratch/log")"
+
+step "a reference file works in root's home directory"
+blob_id=$(jq --raw-output '.snapshots[-1].blob_id' "$scratch/b/root/var/lib/blob-snapshot-store/catalog.json")
+quietly a "$(commands operations.md "Without peers" | sed "/journalctl/d; s/'11 .*'/'$epoch $blob_id'/")"
+grep -q agrees "$scratch/log" || fail "the reference is not compared: $(cat "$scratch/log")"
 
 step "two boundaries pass with no command"
 echo BLOB_SNAPSHOT_KEEP=2 >> "$scratch/c/root/etc/blob-snapshot/publish.env"
@@ -170,9 +176,9 @@ wait_for "no alert" has_alerts 'firing|pending' ""
 is_recoverable() { get "$1" http://localhost:9100/metrics | grep -x 'blob_snapshot_recoverable 1'; }
 wait_for "host a to be recoverable" is_recoverable a
 
-step "a publisher that fails raises its alert"
+step "a failing publication raises its alert"
 on a 'chown root /var/lib/blob-snapshot-store/catalog.json; chmod 600 /var/lib/blob-snapshot-store/catalog.json'
-wait_for "the publisher's alert" has_alerts pending BlobSnapshotPublishFails
+wait_for "its alert" has_alerts pending BlobSnapshotPublishFails
 on a 'chmod 644 /var/lib/blob-snapshot-store/catalog.json'
 wait_for "no alert" has_alerts 'firing|pending' ""
 
@@ -228,7 +234,7 @@ all_agree
 step "host b loses its disk, and recovers"
 on b 'sudo systemctl stop walrus-node; umount --lazy /opt/walrus/db'
 new_disk b
-on b "$(commands recovery.md "A lost database" | sed -n '/blob-snapshot bootstrap/,/[^\\]$/p' | as_host b)"
+on b "$(commands recovery.md "A lost database" | sed -n '/chown/p; /blob-snapshot bootstrap/,/[^\\]$/p' | as_host b)"
 on b 'sudo systemctl start walrus-node'
 pass_boundary
 all_agree

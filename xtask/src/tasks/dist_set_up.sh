@@ -150,3 +150,15 @@ step "nginx serves the stores, and the aggregator as before"
 serves_only_the_store a https://node-a.example.com
 serves_only_the_store b "$store_of_b"
 aggregator_answers
+
+step "host a adds another site"
+on a "$(commands publishing.md "Add another site later")"
+cp -a "$scratch"/{b,a}/root/etc/letsencrypt/live/aggregator
+# With this name, it comes first, and so is nginx's default.
+cp "$site" "$scratch/a/root/etc/nginx/sites-enabled/aggregator"
+on a 'systemctl restart nginx'
+serves_only_the_store a https://node-a.example.com
+for version in --ipv4 --ipv6; do
+    answer=$(get a $version --connect-to ::node-a: "$aggregator")
+    [ "$answer" = aggregator ] || fail "the new site does not answer with $version"
+done

@@ -95,7 +95,7 @@ impl Page {
     #[track_caller]
     pub(super) fn exits(&mut self, code: i32, host: &Host, heading: &str, index: usize) -> String {
         let block = self.cover(heading, index);
-        let output = host.exits(code, &block.script);
+        let output = host.exits(code, &as_in_home_of_root(&block.script));
         if let (Some(range), Layout::Directory) = (block.output.clone(), host.layout) {
             let shown = self.lines[range.clone()].iter().map(|line| stable(line));
             let printed: Vec<String> = output.lines().map(stable).collect();
@@ -127,6 +127,17 @@ impl Page {
             fs::write(repository().join(name), self.lines.join("\n") + "\n").expect("written");
         }
     }
+}
+
+/// Makes `script` fail if it would fail in root's home directory. The installation's files are not
+/// there, and the user `walrus` can neither read nor write there.
+#[track_caller]
+fn as_in_home_of_root(script: &str) -> String {
+    for word in script.split([' ', '\n', '(', '=']) {
+        let is_relative = matches!(word.split('/').next(), Some("bin" | "config" | "db"));
+        assert!(!is_relative, "{word} needs its full path: {script}");
+    }
+    format!("WALRUS_DIRECTORY=/proc\n{script}")
 }
 
 /// Whether `shown` is `printed`, apart from omitted lines.

@@ -5,15 +5,17 @@ set -euo pipefail
 exec 2>&1
 
 # The test's user plays both root and walrus.
+# WALRUS_DIRECTORY is where walrus finds relative paths, if not in the working directory.
 sudo() {
+    local directory=.
     while [[ $1 == -* ]]; do
         case $1 in
-            -u) [ "$2" = walrus ] || return 1; shift 2 ;;
+            -u) [ "$2" = walrus ] || return 1; directory=${WALRUS_DIRECTORY:-.}; shift 2 ;;
             --preserve-env=*) shift ;;
             *) return 1 ;;
         esac
     done
-    "$@"
+    (cd "$directory" && "$@")
 }
 chown() { command chown "${@/#walrus:walrus/$(id -u):$(id -g)}"; }
 install() { command install "${@/#walrus/$(id -u)}"; }

@@ -210,6 +210,7 @@ fn manual_publishing() {
         let host = &Host::new(layout);
         page.skip("A host without a web server", 0, "apt install", DIST);
         page.skip("A host with an nginx site", 0, "apt install", DIST);
+        page.skip("Add another site later", 0, "/etc/nginx", DIST);
         page.skip("Start the timers", 0, "systemctl enable", DIST);
         for snapshot in ["$V1", "$V2"] {
             host.succeeds(&format!(
