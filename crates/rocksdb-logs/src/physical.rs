@@ -208,9 +208,10 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         let Lengths { header, payload } = Lengths::of(&here);
         let claimed = header + payload;
         let mut found = self.read_remainder()?;
-        if self.log.kind == LogKind::Wal && matches!(fault, Fault::TruncatedPayload { .. }) {
+        let is_truncated = matches!(fault, Fault::TruncatedPayload { .. });
+        if found.has_record && is_truncated && self.log.kind == LogKind::Wal {
             // A user's blob can contain log records, so an intact one alone shows no corruption.
-            found.has_record &= self.ends_after_complete_write(offset, &here);
+            found.has_record = self.ends_after_complete_write(offset, &here);
         }
 
         let fault = match fault {
