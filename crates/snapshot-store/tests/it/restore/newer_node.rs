@@ -196,6 +196,15 @@ fn node_with(dir: &Path, files: &[&str]) -> (PathBuf, PathBuf) {
     (db, own)
 }
 
+/// The names in the node's directory `own`, apart from the copy of the record, which must exist.
+fn names_after_restore(own: &Path) -> Vec<String> {
+    let (copies, others): (Vec<_>, Vec<_>) = names(own)
+        .into_iter()
+        .partition(|name| name.starts_with(RestoreRecord::FILE));
+    assert_eq!(copies.len(), 1, "{copies:?}");
+    others
+}
+
 #[test]
 fn restore_renames_artifacts_of_replayed_boundaries() {
     let dir = tempfile::tempdir().unwrap();
@@ -224,7 +233,7 @@ fn restore_renames_artifacts_of_replayed_boundaries() {
     let report = replace(&db).unwrap();
     assert_eq!(report.warnings, planned.warnings);
     assert_eq!(report.warnings.len(), stale.len() + 1);
-    assert_eq!(names(&own).len(), before.len());
+    assert_eq!(names_after_restore(&own).len(), before.len());
     assert!(own.join("checkpoint_epoch_7.before-restore").is_dir());
     for name in kept {
         assert_eq!(fs::read_to_string(own.join(name)).unwrap(), name);
@@ -252,7 +261,9 @@ fn restore_keeps_the_correct_snapshot_and_the_given_list() {
         Action::Replace
     );
     assert_eq!(replace(&db).unwrap().warnings, []);
-    assert_eq!(contents(&own), before);
+    let mut after = contents(&own);
+    after.retain(|(name, _)| !name.starts_with(RestoreRecord::FILE));
+    assert_eq!(after, before);
 
     // The file is valid and has the same tables, but its marks are not known to be right.
     let list = InvalidBlobs::complete(Epoch(6), Vec::new()).unwrap();
@@ -275,7 +286,7 @@ fn restore_keeps_the_correct_snapshot_and_the_given_list() {
         "snapshot_epoch_6.bin.before-restore",
         "snapshot_epoch_6.invalid-blobs",
     ];
-    assert_eq!(names(&own), expected);
+    assert_eq!(names_after_restore(&own), expected);
 }
 
 #[test]
@@ -336,7 +347,10 @@ fn restore_that_fails_before_the_switch_keeps_the_names_of_snapshots() {
             fs::remove_dir(&blocked).unwrap();
         }
         assert_eq!(replace(&db).unwrap().action, Action::Replace);
-        assert_eq!(names(&own), ["snapshot_epoch_6.bin.before-restore"]);
+        assert_eq!(
+            names_after_restore(&own),
+            ["snapshot_epoch_6.bin.before-restore"]
+        );
     }
 }
 
