@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use rocksdb_logs::{Fault, WalError, verify_manifest_log};
+use test_support::sweep;
 
 use super::log_writer::{FIRST, FULL, LAST, LogWriter, MIDDLE, RECYCLABLE, batch};
 use super::{BLOCK, accepted_flip, damage, verify, verify_files};
@@ -367,7 +368,7 @@ fn a_recycled_log_ends_where_its_older_records_begin() {
     // Every flip in its own records is seen.
     let sensitive = usize::try_from(own).unwrap();
     for at in (0..sensitive).filter(|at| *at < 200 || at + 200 > sensitive || at % 977 == 0) {
-        for bit in 0..8 {
+        for bit in sweep::size(at % 8..at % 8 + 1, 0..8) {
             let mut bytes = writer.bytes.clone();
             bytes[at] ^= 1 << bit;
             assert!(verify(&bytes).is_err(), "byte {at}, bit {bit}");

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use snapshot_trust::BlobMetadata;
 
+use crate::certify::BLOB_ID as COUNTED_FOR_TEN;
 use crate::support::{
     Outcome, blob_snapshot, fixture, fixture_bytes, names, run, run_with_input, temp_dir,
 };
@@ -18,6 +19,10 @@ const EMPTY: &str = "3GPQL3HZNnFhN_F7l5Aa-X1VOtAKwIsg9zuWk8R81v4";
 
 fn command(name: &str, dir: &Path, args: &[&str]) -> Outcome {
     run(blob_snapshot().current_dir(dir).arg(name).args(args))
+}
+
+fn for_ten(name: &str, dir: &Path, args: &[&str]) -> Outcome {
+    command(name, dir, &[args, &["--n-shards=10"]].concat())
 }
 
 #[test]
@@ -69,20 +74,24 @@ fn a_compressed_snapshot_has_the_id_that_nodes_give_it() {
     let dir = temp_dir();
     let compressed = zstd::encode_all(fixture_bytes("counted.bin").as_slice(), 3).expect("zstd");
     fs::write(dir.path().join("c.bin.zst"), &compressed).expect("written");
-    let outcome = command("blob-id", dir.path(), &["c.bin.zst"]).exits(0);
-    assert_eq!(outcome.text(), format!("{COUNTED}  c.bin.zst\n"));
+    let outcome = for_ten("blob-id", dir.path(), &["c.bin.zst"]).exits(0);
+    assert_eq!(outcome.text(), format!("{COUNTED_FOR_TEN}  c.bin.zst\n"));
     assert!(outcome.stderr.contains("--as-is"), "{}", outcome.stderr);
-    command(
+    for_ten(
         "verify",
         dir.path(),
-        &["c.bin.zst", "--expect-blob-id", COUNTED],
+        &["c.bin.zst", "--expect-blob-id", COUNTED_FOR_TEN],
     )
     .exits(0);
 
-    let as_is = command("blob-id", dir.path(), &["c.bin.zst", "--as-is"]).exits(0);
-    assert!(!as_is.text().contains(COUNTED) && as_is.stderr.is_empty());
+    let as_is = for_ten("blob-id", dir.path(), &["c.bin.zst", "--as-is"]).exits(0);
+    assert!(!as_is.text().contains(COUNTED_FOR_TEN) && as_is.stderr.is_empty());
     let mut piped = blob_snapshot();
-    let piped = run_with_input(piped.args(["blob-id", "-", "--as-is"]), compressed).exits(0);
+    let piped = run_with_input(
+        piped.args(["blob-id", "-", "--as-is", "--n-shards=10"]),
+        compressed,
+    )
+    .exits(0);
     assert_eq!(
         piped.text().split(' ').next(),
         as_is.text().split(' ').next()
@@ -108,9 +117,9 @@ fn metadata_is_what_storage_nodes_serve() {
 
 #[test]
 fn one_file_that_cannot_be_read_does_not_hide_the_others() {
-    let outcome = command("blob-id", &fixture(""), &["missing", ".", "counted.bin"]);
+    let outcome = for_ten("blob-id", &fixture(""), &["missing", ".", "counted.bin"]);
     let outcome = outcome.refused(3, &["missing", "is a directory"]);
-    assert_eq!(outcome.text(), format!("{COUNTED}  counted.bin\n"));
+    assert_eq!(outcome.text(), format!("{COUNTED_FOR_TEN}  counted.bin\n"));
 }
 
 #[test]
@@ -200,17 +209,17 @@ fn an_expected_blob_id_proves_the_whole_file() {
 #[test]
 fn a_blob_id_is_read_as_programs_change_it_and_a_lost_hyphen_is_named() {
     let verify = |id: &str| {
-        command(
+        for_ten(
             "verify",
             &fixture(""),
             &["counted.bin", "--expect-blob-id", id],
         )
     };
-    verify(&format!("{COUNTED}=")).exits(0);
+    verify(&format!("{COUNTED_FOR_TEN}=")).exits(0);
     for dash in ["\u{2013}", "\u{2011}", "\u{2212}"] {
-        verify(&EMPTY.replace('-', dash)).refused(1, &[COUNTED, EMPTY]);
+        verify(&EMPTY.replace('-', dash)).refused(1, &[COUNTED_FOR_TEN, EMPTY]);
     }
-    let rest = &COUNTED[1..];
+    let rest = &COUNTED_FOR_TEN[1..];
     verify(rest).refused(2, &["43 characters", &format!("--expect-blob-id=-{rest}")]);
     let args = ["counted.bin", "--blob-id", rest];
     command("get", &fixture(""), &args).refused(2, &[&format!("--blob-id=-{rest}")]);

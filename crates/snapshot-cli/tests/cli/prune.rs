@@ -8,8 +8,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::certify::attested;
-use crate::support::ten_shards::command;
-use crate::support::{Outcome, TempDir, cleaned, fixture_bytes, names, run, temp_dir};
+use crate::support::{Outcome, TempDir, cleaned, command, fixture_bytes, names, run, temp_dir};
 
 /// Writes the counted fixture with another epoch to `<epoch>.bin`.
 pub(crate) fn of_epoch(dir: &Path, epoch: u32) {
@@ -393,12 +392,12 @@ fn files_of_root_do_not_block_the_owner_of_a_store() {
         of_epoch(dir, epoch);
     }
     let setup = "cp \"$0\" tool; chmod -R a+rX .; chown -R 4321:4321 .; umask 077; \
-                 for e in 11 12 13 14 15; do ./tool publish $e.bin --to store; done; \
+                 for e in 11 12 13 14 15; do ./tool publish $e.bin --n-shards 10 --to store; done; \
                  chown -R 0:0 store/11 store/12; chmod 700 store/12; touch out.bin.part";
     script(dir, &[], setup).exits(0);
     let user = ["setpriv", "--reuid=4321", "--regid=4321", "--clear-groups"];
     let id = &read(dir, "store/catalog.json")["snapshots"][4]["blob_id"];
-    let fetch = format!("./tool fetch --from store --expect-blob-id={id} -o out.bin");
+    let fetch = format!("./tool fetch --from store --expect-blob-id={id} --n-shards 10 -o out.bin");
     for (line, errors) in [("./tool prune store --keep 1", 2), (&fetch, 1)] {
         script(dir, &user, &format!("{line} --dry-run")).refused(3, &["sudo chown"]);
         let stderr = script(dir, &user, line).exits(3).stderr;
@@ -417,6 +416,10 @@ fn files_of_root_do_not_block_the_owner_of_a_store() {
     }
     assert_eq!(names(&dir.join("store")), ["15", "catalog.json"]);
     script(dir, &[], "touch store/.catalog.json.tmp").exits(0);
-    script(dir, &user, "./tool publish 14.bin --to store --dry-run")
-        .refused(3, &[".catalog.json.tmp", "sudo chown"]);
+    script(
+        dir,
+        &user,
+        "./tool publish 14.bin --n-shards 10 --to store --dry-run",
+    )
+    .refused(3, &[".catalog.json.tmp", "sudo chown"]);
 }

@@ -1,7 +1,7 @@
 //! Keeps the database whose tables are replaced, so that the operator can go back to it.
 //!
 //! Its files are linked or copied into the working directory. After the switch, they are renamed to
-//! `<name>.old`: next to the database if a directory can be renamed out of it, and otherwise inside.
+//! `<name>.old`: next to the database if a directory can be renamed out of it, or else inside.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};

@@ -1,7 +1,7 @@
 //! The lock that keeps a node from starting during a restore, and the owner of new files.
 //!
-//! This is RocksDB's own lock. In a directory without a database it is created first, because a node
-//! that starts there would create an empty database.
+//! This is RocksDB's own lock. In a directory without a database it is created first, because a
+//! node that starts there would create an empty database.
 
 use std::fs::{self, File};
 use std::io;

@@ -406,9 +406,16 @@ impl Run {
     }
 }
 
+/// All worlds, or a sample. Its step is a prime that divides none of the model's dimensions.
+fn worlds() -> impl Iterator<Item = World> {
+    World::all()
+        .into_iter()
+        .step_by(test_support::sweep::size(11, 1))
+}
+
 /// Calls `check` with the runs of each world in both epochs.
 fn for_each_history(mut check: impl FnMut(&Run, &Run)) {
-    for world in World::all() {
+    for world in worlds() {
         let first = Run::new(world, State::default());
         check(&first, &first.then(first.world.next()));
     }
@@ -521,7 +528,7 @@ fn verdict_follows_the_count_in_every_world() {
 #[test]
 fn verdict_is_not_changed_for_the_better_or_the_worse_by_a_source_that_fails() {
     let mut kept_differences = 0;
-    for world in World::all() {
+    for world in worlds() {
         if !matches!(world.node, Node::Right | Node::Wrong) {
             continue;
         }
@@ -575,7 +582,7 @@ fn verdict_forgets_a_snapshot_that_a_peer_has_withdrawn() {
 
 #[test]
 fn verdict_of_a_repaired_node_is_pending_until_it_misses_a_boundary() {
-    for mut world in World::all() {
+    for mut world in worlds() {
         if world.node != Node::Repaired {
             continue;
         }

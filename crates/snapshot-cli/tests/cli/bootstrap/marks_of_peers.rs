@@ -223,7 +223,7 @@ fn publish_config_replaces_the_list_of_a_certified_snapshot_after_a_repair() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fs::create_dir(fleet.path("store")).expect("created");
-    let publish = "publish --config node.yaml --to store";
+    let publish = "publish --config node.yaml --to store --n-shards 10";
     fleet.run(publish).exits(0);
     let path = fleet.path("store/catalog.json");
     let mut catalog: Value = serde_json::from_slice(&fs::read(&path).expect("read")).expect("JSON");
@@ -358,7 +358,10 @@ fn bootstrap_names_every_disputed_mark_in_json() {
         .exits(0);
     fleet.peer("c", &[]);
 
-    let dispute = |mark: &InvalidBlob| json!({ "blob_id": mark.blob_id, "peers": ["b"], "node_has_it": false });
+    let dispute = |mark: &InvalidBlob| {
+        let blob_id = mark.blob_id;
+        json!({ "blob_id": blob_id, "peers": ["b"], "node_has_it": false })
+    };
     let expected: Value = list.blobs().iter().map(dispute).collect();
     for name in [
         "fetch -o new.bin",

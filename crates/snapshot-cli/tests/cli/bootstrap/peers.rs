@@ -414,7 +414,8 @@ fn bootstrap_compares_the_first_available_event_with_a_given_cursor() {
         command(
             dir.path(),
             &format!(
-                "bootstrap --db db --peer unlisted --dry-run {cursor} --first-available-event {first}"
+                "bootstrap --db db --peer unlisted --dry-run {cursor} \
+                 --first-available-event {first}"
             ),
         )
     };

@@ -84,21 +84,18 @@ impl Followed {
 
 #[test]
 fn manual_hints_work_as_printed() {
+    let mut followed = Followed::default();
     for layout in Layout::all() {
-        let mut followed = Followed::default();
-        for scenario in [
-            repair,
-            compare,
-            invalid_blobs,
-            lost_files,
-            proofs,
-            files,
-            permissions,
-        ] {
+        for scenario in [repair, invalid_blobs, lost_files] {
             scenario(&mut followed, &Host::with_ten_shards(layout));
         }
-        followed.assert_complete();
     }
+    for layout in Layout::sample() {
+        for scenario in [compare, proofs, files, permissions] {
+            scenario(&mut followed, &Host::with_ten_shards(layout));
+        }
+    }
+    followed.assert_complete();
 }
 
 fn repair(hints: &mut Followed, host: &Host) {

@@ -63,7 +63,7 @@ impl Layout {
         layouts
     }
 
-    /// One layout, or all in a full sweep, for commands that do not change the database's directory.
+    /// One layout, or all in a full sweep, for commands that only read the database.
     pub(super) fn sample() -> Vec<Self> {
         sweep::size(vec![Self::Symlink], Self::all())
     }

@@ -11,9 +11,11 @@ use crate::support::{
     temp_dir,
 };
 
-/// The blob ID of a file in `dir`.
+/// The blob ID of a file in `dir`, for 10 shards.
 fn blob_id(dir: &Path, name: &str) -> String {
-    let text = command(dir, &format!("blob-id {name}")).exits(0).text();
+    let text = command(dir, &format!("blob-id {name} --n-shards 10"))
+        .exits(0)
+        .text();
     text.split(' ').next().expect("an ID").to_owned()
 }
 
@@ -32,7 +34,7 @@ fn an_expected_blob_id_is_restored_from_any_source() {
     let chunks = chunks.collect::<Vec<_>>().join(" ");
     let id = blob_id(dir, "s.bin");
     for (index, snapshot) in ["s.bin", "s.bin.zst", &chunks, "-"].into_iter().enumerate() {
-        let line = format!("restore {snapshot} --db db{index} --expect-blob-id {id}");
+        let line = format!("restore {snapshot} --db db{index} --n-shards 10 --expect-blob-id={id}");
         let mut restore = blob_snapshot();
         restore.current_dir(dir).args(line.split(' '));
         let outcome = run_with_input(&mut restore, bytes.clone()).exits(0);
@@ -55,7 +57,8 @@ fn the_disk_of_the_output_is_taken_if_no_temporary_directory_can_be_written() {
     // RocksDB would delete the file `000001.sst.trash`, so that the database is read through links.
     let script = "set -e; for dir in /var/tmp /dev/shm; do mount -t tmpfs -o ro none $dir || exit \
         77; done; cd /proc; export TMPDIR=/proc; \"$0\" restore \"$1/s.bin\" --db \"$1/db\" \
-        --expect-blob-id \"$2\"; touch \"$1/db/000001.sst.trash\"; mkdir \"$1/out\"; \"$0\" create \
+        --n-shards 10 --expect-blob-id=\"$2\"; \
+        touch \"$1/db/000001.sst.trash\"; mkdir \"$1/out\"; \"$0\" create \
         \"$1/db\" --epoch 11 -o \"$1/out/new.bin\"; ls \"$1/db/000001.sst.trash\"; \"$0\" restore \
         \"$1/s.bin\" --db \"$1/db\" --replace-tables";
     let mut command = cleaned(Command::new("unshare"));
@@ -86,7 +89,8 @@ fn nothing_is_made_of_a_snapshot_that_is_not_proven() {
     for more in ["", " --dry-run"] {
         let restore = |rest: &str| command(dir, &format!("restore {rest}{more} --db db"));
         restore(&format!("other.bin {certified}")).refused(1, &["not the certified file"]);
-        restore(&format!("other.bin --expect-blob-id {id}")).refused(1, &["blob ID is", &id]);
+        restore(&format!("other.bin --n-shards 10 --expect-blob-id={id}"))
+            .refused(1, &["blob ID is", &id]);
         restore("c.bin --certificate a0.json --committee committee.json")
             .refused(1, &["4 of 10 shards"]);
         assert_eq!(names(dir), before);
