@@ -133,7 +133,7 @@ def main() -> int:
     node = binary.with_name("reference-node")
     for program in binary, node:
         if not program.is_file():
-            sys.exit(f"{program} is missing: run `cargo build --release --workspace`")
+            sys.exit(f"{program} is missing: run `cargo build`")
     isolate()
 
     programs = Programs(binary, node, cache=Path(tempfile.mkdtemp()))

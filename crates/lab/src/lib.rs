@@ -22,7 +22,6 @@ use anyhow::{Context as _, Result, ensure};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
-#[cfg(feature = "benchmark")]
 pub mod bench;
 pub mod event;
 pub mod faults;

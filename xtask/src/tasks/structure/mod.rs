@@ -8,6 +8,7 @@ mod cycles;
 mod dependencies;
 mod imports;
 mod interface;
+mod one_rocksdb;
 mod requirements;
 
 use anyhow::{Result, ensure};
@@ -55,6 +56,7 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     let mut mistakes = dependencies::check(sh)?;
     mistakes.extend(requirements::check(sh)?);
     mistakes.extend(interface::check(sh)?);
+    mistakes.extend(one_rocksdb::check(sh)?);
     mistakes.extend(cycles::check(sh)?);
     mistakes.extend(forbidden(sh)?);
     ensure!(mistakes.is_empty(), "\n{}", mistakes.join("\n"));
