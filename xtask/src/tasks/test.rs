@@ -84,9 +84,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     {
         print::note(&line);
     }
+    // Without it, a sweep would run only its sample.
+    let all = if options.all { "--all " } else { "" };
     ensure!(
         again.is_empty(),
-        "to repeat the failed steps, run `cargo xtask test {}`",
+        "to repeat the failed steps, run `cargo xtask test {all}{}`",
         again.join(" ")
     );
     Ok(())
@@ -165,6 +167,7 @@ fn missing_programs(sh: &Shell) -> Option<String> {
         "fish",
         "zsh",
         "fincore",
+        "azurite-blob",
     ];
     missing.retain(|program| !succeeds(sh, &format!("command -v {program}")));
     let names = missing.join(", ");
@@ -208,10 +211,18 @@ mod tests {
         install("rclone");
         let line = missing_programs(&sh).unwrap();
         assert!(
-            line.contains(": nginx, moto_server, chromium, fish, zsh, fincore."),
+            line.contains(": nginx, moto_server, chromium, fish, zsh, fincore, azurite-blob."),
             "{line}"
         );
-        for program in ["nginx", "moto_server", "chromium", "fish", "zsh", "fincore"] {
+        for program in [
+            "nginx",
+            "moto_server",
+            "chromium",
+            "fish",
+            "zsh",
+            "fincore",
+            "azurite-blob",
+        ] {
             install(program);
         }
         assert_eq!(missing_programs(&sh), None);

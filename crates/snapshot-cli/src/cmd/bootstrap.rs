@@ -175,6 +175,12 @@ fn print_plan(
         if let Some(wal_cost) = describe_wal(outcome.wal, request.options.keep_old) {
             out.line(wal_cost)?;
         }
+        if let Some(kept) = &outcome.kept {
+            let kept = Escaped(kept.display());
+            out.line(format_args!(
+                "the previous database would be kept as {kept}"
+            ))?;
+        }
 
         let blobs = if is_new {
             ""

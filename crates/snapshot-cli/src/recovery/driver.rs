@@ -244,6 +244,7 @@ impl<'a> Recovery<'a> {
         let warnings = wording::before_download(self.request, plan.preflight(), &self.marks);
         self.warn(warnings);
         self.warn(target::unwritable_snapshots(plan.preflight()));
+        self.warn(target::earlier_database(plan.preflight()));
         Ok(())
     }
 

@@ -71,6 +71,17 @@ pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
     Some(Warning::needing(problem, action))
 }
 
+/// Warns if the path for the old database is taken. That is no obstacle if the database already has
+/// the snapshot's tables, which is known only after the download.
+#[cfg(feature = "transport")]
+pub(super) fn earlier_database(preflight: &Preflight) -> Option<Warning> {
+    let kept = preflight.kept().filter(|kept| kept.exists())?;
+    Some(Warning::from(format!(
+        "{} already exists, so the repair fails if it has anything to change: move it aside",
+        Escaped(kept.display())
+    )))
+}
+
 /// Warns if a new database in `db` will belong to root by accident. It gets the owner of its
 /// directory, and the root directory of a new file system belongs to root.
 pub(super) fn owned_by_root(db: &Path, preflight: &Preflight) -> Option<Warning> {

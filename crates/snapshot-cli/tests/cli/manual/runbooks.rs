@@ -141,12 +141,15 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     page.exits(2, host, "Going back", 0);
     let dry_run = page.run(host, "Wrong tables", 0);
     assert!(dry_run.contains("preflight passed"), "{dry_run}");
+    assert!(dry_run.contains("would be kept as /"), "{dry_run}");
     assert_eq!(host.succeeds("files_in db"), before);
 
     page.run(host, "Wrong tables", 1);
     host.succeeds("node_was stop; has_rows_of $V2; has_events");
     host.succeeds("ls db/blob_info_snapshots/snapshot_epoch_11.bin.before-restore");
     let repaired = host.succeeds("files_in db");
+    let again = page.run(host, "Wrong tables", 0);
+    assert!(again.contains(".old already exists"), "{again}");
 
     // With an older copy in the other possible place, going back must not guess.
     let other =
