@@ -62,6 +62,8 @@ pub(crate) struct MarkCount {
     pub(crate) disputed: Vec<Dispute>,
     /// Whether the lists that cannot be read could make a mark win that the node does not have.
     pub(crate) is_uncertain: bool,
+    /// Whether the node lacks a disputed mark that the peers without a complete list could carry.
+    pub(crate) lacks_undecided_mark: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -78,6 +80,8 @@ struct MarkTally {
     wins: bool,
     /// Whether it wins if each unreadable list has it.
     wins_at_best: bool,
+    /// Whether it wins if each peer without a complete list has it.
+    could_win: bool,
 }
 
 impl PeerLists<'_> {
@@ -99,6 +103,7 @@ impl PeerLists<'_> {
                     .collect(),
                 wins: wins(votes, node_has_it),
                 wins_at_best: wins(at_best, node_has_it),
+                could_win: wins(self.votes(|list| list.may_have(mark)), node_has_it),
             }
         };
 
@@ -129,6 +134,7 @@ impl PeerLists<'_> {
                     break;
                 }
                 count.is_uncertain |= !node_has_it && tally.wins_at_best;
+                count.lacks_undecided_mark |= !node_has_it && tally.could_win;
                 disputes.push(Dispute {
                     blob_id,
                     peers,
@@ -149,12 +155,10 @@ impl PeerLists<'_> {
         is_carried(&self.votes(|list| list.is_unreadable()))
     }
 
-    /// Whether `mark` would win if every peer without a complete, readable list had it.
-    pub(crate) fn could_win(&self, mark: &InvalidBlob) -> bool {
-        is_carried(&self.votes(|list| match list {
-            PeerList::Read(read) => list.has(mark) || !read.is_complete(),
-            PeerList::Unreadable | PeerList::Absent => true,
-        }))
+    /// Whether the node's own `mark` could win with the node's vote, as `status` counts it.
+    pub(crate) fn own_mark_could_win(&self, mark: &InvalidBlob) -> bool {
+        let votes = self.votes(|list| list.may_have(mark));
+        is_carried(&votes.with_own_vote(Some(true)))
     }
 
     /// A sentence for each list that a catalog names, and that cannot be read.
@@ -208,6 +212,11 @@ impl PeerLists<'_> {
 impl PeerList<'_> {
     fn has(&self, mark: &InvalidBlob) -> bool {
         matches!(self, Self::Read(list) if contains(list.blobs(), mark))
+    }
+
+    /// Only a complete list shows that its peer lacks a mark.
+    fn may_have(&self, mark: &InvalidBlob) -> bool {
+        self.has(mark) || !matches!(self, Self::Read(list) if list.is_complete())
     }
 
     const fn is_unreadable(&self) -> bool {

@@ -110,7 +110,12 @@ fn steps(peers: &Peers, chain: &ChainView, options: &PlanOptions, purpose: Purpo
 
     match (purpose, newest_listed) {
         (Purpose::Repair, _) => {
-            steps.push("the node still has its tables, so start it again meanwhile".to_owned());
+            steps.push(
+                "the node still has its tables, so start it again meanwhile, unless it created \
+                 them by starting too early on a new disk: then follow \"A lost database\" in \
+                 docs/recovery.md"
+                    .to_owned(),
+            );
         }
         (Purpose::LostDisk, Some(newest)) => steps.push(last_resort(peers, chain, options, newest)),
         (Purpose::LostDisk, None) => {}
@@ -201,6 +206,10 @@ fn last_resort(peers: &Peers, chain: &ChainView, options: &PlanOptions, newest: 
     // Leaving out a late peer would trust whoever published first.
     let mut absent = peers.absent(newest);
     absent.retain(|(_, absence)| *absence != Absence::Late);
+    // Without the chain, one peer's invented epoch makes all others look as if they had stopped.
+    if chain.epoch.is_none() {
+        absent.retain(|(_, absence)| *absence == Absence::Unreachable);
+    }
     let gone: Vec<&String> = absent.iter().map(|(name, _)| name).collect();
     let remaining = peers.only(|peer| !gone.contains(&&peer.to_string()));
 

@@ -6,7 +6,9 @@
 //! get a disputed mark, but the operator may confirm it with the committee, and then add a peer's
 //! list that has it.
 
-use snapshot_format::{InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
+use std::collections::BTreeSet;
+
+use snapshot_format::{BlobId, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 
 use crate::error::{CliError, FailureKind, Result};
 use crate::peers::{Dispute, MarkCount, OwnMarks, PeerLists};
@@ -52,10 +54,11 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
     }
 
     let mut offers = offers_of_disputed_marks(votes, &count);
-    let list = if votes.most_are(InvalidBlobs::is_complete) {
+    // The node would publish a complete list as its own, and so vote against an undecided mark.
+    let is_complete = votes.most_are(InvalidBlobs::is_complete) && !count.lacks_undecided_mark;
+    let list = if is_complete {
         Some(InvalidBlobs::complete(votes.epoch, count.winners))
     } else if votes.most_are(|_| true) {
-        // An incomplete list has only the invalid blobs that still have objects.
         Some(InvalidBlobs::new(votes.epoch, count.winners))
     } else {
         // A node that is restored without a list cannot publish its own. Any list ends that.
@@ -71,23 +74,24 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
     })
 }
 
-/// Fails if the node would lose one of its `former` marks only because some lists are missing.
+/// Fails if the node would lose one of its `former` marks although it is not outvoted.
 fn require_outvoted(
     votes: PeerLists<'_>,
     former: &[InvalidBlob],
     winners: &[InvalidBlob],
 ) -> Result<()> {
-    let is_undecided = |mark: &&InvalidBlob| !winners.contains(mark) && votes.could_win(mark);
+    let is_undecided =
+        |mark: &&InvalidBlob| !winners.contains(mark) && votes.own_mark_could_win(mark);
     let Some(mark) = former.iter().find(is_undecided) else {
         return Ok(());
     };
     let problem = format!(
-        "--replace-marks would remove the mark of the blob {}, which the peers whose lists are \
-         missing may have",
+        "--replace-marks would remove the mark of the blob {}, which most nodes may have, counting \
+         this node and the peers without a list",
         mark.blob_id
     );
     Err(CliError::new(FailureKind::Transport, problem)
-        .advise("try again when all peers have a complete list"))
+        .advise("try again when all peers have a complete list, or name more peers"))
 }
 
 /// Chooses lists that together have every disputed mark that the node lacks.
@@ -108,8 +112,8 @@ fn offers_of_disputed_marks(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offe
     offers
 }
 
-/// The peers' lists that would overwrite no mark that wins. The shortest comes first, because it
-/// adds the fewest other marks.
+/// The peers' lists that contradict no other mark of a blob, except with a winner. The shortest
+/// comes first, because it adds the fewest other marks.
 fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offer> {
     let contradicts_winner = |mark: &InvalidBlob| {
         let position = count
@@ -118,11 +122,21 @@ fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offer> {
         position.is_ok_and(|index| count.winners[index] != *mark)
     };
 
+    // The committee tells whether a blob is invalid, but the operator is not asked to compare
+    // events. Several disputes about one blob are adjacent.
+    let pairs = count.disputed.windows(2);
+    let contested: BTreeSet<BlobId> = pairs
+        .filter(|pair| pair[0].blob_id == pair[1].blob_id)
+        .map(|pair| pair[0].blob_id)
+        .collect();
+    let is_unsafe =
+        |mark: &InvalidBlob| contradicts_winner(mark) || contested.contains(&mark.blob_id);
+
     let mut offers = Vec::new();
     for vote in votes.peers.lists(votes.epoch).votes() {
         if let Some(digest) = vote.value
             && let Some(list) = votes.lists.read.get(&digest)
-            && !list.blobs().iter().any(contradicts_winner)
+            && !list.blobs().iter().any(is_unsafe)
         {
             let peer = vote.voter.clone();
             offers.push(Offer { peer, digest });

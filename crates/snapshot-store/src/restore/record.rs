@@ -33,7 +33,8 @@ const MARKS_MISSING: &str = "MARKS_MISSING";
 /// If the record cannot be read, or the manifest that says whether its copy applies.
 pub fn last_restore(db: &Path) -> io::Result<Option<RestoreRecord>> {
     let record = RestoreRecord::read(db)?;
-    if record.is_some() || !has_any(db, RestoreRecord::FILE) {
+    let has_tables = db.join("CURRENT").exists();
+    if record.is_some() || !has_tables || !has_any(db, RestoreRecord::FILE) {
         return Ok(record);
     }
 

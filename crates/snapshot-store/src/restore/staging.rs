@@ -315,7 +315,8 @@ pub(super) fn clear(target: &Path) -> Result<Cleared, RestoreError> {
         remove_added_files(target, &manifest, first)?;
     }
 
-    let is_switched = has_current && has_switched(&marker, &manifest);
+    // If the database was moved aside, its manifest is empty, and so the old one is kept too.
+    let is_switched = has_switched(&marker, &manifest);
     Ok(match remove_working_directory(target, is_switched) {
         Ok(()) => Cleared::Completely,
         Err(cause) => Cleared::Partly(cause),

@@ -3,7 +3,7 @@
 //! This asks for the plan of `bootstrap` with the named peers and no other option. It changes no
 //! verdict.
 
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_transport::Location;
 
 use super::facts::Facts;
@@ -71,15 +71,19 @@ fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option
     }
     let epoch = snapshot.epoch;
     let lists = &lookups.lists(epoch);
+    let votes = PeerLists {
+        peers,
+        epoch,
+        lists,
+    };
+    let problem = if votes.most_are(InvalidBlobs::is_complete) {
+        "a disputed mark depends on those without"
+    } else {
+        "at most half of them deliver"
+    };
     Some(format!(
-        "at most half of them deliver a complete list of invalid blobs for epoch {epoch}: {}; tell \
-         their operators",
-        missing_lists(PeerLists {
-            peers,
-            epoch,
-            lists
-        })
-        .join("; ")
+        "{problem} a complete list of invalid blobs for epoch {epoch}: {}; tell their operators",
+        missing_lists(votes).join("; ")
     ))
 }
 

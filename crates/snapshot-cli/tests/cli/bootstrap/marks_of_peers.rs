@@ -262,6 +262,7 @@ fn status_is_ready_exactly_if_bootstrap_gets_the_marks() {
         fleet.peer(peer, &[0, 1]);
     }
     fleet.lose_list("lost");
+    fleet.peer("empty", &[]);
     fleet.peer_without_list("none", "6.bin");
     fs::copy(fixture("../real-node/counted-v2.bin"), fleet.path("v2.bin")).expect("copied");
     fleet.peer_without_list("v2", "v2.bin");
@@ -273,6 +274,7 @@ fn status_is_ready_exactly_if_bootstrap_gets_the_marks() {
         ("b none", false),
         ("lost", false),
         ("b gone", false),
+        ("b empty gone", false),
     ] {
         let peers = peers.replace(' ', " --peer ");
         let status = fleet.run(&format!(
@@ -402,8 +404,14 @@ fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
     assert_eq!(fleet.marks_of_node(), [0, 1]);
     assert!(fleet.run(&repair).text().contains("nothing was changed"));
 
-    let text = fleet
+    // The node's own vote breaks the tie about its first mark.
+    fleet
         .run(&format!("bootstrap {options} --peer b --peer late"))
+        .refused(3, &["would remove the mark"]);
+
+    fleet.peer("more", &[0, 1, 2]);
+    let text = fleet
+        .run(&format!("bootstrap {options} --peer b --peer more"))
         .exits(0)
         .text();
     assert!(
@@ -415,4 +423,32 @@ fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
         .run(&format!("restore 6.bin {options} --invalid-blobs list"))
         .exits(0);
     assert_eq!(fleet.marks_of_node(), [0]);
+}
+
+#[test]
+fn bootstrap_offers_no_list_with_another_event_for_a_marked_blob() {
+    let mut fleet = Fleet::new();
+    fleet.node(&[0, 1]);
+    fleet.peer("b", &[0, 1]);
+    fleet.marks[0].event_id.event_seq += 1;
+    fleet.peer("liar", &[0, 1]);
+
+    let outcome = fleet
+        .run("bootstrap --db db --replace-tables --peer b --peer liar")
+        .exits(0);
+    let printed = outcome.text() + &outcome.stderr;
+    assert!(printed.contains("contradict each other"), "{printed}");
+    assert!(!printed.contains("--expect-invalid-blobs"), "{printed}");
+}
+
+#[test]
+fn bootstrap_does_not_advise_trusting_a_peer_for_its_later_epoch() {
+    let fleet = Fleet::new();
+    fleet.peer("b", &[0, 1]);
+    crate::prune::of_epoch(fleet.dir.path(), 8);
+    fleet.peer_without_list("liar", "8.bin");
+
+    let outcome = fleet.run("bootstrap --db db --peer b --peer liar --peer gone");
+    let stderr = outcome.refused(1, &["first try again"]).stderr;
+    assert!(!stderr.contains("--peer liar"), "{stderr}");
 }

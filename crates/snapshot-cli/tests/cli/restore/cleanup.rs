@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
 
-use crate::support::{blob_snapshot, command, fixture, fixture_bytes, temp_dir};
+use crate::support::{blob_snapshot, checkpoint, command, fixture, fixture_bytes, temp_dir};
 
 #[test]
 fn restore_succeeds_if_the_old_database_cannot_be_renamed() {
@@ -59,4 +59,18 @@ fn restore_succeeds_if_the_old_database_cannot_be_renamed() {
     );
     command(dir, "check db/.blob-snapshot-restore.1/old").exits(0);
     assert_eq!(fs::read(dir.join("db.old")).expect("read"), b"not ours");
+}
+
+#[test]
+fn restore_keeps_the_old_database_of_an_unfinished_cleanup_in_an_emptied_directory() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    let working = dir.join("db/.blob-snapshot-restore");
+    fs::create_dir_all(&working).expect("created");
+    fs::rename(checkpoint(dir), working.join("old")).expect("renamed");
+    fs::write(working.join("restore"), "1\n1 per_object_blob_info\n").expect("written");
+
+    fs::copy(fixture("counted.bin"), dir.join("s.bin")).expect("copied");
+    command(dir, "restore s.bin --db db").exits(0);
+    command(dir, "check db.old").exits(0);
 }
