@@ -11,7 +11,13 @@ use xshell::{Shell, cmd};
 const LINK_ROCKSDB: [&str; 4] = ["lab", "node-hook", "snapshot-cli", "snapshot-store"];
 
 pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
-    let in_workspace = packages_with_features(sh, "librocksdb-sys")?;
+    // The build script depends on the compression libraries, and on all that its two tools use.
+    let mut in_workspace = packages_with_features(sh, "librocksdb-sys")?;
+    in_workspace.retain(|package| package.contains("-sys v"));
+    for tool in ["bindgen", "cc"] {
+        in_workspace.extend(packages_with_features(sh, tool)?);
+    }
+
     let mut mistakes = Vec::new();
     for name in LINK_ROCKSDB {
         for package in in_workspace.difference(&packages_with_features(sh, name)?) {
