@@ -57,6 +57,7 @@ class Count:
 
     def __init__(self, network: Network, who: Operator, words: Sequence[str]) -> None:
         self.truth = network.truth
+        self.certified = network.chain.certified
         self.peers = []
         for operator in network.peers(who):
             named = [store for store in operator.locations if str(store.path) in words]
@@ -116,7 +117,9 @@ class Count:
 
     def must_have_winner(self, epoch: int) -> bool:
         votes = [{listing.blob_id for listing in peer.listings(epoch)} for peer in self.genuine]
-        return bool(winners(votes, self.most_voters(epoch)))
+        winning = winners(votes, self.most_voters(epoch))
+        # The chain overrules the peers.
+        return self.certified[epoch] in winning if epoch in self.certified else bool(winning)
 
     def marks_that_must_win(self, epoch: int, other_voters: int = 0) -> set[Mark]:
         votes = [peer.marks(epoch) for peer in self.genuine]

@@ -55,16 +55,17 @@ class Routine:
         stores = [store for peer in self.network.peers(who) for store in peer.locations]
         if who.names_own_store:
             stores.append(who.store)
-        options = [word for store in stores for word in ("--peer", str(store.path))]
-        if self.network.chain.certified:
-            options += ["--from", self.network.chain.aggregator]
-        return options
+        return [word for store in stores for word in ("--peer", str(store.path))]
+
+    def source_options(self, who: Operator) -> list[str]:
+        chain = self.network.chain
+        return self.peer_options(who) + (["--from", chain.aggregator] if chain.certified else [])
 
     def everyone(self, who: Operator) -> Count:
         return Count(self.network, who, self.peer_options(who))
 
     def recovery_command(self, who: Operator) -> list[str]:
-        return ["bootstrap", "--config", str(who.config), *self.peer_options(who)]
+        return ["bootstrap", "--config", str(who.config), *self.source_options(who)]
 
     def hour(self, who: Operator, reaction: Reaction = Reaction.AT_ONCE) -> str:
         """Runs an operator's timers once, and returns the verdict."""
@@ -121,8 +122,8 @@ class Routine:
         return run
 
     def status(self, who: Operator) -> tuple[Run, dict[str, Any]]:
-        peers = self.peer_options(who)
-        options = ["--config", who.config, "--textfile", who.textfile, *peers]
+        sources = self.source_options(who)
+        options = ["--config", who.config, "--textfile", who.textfile, *sources]
         run = self.run(who, "--json", "status", *options)
         report = json.loads(run.out)
         self.network.counts[report["status"]] += 1
@@ -150,8 +151,10 @@ class Routine:
             return gauge
 
         network.counts["drills"] += 1
+        # The gauge is about the named peers and no other option, so the aggregator is left out.
+        command = ["bootstrap", "--config", str(who.config), *self.peer_options(who)]
         with network.untouched(who.db):
-            run, restore = self.bootstrap(who, self.recovery_command(who))
+            run, restore = self.bootstrap(who, command)
             # Disks are rarely lost at a bad moment, so the drill also tries the way out.
             for hint in advice.after("hint:", run.err):
                 if self.conditions_hold(who, hint):
