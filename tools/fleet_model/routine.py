@@ -198,7 +198,9 @@ class Routine:
         for printed in advice.after("warning:", warnings, warnings):
             self.network.counts["warnings with a command"] += 1
             self.react(who, printed, reaction)
+        self.remove_false_marks(who, warnings, reaction)
 
+    def remove_false_marks(self, who: Operator, warnings: str, reaction: Reaction) -> None:
         for blob, option in advice.options_that_remove_marks(warnings).items():
             if not self.network.truth.is_invalid(blob):
                 self.network.counts["warnings of a false mark"] += 1
@@ -266,6 +268,10 @@ class Routine:
             self.network.log(f"{who.name} runs {' '.join(words)}: {outcome}")
             self.judge.require(restore or not must_succeed, Rule.PRINTED_FAILS, who, run.problem)
             if restore is None:
+                # `status` prints other advice again, but compares no marks just after a restore.
+                is_pending = who.database.restored is who.database.newest is not None
+                if is_pending and advice.replaces_marks(words) and "try again" in run.problem:
+                    who.postponed.append(printed)
                 for hint in advice.after("hint:", run.err):
                     self.network.counts["hints with a command"] += 1
                     self.react(who, hint, reaction, depth + 1)
@@ -275,6 +281,8 @@ class Routine:
             for next_line in advice.after("next:", run.out, warnings=run.err):
                 self.network.counts["next lines with a command"] += 1
                 self.react(who, self.filled_in(next_line, restore.epoch), reaction, depth + 1)
+            if not advice.replaces_marks(words):
+                self.remove_false_marks(who, run.err, reaction)
         return restore
 
     def refresh_verdict(self, who: Operator, words: list[str]) -> None:
