@@ -55,16 +55,17 @@ class Routine:
         stores = [store for peer in self.network.peers(who) for store in peer.locations]
         if who.names_own_store:
             stores.append(who.store)
-        options = [word for store in stores for word in ("--peer", str(store.path))]
-        if self.network.chain.certified:
-            options += ["--from", self.network.chain.aggregator]
-        return options
+        return [word for store in stores for word in ("--peer", str(store.path))]
+
+    def source_options(self, who: Operator) -> list[str]:
+        chain = self.network.chain
+        return self.peer_options(who) + (["--from", chain.aggregator] if chain.certified else [])
 
     def everyone(self, who: Operator) -> Count:
         return Count(self.network, who, self.peer_options(who))
 
     def recovery_command(self, who: Operator) -> list[str]:
-        return ["bootstrap", "--config", str(who.config), *self.peer_options(who)]
+        return ["bootstrap", "--config", str(who.config), *self.source_options(who)]
 
     def hour(self, who: Operator, reaction: Reaction = Reaction.AT_ONCE) -> str:
         """Runs an operator's timers once, and returns the verdict."""
@@ -121,8 +122,8 @@ class Routine:
         return run
 
     def status(self, who: Operator) -> tuple[Run, dict[str, Any]]:
-        peers = self.peer_options(who)
-        options = ["--config", who.config, "--textfile", who.textfile, *peers]
+        sources = self.source_options(who)
+        options = ["--config", who.config, "--textfile", who.textfile, *sources]
         run = self.run(who, "--json", "status", *options)
         report = json.loads(run.out)
         self.network.counts[report["status"]] += 1
@@ -150,8 +151,10 @@ class Routine:
             return gauge
 
         network.counts["drills"] += 1
+        # The gauge is about the named peers and no other option, so the aggregator is left out.
+        command = ["bootstrap", "--config", str(who.config), *self.peer_options(who)]
         with network.untouched(who.db):
-            run, restore = self.bootstrap(who, self.recovery_command(who))
+            run, restore = self.bootstrap(who, command)
             # Disks are rarely lost at a bad moment, so the drill also tries the way out.
             for hint in advice.after("hint:", run.err):
                 if self.conditions_hold(who, hint):
@@ -195,7 +198,9 @@ class Routine:
         for printed in advice.after("warning:", warnings, warnings):
             self.network.counts["warnings with a command"] += 1
             self.react(who, printed, reaction)
+        self.remove_false_marks(who, warnings, reaction)
 
+    def remove_false_marks(self, who: Operator, warnings: str, reaction: Reaction) -> None:
         for blob, option in advice.options_that_remove_marks(warnings).items():
             if not self.network.truth.is_invalid(blob):
                 self.network.counts["warnings of a false mark"] += 1
@@ -263,6 +268,10 @@ class Routine:
             self.network.log(f"{who.name} runs {' '.join(words)}: {outcome}")
             self.judge.require(restore or not must_succeed, Rule.PRINTED_FAILS, who, run.problem)
             if restore is None:
+                # `status` prints other advice again, but compares no marks just after a restore.
+                is_pending = who.database.restored is who.database.newest is not None
+                if is_pending and advice.replaces_marks(words) and "try again" in run.problem:
+                    who.postponed.append(printed)
                 for hint in advice.after("hint:", run.err):
                     self.network.counts["hints with a command"] += 1
                     self.react(who, hint, reaction, depth + 1)
@@ -272,6 +281,8 @@ class Routine:
             for next_line in advice.after("next:", run.out, warnings=run.err):
                 self.network.counts["next lines with a command"] += 1
                 self.react(who, self.filled_in(next_line, restore.epoch), reaction, depth + 1)
+            if not advice.replaces_marks(words):
+                self.remove_false_marks(who, run.err, reaction)
         return restore
 
     def refresh_verdict(self, who: Operator, words: list[str]) -> None:
