@@ -286,7 +286,7 @@ fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
     Ok(cmd!(sh, "{program} {bounds...}").run()?)
 }
 
-/// Plays the histories that an earlier release fails, and a few with all faults, in about 90 s.
+/// Plays the histories that an earlier release fails, and a few with all faults.
 fn fleet(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let binary = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("blob-snapshot");
     for histories in ["--regressions", "--seeds=1-4"] {
