@@ -304,7 +304,8 @@ class Judge:
         has = set(restore.after.marks_before(epoch))
         kept = set(restore.before.marks_before(epoch)) if restore.before else set()
         if advice.replaces_marks(restore.words):
-            kept = set()
+            # A true mark may stay, where the node's own vote breaks a tie.
+            kept = {blob for blob in kept & has if self.truth.is_invalid(blob)}
         self.require(kept <= has, Rule.BOOTSTRAP_LOSES_MARK, who, "the node had it")
 
         # The operator has chosen a list, so the peers' lists are not counted.

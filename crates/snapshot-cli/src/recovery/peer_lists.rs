@@ -43,15 +43,11 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
             .advise("try again, or ask those operators"));
     }
 
-    let kept: &[InvalidBlob] = if former.are_replaced {
-        &[]
+    let count = if former.are_replaced {
+        count_for_replacing(votes, &former.marks)?
     } else {
-        &former.marks
+        votes.count(OwnMarks::Kept(&former.marks))
     };
-    let count = votes.count(OwnMarks::Kept(kept));
-    if former.are_replaced {
-        require_outvoted(votes, &former.marks, &count.winners)?;
-    }
 
     let mut offers = offers_of_disputed_marks(votes, &count);
     // The node would publish a complete list as its own, and so vote against an undecided mark.
@@ -74,6 +70,25 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
     })
 }
 
+/// Counts the marks that replace the node's `former` ones. The node loses only marks that `status`
+/// disputes, because the operator has asked the committee about no others.
+fn count_for_replacing(votes: PeerLists<'_>, former: &[InvalidBlob]) -> Result<MarkCount> {
+    let mut count = votes.count(OwnMarks::Kept(&[]));
+
+    // These differ from the peers' winners only where the node's vote breaks a tie.
+    let undisputed = votes.count(OwnMarks::Voting(former)).winners;
+    let blobs: BTreeSet<BlobId> = undisputed.iter().map(|mark| mark.blob_id).collect();
+    count
+        .disputed
+        .retain(|dispute| !blobs.contains(&dispute.blob_id));
+    count.winners.retain(|mark| !blobs.contains(&mark.blob_id));
+    count.winners.extend(undisputed);
+    count.winners.sort_by_key(|mark| mark.blob_id);
+
+    require_outvoted(votes, former, &count.winners)?;
+    Ok(count)
+}
+
 /// Fails if the node would lose one of its `former` marks although it is not outvoted.
 fn require_outvoted(
     votes: PeerLists<'_>,
@@ -91,7 +106,7 @@ fn require_outvoted(
         mark.blob_id
     );
     Err(CliError::new(FailureKind::Transport, problem)
-        .advise("try again when all peers have a complete list, or name more peers"))
+        .advise("try again when all peers have a complete list, and replace any that has retired"))
 }
 
 /// Chooses lists that together have every disputed mark that the node lacks.

@@ -407,7 +407,8 @@ fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
     // The node's own vote breaks the tie about its first mark.
     fleet
         .run(&format!("bootstrap {options} --peer b --peer late"))
-        .refused(3, &["would remove the mark"]);
+        .exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
 
     fleet.peer("more", &[0, 1, 2]);
     let text = fleet
