@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 use nix::sys::signal::Signal;
+use snapshot_file::RestoreRecord;
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
 
@@ -329,7 +330,14 @@ impl Trial<'_> {
         };
         let now = worker.tree()?;
         let what = "is left or changed after the same command again";
-        self.forbid(now.differences(after).filter(is_wrong), what);
+        // The copy of the restore's record must exist, but it contains the time of its run.
+        let is_record_in_both = |path: &&Path| {
+            path.to_string_lossy().contains(RestoreRecord::FILE)
+                && now.0.contains_key(*path)
+                && after.0.contains_key(*path)
+        };
+        let differences = now.differences(after).filter(is_wrong);
+        self.forbid(differences.filter(|path| !is_record_in_both(path)), what);
         self.succeeds("check", &worker.fixtures.blob_snapshot, "check --db db")?;
         if replaces {
             let line = "node db write flush";
