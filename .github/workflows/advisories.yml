@@ -17,4 +17,5 @@ jobs:
       - uses: actions/checkout@v5
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
-          command: check advisories
+          # Everything, because the cargo-deny 0.19 of `.ci/run` overlooks `md-5` and its dependencies.
+          command: check
