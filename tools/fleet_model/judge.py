@@ -247,6 +247,9 @@ class Judge:
         # What a printed command expects may be gone by the time that it runs.
         if any(word.startswith("--expect-") for word in words):
             return
+        # So may the tables that a postponed repair was to replace.
+        if "--replace-tables" in words and not who.has_disk:
+            return
         epoch = self.asked_epoch(words)
         # A list that is missing may have a true mark, which the node must not lose.
         if advice.replaces_marks(words) and not count.has_all_lists(epoch):
