@@ -13,6 +13,9 @@ use snapshot_format::{BlobId, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 use crate::error::{CliError, FailureKind, Result};
 use crate::peers::{Dispute, MarkCount, OwnMarks, PeerLists};
 
+const WAIT_FOR_LISTS: &str =
+    "try again when all peers have a complete list, and replace any that has retired";
+
 /// The marks that the node has before the recovery, ordered by blob ID.
 #[derive(Default)]
 pub(crate) struct FormerMarks {
@@ -86,6 +89,11 @@ fn count_for_replacing(votes: PeerLists<'_>, former: &[InvalidBlob]) -> Result<M
     count.winners.sort_by_key(|mark| mark.blob_id);
 
     require_outvoted(votes, former, &count.winners)?;
+    if count.lacks_undecided_mark {
+        let problem = "--replace-marks needs a complete list of invalid blobs, but a disputed mark \
+                       depends on the peers without one";
+        return Err(CliError::new(FailureKind::Transport, problem).advise(WAIT_FOR_LISTS));
+    }
     Ok(count)
 }
 
@@ -105,8 +113,7 @@ fn require_outvoted(
          this node and the peers without a list",
         mark.blob_id
     );
-    Err(CliError::new(FailureKind::Transport, problem)
-        .advise("try again when all peers have a complete list, and replace any that has retired"))
+    Err(CliError::new(FailureKind::Transport, problem).advise(WAIT_FOR_LISTS))
 }
 
 /// Chooses lists that together have every disputed mark that the node lacks.
