@@ -48,7 +48,7 @@ impl Exit {
     }
 }
 
-/// What an error is about. `--json` prints these names, and scripts rely on them.
+/// The category of an error. `--json` prints these names, and scripts rely on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum FailureKind {

@@ -1,4 +1,4 @@
-//! What the count takes from one store's catalog: whom it speaks for, and what it votes for.
+//! The ballot in one store's catalog: the node that it claims to be, and its votes.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

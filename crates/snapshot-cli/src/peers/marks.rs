@@ -33,7 +33,7 @@ pub(crate) struct PeerLists<'a> {
     pub(crate) lists: &'a Lists,
 }
 
-/// What is known of one peer's list.
+/// One peer's list of invalid blobs, or the reason why it is unknown.
 #[derive(Clone, Copy)]
 enum PeerList<'a> {
     Read(&'a InvalidBlobs),
@@ -108,7 +108,7 @@ impl PeerLists<'_> {
         };
 
         let mut count = MarkCount {
-            // Those lists may share a mark that no other list has.
+            // The unreadable lists may share a mark that no other list has.
             is_uncertain: wins(self.votes(|list| list.is_unreadable()), false),
             ..MarkCount::default()
         };

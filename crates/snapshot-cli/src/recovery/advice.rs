@@ -203,7 +203,7 @@ pub(crate) fn causes(peers: &Peers, epoch: Epoch) -> Vec<String> {
 /// The way out for a lost disk: a blob ID that a person has confirmed. The command has that ID, so
 /// it cannot install anything else, however much later it is run.
 fn last_resort(peers: &Peers, chain: &ChainView, options: &PlanOptions, newest: Epoch) -> String {
-    // Leaving out a late peer would trust whoever published first.
+    // Leaving out a late peer would trust the peers that published first.
     let mut absent = peers.absent(newest);
     absent.retain(|(_, absence)| *absence != Absence::Late);
     // Without the chain, one peer's invented epoch makes all others look as if they had stopped.

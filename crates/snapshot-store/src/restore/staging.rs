@@ -13,7 +13,7 @@
 //!    this one is killed. So it learns from the files alone whether the switch has happened.
 //!
 //! A directory that cannot be removed is only a warning. The next run retries, and renames it if
-//! it is still in the way.
+//! the removal fails again.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

@@ -108,8 +108,8 @@ fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
     }
 }
 
-/// The owner of new files in `target`: that of the database there, or of the directory in which a
-/// new one appears.
+/// New files in `target` get the owner of the database there or, for a new database, the owner
+/// of its directory.
 pub(super) fn owner(target: &Path) -> io::Result<Owner> {
     if let Ok(current) = fs::metadata(target.join("CURRENT")) {
         return Ok(Owner::of(&current));

@@ -1,4 +1,4 @@
-//! What a plan depends on besides the catalogs and the chain. `status` downloads it on demand.
+//! Downloads the lists and format versions that a plan needs, when `status` asks for them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

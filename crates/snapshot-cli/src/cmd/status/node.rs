@@ -55,7 +55,7 @@ pub(super) struct Kept {
     #[serde(default)]
     restored: Option<RestoreRecord>,
     pub(super) record: DigestRecord,
-    /// What the chain and the reference last claimed about this epoch.
+    /// The last claims of the chain and the reference about this epoch.
     #[serde(default)]
     pub(super) claims: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! What `status` remembers of a chain or a reference that fails. Nothing here does I/O.
+//! Recalls the last claims of a chain or a reference that fails. Nothing here does I/O.
 //!
 //! A source that fails for one run must neither start nor end `differs`. For the peers, see
 //! `last_ballots`.

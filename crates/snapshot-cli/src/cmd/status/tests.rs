@@ -84,7 +84,7 @@ struct World {
     now: u32,
 }
 
-/// What `status` keeps between runs.
+/// The state that `status` keeps between runs.
 #[derive(Clone, Default)]
 struct State {
     claims: BTreeMap<u32, Vec<Claim>>,
