@@ -128,7 +128,7 @@ impl<'a> WorkingCopy<'a> {
 /// Creates the working copy `copy` with the files that RocksDB needs to continue the manifest
 /// `before`. `first` is a file number that is higher than every number in the database.
 fn copy_manifest(before: Option<&Manifest>, copy: &Path, first: u64) -> io::Result<()> {
-    fs::create_dir(copy)?;
+    filesystem::create_dirs(copy)?;
     // The copy's new files will move into the database, so their numbers must be free there.
     // RocksDB continues after the highest number in the directory, and then deletes this decoy.
     File::create_new(copy.join(format!("{first:06}.sst")))?;
@@ -233,7 +233,7 @@ fn copy_options(copy: &Path, is_new: bool) -> Result<Options, RestoreError> {
     // The copy lacks the table files of the other column families, so RocksDB must not look for
     // them.
     let options_dir = copy.with_file_name("options");
-    let options = fs::create_dir(&options_dir)
+    let options = filesystem::create_dirs(&options_dir)
         .and_then(|()| options_with("skip_checking_sst_file_sizes_on_db_open=true", &options_dir));
     let mut options = options.map_err(cannot("make", &options_dir))?;
 

@@ -76,7 +76,7 @@ fn find_place(target: &Path) -> io::Result<PathBuf> {
 fn new_trial(target: &Path) -> io::Result<PathBuf> {
     let trial = target.join(TRIAL);
     if_exists(fs::remove_dir_all(&trial))?;
-    fs::create_dir(&trial)?;
+    filesystem::create_dirs(&trial)?;
     Ok(trial)
 }
 
@@ -145,7 +145,7 @@ pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(),
 
     let total = bytes_to_copy(target).map_err(&read)?;
     progress.enter(KEEPING, total);
-    fs::create_dir(old).map_err(cannot("create", old))?;
+    filesystem::create_dirs(old).map_err(cannot("create", old))?;
     for file in files_to_keep(target).map_err(&read)? {
         let to = old.join(file.file_name().unwrap_or_default());
         if is_shared(&file) {

@@ -13,7 +13,8 @@
 //!    this one is killed. So it learns from the files alone whether the switch has happened.
 //!
 //! A directory that cannot be removed is only a warning. The next run retries, and renames it if
-//! the removal fails again.
+//! the removal fails again. Root gives its directories to the owner of the database, who can
+//! therefore remove them.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -180,8 +181,9 @@ impl Staging {
 
     /// Makes the working directory with its marker, durably.
     fn mark(&self) -> io::Result<File> {
-        fs::create_dir(&self.path)?;
+        filesystem::create_dirs(&self.path)?;
         let mut marker = File::create_new(self.path.join(MARKER))?;
+        filesystem::inherit_owner(&marker, &self.path);
         marker.try_lock()?;
 
         writeln!(marker, "{}", self.first)?;

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::outputs::unwritable::as_nobody;
 use crate::support::{
-    Outcome, TempDir, checkpoint, cleaned, content_digest, fixture, run, temp_dir,
+    Outcome, TempDir, checkpoint, cleaned, content_digest, fixture, names, run, temp_dir,
 };
 
 const NOBODY: u32 = 65534;
@@ -75,6 +75,28 @@ fn restore_dry_run_reports_leftover_of_killed_root_run() {
     );
     follow_chown(dir, &dry_run);
     as_service(dir, line).exits(0);
+}
+
+#[test]
+fn restore_removes_what_a_killed_root_run_left() {
+    let Some(dir) = home() else { return };
+    let dir = dir.path();
+    as_service(dir, "restore s.bin --db db").exits(0);
+
+    // The restore waits for the end of its snapshot, because the shell keeps the pipe open.
+    let options = "--db db --replace-tables --without-cursor --keep-old";
+    let killed = format!(
+        "umask 077; mkfifo pipe
+        \"$0\" restore - {options} < pipe &
+        exec 3> pipe; cat s.bin >&3
+        until [ -e db/.blob-snapshot-restore/old/CURRENT ]; do kill -0 $!; done
+        kill -9 $!; wait"
+    );
+    as_root(dir, &killed).exits(0);
+
+    as_service(dir, &format!("restore s.bin {options}")).exits(0);
+    let left = names(&dir.join("db"));
+    assert!(!left.iter().any(|name| name.starts_with('.')), "{left:?}");
 }
 
 #[test]
