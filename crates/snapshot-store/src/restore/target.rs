@@ -343,6 +343,10 @@ pub(super) fn lock_early(
     options: &RestoreOptions,
 ) -> Result<Option<TargetLock>, RestoreError> {
     if matches!(exists(&target.join("CURRENT")), Ok(true)) {
+        if options.replace_tables {
+            // The examination reports a directory that is not writable.
+            let _ = target_lock::recreate_lock_file(target);
+        }
         return Ok(TargetLock::of_database(target).ok());
     }
 

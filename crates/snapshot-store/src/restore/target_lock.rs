@@ -89,6 +89,16 @@ pub(super) fn held_by(target: &Path, pid: Option<u32>) -> Finding {
     OpenError::InUse { path, pid }.into()
 }
 
+/// Gives the database in `target` a lock file if it has lost its own, as after going back to a kept
+/// database. A checkpoint or backup gets none: the absence of `LOCK`, and of the `LOG` that a
+/// refused node would write, tells readers which checks apply to it.
+pub(super) fn recreate_lock_file(target: &Path) -> io::Result<()> {
+    if rocksdb_logs::opened_for_writing(target).is_none() {
+        return Ok(());
+    }
+    make_lock(target, owner(target)?)
+}
+
 /// Makes a lock file in `target`, and that directory if it is missing.
 fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
     let parent = filesystem::parent(target);

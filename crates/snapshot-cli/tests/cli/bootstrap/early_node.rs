@@ -34,9 +34,8 @@ fn assert_advice_works(dir: &Path) {
     make_database(&dir.join("db"), &tables());
 }
 
-#[test]
-fn bootstrap_locks_the_directory_before_it_asks_a_peer() {
-    let dir = with_store();
+/// Requires that neither a node nor another restore can start while `bootstrap` asks its peer.
+fn assert_locks_first(dir: &TempDir, bootstrap: &str) {
     let path = dir.path().to_owned();
     let (send, attempts) = mpsc::channel();
     let peer = Scripted::start(move |request| {
@@ -49,11 +48,24 @@ fn bootstrap_locks_the_directory_before_it_asks_a_peer() {
         scripted::file(request, &path.join("store").join(&request.path))
     });
 
-    command(dir.path(), &BOOTSTRAP.replace("store", &peer.url())).exits(0);
+    command(dir.path(), &bootstrap.replace("store", &peer.url())).exits(0);
     let (has_started, other_restore) = attempts.try_recv().expect("a request");
     assert!(!has_started);
     other_restore.refused(3, &["another restore"]);
     command(dir.path(), "check db").exits(0);
+}
+
+#[test]
+fn bootstrap_locks_the_directory_before_it_asks_a_peer() {
+    assert_locks_first(&with_store(), BOOTSTRAP);
+}
+
+#[test]
+fn bootstrap_locks_a_database_that_has_lost_its_lock_file() {
+    let dir = with_store();
+    assert!(node_starts(dir.path()));
+    fs::remove_file(dir.path().join("db/LOCK")).expect("removed");
+    assert_locks_first(&dir, &format!("{BOOTSTRAP} --replace-tables"));
 }
 
 #[test]
