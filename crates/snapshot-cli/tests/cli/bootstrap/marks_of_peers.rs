@@ -379,6 +379,19 @@ fn bootstrap_names_every_disputed_mark_in_json() {
 }
 
 #[test]
+fn replace_marks_waits_for_a_peer_that_decides_a_missing_mark() {
+    let fleet = Fleet::new();
+    fleet.node(&[0]);
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("c", &[0]);
+
+    fleet
+        .run("bootstrap --db db --replace-tables --replace-marks --peer b --peer c --peer gone")
+        .refused(3, &["depends on the peers without one", "try again"]);
+    assert_eq!(fleet.marks_of_node(), [0]);
+}
+
+#[test]
 fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1, 2]);
