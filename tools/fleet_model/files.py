@@ -108,6 +108,12 @@ def invented_row(key: bytes, end_epoch: int) -> bytes:
     return struct.pack("<B32sIBIBB32sQB", 0, key, 1, 0, end_epoch, 1, 32, key, 0, 0)
 
 
+def end_epoch_of(row: bytes) -> int:
+    """The last fields of a blob object have fixed sizes, as in `invented_row`."""
+    start = len(row) - struct.calcsize("<IBB32sQB")
+    return int.from_bytes(row[start : start + 4], "little")
+
+
 def invented_mark(key: bytes) -> bytes:
     return MARK.pack(0, 1, 32, key, 0)
 

@@ -9,7 +9,7 @@ import struct
 from dataclasses import replace
 from typing import Any
 
-from .files import INVENTED, Snapshot, Store, encode_list, invented_mark, invented_row
+from .files import INVENTED, Snapshot, Store, encode_list, end_epoch_of, invented_mark, invented_row
 from .network import Network
 from .operators import Lie, Operator
 from .truth import SHARDS
@@ -40,12 +40,19 @@ def forge(network: Network, store: Store, lie: Lie) -> None:
         for right in truth[max(epoch - 1, min(truth))], truth[epoch]:
             add(network, store, falsified(replace(right, version=version), lie))
     if lie.epochs_ahead:
-        header = struct.pack("<I", network.epoch + lie.epochs_ahead) + truth[epoch].header[4:]
-        add(network, store, replace(truth[epoch], header=header, version=version))
+        present = replace(truth[epoch], version=version)
+        add(network, store, postdated(present, network.epoch + lie.epochs_ahead))
     if lie.poses_as:
         catalog = store.catalog()
         catalog["nodes"] = dict(zip(lie.poses_as.catalog()["nodes"], catalog["nodes"].values()))
         store.write_catalog(catalog)
+
+
+def postdated(snapshot: Snapshot, epoch: int) -> Snapshot:
+    """A snapshot for a later epoch. It has no expired row, so only the votes can reject it."""
+    objects = {key: row for key, row in snapshot.tables[0].items() if end_epoch_of(row) > epoch}
+    header = struct.pack("<I", epoch) + snapshot.header[4:]
+    return replace(snapshot, header=header, tables=[objects, {}, {}])
 
 
 def falsified(snapshot: Snapshot, lie: Lie) -> Snapshot:
