@@ -2,6 +2,8 @@
 
 #[cfg(feature = "checks")]
 pub(crate) mod api;
+#[cfg(feature = "checks")]
+mod background;
 pub(crate) mod demo;
 #[cfg(feature = "checks")]
 pub(crate) mod dist;

@@ -27,6 +27,8 @@ pub(super) struct Step {
     pub(super) claim: &'static str,
     /// A slow step needs a separate build or takes minutes, and runs only with `--all` or `--only`.
     pub(super) is_slow: bool,
+    /// Whether the step runs beside the others with `--all`. It must not replace their programs.
+    pub(super) is_background: bool,
     pub(super) tool: Option<Tool>,
     action: Action,
 }
@@ -49,6 +51,7 @@ fn step(name: &'static str, claim: &'static str, action: Action) -> Step {
         name,
         claim,
         is_slow: false,
+        is_background: false,
         tool: None,
         action,
     }
@@ -57,6 +60,11 @@ fn step(name: &'static str, claim: &'static str, action: Action) -> Step {
 impl Step {
     fn slow(mut self) -> Self {
         self.is_slow = true;
+        self
+    }
+
+    fn in_background(mut self) -> Self {
+        self.is_background = true;
         self
     }
 
@@ -96,7 +104,7 @@ const FLEET_PROBE: &str = "unshare --map-root-user --mount --net --uts strace -o
 /// Part of the name of every test that simulates a cluster.
 const CLUSTERS: &str = "cluster::";
 
-/// All steps in order. The steps that need RocksDB come last.
+/// All steps in order. Quick checks come first, and the results of background steps come last.
 #[rustfmt::skip]
 pub(super) fn steps() -> Vec<Step> {
     use Action::{Command, Task};
@@ -115,15 +123,9 @@ pub(super) fn steps() -> Vec<Step> {
             .needs("actionlint --version", "`actionlint` from conda-forge"),
         step("deny", "licences, sources and versions are allowed", Command(DENY)).slow(),
         step("without-rocksdb", "commands on files need no database", Task(without_rocksdb)).slow(),
-        step("minimum-rust", "the declared minimum Rust compiles it", Task(minimum_rust)).slow()
-            .needs("test -x \"$MINIMUM_RUST/bin/cargo\"",
-                "set MINIMUM_RUST to that toolchain's directory"),
         step("golden", "the golden vectors are unchanged", Task(|_| golden::run(true, false))),
-        step("second-decoder", "the Python decoder agrees", Task(|c| second_opinion::run(c.sh))),
         step("fuzz", "no target fails in ten seconds", Task(|c| fuzz::run_briefly(c.sh))).slow()
             .needs("cargo fuzz --version", "cargo install cargo-fuzz"),
-        step("alerts", "the alerts in ops/ fire correctly", Command(ALERTS))
-            .needs("promtool --version", "Debian's package `prometheus`"),
         step("clippy", "Rust has no lints", Command(CLIPPY)).slow(),
         step("tests", "all crates pass, with a real RocksDB", Task(tests)),
         step("doc-tests", "the examples run", Task(doc_tests)),
@@ -133,7 +135,6 @@ pub(super) fn steps() -> Vec<Step> {
             .needs(FLEET_PROBE, "user namespaces, and Debian's package `strace`"),
         step("disks", "a recovery works on each kind of file system", Task(disks)).slow()
             .needs("unshare --mount true", "root, and mount namespaces"),
-        step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow(),
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
         step("api", "the public API matches api/", Task(|_| api::run(true, "dev"))).slow(),
         step("package", "each release file runs the main job", Task(package)).slow(),
@@ -147,6 +148,17 @@ pub(super) fn steps() -> Vec<Step> {
             .needs("xtask/src/tasks/dist_hosts.sh --probe",
                 "root, namespaces and cgroups; \
                  `xtask/src/tasks/dist_hosts.sh --probe` says which is missing"),
+        step("second-decoder", "the Python decoder agrees", Task(|c| second_opinion::run(c.sh)))
+            .in_background(),
+        step("alerts", "the alerts in ops/ fire correctly", Command(ALERTS))
+            .needs("promtool --version", "Debian's package `prometheus`")
+            .in_background(),
+        step("minimum-rust", "the declared minimum Rust compiles it", Task(minimum_rust)).slow()
+            .needs("test -x \"$MINIMUM_RUST/bin/cargo\"",
+                "set MINIMUM_RUST to that toolchain's directory")
+            .in_background(),
+        step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow()
+            .in_background(),
     ]
 }
 
@@ -178,7 +190,9 @@ fn minimum_rust(Context { sh, .. }: &Context<'_>) -> Result<()> {
     );
     // Nothing is linked, so a library directory only keeps the build scripts from compiling C++.
     let libraries = ["ROCKSDB_LIB_DIR", "SNAPPY_LIB_DIR"].map(|name| (name, &target));
-    Ok(check.env("RUSTC", bin + "/rustc").envs(libraries).run()?)
+    // For the same reason, the C libraries need no optimization.
+    let check = check.envs(libraries).env("CFLAGS", "-O0");
+    Ok(check.env("RUSTC", bin + "/rustc").run()?)
 }
 
 /// The packages that build without RocksDB; the CLI does so without its default features.

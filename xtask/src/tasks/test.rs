@@ -1,11 +1,14 @@
 //! `cargo xtask test`: chooses among the [`steps`], runs them, and prints a summary.
 
+use std::collections::BTreeMap;
+use std::io;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::builder::PossibleValuesParser;
 use xshell::{Shell, cmd};
 
+use super::background::Background;
 use super::steps::{Context, Step, Tool, steps};
 use crate::{print, repo};
 
@@ -30,6 +33,9 @@ pub(crate) struct Options {
     /// Print the steps and stop
     #[arg(long)]
     list: bool,
+    /// Run this step without a heading or summary, for another process of this task
+    #[arg(long, hide = true, value_parser = names())]
+    background_step: Option<String>,
 }
 
 fn names() -> PossibleValuesParser {
@@ -58,6 +64,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         yes: options.yes,
         needs_deny,
     };
+    let is_delegated = |step: &&Step| options.background_step.as_deref() == Some(step.name);
+    if let Some(step) = steps.iter().find(is_delegated) {
+        return step.run(&context);
+    }
+
+    let mut background = BTreeMap::new();
     let (mut number, mut outcomes, mut again) = (0, Vec::new(), Vec::new());
     for step in &steps {
         let outcome = match left_out(options, step) {
@@ -69,9 +81,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 number += 1;
                 let Step { name, claim, .. } = step;
                 print::heading(&format!("step {number} of {count}, {name}: {claim}"));
-                attempt(&context, step)
+                attempt(&context, step, background.remove(step.name))
             }
         };
+        // Background steps need the tools that `setup` installs.
+        if options.all && step.name == "setup" && matches!(outcome, StepOutcome::Passed(_)) {
+            for later in steps.iter().filter(is_chosen).filter(|s| s.is_background) {
+                background.insert(later.name, Background::start_step(&sh, later.name)?);
+            }
+        }
         if matches!(outcome, StepOutcome::Failed(_)) {
             again.push(format!("--only {}", step.name));
         }
@@ -101,7 +119,8 @@ enum StepOutcome {
     Skipped(String),
 }
 
-fn attempt(context: &Context<'_>, step: &Step) -> StepOutcome {
+/// Runs `step`, or waits for it if it was `started` in the background.
+fn attempt(context: &Context<'_>, step: &Step, started: Option<Background>) -> StepOutcome {
     let start = Instant::now();
     let result = match step.tool.filter(|tool| !succeeds(context.sh, tool.probe)) {
         Some(Tool { source, .. }) if context.sh.var_os("CI").is_none() => {
@@ -110,7 +129,10 @@ fn attempt(context: &Context<'_>, step: &Step) -> StepOutcome {
             return StepOutcome::Skipped(why);
         }
         Some(Tool { source, .. }) => Err(anyhow!("its tool is required in CI: {source}")),
-        None => step.run(context),
+        None => match started {
+            Some(started) => started.finish(&mut io::stdout()),
+            None => step.run(context),
+        },
     };
     match result {
         Ok(()) => StepOutcome::Passed(start.elapsed().as_secs()),
@@ -239,7 +261,7 @@ mod tests {
             needs_deny: false,
         };
         let step = steps().into_iter().find(|step| step.name == "links");
-        let outcome = attempt(&context, &step.unwrap());
+        let outcome = attempt(&context, &step.unwrap(), None);
         assert!(matches!(outcome, StepOutcome::Failed(_)));
     }
 
