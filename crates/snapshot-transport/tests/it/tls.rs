@@ -64,7 +64,7 @@ fn certificate(dir: &Path, name: &str) -> CertificateDer<'static> {
 /// The settings of a server with the certificate `name` in `dir`.
 fn settings(dir: &Path, name: &str, clients: Arc<dyn ClientCertVerifier>) -> ServerConfig {
     let key = PrivateKeyDer::from_pem_file(dir.join("key")).expect("a key");
-    #[expect(deprecated, reason = "any cryptography will do")]
+    #[expect(deprecated, reason = "the test server can use the default provider")]
     let config = ServerConfig::builder().with_client_cert_verifier(clients);
     let config = config.with_single_cert(vec![certificate(dir, name)], key);
     config.expect("they belong together")

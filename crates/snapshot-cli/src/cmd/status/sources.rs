@@ -31,7 +31,10 @@ impl Sources {
         let mut sources = Self::default();
         if let Some(chain) = args.chain.chain()? {
             let state = read_chain(&chain, out);
-            let trusted = state.as_ref().ok().filter(|_| can_be_proof(&chain));
+            let trusted = match &state {
+                Ok(state) if can_be_proof(&chain) => Some(state),
+                _ => None,
+            };
             facts.chain_for_plan = ChainView::new(trusted, chain.aggregator());
             match state {
                 Ok(state) => add_chain(&chain, &state, facts),

@@ -91,7 +91,7 @@ fn an_authority_is_read_from_the_file_that_the_environment_names() {
 fn token_service(dir: &Path) -> String {
     let certificate = CertificateDer::from_pem_file(dir.join("server.pem")).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(dir.join("server.key")).expect("a key");
-    #[expect(deprecated, reason = "any cryptography will do")]
+    #[expect(deprecated, reason = "the test server can use the default provider")]
     let config = ServerConfig::builder().with_no_client_auth();
     let config = config.with_single_cert(vec![certificate], key);
     let config = Arc::new(config.expect("they belong together"));
