@@ -66,7 +66,7 @@ pub(super) const BY_COMMAND: &[(&str, &[Line])] = &[
         ("--config", "The node's walrus-node.yaml, in place of FILE"),
         ("--invalid-blobs", "List of invalid blobs to publish with a version 1 snapshot"),
         ("--to", "Where to publish"),
-        ("--epochs", "Number of Walrus epochs for which a publisher stores the snapshot"),
+        ("--epochs", "Number of epochs for which a Walrus publisher stores the snapshot"),
         ("--force", "Replace a different snapshot"),
         ("--dry-run", "Print what would be sent, without sending it"),
         ("--certificate", "Snapshot's certificate from `certify`"),

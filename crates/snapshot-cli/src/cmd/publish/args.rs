@@ -68,7 +68,7 @@ pub(crate) struct PublishArgs {
         default_value_if("config", ArgPredicate::IsPresent, None)
     )]
     pub(super) n_shards: Option<ShardCount>,
-    /// Number of Walrus epochs for which a publisher stores the snapshot
+    /// Number of epochs for which a Walrus publisher stores the snapshot
     #[arg(long, value_name = "N", default_value = "2", value_parser = positive::<NonZeroU32>)]
     pub(super) epochs: NonZeroU32,
     /// Replace a different snapshot, list or certificate of the same epoch

@@ -21,8 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The number of missing marks that the text shows.
 const MAX_MARKS: usize = 10;
 
-const NO_SNAPSHOT: &str =
-    "a running node writes one at the next epoch boundary, unless it is catching up";
+const NO_SNAPSHOT: &str = "a running node writes one at the next epoch boundary, unless it is \
+                           catching up; a node that has lost its database needs `bootstrap` before \
+                           it starts (docs/recovery.md, \"A lost database\")";
 const SAME_ROWS: &str = "the three tables are equal, and only the framings or format versions \
                          differ, so no repair is needed";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";

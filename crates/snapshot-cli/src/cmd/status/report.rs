@@ -135,7 +135,7 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
     let (problem, advice) = if facts.reference == Reference::Unread {
         (
             "the reference cannot be used in full",
-            "correct the other error, and run the command again",
+            "correct the reference file, and run the command again",
         )
     } else if facts.are_marks_uncertain() {
         (
