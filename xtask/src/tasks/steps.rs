@@ -265,8 +265,8 @@ fn run_tests(sh: &Shell, selection: &[&str], filter: &[&str]) -> Result<()> {
     Ok(tests.args(filter).run()?)
 }
 
-/// Packs the binary of the tests. `cargo xtask dist --test` repeats this step and those after it
-/// with the optimized binary.
+/// Packs the binary of the tests. `cargo xtask dist --test` repeats this step, `old-cpu`,
+/// `lintian` and `hosts` with the optimized binary.
 fn package(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
     setup::run(Install::ask_unless(*yes), &setup::PACKAGING)?;
     cargo::build(sh, Profile::Dev, &["blob-snapshot"])?;
