@@ -25,10 +25,7 @@ pub(crate) fn explain(error: &Error, host: &str, plain: &str) -> Option<String> 
         )),
         Error::AlertReceived(
             AlertDescription::CertificateRequired | AlertDescription::BadCertificate,
-        ) => Some(format!(
-            "{host} requires a TLS client certificate, which this tool cannot send: the server's \
-             operator must allow access without one"
-        )),
+        ) => Some(format!("{host} {CLIENT_CERTIFICATE}")),
         Error::AlertReceived(AlertDescription::AccessDenied) => Some(format!(
             "{host} denied access in the TLS handshake: the server's operator must allow this \
              machine, without a client certificate"
@@ -90,6 +87,9 @@ fn explain_certificate(reason: &CertificateError, host: &str) -> String {
 const RENEW: &str = "the server's operator must renew it and reload the server, unless this \
                      machine's clock is wrong";
 
+pub(crate) const CLIENT_CERTIFICATE: &str = "requires a TLS client certificate, which this tool \
+    cannot send: the server's operator must allow access without one";
+
 const REPLACE: &str = "the server's operator must replace it";
 
 /// Unlike a variable, this keeps the public CAs, and also applies under `sudo` and systemd.
@@ -104,11 +104,7 @@ fn unknown_issuer() -> String {
     const CAUSES: &str =
         "comes with an incomplete chain, is self-signed, or was issued by an unknown CA";
 
-    let is_set = |name: &&str| env::var_os(name).is_some_and(|path| !path.is_empty());
-    let overrides: Vec<&str> = [AUTHORITIES, "SSL_CERT_DIR"]
-        .into_iter()
-        .filter(is_set)
-        .collect();
+    let overrides = overriding_variables();
     if overrides.is_empty() {
         return format!("{CAUSES}: {SEND_CHAIN}; {TRUST_PRIVATE}");
     }
@@ -116,6 +112,28 @@ fn unknown_issuer() -> String {
         "is not from a CA in this machine's {}, which replaces the system's CA certificates: add \
          those there too, or run `unset {}`; if it still fails, the certificate {CAUSES}, and \
          {SEND_CHAIN}",
+        overrides.join(" or "),
+        overrides.join(" ")
+    )
+}
+
+/// The variables that replace the system's CA certificates here.
+fn overriding_variables() -> Vec<&'static str> {
+    let mut names = vec![AUTHORITIES, "SSL_CERT_DIR"];
+    names.retain(|name| env::var_os(name).is_some());
+    names
+}
+
+fn no_authorities() -> String {
+    const INSTALL: &str = "install them, on Debian with `apt-get install ca-certificates`";
+
+    let overrides = overriding_variables();
+    if overrides.is_empty() {
+        return format!("this machine has no CA certificates, which https:// needs: {INSTALL}");
+    }
+    format!(
+        "there are no CA certificates in this machine's {}: run `unset {}` to use the system's; if \
+         those are missing too, {INSTALL}",
         overrides.join(" or "),
         overrides.join(" ")
     )
@@ -145,9 +163,7 @@ fn other_name(presented: &[String]) -> String {
 /// Why this machine can trust no server at all, if that is so.
 fn problem_with_authorities() -> Option<String> {
     let Some(path) = env::var_os(AUTHORITIES).filter(|path| !path.is_empty()) else {
-        let advice = "this machine has no CA certificates, which https:// needs: install them, on \
-                      Debian with `apt-get install ca-certificates`";
-        return lacks_authorities().then(|| advice.to_owned());
+        return lacks_authorities().then(no_authorities);
     };
     let error = read_text(path.as_ref()).err()?;
     Some(format!(

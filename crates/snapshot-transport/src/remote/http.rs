@@ -28,9 +28,9 @@ use super::range::part_in;
 use super::role::Role;
 use crate::catalog::CATALOG;
 use crate::location::{Location, is_authenticated};
-use crate::net;
 use crate::obstacle::{Obstacle, PROXY_PASSWORD, Server};
 use crate::secrets::Secrets;
+use crate::{net, tls};
 
 /// How long an aggregator may take to start its answer. Behind a cold cache, it first rebuilds the
 /// whole blob: about 30 seconds for 130 MB.
@@ -173,15 +173,22 @@ impl Http {
         Ok(response)
     }
 
-    /// What to correct, if `response` shows that the URL's scheme or the proxy's setting is wrong.
+    /// What to correct, if `response` shows that TLS or the proxy is set up wrongly.
     async fn advice_on_setup(&self, response: &mut Response) -> Option<String> {
         if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             return Some(PROXY_PASSWORD.to_owned());
         }
-        let may_expect_tls =
-            response.status() == StatusCode::BAD_REQUEST && self.base.scheme() == "http";
+        if response.status() != StatusCode::BAD_REQUEST {
+            return None;
+        }
+
+        let is_plain = self.base.scheme() == "http";
+        // nginx completes the handshake, and sends this page instead of an alert.
+        if !is_plain && mentions(response, b"No required SSL certificate").await {
+            return Some(format!("the server {}", tls::CLIENT_CERTIFICATE));
+        }
         // nginx, Apache and servers in Go name the protocol that they expect.
-        if may_expect_tls && mentions(response, b"HTTPS").await {
+        if is_plain && mentions(response, b"HTTPS").await {
             let address = self.plain.replacen("http://", "https://", 1);
             return Some(format!("the server only accepts TLS: use {address}"));
         }

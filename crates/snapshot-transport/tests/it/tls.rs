@@ -72,12 +72,16 @@ fn settings(dir: &Path, name: &str, clients: Arc<dyn ClientCertVerifier>) -> Ser
 
 /// Starts a server that has no files, and returns its address.
 fn serve_with(config: ServerConfig) -> String {
+    serve_page(config, 404, "")
+}
+
+fn serve_page(config: ServerConfig, status: u16, page: &'static str) -> String {
     let config = Arc::new(config);
     listen(move |client| {
         let connection = ServerConnection::new(Arc::clone(&config)).expect("a connection");
         let mut reader = BufReader::new(StreamOwned::new(connection, &client));
         if Request::read(&mut reader).is_some() {
-            answer(404, "").send(reader.get_mut());
+            answer(status, page).send(reader.get_mut());
         }
         close(&client)
     })
@@ -201,4 +205,34 @@ fn tls_handshake_that_the_server_closes_is_retried() {
     let error = error_of(&server, None);
     assert!(error.contains("denied access"), "{error}");
     assert!(!error.contains("does not support TLS"), "{error}");
+}
+
+#[test]
+fn tls_variable_without_certificates_is_named() {
+    let Some(dir) = certificates() else { return };
+    let address = serve(dir.path(), "valid");
+    for (variable, value) in [("SSL_CERT_DIR", "missing"), ("SSL_CERT_FILE", "")] {
+        let stderr = error_of(&address, Some((variable, Path::new(value))));
+        assert!(stderr.contains(&format!("`unset {variable}`")), "{stderr}");
+    }
+}
+
+#[test]
+fn tls_client_certificate_page_of_nginx_is_explained() {
+    let Some(dir) = certificates() else { return };
+    let config = settings(dir.path(), "valid", WebPkiClientVerifier::no_client_auth());
+    let address = serve_page(
+        config,
+        400,
+        "<title>400 No required SSL certificate was sent</title>",
+    );
+
+    let stderr = error_of(
+        &address,
+        Some(("SSL_CERT_FILE", &dir.path().join("ca.pem"))),
+    );
+    assert!(
+        stderr.contains("requires a TLS client certificate"),
+        "{stderr}"
+    );
 }
