@@ -10,6 +10,7 @@ use std::{fs, io};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use rustix::process::geteuid;
 use snapshot_file::compression::ZstdError;
+use snapshot_file::filesystem::is_mount_point;
 use snapshot_file::publish::PublishError;
 use snapshot_file::{ReadError, VerifyError};
 use snapshot_trust::{Difference, ShardCount};
@@ -210,11 +211,13 @@ fn advice_on_owner(path: &Path) -> Option<String> {
         .take_while(|ancestor| owner_of(ancestor) != user)
         .last()?;
 
-    // Suggest `chown` only for another user's files in this user's directory, as a run with sudo
-    // leaves them.
+    // Suggest `chown` only for a new disk, and for another user's files in this user's directory,
+    // as a run with sudo leaves them.
     let is_in_own_directory = topmost_foreign.parent().is_some();
     let fix = if is_in_own_directory && user != 0 {
         format!("run {}", chown(topmost_foreign))
+    } else if is_new_disk(denied) && user != 0 {
+        format!("if this disk is for the node, run {}", chown(denied))
     } else {
         "run it as a user who has access, or choose another path".to_owned()
     };
@@ -225,6 +228,17 @@ fn advice_on_owner(path: &Path) -> Option<String> {
         "{} belongs to {owner}, but this command runs as {name}: {fix}",
         denied.display()
     ))
+}
+
+/// Whether `dir` is the root of an empty file system.
+fn is_new_disk(dir: &Path) -> bool {
+    let Ok(entries) = fs::read_dir(dir) else {
+        return false;
+    };
+    let is_empty = entries
+        .flatten()
+        .all(|entry| entry.file_name() == "lost+found");
+    is_empty && is_mount_point(dir).unwrap_or(false)
 }
 
 /// The command that gives `path` and everything in it to this user.

@@ -2,6 +2,8 @@
 //! them.
 
 use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::{fs, io};
 
@@ -26,6 +28,19 @@ pub(crate) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
 /// Whether anything exists at `path`, even if it is a link that leads nowhere.
 pub(crate) fn exists(path: &Path) -> io::Result<bool> {
     Ok(if_exists(fs::symlink_metadata(path))?.is_some())
+}
+
+/// Copies `from` to the new file `to`, and returns its length. Unlike [`fs::copy`], this works on a
+/// file system that refuses `chmod`.
+pub(crate) fn copy_file(from: &Path, to: &Path) -> io::Result<u64> {
+    let mut source = File::open(from)?;
+    let mode = source.metadata()?.mode() & 0o777;
+    let mut copy = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(to)?;
+    io::copy(&mut source, &mut copy)
 }
 
 /// The largest number in a name that RocksDB gives a file of the database in `target`, old logs

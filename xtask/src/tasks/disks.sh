@@ -27,6 +27,7 @@ xfs() { mount_image mkfs.xfs && mkdir disk/db; }
 btrfs_subvolume() { mount_image mkfs.btrfs && btrfs subvolume create disk/db; }
 mounted_btrfs_subvolume() { btrfs_subvolume && mount -o subvol=db "$(findmnt -no SOURCE disk)" disk/db; }
 fuse() { mkdir -p files/db && bindfs files disk; }
+fuse_without_chmod() { mkdir -p files/db && unpack_database files/db && bindfs --chmod-deny files disk; }
 # The database is in the lower layer, as in a container's image.
 overlay() {
     mount_image mkfs.ext4 && mkdir -p disk/{lower/db,upper,work} && unpack_database disk/lower/db &&
@@ -92,7 +93,7 @@ test_new_databases() {
     require_content "$right" "after bootstrap"
 }
 
-for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse; do
+for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse fuse_without_chmod; do
     mkdir -p "$scratch/$kind/disk"
     cd "$scratch/$kind"
     if ! "$kind" > log 2>&1; then
@@ -107,3 +108,12 @@ for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse; do
     test_new_databases
     echo "$kind: passed"
 done
+
+kind=fuse_without_rename
+mkdir -p "$scratch/$kind/disk"
+cd "$scratch/$kind"
+if mkdir -p files/db && bindfs --rename-deny files disk 2> log; then
+    "$binary" restore "$snapshot" --db disk/db --dry-run > log 2>&1 && fail "the dry run has passed"
+    grep -q 'cannot rename' log || fail "$(cat log)"
+    echo "$kind: rejected by the dry run"
+fi

@@ -101,7 +101,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
 /// Whether `db` is a database on which a node can start.
 fn is_present(db: &Path, dry_run: bool, out: &mut Output) -> Result<bool> {
     // Hints show this command line, so that the operator can run it again with another flag.
-    let again = command_line::without(&DATABASE_FLAGS, &[]);
+    let again = command_line::without(&DATABASE_FLAGS, &["--wal-recovery"]);
     out.reporting(|reporter| recovery::is_present(db, dry_run, &again, reporter))
 }
 

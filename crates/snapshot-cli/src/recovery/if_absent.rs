@@ -6,8 +6,8 @@
 
 use std::path::Path;
 
-use snapshot_store::OpenError;
 use snapshot_store::restore::{self, Destination, RestoreError, RestoreOptions};
+use snapshot_store::{OpenError, WalRecovery};
 
 use super::Reporter;
 use super::download::Download;
@@ -89,17 +89,28 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
 
 /// Suggests a repair, which keeps the slivers, if the preflight checks allow one.
 fn advice_on_unusable(db: &Path, again: &str, reporter: Reporter<'_>) -> String {
-    let replacing = RestoreOptions {
-        replace_tables: true,
-        ..RestoreOptions::default()
+    let can_repair = |wal_recovery| {
+        let replacing = RestoreOptions {
+            replace_tables: true,
+            wal_recovery,
+            ..RestoreOptions::default()
+        };
+        let preflight = reporter.meter.stages(|progress| {
+            Destination::examine_with(db, &replacing, progress)?.require_clear()
+        });
+        preflight.is_ok()
     };
-    let preflight = reporter
-        .meter
-        .stages(|progress| Destination::examine_with(db, &replacing, progress)?.require_clear());
 
-    if preflight.is_ok() {
-        let repair = cited(&format!("{again} --replace-tables"));
-        return format!("replace its tables with {repair}");
+    let repair = format!("{again} --replace-tables");
+    if can_repair(WalRecovery::Absolute) {
+        return format!("replace its tables with {}", cited(&repair));
+    }
+    // Losing the last writes is better than beginning anew, which loses all slivers.
+    if can_repair(WalRecovery::PointInTime) {
+        return format!(
+            "discard its WAL from the first unreadable record on, and replace its tables, with {}",
+            cited(&format!("{repair} --wal-recovery point-in-time"))
+        );
     }
     format!(
         "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` shows \

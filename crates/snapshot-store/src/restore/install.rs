@@ -12,7 +12,7 @@
 //!    of `CURRENT` switches to them (ADR 0008).
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::hash::Hash;
 use std::io;
 use std::os::unix::fs::symlink;
@@ -30,7 +30,7 @@ use super::state::{self, BYTEWISE};
 use super::target::Target;
 use super::{logs, record};
 use crate::database::{Damage, Database, Logs, OpenError, WalRecovery, explain};
-use crate::files::if_exists;
+use crate::files::{copy_file, if_exists};
 use crate::options::scan_options;
 use crate::rocks::{Db, limit_open_files, options_with};
 use node_tables::ColumnFamily;
@@ -137,8 +137,8 @@ fn copy_manifest(before: Option<&Manifest>, copy: &Path, first: u64) -> io::Resu
         let dir = filesystem::parent(&before.path);
         let to = copy.join(manifest_name(before));
         rocksdb_logs::copy_manifest_renaming(&before.path, &to, &old_names(before))?;
-        fs::copy(dir.join("CURRENT"), copy.join("CURRENT"))?;
-        if_exists(fs::copy(dir.join("IDENTITY"), copy.join("IDENTITY")))?;
+        copy_file(&dir.join("CURRENT"), &copy.join("CURRENT"))?;
+        if_exists(copy_file(&dir.join("IDENTITY"), &copy.join("IDENTITY")))?;
     }
     Ok(())
 }

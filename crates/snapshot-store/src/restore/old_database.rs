@@ -13,7 +13,7 @@ use snapshot_file::{Progress, filesystem, publish};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::report::KEEPING;
-use crate::files::{exists, if_exists};
+use crate::files::{copy_file, exists, if_exists};
 
 /// The name of the directory with which a rename and a hard link are tried.
 const TRIAL: &str = ".blob-snapshot-trial";
@@ -48,8 +48,10 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 fn may_write_beside(target: &Path) -> bool {
+    let parent = filesystem::parent(target);
     !filesystem::is_mount_point(target).unwrap_or(true)
-        && filesystem::require_writable_dir(filesystem::parent(target)).is_ok()
+        && !is_immutable(parent)
+        && filesystem::require_writable_dir(parent).is_ok()
 }
 
 /// Finds the path for the old database of `target` by renaming an empty directory. Nothing else
@@ -135,7 +137,7 @@ pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(),
     let target_metadata = fs::metadata(target).map_err(&read)?;
     let copy = |file: &Path, to: &Path| -> io::Result<()> {
         progress.check()?;
-        let bytes = fs::copy(file, to)?;
+        let bytes = copy_file(file, to)?;
         let copy = File::open(to)?;
         Owner::of(&fs::metadata(file)?).give_if_permitted(&copy)?;
         copy.sync_all()?;
@@ -179,7 +181,12 @@ fn files_to_keep(target: &Path) -> io::Result<Vec<PathBuf>> {
         // The prefix includes the download of `bootstrap`.
         let is_temporary =
             name.starts_with(b".blob-snapshot-") || matches!(extension, Some("trash" | "dbtmp"));
-        if !is_temporary && !path.ends_with("LOCK") && fs::metadata(&path)?.is_file() {
+        if is_temporary || path.ends_with("LOCK") {
+            continue;
+        }
+
+        // A symlink such as `events` may lead to a disk that is not mounted.
+        if if_exists(fs::metadata(&path))?.is_some_and(|metadata| metadata.is_file()) {
             files.push(path);
         }
     }

@@ -92,6 +92,16 @@ pub(super) fn is_left(target: &Path) -> io::Result<bool> {
     exists(&target.join(WORKING))
 }
 
+/// The old database that an earlier restore of `target` has kept, but not yet renamed.
+pub(super) fn unrenamed_database(target: &Path) -> Option<PathBuf> {
+    let path = target.join(WORKING);
+    let marker = fs::read_to_string(path.join(MARKER)).ok()?;
+    let manifest = rocksdb_logs::read_manifest(target).ok()?;
+
+    let old = path.join(OLD);
+    (has_switched(&marker, &manifest) && old.exists()).then_some(old)
+}
+
 /// The obstacle if this user may not remove the working directory that another user's killed
 /// restore left in `target`.
 pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
@@ -118,6 +128,9 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
     for entry in entries {
         let entry = entry?;
         let name = entry.file_name();
+        if is_from_failed_start(&name) {
+            continue;
+        }
         if let Some(number) = number(&name) {
             // A killed restore has created the files from `first` on.
             if number < first {
@@ -127,7 +140,7 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
         }
 
         let is_hidden = name.as_encoded_bytes().starts_with(b".");
-        if !is_from_failed_start(&name) && !is_hidden && !entry.file_type()?.is_dir() {
+        if !is_hidden && !entry.file_type()?.is_dir() {
             has_other_files = true;
         }
     }
@@ -138,11 +151,34 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
     Ok(None)
 }
 
+/// Renames and removes an empty file in `target`, which some FUSE file systems refuse.
+pub(super) fn try_renaming(target: &Path) -> io::Result<()> {
+    let first = target.join(".blob-snapshot-trial-1");
+    let second = target.join(".blob-snapshot-trial-2");
+
+    // A killed run may have left the file. Other checks report a missing directory or a full disk.
+    let _ = File::create_new(&first);
+    let renamed = if_exists(fs::rename(&first, &second));
+    let trial = if renamed.is_ok() { second } else { first };
+    let removed = if_exists(fs::remove_file(trial));
+    renamed.and(removed).map(drop)
+}
+
 /// Whether RocksDB creates a file of this name before it has a database. A node that finds the
-/// directory locked has already written its `LOG`, and renamed the previous one.
+/// directory locked has already written its `LOG`, and renamed the previous one. A node that was
+/// killed may also have written the first manifest, which describes an empty database.
 fn is_from_failed_start(name: &OsStr) -> bool {
+    const FIRST_FILES: [&str; 6] = [
+        "LOG",
+        "LOCK",
+        "000000.dbtmp",
+        "IDENTITY",
+        "MANIFEST-000001",
+        "000001.dbtmp",
+    ];
+
     let name = name.to_string_lossy();
-    matches!(&*name, "LOCK" | "LOG" | "IDENTITY") || name.starts_with("LOG.old.")
+    FIRST_FILES.contains(&&*name) || name.starts_with("LOG.old.")
 }
 
 impl Staging {

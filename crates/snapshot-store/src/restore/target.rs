@@ -17,8 +17,7 @@ use std::{fs, io};
 use node_tables::{ColumnFamily, StoredEventCursor};
 use rocksdb_logs::{Extract, Family, Loss};
 use snapshot_file::filesystem::is_immutable;
-use snapshot_file::lock::LockState;
-use snapshot_file::{Progress, SnapshotSummary, filesystem, lock};
+use snapshot_file::{Progress, RestoreRecord, SnapshotSummary, filesystem};
 use snapshot_format::{InvalidBlob, Versioned};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
@@ -207,14 +206,22 @@ impl Target {
             let finding = self.find_creation_obstacle().map_err(&unreadable)?;
             preflight.findings.extend(finding);
         }
+
+        if preflight.findings.is_empty() && self.may_change(preflight.action) {
+            let action = "rename and remove files, as RocksDB must, in";
+            staging::try_renaming(&target).map_err(cannot(action, &target))?;
+        }
         Ok(())
     }
 
     /// The obstacle, if any, in a target that has no database.
     fn find_creation_obstacle(&self) -> io::Result<Option<Finding>> {
         // A node has the lock before it has created its database.
-        if let Ok(LockState::Held { pid }) = lock::holder(&self.path) {
-            return Ok(Some(target_lock::held_by(&self.path, pid)));
+        if self.lock.is_none()
+            && exists(&self.path.join("LOCK"))?
+            && let Err(finding) = target_lock::hold(&self.path)
+        {
+            return Ok(Some(finding));
         }
         let finding = staging::find_obstacle(&self.path)?;
 
@@ -278,9 +285,10 @@ impl Target {
     /// Checks that the tables can be replaced, and that the other column families can stay.
     fn check_replacement(&mut self, preflight: &mut Preflight) -> Result<(), OpenError> {
         let path = &self.path;
-        let current = path.join("CURRENT");
-        if is_immutable(&current) {
-            preflight.findings.push(Obstacle::Immutable.at(&current));
+        for replaced in ["CURRENT", RestoreRecord::FILE].map(|name| path.join(name)) {
+            if is_immutable(&replaced) {
+                preflight.findings.push(Obstacle::Immutable.at(&replaced));
+            }
         }
 
         let manifest = rocksdb_logs::read_manifest(path)?;
@@ -322,6 +330,10 @@ impl Target {
     fn check_keeping(&self, preflight: &mut Preflight) -> io::Result<()> {
         if self.options.replace_tables && self.options.keep_old {
             let place = old_database::try_keeping(&self.path, &mut preflight.work_findings)?;
+            // A real run first renames this database to `place`.
+            if let Some(earlier) = staging::unrenamed_database(&self.path) {
+                preflight.work_findings.push(Obstacle::Kept.at(&earlier));
+            }
             preflight.kept = Some(place);
             preflight.needed += old_database::bytes_to_copy(&self.path)?;
         }

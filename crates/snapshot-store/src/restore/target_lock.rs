@@ -29,9 +29,8 @@ impl TargetLock {
     /// Locks the database in `target`. A database that was never opened for writing has no lock
     /// file, so only [`Self::is_held`] protects it.
     pub(super) fn of_database(target: &Path) -> Result<Self, Finding> {
-        let held = lock::hold(target).map_err(OpenError::from)?;
         Ok(Self {
-            held: Some(held.map_err(|pid| held_by(target, pid))?),
+            held: Some(hold(target)?),
             target: target.to_path_buf(),
             made_target: false,
         })
@@ -77,8 +76,14 @@ impl Drop for TargetLock {
     }
 }
 
+/// Takes the lock of `target`, without creating or removing its file.
+pub(super) fn hold(target: &Path) -> Result<HeldLock, Finding> {
+    let held = lock::hold(target).map_err(OpenError::from)?;
+    held.map_err(|pid| held_by(target, pid))
+}
+
 /// The obstacle if the process `pid` holds the lock of `target`.
-pub(super) fn held_by(target: &Path, pid: Option<u32>) -> Finding {
+fn held_by(target: &Path, pid: Option<u32>) -> Finding {
     // A restore that still waits for its snapshot has no working directory that would identify it.
     let program = pid.and_then(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok());
     if program.is_some_and(|name| name.starts_with("blob-snapshot")) {

@@ -341,7 +341,7 @@ impl RestoreResult {
             let kept = Escaped(kept);
             writeln!(
                 f,
-                "{kept} existed before this run: check what it contains before you go back to it"
+                "{kept} is from an earlier run: check what it contains before you go back to it"
             )?;
         }
         writeln!(
@@ -351,10 +351,7 @@ impl RestoreResult {
         )?;
 
         // An earlier run may have installed the tables, and died before it printed these steps.
-        if !self.next_steps.is_empty() {
-            self.write_next(f)?;
-        }
-        Ok(())
+        self.write_next(f)
     }
 
     fn write_next(&self, f: &mut Formatter<'_>) -> fmt::Result {

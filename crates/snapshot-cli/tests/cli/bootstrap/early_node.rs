@@ -114,3 +114,26 @@ fn bootstrap_recovers_from_a_node_that_started_after_an_interruption() {
     assert!(!node_starts(dir.path()));
     assert_advice_works(dir.path());
 }
+
+#[test]
+fn bootstrap_ignores_the_files_of_a_node_that_was_killed_before_it_had_a_database() {
+    let dir = with_store();
+    let db = dir.path().join("db");
+    fs::create_dir(&db).expect("created");
+    for name in [
+        "LOG",
+        "LOCK",
+        "MANIFEST-000001",
+        "000001.dbtmp",
+        "000004.log",
+    ] {
+        fs::write(db.join(name), "").expect("written");
+    }
+
+    // Only a database has a log.
+    command(dir.path(), BOOTSTRAP).refused(3, &["CURRENT file is missing"]);
+    fs::remove_file(db.join("000004.log")).expect("removed");
+    command(dir.path(), BOOTSTRAP).exits(0);
+    command(dir.path(), "check db").exits(0);
+    make_database(&db, &tables());
+}

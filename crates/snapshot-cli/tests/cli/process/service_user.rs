@@ -275,3 +275,16 @@ fn read_only_hint_distinguishes_sandbox_from_disk() {
         assert!(!disk.stderr.contains("ProtectSystem"), "{}", disk.stderr);
     }
 }
+
+#[test]
+fn restore_dry_run_advises_chown_for_a_new_disk_and_for_a_lock_of_root() {
+    let Some(dir) = home() else { return };
+    let dry_run = "cp \"$0\" bin; setpriv --reuid 65534 --regid 65534 --clear-groups \
+                   ./bin restore s.bin --db db --dry-run";
+
+    let new_disk = "chown 0 .; chmod 755 .; mkdir db; mount -t tmpfs -o mode=755 none db";
+    as_root(dir.path(), &format!("{new_disk}; {dry_run}")).refused(3, &["sudo chown", "/db`"]);
+
+    let lock = "chown 65534 db; touch db/LOCK";
+    as_root(dir.path(), &format!("{lock}; {dry_run}")).refused(3, &["sudo chown", "/db/LOCK`"]);
+}

@@ -317,6 +317,7 @@ fn bootstrap_if_absent_names_the_command_that_recovers_a_broken_database() {
     let no_cursor = "\"$0\" restore \"$PWD/sealed.bin\" --db db > /dev/null";
     for (situation, prepare) in [
         (REPAIR, "rm $(grep -l event_cursor db/*.sst)"),
+        (REPAIR, CORRUPT_LOG),
         (NEW, no_cursor),
     ] {
         let site = Site::new(&Situation {
@@ -405,6 +406,7 @@ fn repair_of_a_wrong_file_over_right_tables_is_recorded() {
     let line = format!("{} --db db --replace-tables", COMMANDS[1]);
     let text = site.run("", &line).exits(0).text();
     assert!(text.contains("already has exactly these tables"), "{text}");
+    assert!(text.contains("\nnext: start the node"), "{text}");
     let record = RestoreRecord::read(&db)
         .expect("readable")
         .expect("a record");

@@ -74,3 +74,23 @@ fn restore_keeps_the_old_database_of_an_unfinished_cleanup_in_an_emptied_directo
     command(dir, "restore s.bin --db db").exits(0);
     command(dir, "check db.old").exits(0);
 }
+
+#[test]
+fn restore_dry_run_finds_the_old_database_of_an_unfinished_cleanup() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    fs::copy(fixture("counted.bin"), dir.join("first.bin")).expect("copied");
+    fs::copy(fixture("counted-v2.bin"), dir.join("second.bin")).expect("copied");
+    command(dir, "restore first.bin --db db").exits(0);
+
+    let working = dir.join("db/.blob-snapshot-restore");
+    fs::create_dir_all(working.join("old")).expect("created");
+    fs::write(working.join("restore"), "1\n999 per_object_blob_info\n").expect("written");
+    // A dangling symlink is no obstacle.
+    std::os::unix::fs::symlink("unmounted", dir.join("db/events")).expect("linked");
+
+    let repair = "restore second.bin --db db --replace-tables --keep-old";
+    command(dir, &format!("{repair} --dry-run")).refused(3, &["restore/old already exists"]);
+    fs::rename(working.join("old"), dir.join("aside")).expect("renamed");
+    command(dir, repair).exits(0);
+}
