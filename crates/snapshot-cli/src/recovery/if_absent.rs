@@ -105,7 +105,7 @@ fn advice_on_unusable(db: &Path, again: &str, reporter: Reporter<'_>) -> String 
     if can_repair(WalRecovery::Absolute) {
         return format!("replace its tables with {}", cited(&repair));
     }
-    // Losing the last writes is better than beginning anew, which loses all slivers.
+    // This repair loses only the last writes, but a new database would lose all slivers.
     if can_repair(WalRecovery::PointInTime) {
         return format!(
             "discard its WAL from the first unreadable record on, and replace its tables, with {}",

@@ -173,7 +173,7 @@ impl Http {
         Ok(response)
     }
 
-    /// What to correct, if `response` shows that TLS or the proxy is set up wrongly.
+    /// Returns advice if `response` shows that TLS or the proxy is misconfigured.
     async fn advice_on_setup(&self, response: &mut Response) -> Option<String> {
         if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             return Some(PROXY_PASSWORD.to_owned());
