@@ -18,6 +18,7 @@ mod prune;
 mod publish;
 mod publisher;
 mod remote;
+mod resolver;
 mod scrub;
 mod secrets;
 mod store;

@@ -6,7 +6,6 @@ use std::fs::File;
 use std::future::Future;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Read as _;
-use std::net::ToSocketAddrs as _;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -17,7 +16,6 @@ use std::{env, io};
 
 use bytes::Bytes;
 use chrono::DateTime;
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, ClientBuilder};
@@ -25,6 +23,8 @@ use snapshot_file::{Progress, Stage, Unit};
 use snapshot_trust::plain_text;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
+
+use crate::resolver::PooledResolver;
 
 /// Time between two checks whether a job was cancelled.
 const TICK: Duration = Duration::from_millis(100);
@@ -97,22 +97,7 @@ pub(crate) fn options() -> ClientBuilder {
         .connect_timeout(CONNECT_TIMEOUT)
         .redirect(Policy::none())
         .referer(false)
-}
-
-/// Resolves host names on the thread of the event loop, for a job that has only one request.
-///
-/// The default resolver spawns a thread, for which glibc reserves 64 MiB of address space. Blocking
-/// costs nothing here, because an event loop waits for that thread before it ends.
-pub(crate) struct BlockingResolver;
-
-impl Resolve for BlockingResolver {
-    fn resolve(&self, name: Name) -> Resolving {
-        Box::pin(async move {
-            // The client replaces the port.
-            let addresses: Addrs = Box::new((name.as_str(), 0).to_socket_addrs()?);
-            Ok(addresses)
-        })
-    }
+        .dns_resolver(PooledResolver)
 }
 
 /// Builds a client. On a machine without CA certificates, encrypted connections fail and others

@@ -29,6 +29,7 @@ use super::role::Role;
 use crate::catalog::CATALOG;
 use crate::location::{Location, is_authenticated};
 use crate::obstacle::{Obstacle, PROXY_PASSWORD, Server};
+use crate::resolver::BlockingResolver;
 use crate::secrets::Secrets;
 use crate::{net, tls};
 
@@ -76,7 +77,7 @@ impl Http {
         let is_believed = role == Role::Peer && is_authenticated(base);
         let mut options = net::options();
         if role == Role::Peer {
-            options = options.dns_resolver(net::BlockingResolver);
+            options = options.dns_resolver(BlockingResolver);
         }
         if is_believed && base.scheme() == "http" {
             // The answer is believed because it never leaves this machine.

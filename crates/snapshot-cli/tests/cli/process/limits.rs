@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use test_support::scripted::{Scripted, answer};
+
 use crate::support::{
     blob_snapshot, checkpoint, cleaned, content_digest, fixture, names, run, temp_dir,
 };
@@ -125,4 +127,20 @@ fn without_threads_a_command_does_it_alone_or_says_why_not() {
             );
         }
     }
+}
+
+#[test]
+fn fetch_resolves_a_host_name_without_threads() {
+    let dir = temp_dir();
+    let server = Scripted::start(|_| answer(404, ""));
+    let mirror = server.url().replace("127.0.0.1", "localhost");
+
+    let mut command = blob_snapshot();
+    command
+        .current_dir(dir.path())
+        .env("RUST_MIN_STACK", "100000000000000")
+        .args(["fetch", "--from", &mirror, "--epoch", "3", "-o", "x.bin"])
+        .args(["--expect-blob-id", &"A".repeat(43)]);
+    run(&mut command).refused(3, &["localhost"]);
+    assert!(!server.heads().is_empty());
 }
