@@ -62,8 +62,6 @@ pub(crate) struct MarkCount {
     pub(crate) disputed: Vec<Dispute>,
     /// Whether the lists that cannot be read could make a mark win that the node does not have.
     pub(crate) is_uncertain: bool,
-    /// Whether the node lacks a disputed mark that the peers without a complete list could carry.
-    pub(crate) lacks_undecided_mark: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -80,8 +78,6 @@ struct MarkTally {
     wins: bool,
     /// Whether it wins if each unreadable list has it.
     wins_at_best: bool,
-    /// Whether it wins if each peer without a complete list has it.
-    could_win: bool,
 }
 
 impl PeerLists<'_> {
@@ -103,7 +99,6 @@ impl PeerLists<'_> {
                     .collect(),
                 wins: wins(votes, node_has_it),
                 wins_at_best: wins(at_best, node_has_it),
-                could_win: wins(self.votes(|list| list.may_have(mark)), node_has_it),
             }
         };
 
@@ -134,7 +129,6 @@ impl PeerLists<'_> {
                     break;
                 }
                 count.is_uncertain |= !node_has_it && tally.wins_at_best;
-                count.lacks_undecided_mark |= !node_has_it && tally.could_win;
                 disputes.push(Dispute {
                     blob_id,
                     peers,

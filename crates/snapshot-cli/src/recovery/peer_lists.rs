@@ -13,9 +13,6 @@ use snapshot_format::{BlobId, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 use crate::error::{CliError, FailureKind, Result};
 use crate::peers::{Dispute, MarkCount, OwnMarks, PeerLists};
 
-const WAIT_FOR_LISTS: &str =
-    "try again when all peers have a complete list, and replace any that has retired";
-
 /// The marks that the node has before the recovery, ordered by blob ID.
 #[derive(Default)]
 pub(crate) struct FormerMarks {
@@ -53,9 +50,9 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
     };
 
     let mut offers = offers_of_disputed_marks(votes, &count);
-    // The node would publish a complete list as its own, and so vote against an undecided mark.
-    let is_complete = votes.most_are(InvalidBlobs::is_complete) && !count.lacks_undecided_mark;
-    let list = if is_complete {
+    // A disputed mark does not make the list incomplete. Otherwise one false mark and one late peer
+    // would keep a right node from publishing its list until another repair.
+    let list = if votes.most_are(InvalidBlobs::is_complete) {
         Some(InvalidBlobs::complete(votes.epoch, count.winners))
     } else if votes.most_are(|_| true) {
         Some(InvalidBlobs::new(votes.epoch, count.winners))
@@ -89,11 +86,6 @@ fn count_for_replacing(votes: PeerLists<'_>, former: &[InvalidBlob]) -> Result<M
     count.winners.sort_by_key(|mark| mark.blob_id);
 
     require_outvoted(votes, former, &count.winners)?;
-    if count.lacks_undecided_mark {
-        let problem = "--replace-marks needs a complete list of invalid blobs, but a disputed mark \
-                       depends on the peers without one";
-        return Err(CliError::new(FailureKind::Transport, problem).advise(WAIT_FOR_LISTS));
-    }
     Ok(count)
 }
 
@@ -113,7 +105,8 @@ fn require_outvoted(
          this node and the peers without a list",
         mark.blob_id
     );
-    Err(CliError::new(FailureKind::Transport, problem).advise(WAIT_FOR_LISTS))
+    Err(CliError::new(FailureKind::Transport, problem)
+        .advise("try again when all peers have a complete list, and replace any that has retired"))
 }
 
 /// Chooses lists that together have every disputed mark that the node lacks.

@@ -3,7 +3,7 @@
 //! This asks for the plan of `bootstrap` with the named peers and no other option. It changes no
 //! verdict.
 
-use snapshot_format::{Epoch, InvalidBlobs};
+use snapshot_format::Epoch;
 use snapshot_transport::Location;
 
 use super::facts::Facts;
@@ -76,13 +76,9 @@ fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option
         epoch,
         lists,
     };
-    let problem = if votes.most_are(InvalidBlobs::is_complete) {
-        "a disputed mark depends on those without"
-    } else {
-        "at most half of them deliver"
-    };
     Some(format!(
-        "{problem} a complete list of invalid blobs for epoch {epoch}: {}; tell their operators",
+        "at most half of them deliver a complete list of invalid blobs for epoch {epoch}: {}; tell \
+         their operators",
         missing_lists(votes).join("; ")
     ))
 }

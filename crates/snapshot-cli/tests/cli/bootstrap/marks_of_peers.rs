@@ -262,7 +262,7 @@ fn status_is_ready_exactly_if_bootstrap_gets_the_marks() {
         fleet.peer(peer, &[0, 1]);
     }
     fleet.lose_list("lost");
-    fleet.peer("empty", &[]);
+    fleet.peer("liar", &[0, 1, 2]);
     fleet.peer_without_list("none", "6.bin");
     fs::copy(fixture("../real-node/counted-v2.bin"), fleet.path("v2.bin")).expect("copied");
     fleet.peer_without_list("v2", "v2.bin");
@@ -274,7 +274,7 @@ fn status_is_ready_exactly_if_bootstrap_gets_the_marks() {
         ("b none", false),
         ("lost", false),
         ("b gone", false),
-        ("b empty gone", false),
+        ("b liar gone", true),
     ] {
         let peers = peers.replace(' ', " --peer ");
         let status = fleet.run(&format!(
@@ -379,16 +379,38 @@ fn bootstrap_names_every_disputed_mark_in_json() {
 }
 
 #[test]
-fn replace_marks_waits_for_a_peer_that_decides_a_missing_mark() {
+fn bootstrap_with_a_false_mark_and_an_absent_peer_leaves_a_node_that_publishes() {
     let fleet = Fleet::new();
-    fleet.node(&[0]);
     fleet.peer("b", &[0, 1]);
-    fleet.peer("c", &[0]);
+    fleet.peer("liar", &[0, 1, 2]);
+    fs::create_dir(fleet.path("a")).expect("created");
 
+    let outcome = fleet.run("bootstrap --db db --peer b --peer liar --peer gone");
+    assert!(outcome.exits(0).stderr.contains(&fleet.dispute(2, "liar")));
     fleet
-        .run("bootstrap --db db --replace-tables --replace-marks --peer b --peer c --peer gone")
-        .refused(3, &["depends on the peers without one", "try again"]);
-    assert_eq!(fleet.marks_of_node(), [0]);
+        .run("publish --config node.yaml --n-shards 10 --to a")
+        .exits(0);
+
+    let list_of = |store: &str| {
+        fs::read(fleet.path(store).join("6/snapshot_epoch_6.invalid-blobs")).expect("published")
+    };
+    assert_eq!(list_of("a"), list_of("b"));
+}
+
+#[test]
+fn bootstrap_offers_a_mark_that_an_absent_peer_would_decide() {
+    let fleet = Fleet::new();
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("late", &[1]);
+
+    let outcome = fleet
+        .run("bootstrap --db db --peer b --peer late --peer gone")
+        .exits(0);
+    assert!(outcome.stderr.contains(&fleet.dispute(0, "b")));
+    assert_eq!(fleet.marks_of_node(), [1]);
+
+    follow(fleet.dir.path(), &outcome.text()).exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
 }
 
 #[test]
