@@ -46,6 +46,13 @@ def change_tables(network: Network, who: Operator, change: Callable[[Table, Tabl
     path.write_bytes(changed.encode())
     with network.untouched(who.db / SNAPSHOTS), network.untouched(who.db / "TABLES_ORIGIN"):
         network.tool("restore", path, "--db", who.db, "--replace-tables")
+        copies_of_record = list((who.db / SNAPSHOTS).glob("TABLES_ORIGIN-*"))
+    # Unlike a real fault, this gives the column families new IDs. The copy of the last restore's
+    # record is named after those IDs, and must still apply.
+    if who.database.record:
+        for copy in copies_of_record:
+            copy.write_bytes(who.database.record)
+
     who.database.flaws |= network.truth.flaws(changed)
     who.changed_in = network.epoch
     network.restart_at(who, network.epoch)

@@ -32,6 +32,8 @@ class Database:
     next_event: int = 0
     # The snapshot from which `bootstrap` last restored it.
     restored: Snapshot | None = None
+    # The content of `TABLES_ORIGIN` after that restore.
+    record: bytes | None = None
     # The newest snapshot that the node wrote from these tables, or else the restored one.
     newest: Snapshot | None = None
     # Every flaw that the tables have had since that restore.

@@ -330,7 +330,10 @@ class Routine:
         if restore.before and "--keep-old" in restore.words:
             who.kept_old = who.database
         flaws = frozenset(self.network.truth.flaws(restore.after))
-        who.database = Database(restored=restore.file, newest=restore.file, flaws=flaws, runs=None)
+        record = (who.db / "TABLES_ORIGIN").read_bytes()
+        who.database = Database(
+            restored=restore.file, record=record, newest=restore.file, flaws=flaws, runs=None
+        )
         who.postponed = []
 
     def start_node(self, who: Operator) -> None:
