@@ -112,13 +112,18 @@ impl Member<'_> {
             && config.framing == Framing::Counted
             && stats.sum(FAULTS) == before.sum(FAULTS)
             && (config.mode == Mode::Snapshot || config.mode == Mode::Live && !has_crashed);
+        // A node cannot vote for the hook's sealed file, so it votes only if its own writer was
+        // faster. A seed cannot reproduce that race: such a vote is checked, but not counted.
+        let is_vote_by_chance =
+            self.plan.config.released_writer && config.framing == Framing::Sealed;
+
         for expected in &oracle.boundaries {
             let (epoch, [_, counted]) = (expected.epoch, &expected.snapshots);
             let is_last = oracle.last_epoch() == Some(epoch);
             let correct = vote::blob_id(&counted.encoded.sink).map_err(Finding::internal)?;
             match votes.get(&epoch) {
                 Some(&vote) if vote != correct => return Err(Finding::WrongVote(epoch)),
-                Some(_) if is_last => {
+                Some(_) if is_last && !is_vote_by_chance => {
                     let crash = if has_crashed { ", after a crash" } else { "" };
                     let kind = format!("mode {}, version {}{crash}", config.mode, expected.version);
                     stats.add(&format!("correct votes: {kind}"), 1);
