@@ -120,7 +120,10 @@ fn a_signal_removes_what_is_unfinished_and_a_second_one_ends_at_once() {
     let old = database_with_wal(&out);
     let before = names(&old);
     let command = |args: &[&str]| {
-        let mut command = blob_snapshot();
+        // If a script runs the tests in the background, they inherit an ignored SIGINT.
+        let mut command = cleaned(Command::new("env"));
+        command.arg("--default-signal=INT");
+        command.arg(blob_snapshot().get_program());
         command.current_dir(&out).args(args);
         command
     };
