@@ -252,7 +252,7 @@ fn who_attests_a_file_without_event_cursor_is_warned() {
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
     for (file, is_warned) in [("s.bin", true), ("c.bin", false)] {
-        let line = format!("attest {file} --key k0 --network testnet -o new.json -f");
+        let line = format!("attest {file} --key k0 --network testnet --n-shards 10 -o new.json -f");
         let outcome = command(dir, &line).exits(0);
         assert_eq!(outcome.stderr.contains("no event cursor"), is_warned);
     }
@@ -423,7 +423,7 @@ fn a_key_as_the_setup_of_a_node_writes_it_signs_with_a_warning() {
         fs::set_permissions(&key, Permissions::from_mode(mode)).expect("changed");
         command(
             dir.path(),
-            "attest c.bin --key protocol.key --network mainnet",
+            "attest c.bin --key protocol.key --network mainnet --n-shards 10",
         )
     };
     let told = attest(0o644).exits(0).stderr;

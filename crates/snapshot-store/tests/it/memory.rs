@@ -4,6 +4,7 @@
 #![cfg(target_os = "linux")]
 
 use std::fs::File;
+use std::io::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,12 +15,10 @@ use node_tables::ColumnFamily;
 use rocksdb::WriteBatch;
 use rustix::fs::{Advice, fadvise};
 use snapshot_file::Progress;
-use snapshot_format::{Epoch, Header, SealedHeader, Table};
+use snapshot_format::{Encoder, Epoch, Header, SealedHeader, Table};
 use snapshot_store::check::{CheckOptions, check};
 use snapshot_store::wal::read_manifest;
-use snapshot_store::{
-    CreateOptions, Database, OpenOptions, RestoreOptions, create, create_file, restore,
-};
+use snapshot_store::{CreateOptions, Database, OpenOptions, RestoreOptions, create, restore};
 use test_support::sweep;
 
 const DATABASE: &str = "SNAPSHOT_STORE_TEST_DATABASE";
@@ -107,20 +106,23 @@ fn cached_fraction(path: &Path) -> f64 {
     cached / size
 }
 
-/// Writes a database and its snapshot into `dir`, and returns the path of the snapshot.
+/// Writes a snapshot with evenly distributed keys into `dir`, and returns its path.
 fn write_snapshot(dir: &Path) -> PathBuf {
-    let (db, snapshot) = (dir.join("db"), dir.join("snapshot.bin"));
-    write_flushed(&db);
-    let database = Database::open(&db, &OpenOptions::default()).expect("it is whole");
-    create_file(
-        &database,
-        &Header::Sealed(SealedHeader::offline(Epoch(1))),
-        &snapshot,
-        &CreateOptions::default(),
-        &Progress::new(),
-    )
-    .expect("the rows are sound");
-    snapshot
+    let header = SealedHeader::offline(Epoch(1));
+    let mut encoder = Encoder::sealed(Vec::new(), &header).expect("a header");
+    let key_distance = u64::MAX / u64::from(ROWS);
+    for n in 0..ROWS {
+        let (table, key, value) = epoch_row(n, u64::from(n) * key_distance);
+        encoder.entry(table, &key, &value).expect("the keys ascend");
+    }
+
+    let path = dir.join("snapshot.bin");
+    let mut file = File::create(&path).expect("created");
+    file.write_all(&encoder.finish().expect("all rows").sink)
+        .expect("written");
+    // Only clean pages can be evicted.
+    file.sync_all().expect("synced");
+    path
 }
 
 /// How much memory the child takes that runs the test `name`.

@@ -26,7 +26,13 @@ const COMMANDS: [&str; 2] = ["restore s.bin --certified", "bootstrap --from mirr
 /// A node's directory, with a chain that has certified `s.bin`.
 struct Site {
     dir: TempDir,
-    _chain: StandIn,
+    chain: Chain,
+}
+
+/// A full node, and the directory of its description.
+struct Chain {
+    servers: StandIn,
+    _dir: TempDir,
 }
 
 #[derive(Clone, Copy)]
@@ -137,6 +143,17 @@ const SITUATIONS: [Situation; 19] = [
 impl Site {
     fn new(situation: &Situation) -> Self {
         let dir = temp_dir();
+        let servers = StandIn::start(dir.path(), json!({}));
+        Self::with_chain(situation, Chain { servers, _dir: dir })
+    }
+
+    /// Starts over in a new directory. It keeps the full node, which is slow to start.
+    fn renew(self, situation: &Situation) -> Self {
+        Self::with_chain(situation, self.chain)
+    }
+
+    fn with_chain(situation: &Situation, chain: Chain) -> Self {
+        let dir = temp_dir();
         let path = dir.path();
         let [epoch, end_epoch, chain_epoch] = situation.epochs;
         let mut bytes = fs::read(fixture(situation.snapshot)).expect("a fixture");
@@ -146,11 +163,11 @@ impl Site {
         let published = command(path, "publish s.bin --n-shards 10 --to mirror --json");
         let blob_id = &published.exits(0).json()["blob_id"];
         let certified = json!([{ "epoch": epoch, "blob_id": blob_id, "end_epoch": end_epoch }]);
-        let chain = json!({ "epoch": chain_epoch, "shards": [10], "certified": certified });
-        let chain = StandIn::start(path, chain);
+        let state = json!({ "epoch": chain_epoch, "shards": [10], "certified": certified });
+        chain.servers.describe(state);
         let config = format!(
             "storage_path: db\nsui:\n  rpc: {}\n  system_object: {TESTNET}\n",
-            chain.url
+            chain.servers.url
         );
         fs::write(path.join("node.yaml"), config).expect("written");
         let unpacked = match situation.database {
@@ -164,7 +181,7 @@ impl Site {
         if let Some(unpacked) = unpacked {
             fs::rename(unpacked, path.join("db")).expect("renamed");
         }
-        Self { dir, _chain: chain }
+        Self { dir, chain }
     }
 
     fn path(&self) -> &Path {
@@ -198,17 +215,18 @@ fn recovery_runs_every_check_in_both_commands() {
         ])
         .output();
     let can_mount = probe.is_ok_and(|it| it.status.success());
+    let mut site = Site::new(&NEW);
     for (row, situation) in SITUATIONS.iter().enumerate() {
         if situation.prepare.contains("/etc/fstab") && !can_mount {
             test_support::skip("this needs /etc/fstab and a mount namespace");
             continue;
         }
         for (name, exit) in COMMANDS.into_iter().zip(situation.exits) {
-            let mut site = Site::new(situation);
+            site = site.renew(situation);
             check(&site, situation, name, exit, " --dry-run", row);
             // The dry run has changed nothing, but a preparation may not be repeatable.
             if !situation.prepare.is_empty() {
-                site = Site::new(situation);
+                site = site.renew(situation);
             }
             check(&site, situation, name, exit, "", row);
         }
