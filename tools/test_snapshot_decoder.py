@@ -33,6 +33,9 @@ from snapshot_decoder import (
     decode_stream,
 )
 
+# Without this variable, sweeps run a fixed sample, as in the Rust tests.
+FULL_SWEEPS = "FULL_SWEEPS" in os.environ
+
 PER_OBJECT = "per_object_blob_info"
 POOLED = "per_object_pooled_blob_info"
 POOL = "storage_pool_info"
@@ -664,7 +667,7 @@ class Refused(unittest.TestCase):
     def test_every_bit_flip_of_a_sealed_file(self) -> None:
         for original in (SEALED, SEALED_V2):
             for at in range(len(original)):
-                for bit in range(8):
+                for bit in range(8) if FULL_SWEEPS else [at % 8]:
                     data = bytearray(original)
                     data[at] ^= 1 << bit
                     with self.assertRaises(Rejected, msg=f"bit {bit} of byte {at}"):
@@ -744,7 +747,7 @@ class Fuzzed(unittest.TestCase):
     def test_mutations(self) -> None:
         choices = random.Random(2)
         outcomes = set()
-        for number in range(12_000):
+        for number in range(12_000 if FULL_SWEEPS else 1_500):
             original = choices.choice((SEALED[:-8], COUNTED, SEALED_V2[:-8], COUNTED_V2))
             data = bytearray(original)
             for _ in range(choices.choice((1, 1, 1, 2, 3))):
