@@ -6,6 +6,7 @@ use std::fs::File;
 use std::future::Future;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Read as _;
+use std::num::NonZeroU32;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -47,6 +48,18 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// No pause is longer, unless a server asks for it.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
+
+/// Returns `duration`. Only in a debug build can a test shorten it, with `fast_clock` of
+/// `test-support`, so that the test does not wait out a real timeout.
+pub(crate) fn scaled(duration: Duration) -> Duration {
+    if cfg!(debug_assertions)
+        && let Ok(speedup) = env::var("BLOB_SNAPSHOT_TEST_SPEEDUP")
+        && let Ok(speedup) = speedup.parse::<NonZeroU32>()
+    {
+        return duration / speedup.get();
+    }
+    duration
+}
 
 /// Makes the event loop for the connections of one job, which runs on the thread that waits for
 /// them.
@@ -151,7 +164,7 @@ pub(crate) fn pause(retries: u32) -> Duration {
     // Many nodes may have been cut off at once, and must not all come back at once.
     // Each one waits for a random 50% to 100% of the pause.
     let random = RandomState::new().hash_one(0) % 512;
-    pause.mul_f64((512 + random) as f64 / 1024.0)
+    scaled(pause).mul_f64((512 + random) as f64 / 1024.0)
 }
 
 /// The pause that a server asks for before the next request. A date is compared with the server's

@@ -1,7 +1,8 @@
 //! Tests that the checks of the harness can fail.
 
-use std::{fs, panic};
+use std::{fs, panic, process};
 
+use test_support::fast_clock;
 use test_support::released::update;
 
 const LISTED: &str = "pub mod a\n\
@@ -84,4 +85,13 @@ fn child_rejects_a_name_that_matches_no_test() {
     let output = child.output().expect("started");
     assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed;"));
     assert!(panic::catch_unwind(|| test_support::child("listing_lets")).is_err());
+}
+
+#[test]
+#[should_panic(expected = "failed in its child process")]
+fn fast_clock_reports_a_failure_of_the_child() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+    process::exit(1);
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::thread;
 
 use serde_json::{Value, json};
+use test_support::fast_clock;
 
 use crate::support::stand_in::StandIn;
 use crate::support::{
@@ -135,6 +136,10 @@ fn verify_certified_accepts_only_the_certified_files() {
 
 #[test]
 fn verify_certified_gives_no_verdict_from_a_faulty_full_node() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let network = Network::new();
     for (change, cause) in [
         (json!({ "age_seconds": 3600 }), "the node lags"),
@@ -257,6 +262,10 @@ fn chain_proof_rejects_a_remote_full_node_without_tls() {
 
 #[test]
 fn verify_certified_tries_the_next_endpoint() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let network = Network::new();
     let lagging = StandIn::start(network.path(), json!({ "epoch": 1, "age_seconds": 3600 }));
     let endpoints = format!(
@@ -457,6 +466,10 @@ fn node_config_errors_never_quote_the_file() {
 
 #[test]
 fn fetch_certified_takes_the_newest_snapshot_that_is_stored_intact() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let network = Network::new();
     let json = network
         .fetching("fetch --certified --json -o 1.bin")

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, thread};
 
 use serde_json::json;
+use test_support::fast_clock;
 
 use crate::server::{Fault, Request, Server};
 use crate::support::stores::{Made, made};
@@ -134,6 +135,10 @@ fn values_are_taken_as_people_have_them() {
 
 #[test]
 fn a_hint_fits_what_went_wrong_on_the_way_to_a_certificate() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let (made, dir) = (made(), temp_dir());
     fs::write(dir.path().join("committee.json"), committee(made)).expect("written");
     let fetching = |from: &str| {
@@ -303,7 +308,9 @@ fn a_proxy_may_speak_socks_or_want_a_password() {
         command.env("http_proxy", strict.url());
         command.env("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
         command.env("AWS_SKIP_SIGNATURE", "true");
-        command.args(["publish", "--to", place]).arg(&snapshot);
+        command
+            .args(["publish", "--n-shards", "10", "--to", place])
+            .arg(&snapshot);
         run(&mut command).refused(3, &["http://USER:PASSWORD@HOST:PORT"]);
     }
 }

@@ -116,7 +116,7 @@ impl Connection {
             net::SILENCE
         };
 
-        let Ok(result) = timeout(patience, self.client.execute(request)).await else {
+        let Ok(result) = timeout(net::scaled(patience), self.client.execute(request)).await else {
             let silence = Obstacle(format!("timed out waiting for {host}"));
             if has_answered {
                 return Err(HttpError::new(HttpErrorKind::Timeout, silence));

@@ -196,7 +196,7 @@ impl<'a> Mirrors<'a> {
         range: Option<Range<u64>>,
     ) -> Result<Body, SourceError> {
         let mut answer = pin!(remote.get(name, range));
-        if let Ok(answer) = timeout(PATIENCE, &mut answer).await {
+        if let Ok(answer) = timeout(net::scaled(PATIENCE), &mut answer).await {
             return answer;
         }
 

@@ -23,6 +23,7 @@ use super::part::Part;
 use super::prefix::Prefix;
 use super::select::Candidate;
 use super::session::{Arrived, Identity, Session, TransferError};
+use crate::net;
 use crate::remote::SourceError;
 
 /// Over how long the speed of a source is measured.
@@ -201,11 +202,12 @@ impl Session<'_> {
 
     /// Ends once less than `min_speed` bytes per second arrive.
     async fn too_slow(&self, min_speed: u64) {
+        let window = net::scaled(WINDOW);
         loop {
             let before = self.progress.done();
-            sleep(WINDOW).await;
+            sleep(window).await;
             let arrived = self.progress.done().saturating_sub(before);
-            if arrived < min_speed.saturating_mul(WINDOW.as_secs()) {
+            if arrived < min_speed.saturating_mul(window.as_secs()) {
                 return;
             }
         }

@@ -331,7 +331,7 @@ impl Http {
         } else {
             net::SILENCE
         };
-        let Ok(response) = timeout(patience, request.send()).await else {
+        let Ok(response) = timeout(net::scaled(patience), request.send()).await else {
             return Err(SourceError::Silent(asked.clone()));
         };
         response.map_err(|error| self.explain(url, asked, error))
@@ -420,7 +420,7 @@ impl Http {
 /// The body of `response`, which fails after `silence` without a byte.
 fn stream_of(response: Response, silence: Duration) -> Stream {
     let pieces = stream::try_unfold(response, move |mut response| async move {
-        let received = timeout(silence, response.chunk()).await?;
+        let received = timeout(net::scaled(silence), response.chunk()).await?;
         let piece = received.map_err(reqwest::Error::without_url)?;
         Ok(piece.map(|piece| (piece, response)))
     });
@@ -438,7 +438,7 @@ async fn mentions(response: &mut Response, word: &[u8]) -> bool {
         }
     };
     // After a timeout, the part that was received is searched.
-    let _ = timeout(net::SILENCE, read).await;
+    let _ = timeout(net::scaled(net::SILENCE), read).await;
     page.windows(word.len()).any(|window| window == word)
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
 use snapshot_transport::{Event, FetchError, FetchOptions, SourceError, fetch};
+use test_support::fast_clock;
 
 use crate::publish::servers::nginx_cache;
 use crate::server::{Fault, Files, Request, Server};
@@ -54,12 +55,16 @@ fn try_fetch(
 
 #[test]
 fn aggregator_may_take_longer_than_a_mirror_for_its_first_byte() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let made = make(9, 10);
     each_of(&["walrus+", ""], |prefix| {
         let server = aggregator(&made, |request| {
             let (lock, never) = (Mutex::new(()), Condvar::new());
             let is_cold = request.path.starts_with("v1/") && request.before == 0;
-            let rebuild = Duration::from_secs(if is_cold { 30 } else { 0 });
+            let rebuild = fast_clock::scaled(Duration::from_secs(if is_cold { 30 } else { 0 }));
             drop(never.wait_timeout_while(lock.lock().unwrap(), rebuild, |()| true));
             Fault::Nothing
         });

@@ -11,6 +11,7 @@ use snapshot_file::Progress;
 use snapshot_format::ObjectId;
 use snapshot_transport::{Chain, ChainFault};
 use snapshot_trust::Network;
+use test_support::fast_clock;
 use test_support::scripted::listen;
 
 /// Starts an HTTP/2 server that answers each call with `status`, `headers` and `length` bytes, and
@@ -115,6 +116,10 @@ fn chain_sends_tokens_only_to_their_endpoint_and_never_prints_them() {
 
 #[test]
 fn chain_retries_only_temporary_http_statuses() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     use ChainFault::{Denied, NoService, Unavailable};
     let cases = [
         (401, Denied, "API key", 1),

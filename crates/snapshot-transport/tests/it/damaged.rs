@@ -6,6 +6,7 @@ use std::fs;
 use snapshot_format::Epoch;
 use snapshot_transport::{CATALOG, Catalog, FetchError, Files as Names, Proof, Refusal};
 use snapshot_trust::Threshold;
+use test_support::fast_clock;
 
 use crate::server::{Fault, Request, Server};
 use crate::snapshots::make;
@@ -13,6 +14,10 @@ use crate::{fetch_to, options};
 
 #[test]
 fn an_older_snapshot_is_taken_when_the_newest_is_damaged_behind_its_beginning() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let (old, new) = (make(7, 90_000), make(8, 90_000));
     let mut files = old.files.clone();
     files.extend(new.files.clone());

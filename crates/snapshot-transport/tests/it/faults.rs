@@ -6,6 +6,7 @@ use std::fs;
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
 use snapshot_transport::{CATALOG, Event, FetchError, fetch};
+use test_support::fast_clock;
 
 use crate::server::{Fault, Files, Request, Server};
 use crate::snapshots::made;
@@ -218,6 +219,10 @@ fn without_metadata(fault: Fault) -> Server {
 
 #[test]
 fn without_metadata_others_deliver_what_one_mirror_would_send_forever() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     each_of(&[Fault::Huge, Fault::Drip(100)], |fault| {
         let (faulty, good) = (without_metadata(fault), without_metadata(Fault::Nothing));
         let dir = tempfile::tempdir().expect("a directory");

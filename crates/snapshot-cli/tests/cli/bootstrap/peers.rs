@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use serde_json::json;
+use test_support::fast_clock;
 
 use crate::scripted::{Scripted, file, with_header};
 use crate::support::stand_in::StandIn;
@@ -213,6 +214,10 @@ fn peers_need_an_authenticated_channel() {
 
 #[test]
 fn peers_that_hang_or_send_wrong_bytes_do_not_stop_a_majority() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let dir = &stores();
     for name in ["bin", "invalid-blobs"] {
         let file = dir.path().join(format!("b/6/snapshot_epoch_6.{name}"));

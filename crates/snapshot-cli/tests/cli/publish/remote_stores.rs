@@ -4,6 +4,8 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::fast_clock;
+
 use crate::prune::of_epoch;
 use crate::scripted::{Answer, Request, Scripted, answer, file, with_header};
 use crate::support::ten_shards::{command, with_ten_shards};
@@ -193,6 +195,10 @@ fn bucket_and_publisher_redirects_send_no_secret_to_another_host() {
 
 #[test]
 fn errors_hide_secrets_that_a_server_repeats() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let dir = published();
     let echo = |status| {
         Scripted::start(move |request| {
@@ -451,6 +457,10 @@ fn aggregator_is_asked_again_after_404() {
 
 #[test]
 fn silent_mirror_and_bucket_are_given_up_after_two_requests() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     std::thread::scope(|scope| {
         for from in ["URL", "s3://bucket"] {
             scope.spawn(move || {

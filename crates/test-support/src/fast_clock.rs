@@ -1,0 +1,46 @@
+//! Lets a test reach a timeout of `snapshot-transport`, or its last retry, in a fifth of the time.
+//!
+//! The setting is an environment variable, so the programs that the test starts inherit it. A
+//! release build ignores the variable, and the test then takes the real time.
+
+use std::time::Duration;
+use std::{env, thread};
+
+/// `net::scaled` of `snapshot-transport` reads this variable.
+const VARIABLE: &str = "BLOB_SNAPSHOT_TEST_SPEEDUP";
+
+/// A healthy server still has four seconds for each answer, which is enough on a busy machine.
+const SPEEDUP: u32 = 5;
+
+/// Runs the calling test in a child process with the fast clock, and panics if it fails there.
+/// Returns true in the parent, whose test is then finished, and false in the child.
+#[must_use]
+pub fn ran_in_child() -> bool {
+    if env::var_os(VARIABLE).is_some() {
+        return false;
+    }
+
+    let thread = thread::current();
+    let test = thread.name().expect("a test's thread has the test's name");
+    let output = crate::child(test)
+        .env(VARIABLE, SPEEDUP.to_string())
+        .output()
+        .expect("the test binary runs");
+
+    print!("{}", String::from_utf8_lossy(&output.stdout));
+    eprint!("{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{test} failed in its child process"
+    );
+    true
+}
+
+/// The real time in which `duration` passes on the fast clock.
+pub fn scaled(duration: Duration) -> Duration {
+    if cfg!(debug_assertions) {
+        duration / SPEEDUP
+    } else {
+        duration
+    }
+}
