@@ -1,4 +1,4 @@
-//! Runs a step of `cargo xtask test` in another process, at low priority.
+//! Runs a step of `cargo xtask test` in another process, at the lowest priority.
 //!
 //! Tests spend about a quarter of their time waiting for disks and servers. A step that only
 //! computes can use that time.
@@ -23,7 +23,7 @@ pub(super) struct Background {
 impl Background {
     pub(super) fn start_step(sh: &Shell, name: &str) -> Result<Self> {
         let xtask = env::current_exe()?;
-        let command = cmd!(sh, "nice {xtask} test --background-step {name}");
+        let command = cmd!(sh, "nice -n 19 {xtask} test --background-step {name}");
         Self::start(sh, command.into()).with_context(|| format!("cannot start the step {name}"))
     }
 

@@ -53,6 +53,16 @@ pub(crate) fn run_briefly(sh: &Shell) -> Result<()> {
     campaign(sh, &targets(sh)?, time)
 }
 
+/// Compiles the targets for a later run.
+pub(crate) fn build_only(sh: &Shell) -> Result<()> {
+    build(sh, &directory(sh)?).map(drop)
+}
+
+/// The directory of the programs and their corpora.
+fn directory(sh: &Shell) -> Result<PathBuf> {
+    Ok(cargo::metadata(sh)?.target_directory.join("fuzz"))
+}
+
 fn targets(sh: &Shell) -> Result<Vec<String>> {
     let listed = cmd!(sh, "cargo fuzz list").read()?;
     Ok(listed.lines().map(str::to_owned).collect())
@@ -64,7 +74,7 @@ fn cores() -> Result<usize> {
 
 /// Runs one target after the other, each on all cores for `time`.
 fn campaign(sh: &Shell, names: &[String], time: Duration) -> Result<()> {
-    let directory = cargo::metadata(sh)?.target_directory.join("fuzz");
+    let directory = directory(sh)?;
     let (programs, cores) = (build(sh, &directory)?, cores()?);
     let mut failures = Vec::new();
     for name in names {

@@ -104,7 +104,7 @@ const FLEET_PROBE: &str = "unshare --map-root-user --mount --net --uts strace -o
 /// Part of the name of every test that simulates a cluster.
 const CLUSTERS: &str = "cluster::";
 
-/// All steps in order. Quick checks come first, and the results of background steps come last.
+/// All steps in order. Quick checks come first, and the results of background steps come late.
 #[rustfmt::skip]
 pub(super) fn steps() -> Vec<Step> {
     use Action::{Command, Task};
@@ -124,8 +124,6 @@ pub(super) fn steps() -> Vec<Step> {
         step("deny", "licences, sources and versions are allowed", Command(DENY)).slow(),
         step("without-rocksdb", "commands on files need no database", Task(without_rocksdb)).slow(),
         step("golden", "the golden vectors are unchanged", Task(|_| golden::run(true, false))),
-        step("fuzz", "no target fails in ten seconds", Task(|c| fuzz::run_briefly(c.sh))).slow()
-            .needs("cargo fuzz --version", "cargo install cargo-fuzz"),
         step("clippy", "Rust has no lints", Command(CLIPPY)).slow(),
         step("tests", "all crates pass, with a real RocksDB", Task(tests)),
         step("doc-tests", "the examples run", Task(doc_tests)),
@@ -159,6 +157,12 @@ pub(super) fn steps() -> Vec<Step> {
             .in_background(),
         step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow()
             .in_background(),
+        step("fuzz-build", "the fuzz targets compile", Task(|c| fuzz::build_only(c.sh))).slow()
+            .needs("cargo fuzz --version", "cargo install cargo-fuzz")
+            .in_background(),
+        // It runs for a fixed time, so it needs the CPUs for itself.
+        step("fuzz", "no target fails in ten seconds", Task(|c| fuzz::run_briefly(c.sh))).slow()
+            .needs("cargo fuzz --version", "cargo install cargo-fuzz"),
     ]
 }
 

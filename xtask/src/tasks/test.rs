@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(chosen(false, &["fmt", "clippy"], &["fmt"]), ["clippy"]);
         assert_eq!(chosen(true, &[], &["fmt"]).len(), steps().len() - 1);
         let by_default = chosen(false, &[], &[]);
-        assert_eq!(by_default.len(), steps().len() - 16);
+        assert_eq!(by_default.len(), steps().len() - 17);
         assert!(by_default.contains(&"tests") && !by_default.contains(&"clippy"));
     }
 
