@@ -3,6 +3,7 @@
 //! The setting is an environment variable, so the programs that the test starts inherit it. A
 //! release build ignores the variable, and the test then takes the real time.
 
+use std::ffi::OsString;
 use std::time::Duration;
 use std::{env, thread};
 
@@ -34,6 +35,11 @@ pub fn ran_in_child() -> bool {
         "{test} failed in its child process"
     );
     true
+}
+
+/// The setting, if it is on, for a program whose environment is cleared.
+pub fn variable() -> Option<(&'static str, OsString)> {
+    env::var_os(VARIABLE).map(|value| (VARIABLE, value))
 }
 
 /// The real time in which `duration` passes on the fast clock.

@@ -116,11 +116,12 @@ fn chain_sends_tokens_only_to_their_endpoint_and_never_prints_them() {
 
 #[test]
 fn chain_retries_only_temporary_http_statuses() {
+    use ChainFault::{Denied, NoService, Unavailable};
+
     if fast_clock::ran_in_child() {
         return;
     }
 
-    use ChainFault::{Denied, NoService, Unavailable};
     let cases = [
         (401, Denied, "API key", 1),
         (403, Denied, "API key", 1),

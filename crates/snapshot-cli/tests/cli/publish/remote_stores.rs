@@ -34,6 +34,7 @@ fn shell(dir: &TempDir, line: &str) -> Outcome {
     let mut command = blob_snapshot();
     command.current_dir(dir).env_clear().env("HOME", dir.path());
     command.env("AWS_METADATA_ENDPOINT", "http://127.0.0.1:9");
+    command.envs(fast_clock::variable());
     let line = with_ten_shards(line);
     let mut words = line.split_whitespace().peekable();
     while let Some((name, value)) = words.peek().and_then(|it| it.split_once('=')) {
