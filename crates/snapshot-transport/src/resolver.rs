@@ -5,14 +5,20 @@
 
 use std::collections::VecDeque;
 use std::net::ToSocketAddrs as _;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
-/// The number of lookups at a time.
-const MAX_WORKERS: usize = 4;
+/// The number of lookups at a time, unless all of them are slow.
+const WORKERS: usize = 4;
+
+/// How long the queue may stand still before the pool gets another worker. A lookup cannot be
+/// interrupted, and names whose servers do not answer must not make another name time out.
+const STALL: Duration = Duration::from_millis(200);
 
 /// Resolves on threads that the whole process shares.
 pub(crate) struct PooledResolver;
@@ -21,19 +27,12 @@ impl Resolve for PooledResolver {
     fn resolve(&self, name: Name) -> Resolving {
         static POOL: Pool = Pool::new();
 
-        let (sender, receiver) = oneshot::channel();
-        POOL.submit(Box::new(move || {
-            // A request that was abandoned must not delay the others.
-            if !sender.is_closed() {
-                let _ = sender.send(addresses_of(&name));
-            }
-        }));
-        Box::pin(async move { Ok(receiver.await??) })
+        Box::pin(async move { Ok(POOL.run(move || addresses_of(&name)).await??) })
     }
 }
 
-/// Resolves on the thread of the event loop, for a job that has only one request. So peers whose
-/// name servers do not answer cannot occupy the pool and make another peer time out.
+/// Resolves on the thread of the event loop, for a job that has only one request. Such a job needs
+/// no second thread.
 pub(crate) struct BlockingResolver;
 
 impl Resolve for BlockingResolver {
@@ -55,6 +54,8 @@ struct Pool(Mutex<Queue>);
 struct Queue {
     jobs: VecDeque<Job>,
     workers: usize,
+    /// When a worker last took a job, or was added.
+    moved_at: Option<Instant>,
 }
 
 impl Pool {
@@ -62,14 +63,40 @@ impl Pool {
         Self(Mutex::new(Queue {
             jobs: VecDeque::new(),
             workers: 0,
+            moved_at: None,
         }))
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs `lookup` in the pool, and waits for its result.
+    async fn run<T: Send + 'static>(
+        &'static self,
+        lookup: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, oneshot::error::RecvError> {
+        let (sender, mut receiver) = oneshot::channel();
+        self.submit(Box::new(move || {
+            // A request that was abandoned must not delay the others.
+            if !sender.is_closed() {
+                let _ = sender.send(lookup());
+            }
+        }));
+
+        loop {
+            if let Ok(result) = timeout(STALL, &mut receiver).await {
+                return result;
+            }
+            self.add_worker_if_stalled();
+        }
     }
 
     /// Runs `job` on another thread, or on this thread if the system allows no more.
     fn submit(&'static self, job: Job) {
-        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue();
         queue.jobs.push_back(job);
-        if queue.workers == MAX_WORKERS {
+        if queue.workers >= WORKERS {
             return;
         }
         queue.workers += 1;
@@ -80,13 +107,27 @@ impl Pool {
         }
     }
 
+    fn add_worker_if_stalled(&'static self) {
+        let mut queue = self.queue();
+        let is_stalled = queue.moved_at.is_some_and(|at| at.elapsed() >= STALL);
+        if queue.jobs.is_empty() || !is_stalled {
+            return;
+        }
+
+        queue.moved_at = Some(Instant::now());
+        if thread::Builder::new().spawn(|| self.work()).is_ok() {
+            queue.workers += 1;
+        }
+    }
+
     fn work(&self) {
         loop {
-            let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut queue = self.queue();
             let Some(job) = queue.jobs.pop_front() else {
                 queue.workers -= 1;
                 return;
             };
+            queue.moved_at = Some(Instant::now());
             drop(queue);
             job();
         }
@@ -97,6 +138,8 @@ impl Pool {
 mod tests {
     use std::collections::HashSet;
     use std::sync::mpsc;
+
+    use tokio::runtime::Builder;
 
     use super::*;
 
@@ -113,6 +156,23 @@ mod tests {
 
         let threads: Vec<_> = receiver.iter().collect();
         assert_eq!(threads.len(), 100);
-        assert!(threads.iter().collect::<HashSet<_>>().len() <= MAX_WORKERS);
+        assert!(threads.iter().collect::<HashSet<_>>().len() <= WORKERS);
+    }
+
+    #[test]
+    fn pool_answers_while_more_lookups_hang_than_it_has_workers() {
+        static POOL: Pool = Pool::new();
+        // These jobs hang until the receiver is dropped.
+        let (sender, _receiver) = mpsc::sync_channel(0);
+        for sender in vec![sender; WORKERS + 2] {
+            POOL.submit(Box::new(move || {
+                let _ = sender.send(());
+            }));
+        }
+
+        // The limit only ends a test that has failed.
+        let answer = async { timeout(Duration::from_secs(60), POOL.run(|| 7)).await };
+        let runtime = Builder::new_current_thread().enable_time().build();
+        assert_eq!(runtime.expect("a runtime").block_on(answer), Ok(Ok(7)));
     }
 }
