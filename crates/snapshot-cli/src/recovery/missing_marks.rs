@@ -26,7 +26,7 @@ pub(super) fn warning(
     warnings: &[RestoreWarning],
 ) -> Option<Warning> {
     if let Some(gap) = &marks.gap
-        && let Some(effect) = effect_of_gap(gap, warnings)
+        && let Some(effect) = effect_of_gap(gap, marks, warnings)
     {
         let action = how_to_add_offers(marks).unwrap_or_else(|| how_to_add_list(request));
         let problem = format!(
@@ -72,11 +72,15 @@ fn how_to_add_offers(marks: &Marks) -> Option<String> {
 }
 
 /// What happens to a node with this `gap` in its marks; `None` if its own marks close the gap.
-fn effect_of_gap(gap: &Gap, warnings: &[RestoreWarning]) -> Option<&'static str> {
+fn effect_of_gap(gap: &Gap, marks: &Marks, warnings: &[RestoreWarning]) -> Option<&'static str> {
     let own_marks_are_lost = warnings.iter().any(
         |warning| matches!(warning, RestoreWarning::Unread { family, .. } if *family == AGGREGATE),
     );
     Some(match gap.remedy {
+        Remedy::PartialList if marks.lacks_disputed_marks => {
+            "the node may not become active if a disputed mark is true, and will differ from other \
+             nodes once format version 2 is active"
+        }
         Remedy::PartialList => {
             "the node will differ from other nodes once format version 2 is active"
         }

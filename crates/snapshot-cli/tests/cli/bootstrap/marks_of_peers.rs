@@ -488,3 +488,20 @@ fn bootstrap_does_not_advise_trusting_a_peer_for_its_later_epoch() {
     let stderr = outcome.refused(1, &["first try again"]).stderr;
     assert!(!stderr.contains("--peer liar"), "{stderr}");
 }
+
+#[test]
+fn bootstrap_warns_of_a_disputed_mark_in_incomplete_lists() {
+    let fleet = Fleet::new();
+    for (name, marks) in [("b", &fleet.marks[..2]), ("late", &fleet.marks[1..2])] {
+        let list = InvalidBlobs::new(Epoch(6), marks.to_vec()).expect("a list");
+        fs::write(fleet.path("list"), list.encode()).expect("written");
+        fs::create_dir(fleet.path(name)).expect("created");
+        let line = format!("publish 6.bin --invalid-blobs list --n-shards 10 --to {name}");
+        fleet.run(&line).exits(0);
+    }
+
+    let outcome = fleet.run("bootstrap --db db --peer b --peer late").exits(0);
+    for expected in ["is incomplete", "may not become active"] {
+        assert!(outcome.stderr.contains(expected), "{outcome:?}");
+    }
+}
