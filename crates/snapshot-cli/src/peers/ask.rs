@@ -78,7 +78,7 @@ fn answer_of(location: &Location, limit: Duration) -> Answer {
                 FetchError::Nothing { sources } if !sources.is_empty() => {
                     one_line(&sources[0].reason)
                 }
-                _ if has_timed_out => format!("no answer within {} s", limit.as_secs_f64()),
+                _ if has_timed_out => format!("no answer within {:.1} s", limit.as_secs_f64()),
                 _ => one_line(&error),
             };
             (Err(cause), address_of(location))

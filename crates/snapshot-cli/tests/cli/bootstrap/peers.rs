@@ -5,7 +5,6 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use serde_json::json;
-use test_support::fast_clock;
 
 use crate::scripted::{Scripted, file, with_header};
 use crate::support::stand_in::StandIn;
@@ -214,10 +213,6 @@ fn peers_need_an_authenticated_channel() {
 
 #[test]
 fn peers_that_hang_or_send_wrong_bytes_do_not_stop_a_majority() {
-    if fast_clock::ran_in_child() {
-        return;
-    }
-
     let dir = &stores();
     for name in ["bin", "invalid-blobs"] {
         let file = dir.path().join(format!("b/6/snapshot_epoch_6.{name}"));
@@ -227,7 +222,11 @@ fn peers_that_hang_or_send_wrong_bytes_do_not_stop_a_majority() {
     }
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let peers = format!("http://{} b c", silent.local_addr().expect("an address"));
-    let outcome = assert_complete(dir.path(), bootstrap(dir.path(), &peers, " --timeout 40"));
+    let outcome = assert_complete(dir.path(), bootstrap(dir.path(), &peers, " --timeout 25"));
+    assert!(
+        outcome.stderr.contains("no answer within 8.3 s"),
+        "{outcome:?}"
+    );
     assert!(outcome.stderr.contains("cannot be read"), "{outcome:?}");
 }
 
