@@ -1,4 +1,5 @@
-//! Lets a test reach a timeout of `snapshot-transport`, or its last retry, in a fifth of the time.
+//! Divides by five the timeouts and retry pauses that `snapshot-transport` passes through
+//! `net::scaled`. All other limits, such as `--timeout`, keep the real time.
 //!
 //! The setting is an environment variable, so the programs that the test starts inherit it. A
 //! release build ignores the variable, and the test then takes the real time.

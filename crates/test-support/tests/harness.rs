@@ -88,10 +88,14 @@ fn child_rejects_a_name_that_matches_no_test() {
 }
 
 #[test]
-#[should_panic(expected = "failed in its child process")]
 fn fast_clock_reports_a_failure_of_the_child() {
-    if fast_clock::ran_in_child() {
-        return;
-    }
-    process::exit(1);
+    let outcome = panic::catch_unwind(|| {
+        if !fast_clock::ran_in_child() {
+            process::exit(1);
+        }
+    });
+
+    let panic = outcome.expect_err("the child has failed");
+    let message = panic.downcast::<String>().expect("a message");
+    assert!(message.contains("failed in its child process"), "{message}");
 }

@@ -309,7 +309,7 @@ fn a_proxy_may_speak_socks_or_want_a_password() {
         command.env("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
         command.env("AWS_SKIP_SIGNATURE", "true");
         command
-            .args(["publish", "--n-shards", "10", "--to", place])
+            .args(["publish", "--n-shards", "100", "--to", place])
             .arg(&snapshot);
         run(&mut command).refused(3, &["http://USER:PASSWORD@HOST:PORT"]);
     }
