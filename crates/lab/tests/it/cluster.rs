@@ -193,8 +193,12 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
 #[test]
 fn every_deliberate_mistake_is_found() {
     for &mutation in Mutation::value_variants() {
-        let failure =
-            run(&seeds(1, 200, Some(mutation))).expect_err(&format!("{mutation:?} is not found"));
+        // An early seed finds most mistakes, so more threads would only run needless seeds.
+        let search = Run {
+            threads: 1,
+            ..seeds(1, 200, Some(mutation))
+        };
+        let failure = run(&search).expect_err(&format!("{mutation:?} is not found"));
         let failure: Failure = failure.downcast().expect("a violation");
         assert!(
             is_right(mutation, &failure.finding),
@@ -206,6 +210,10 @@ fn every_deliberate_mistake_is_found() {
         let alone = alone.expect_err("found again");
         let alone: Failure = alone.downcast().expect("a violation");
         assert_eq!((alone.node, alone.epoch), (failure.node, failure.epoch));
-        run(&seeds(failure.seed, 1, None)).expect("without the mistake it is sound");
+
+        // `no_seed_breaks_a_promise` runs the first seeds without a mistake.
+        if failure.seed > SEEDS as u64 {
+            run(&seeds(failure.seed, 1, None)).expect("without the mistake it is sound");
+        }
     }
 }
