@@ -27,15 +27,22 @@ const RELEASED: &str = "examples/released";
 /// Each program has the name of the commit that it was written against.
 const RELEASED_PROGRAMS: [&str; 2] = ["bcd5af7", "c21cae8"];
 
-/// Runs the tests that use a node's own database with [`MANY_THREADS`], and then the examples.
-pub(crate) fn run(sh: &Shell) -> Result<()> {
-    let features = format!("--features={MANY_THREADS}");
-    let build = ["--locked", &features];
+/// Runs the tests that use a node's own database with [`MANY_THREADS`].
+pub(crate) fn test_handles(sh: &Shell) -> Result<()> {
     let tests = ["--package", "snapshot-store", "--test", "it"];
-    let messages = ["--no-run", "--message-format", "json-render-diagnostics"];
-    let messages = cmd!(sh, "cargo test {build...} {tests...} {messages...}").read()?;
     let only = ["--", "node::", "view::"];
-    cmd!(sh, "cargo test {build...} {tests...} {only...}").run()?;
+    Ok(cmd!(
+        sh,
+        "cargo test --locked --features={MANY_THREADS} {tests...} {only...}"
+    )
+    .run()?)
+}
+
+/// Builds and runs the examples.
+pub(crate) fn run(sh: &Shell) -> Result<()> {
+    // This only finds RocksDB, unless nothing has been built yet.
+    let format = "--message-format=json-render-diagnostics";
+    let messages = cmd!(sh, "cargo build --locked --workspace --lib {format}").read()?;
 
     // In the workspace's own target directory, a new `ROCKSDB_LIB_DIR` would make cargo compile
     // RocksDB again.

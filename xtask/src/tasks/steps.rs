@@ -27,7 +27,8 @@ pub(super) struct Step {
     pub(super) claim: &'static str,
     /// A slow step needs a separate build or takes minutes, and runs only with `--all` or `--only`.
     pub(super) is_slow: bool,
-    /// Whether the step runs beside the others with `--all`. It must not replace their programs.
+    /// Whether the step runs beside the others with `--all`. It must not replace their programs,
+    /// and needs its own target directory, because they would wait for cargo's lock.
     pub(super) is_background: bool,
     pub(super) tool: Option<Tool>,
     action: Action,
@@ -127,6 +128,8 @@ pub(super) fn steps() -> Vec<Step> {
         step("clippy", "Rust has no lints", Command(CLIPPY)).slow(),
         step("tests", "all crates pass, with a real RocksDB", Task(tests)),
         step("doc-tests", "the examples run", Task(doc_tests)),
+        step("node-handles", "the store works with a node's RocksDB handles",
+            Task(|c| linking::test_handles(c.sh))).slow(),
         step("clusters", "simulated nodes agree despite faults", Task(clusters)).slow(),
         step("faults", "a sample of the fault campaign passes", Task(faults)).slow(),
         step("fleet", "operators who follow the advice end up right", Task(fleet)).slow()

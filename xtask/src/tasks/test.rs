@@ -164,7 +164,8 @@ fn summary(outcomes: &[(&str, StepOutcome)]) -> Vec<String> {
 /// Why the options leave out a step; `None` if it runs.
 fn left_out(options: &Options, step: &Step) -> Option<&'static str> {
     let is_in = |names: &[String]| names.iter().any(|name| name == step.name);
-    if is_in(&options.skip) {
+    let builds_for_skipped = step.name == "fuzz-build" && options.skip.iter().any(|s| s == "fuzz");
+    if is_in(&options.skip) || builds_for_skipped {
         Some("by --skip")
     } else if !options.only.is_empty() {
         (!is_in(&options.only)).then_some("by --only")
@@ -219,8 +220,9 @@ mod tests {
         assert_eq!(chosen(true, &[], &[]).len(), steps().len());
         assert_eq!(chosen(false, &["fmt", "clippy"], &["fmt"]), ["clippy"]);
         assert_eq!(chosen(true, &[], &["fmt"]).len(), steps().len() - 1);
+        assert!(!chosen(true, &[], &["fuzz"]).contains(&"fuzz-build"));
         let by_default = chosen(false, &[], &[]);
-        assert_eq!(by_default.len(), steps().len() - 17);
+        assert_eq!(by_default.len(), steps().len() - 18);
         assert!(by_default.contains(&"tests") && !by_default.contains(&"clippy"));
     }
 
