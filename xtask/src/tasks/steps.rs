@@ -163,7 +163,7 @@ pub(super) fn steps() -> Vec<Step> {
         step("fuzz-build", "the fuzz targets compile", Task(|c| fuzz::build_only(c.sh))).slow()
             .needs("cargo fuzz --version", "cargo install cargo-fuzz")
             .in_background(),
-        // It runs for a fixed time, so it needs the CPUs for itself.
+        // Fuzzing runs for a fixed time, so this step comes after the background steps have ended.
         step("fuzz", "no target fails in ten seconds", Task(|c| fuzz::run_briefly(c.sh))).slow()
             .needs("cargo fuzz --version", "cargo install cargo-fuzz"),
     ]
