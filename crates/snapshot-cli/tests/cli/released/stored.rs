@@ -416,14 +416,14 @@ mod release_0_3 {
 }
 
 #[cfg(feature = "transport")]
-mod release_0_4 {
+mod since_release_0_4 {
     use std::os::unix::fs::MetadataExt as _;
 
     use serde_json::{Value, json};
 
     use super::*;
 
-    const RELEASE: &str = "2cb26754";
+    const RELEASES: [&str; 2] = ["2cb26754", "e64c3d70"];
 
     fn read_json(path: &Path) -> Value {
         serde_json::from_slice(&fs::read(path).expect("read")).expect("JSON")
@@ -431,67 +431,73 @@ mod release_0_4 {
 
     #[test]
     fn stored_store_is_a_peer_with_its_list() {
-        let dir = stored_by(RELEASE);
-        command(dir.path(), "bootstrap --peer store --db new").exits(0);
-        let compare = format!("digest new {}", fixture("counted-v2.bin").display());
-        command(dir.path(), &compare).exits(0);
+        for dir in RELEASES.map(stored_by) {
+            command(dir.path(), "bootstrap --peer store --db new").exits(0);
+            let compare = format!("digest new {}", fixture("counted-v2.bin").display());
+            command(dir.path(), &compare).exits(0);
+        }
     }
 
     #[test]
     fn stored_database_publishes_what_the_release_published() {
-        let dir = stored_by(RELEASE);
-        let path = dir.path();
-        let config = format!(
-            "storage_path: {}/restored/db\npublic_host: node-a.example.com\n",
-            path.display()
-        );
-        fs::write(path.join("node.yaml"), config).expect("written");
-        let recorded = read_json(&path.join("store/catalog.json"));
+        for dir in RELEASES.map(stored_by) {
+            let path = dir.path();
+            let config = format!(
+                "storage_path: {}/restored/db\npublic_host: node-a.example.com\n",
+                path.display()
+            );
+            fs::write(path.join("node.yaml"), config).expect("written");
+            let recorded = read_json(&path.join("store/catalog.json"));
 
-        fs::create_dir(path.join("new")).expect("created");
-        for store in ["store", "new"] {
-            let publish = format!("publish --config node.yaml --n-shards 10 --to {store}");
-            assert_eq!(command(path, &publish).exits(0).stderr, "");
+            fs::create_dir(path.join("new")).expect("created");
+            for store in ["store", "new"] {
+                let publish = format!("publish --config node.yaml --n-shards 10 --to {store}");
+                assert_eq!(command(path, &publish).exits(0).stderr, "");
 
-            // Only the node's key differs, because it also names the host.
-            let mut catalog = read_json(&path.join(store).join("catalog.json"));
-            assert_eq!(catalog["nodes"].as_object().expect("keys").len(), 1);
-            catalog["nodes"] = recorded["nodes"].clone();
-            assert_eq!(catalog, recorded);
+                // Only the node's key differs, because it also names the host.
+                let mut catalog = read_json(&path.join(store).join("catalog.json"));
+                assert_eq!(catalog["nodes"].as_object().expect("keys").len(), 1);
+                catalog["nodes"] = recorded["nodes"].clone();
+                assert_eq!(catalog, recorded);
+            }
         }
     }
 
     #[test]
     fn stored_status_state_remembers_the_lists_of_peers_that_now_fail() {
-        let dir = stored_by(RELEASE);
-        let snapshots = dir.path().canonicalize().expect("a directory").join("node");
-        let own = snapshots.join("snapshot_epoch_11.bin");
-        fs::create_dir(&snapshots).expect("created");
-        fs::copy(dir.path().join("counted.bin"), &own).expect("copied");
+        for dir in RELEASES.map(stored_by) {
+            let snapshots = dir.path().canonicalize().expect("a directory").join("node");
+            let own = snapshots.join("snapshot_epoch_11.bin");
+            fs::create_dir(&snapshots).expect("created");
+            fs::copy(dir.path().join("counted.bin"), &own).expect("copied");
 
-        // The state is tied to the path and the inode of the node's file.
-        let state = dir.path().join("status/state/status.json");
-        let mut records = read_json(&state)["/tmp/gold-0.4/db/blob_info_snapshots"].take();
-        let file = own.metadata().expect("copied");
-        let times = [
-            file.mtime(),
-            file.mtime_nsec(),
-            file.ctime(),
-            file.ctime_nsec(),
-        ];
-        records["11"]["stamp"] = json!(format!("{} {} {times:?}", file.ino(), file.size()));
-        fs::write(
-            state,
-            json!({ snapshots.to_string_lossy(): records }).to_string(),
-        )
-        .expect("written");
+            // The state is tied to the path and the inode of the node's file.
+            let state = dir.path().join("status/state/status.json");
+            let recorded = read_json(&state);
+            let mut nodes = recorded.as_object().expect("paths").values();
+            let mut records = nodes.next().expect("one node").clone();
+            let file = own.metadata().expect("copied");
+            let times = [
+                file.mtime(),
+                file.mtime_nsec(),
+                file.ctime(),
+                file.ctime_nsec(),
+            ];
+            records["11"]["stamp"] = json!(format!("{} {} {times:?}", file.ino(), file.size()));
+            fs::write(
+                state,
+                json!({ snapshots.to_string_lossy(): records }).to_string(),
+            )
+            .expect("written");
 
-        // The second run reads what the first one has saved.
-        for _ in 0..2 {
-            let status = "status --snapshot-dir node --state status/state --peer b --peer c --json";
-            let report = command(dir.path(), status).exits(1).json();
-            assert_eq!(report["missing_marks"].as_array().map(Vec::len), Some(6));
-            assert_eq!(report["repair"], json!([]));
+            // The second run reads what the first one has saved.
+            for _ in 0..2 {
+                let status =
+                    "status --snapshot-dir node --state status/state --peer b --peer c --json";
+                let report = command(dir.path(), status).exits(1).json();
+                assert_eq!(report["missing_marks"].as_array().map(Vec::len), Some(6));
+                assert_eq!(report["repair"], json!([]));
+            }
         }
     }
 }
