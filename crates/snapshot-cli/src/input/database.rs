@@ -15,17 +15,20 @@ use snapshot_store::{
     CreateOptions, OpenError, OpenOptions, Opener, Replay, WalRecovery, create_versioned,
 };
 
+use super::checkpoint::Mislabeled;
+use super::header::{HeaderArgs, epoch_of_checkpoint};
 use crate::args::{OpenArgs, WalMode};
-use crate::error::Result;
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::Summary;
 use crate::interrupt::clean_up_on_signals;
-use crate::output::{OUTPUT_DISK, Output};
+use crate::output::{OUTPUT_DISK, Output, one_line};
 
 pub(crate) struct Database {
     pub(crate) opened: snapshot_store::Database,
     /// The format version that the database is serialized in.
     pub(crate) version: FormatVersion,
     threads: Option<NonZeroUsize>,
+    mislabeled: Option<Mislabeled>,
 }
 
 /// Opens the tables of a database that a snapshot of `version` needs, and prints its warnings.
@@ -40,13 +43,34 @@ pub(crate) fn open_database(
         // The marks of invalid blobs are read from this table.
         families.push(ColumnFamily::AggregateBlobInfo);
     }
-    let opened = open_with(path, &families, out, |opener| {
-        opener.open(&options(args), Replay::Wal, |_| {})
+    let is_checkpoint = epoch_of_checkpoint(path).is_some();
+    let mut state_error = None;
+    let (opened, mislabeled) = open_with(path, &families, out, |opener| {
+        let open = |with_node_state| {
+            let opener = Opener {
+                with_node_state,
+                ..opener
+            };
+            opener.open(&options(args), Replay::Wal, |_| {})
+        };
+        // A snapshot does not need the node's state, so corruption there must not prevent one.
+        if is_checkpoint {
+            match open(true) {
+                Ok(opened) => return Ok(opened),
+                Err(error) => state_error = Some(error),
+            }
+        }
+        open(false)
     })?;
+    if let Some(error) = state_error {
+        warn_of_unchecked_label(path, &error, out);
+    }
+
     Ok(Database {
         opened,
         version,
         threads: args.threads,
+        mislabeled,
     })
 }
 
@@ -58,10 +82,11 @@ pub(crate) fn open_families(
     args: &OpenArgs,
     out: &mut Output,
 ) -> Result<snapshot_store::Database> {
-    open_with(path, families, out, |mut opener| {
+    let (opened, _) = open_with(path, families, out, |mut opener| {
         opener.with_node_state = true;
         opener.open(&options(args), replay, |_| {})
-    })
+    })?;
+    Ok(opened)
 }
 
 /// As [`open_families`], for a node that may be running. The WAL is read once.
@@ -89,7 +114,8 @@ pub(super) fn open_running(
         error.advice.omit("wal-recovery");
         error.advice.omit("allow-live");
     }
-    opened
+    let (opened, _) = opened?;
+    Ok(opened)
 }
 
 /// Calls `open`, shows its progress, and prints the database's warnings.
@@ -98,7 +124,7 @@ fn open_with(
     column_families: &[ColumnFamily],
     out: &mut Output,
     open: impl FnOnce(Opener<'_>) -> Result<snapshot_store::Database, OpenError>,
-) -> Result<snapshot_store::Database> {
+) -> Result<(snapshot_store::Database, Option<Mislabeled>)> {
     // Opening may create temporary directories.
     clean_up_on_signals();
     let opened = out.meter().stages(|progress| {
@@ -114,7 +140,23 @@ fn open_with(
     for warning in opened.warnings() {
         out.warn(format_args!("{}: {warning}", path.display()));
     }
-    Ok(opened)
+
+    let mislabeled = Mislabeled::find(&opened).unwrap_or_else(|error| {
+        warn_of_unchecked_label(path, &error, out);
+        None
+    });
+    if let Some(mislabeled) = mislabeled {
+        out.warn(format_args!("{}: {mislabeled}", path.display()));
+    }
+    Ok((opened, mislabeled))
+}
+
+fn warn_of_unchecked_label(path: &Path, error: &OpenError, out: &mut Output) {
+    out.warn(format_args!(
+        "cannot check whether a node has run on {} since the checkpoint was taken: {}",
+        path.display(),
+        one_line(error)
+    ));
 }
 
 fn options(args: &OpenArgs) -> OpenOptions {
@@ -125,6 +167,27 @@ fn options(args: &OpenArgs) -> OpenOptions {
 }
 
 impl Database {
+    /// Refuses to keep a snapshot whose `header` has a value from a wrong label. A node that
+    /// started from it would skip or repeat events. Values from `options` are the user's decision.
+    pub(crate) fn require_true_header(&self, header: &Header, options: &HeaderArgs) -> Result<()> {
+        let has_boundary_cursor =
+            header.event_cursor().event_id.is_some() && !options.cursor.is_given();
+        let uses_label = options.epoch.is_none() || has_boundary_cursor;
+        if self.mislabeled.is_none() || !uses_label {
+            return Ok(());
+        }
+
+        let message = format!(
+            "{} is not at the start of epoch {}, so its snapshot would have a false header",
+            self.opened.path().display(),
+            header.epoch()
+        );
+        Err(CliError::new(FailureKind::Database, message).advise(
+            "use an untouched checkpoint; to write these rows for a comparison, pass --epoch and \
+             --next-event-index 0",
+        ))
+    }
+
     /// Writes a snapshot to `sink`. `file` is the file that has exactly the bytes written to
     /// `sink`, if there is one.
     pub(crate) fn write(

@@ -313,7 +313,7 @@ pub(crate) fn epoch_of_checkpoint(path: &Path) -> Option<Epoch> {
 
 /// The epoch in the name of a checkpoint. As `.`, `..` and links have none, it can also come from
 /// the canonical path.
-fn epoch_from_name(path: &Path) -> Option<Epoch> {
+pub(super) fn epoch_from_name(path: &Path) -> Option<Epoch> {
     let epoch = |path: &Path| {
         let name = ArtifactName::parse(path.file_name()?.to_str()?)?;
         (name.kind == ArtifactKind::Checkpoint && !name.unfinished).then_some(name.epoch)

@@ -18,6 +18,8 @@ mod causes;
 #[cfg(feature = "transport")]
 mod chain;
 #[cfg(feature = "database")]
+mod checkpoint;
+#[cfg(feature = "database")]
 mod database;
 mod expect;
 #[cfg(feature = "database")]

@@ -138,7 +138,7 @@ pub(crate) fn require_outside(path: &Path, dir: &Path, option: &'static str) -> 
         // Creating a file in a directory that does not exist fails, and says so.
         return Ok(());
     };
-    match dir.ancestors().find(|dir| is_database(dir)) {
+    match enclosing_database(&dir) {
         Some(database) => Err(CliError::usage(format!(
             "{} is inside the database directory {}, which must not be modified: choose another \
              path with {option}",
@@ -160,6 +160,12 @@ pub(crate) fn require_outside_database(path: &Path, option: &'static str) -> Res
         Some(dir) => require_outside(path, &dir, option),
         None => Ok(()),
     }
+}
+
+/// The outermost database whose directory is, or contains, the canonical path `dir`. A checkpoint
+/// of the hook is a database inside the node's database.
+pub(crate) fn enclosing_database(dir: &Path) -> Option<&Path> {
+    dir.ancestors().filter(|dir| is_database(dir)).last()
 }
 
 fn is_database(dir: &Path) -> bool {

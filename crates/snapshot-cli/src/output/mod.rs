@@ -31,8 +31,8 @@ use serde_json::json;
 use snapshot_file::with_causes;
 
 pub(crate) use self::checks::{
-    Content, check_output, extension, is_overwritten, require_outside, require_outside_database,
-    would_overwrite,
+    Content, check_output, enclosing_database, extension, is_overwritten, require_outside,
+    require_outside_database, would_overwrite,
 };
 pub(crate) use self::destination::{
     DocumentArgs, DocumentReport, ForceArg, OutputArgs, OutputPath, WriteArgs, open_stdout,

@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use crate::support::{
-    Outcome, blob_snapshot, checkpoint, content_digest, fixture_bytes, names, run, sealed_digest,
-    temp_dir,
+    Outcome, blob_snapshot, checkpoint, cleaned, content_digest, fixture_bytes, names, run,
+    sealed_digest, temp_dir,
 };
 
 fn bench_in(dir: &Path, args: &[&str]) -> Outcome {
@@ -141,4 +142,57 @@ fn what_a_killed_run_left_is_deleted_and_what_others_use_is_not() {
         "{:?}",
         names(dir.path())
     );
+}
+
+/// Runs `script` where `disk` is a file system of 200 MiB with a copy of the checkpoint. `$0` is the
+/// binary. `None` if mounting is not permitted.
+fn with_small_disk(script: &str) -> Option<Outcome> {
+    let probe = Command::new("unshare").args(["-rm", "true"]).output();
+    if !probe.is_ok_and(|probe| probe.status.success()) {
+        test_support::skip("mounting is not permitted");
+        return None;
+    }
+
+    let dir = temp_dir();
+    checkpoint(dir.path());
+    let script = format!(
+        "mkdir disk; mount -t tmpfs -o size=200m none disk; cp -R checkpoint_epoch_11 disk; {script}"
+    );
+    let mut command = cleaned(Command::new("unshare"));
+    command.args(["-rm", "sh", "-ec", &script]);
+    command.arg(blob_snapshot().get_program());
+    Some(run(command.current_dir(&dir).env("TMPDIR", dir.path())))
+}
+
+#[test]
+fn bench_says_when_it_measures_another_disk() {
+    // The node's database is the whole disk, so there is no place next to it.
+    let script = r#"cp checkpoint_epoch_11/* disk; "$0" bench disk/checkpoint_epoch_11"#;
+    let Some(outcome) = with_small_disk(script) else {
+        return;
+    };
+    assert!(outcome.exits(0).text().contains("measure another disk"));
+}
+
+#[test]
+fn bench_leaves_space_for_the_node() {
+    let bench = |used: &str, options: &str| {
+        with_small_disk(&format!(
+            r#"fallocate -l {used} disk/slivers; "$0" bench disk/checkpoint_epoch_11 {options}"#
+        ))
+    };
+    let Some(roomy) = bench("1M", "--json") else {
+        return;
+    };
+    assert_eq!(roomy.exits(0).json()["on_database_disk"], true);
+
+    // The files would fit into the remaining 19 MiB.
+    let nearly_full = |options| bench("181M", options).expect("permitted");
+    assert_eq!(
+        nearly_full("--json").exits(0).json()["on_database_disk"],
+        false
+    );
+    for option in ["--scratch-dir disk", "--output disk/kept.bin"] {
+        nearly_full(option).refused(3, &["must stay free for the node"]);
+    }
 }

@@ -4,6 +4,7 @@
 //! The snapshot is written to `--output` or into a temporary directory (`scratch`), and read back.
 //! `steps` then loads and compresses that file. No step holds a whole snapshot in memory.
 
+mod disk;
 mod scratch;
 mod steps;
 
@@ -19,25 +20,26 @@ use snapshot_file::{Hashing, Unit, filesystem};
 use snapshot_format::max_size;
 use snapshot_store::TableView as _;
 
+use self::disk::DatabaseDisk;
 use self::scratch::Scratch;
 use self::steps::{FurtherSteps, LoadStep, Step, ZstdStep};
 use crate::args::{DatabaseArg, OpenArgs};
-use crate::error::{CliError, Result, with_exit_codes};
+use crate::error::{CliError, FailureKind, Result, with_exit_codes};
 use crate::input::{HeaderArgs, InputPath, open_database};
 use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, WriteArgs, bytes, check_output,
-    require_outside,
+    enclosing_database, require_outside,
 };
 
 /// Space in bytes for the files that RocksDB adds to a database of any size.
 const MARGIN: u64 = 16 << 20;
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Temporary files are created next to the output, next to the database or in $TMPDIR, whichever \
-     has ",
-    "enough space first, and are deleted at the end. The database may be read from the page cache: \
-     run twice ",
-    "for stable results.\n",
+    "Temporary files are created next to the output, next to the node's database or in $TMPDIR, \
+     whichever has enough space first, and are deleted at the end. They are never inside a \
+     database, and leave 1 GiB of its disk free (10% of a small disk). The result says if they are \
+     on another disk. ",
+    "The database may be read from the page cache: run twice for stable results.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot bench /data/checkpoint_epoch_11\n",
@@ -90,6 +92,8 @@ struct BenchReport {
     /// The file that the snapshot is kept in; `null` if it was a temporary one.
     output: Option<String>,
     scratch: String,
+    /// Whether all files were written to the database's file system.
+    on_database_disk: bool,
     #[serde(flatten)]
     snapshot: SnapshotReport,
     bytes_per_row: Option<f64>,
@@ -126,6 +130,14 @@ impl Display for BenchReport {
             let (ratio, compressed) = (zstd.ratio, zstd.compressed);
             writeln!(f, "  {ratio:.2} times smaller: {compressed} bytes")?;
         }
+
+        if !self.on_database_disk {
+            writeln!(
+                f,
+                "\nThese times measure another disk: the files were not written to the database's \
+                 file system.\nTo choose the disk, pass --scratch-dir or --output."
+            )?;
+        }
         Ok(())
     }
 }
@@ -137,7 +149,17 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     let header = args.header.resolve(db, out)?;
 
     let estimated_size = max_size(header.framing(), &database.opened.estimated_counts());
-    let scratch = Scratch::new(&args.scratch_parents(), args.scratch_space(estimated_size))?;
+    let disk = DatabaseDisk::of(db).map_err(|error| CliError::scratch("examine", db, error))?;
+    if let Some(output) = &args.output {
+        database.require_true_header(&header, &args.header)?;
+        // If the directory does not exist, writing the output reports that.
+        if let Ok(dir) = filesystem::real_directory(&output.path) {
+            require_space(disk, &dir, estimated_size, "--output")?;
+        }
+    }
+
+    // The files are the snapshot, the loaded tables and one compressed copy.
+    let scratch = Scratch::new(&args.scratch_parents(), space_for(3, estimated_size), disk)?;
     let dir = scratch.dir.path();
     out.note(format_args!("temporary files are in {}", dir.display()));
 
@@ -162,7 +184,9 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     let create_time = start.elapsed().saturating_sub(verify_time);
     drop(database);
 
+    // RocksDB's estimate may have been too low, and a node may have written since.
     let snapshot = written.snapshot;
+    require_space(disk, dir, space_for(2, snapshot.size), "--scratch-dir")?;
     let further = FurtherSteps {
         path: &file.path,
         snapshot: &snapshot,
@@ -183,6 +207,7 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
             .as_ref()
             .map(|output| output.path.display().to_string()),
         scratch: dir.display().to_string(),
+        on_database_disk: disk.holds(dir) && disk.holds(&file.path),
         snapshot,
         bytes_per_row: (snapshot.rows > 0).then(|| snapshot.size as f64 / snapshot.rows as f64),
         create: Step::new(create_time, &snapshot),
@@ -230,17 +255,23 @@ impl BenchArgs {
             parents.push(parent(&output.path));
         }
         if let Ok(db) = self.db.path().canonicalize() {
-            parents.push(parent(&db));
+            parents.push(parent(enclosing_database(&db).unwrap_or(&db)));
         }
         parents.push(env::temp_dir());
         parents
     }
+}
 
-    /// The space in bytes that the temporary files need.
-    fn scratch_space(&self, snapshot_size: u64) -> u64 {
-        // There is room for the loaded tables, one compressed file, and the snapshot itself unless
-        // it is kept in an output file. None of them is larger than the snapshot.
-        let files = if self.output.is_some() { 2 } else { 3 };
-        snapshot_size.saturating_mul(files).saturating_add(MARGIN)
-    }
+/// The space in bytes for this many files, none of which is larger than the snapshot.
+fn space_for(files: u64, snapshot_size: u64) -> u64 {
+    snapshot_size.saturating_mul(files).saturating_add(MARGIN)
+}
+
+fn require_space(disk: DatabaseDisk, dir: &Path, needed: u64, option: &str) -> Result<()> {
+    disk.require_space(dir, needed).map_err(|error| {
+        let context = format!("cannot write {needed} bytes to {}", dir.display());
+        CliError::new(FailureKind::Scratch, error)
+            .context(context)
+            .advise(format!("choose another disk with {option}"))
+    })
 }

@@ -4,10 +4,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use snapshot_file::{filesystem, space};
+use snapshot_file::filesystem;
 use tempfile::TempDir;
 
+use super::disk::DatabaseDisk;
 use crate::error::{CliError, FailureKind, Result};
+use crate::output::enclosing_database;
 
 /// A temporary directory, deleted when this is dropped. The next run deletes what a killed run left
 /// behind.
@@ -22,11 +24,11 @@ const PREFIX: &str = ".blob-snapshot-bench-";
 const LOCK: &str = "lock";
 
 impl Scratch {
-    /// Creates the directory in the first of `parents` that has `needed` bytes free.
-    pub(super) fn new(parents: &[PathBuf], needed: u64) -> Result<Self> {
+    /// Creates the directory in the first of `parents` that can spare `needed` bytes.
+    pub(super) fn new(parents: &[PathBuf], needed: u64, disk: DatabaseDisk) -> Result<Self> {
         let mut tried = Vec::new();
         for parent in parents {
-            match Self::in_dir(parent, needed) {
+            match Self::in_dir(parent, needed, disk) {
                 Ok(scratch) => return Ok(scratch),
                 Err(error) => tried.push(format!("{} ({error})", parent.display())),
             }
@@ -41,12 +43,12 @@ impl Scratch {
             .advise("choose another directory with --scratch-dir"))
     }
 
-    fn in_dir(parent: &Path, needed: u64) -> io::Result<Self> {
-        remove_leftovers(parent);
-        let free = space::available(parent)?;
-        if free < needed {
-            return Err(io::Error::other(format!("{free} bytes free")));
+    fn in_dir(parent: &Path, needed: u64, disk: DatabaseDisk) -> io::Result<Self> {
+        if enclosing_database(&parent.canonicalize()?).is_some() {
+            return Err(io::Error::other("inside a database"));
         }
+        remove_leftovers(parent);
+        disk.require_space(parent, needed)?;
 
         let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
         filesystem::inherit_owner(&File::open(&dir)?, parent);
