@@ -49,7 +49,7 @@ enum Task {
         #[arg(long)]
         install: bool,
     },
-    /// Create, verify and restore a snapshot, then find and repair a wrong node
+    /// Compare the checkpoints of three nodes, then find and repair a wrong node
     Demo(tasks::demo::Options),
     /// Simulate clusters with seeded faults, and compare the snapshots of their nodes
     ///

@@ -11,13 +11,16 @@ use std::{fs, io};
 
 use anyhow::{Context as _, Result, bail};
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Probe, Step};
+use rocksdb::IteratorMode;
 use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, ObjectId, PerObjectBlobInfo, Table};
 use tokio::runtime;
 use tokio::task::yield_now;
 
+use crate::event::EventKind;
 use crate::node::point::Point;
+use crate::node::tables::{Tables, fixed};
 use crate::node::{Handled, Instruments, NodeConfig, ReferenceNode};
 use crate::simulation::EventStream;
 
@@ -40,6 +43,12 @@ pub struct Follow {
     /// This makes the order of steps reproducible.
     #[arg(long)]
     pub settle: bool,
+    /// Keep running after the last event, until standard input ends
+    #[arg(long)]
+    pub keep_running: bool,
+    /// Lose one row of `per_object_blob_info` just before this epoch starts
+    #[arg(long, value_name = "EPOCH")]
+    pub lose_row_before: Option<Epoch>,
     /// Die by SIGKILL before the K-th step of the hook's work on disk, from 0
     #[arg(long, value_name = "K", conflicts_with = "kill_at_point")]
     pub kill_at_step: Option<u64>,
@@ -72,6 +81,9 @@ pub enum Message {
         epoch: u32,
         event_index: u64,
         outcome: String,
+    },
+    LostRow {
+        object_id: ObjectId,
     },
     Dying {
         /// The step or point at which the node kills itself.
@@ -122,7 +134,12 @@ pub fn follow(plan: &Follow) -> Result<()> {
     let runtime = runtime::Builder::new_current_thread()
         .enable_time()
         .build()?;
-    runtime.block_on(run(plan, &mut node, &killer))
+    runtime.block_on(run(plan, &mut node, &killer))?;
+
+    if plan.keep_running {
+        io::copy(&mut io::stdin(), &mut io::sink())?;
+    }
+    Ok(())
 }
 
 async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result<()> {
@@ -149,6 +166,12 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
         }
     }
     for event in plan.stream.events() {
+        if let EventKind::EpochChangeStart(epoch) = event.kind
+            && plan.lose_row_before == Some(epoch)
+        {
+            let object_id = lose_row(node.tables(), epoch)?;
+            report(&Message::LostRow { object_id });
+        }
         if let Handled::Boundary(boundary, outcome) = node.handle(&event).await? {
             report(&Message::Boundary {
                 epoch: boundary.at.epoch.0,
@@ -172,6 +195,20 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
         steps: killer.steps.load(Ordering::Acquire),
     });
     Ok(())
+}
+
+/// Deletes a row that the garbage collection of `epoch` would keep, and returns its key.
+fn lose_row(tables: &Tables, epoch: Epoch) -> Result<ObjectId> {
+    let family = tables.family(Table::PerObjectBlobInfo.name())?;
+    for row in tables.database().iterator_cf(&family, IteratorMode::Start) {
+        let (key, value) = row?;
+        let PerObjectBlobInfo::V1(object) = PerObjectBlobInfo::decode(&value)?;
+        if object.end_epoch > epoch && !object.deleted {
+            tables.database().delete_cf(&family, &key)?;
+            return Ok(ObjectId::new(fixed(&key)?));
+        }
+    }
+    bail!("no object outlives epoch {epoch}: raise --events-per-epoch")
 }
 
 /// Prints a message and flushes it, as the process may be killed right after.

@@ -1,5 +1,5 @@
-//! `cargo xtask demo`: finds a wrong node and repairs it, and shows every command. `--tour` shows
-//! the commands for files.
+//! `cargo xtask demo`: compares checkpoints, repairs a wrong node, and shows every command.
+//! `--tour` shows the commands for files.
 //!
 //! `demo.sh` has the commands, and fails if one has the wrong result.
 
@@ -46,7 +46,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let programs = cargo::build(&sh, Profile::Dev, &["blob-snapshot", "reference-node"])?;
     let path = format!("{}:{}", programs.display(), sh.var("PATH")?);
     print::line(&format!(
-        "$ cd {}; export PATH={}:$PATH",
+        "$ cd '{}'; export PATH='{}':\"$PATH\"",
         dir.display(),
         programs.display()
     ));

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Run by `cargo xtask demo`, with the programs on PATH:
 #
-#   story ENTRIES SEED          one of three nodes differs, and is repaired
+#   story ENTRIES SEED          three checkpoints are compared; then a node differs, and is repaired
 #   tour ENTRIES SEED DECODER   the commands for files, a simulated cluster, and a network that certifies snapshots
 set -eu
 
@@ -56,17 +56,59 @@ read_boundary() {
     checkpoint=checkpoint_epoch_$epoch
 }
 
+# Starts the node $1, with further options, and waits until it has taken the checkpoint of epoch 4.
+start_node() {
+    name=$1
+    shift
+    echo "\$ reference-node follow --dir $name/db --mode checkpoint --epochs 3 --seed $seed --keep-running${1:+ $*} &"
+    mkfifo ".$name"
+    reference-node follow --dir "$name/db" --mode checkpoint --epochs 3 --seed "$seed" --keep-running "$@" \
+        < .running > ".$name" 3>&- &
+    grep -q '"ended"' ".$name" || fail "$name has not reached the boundary"
+}
+
+# Prints the first line of the benchmark of node $1.
+show_digest() {
+    echo "\$ blob-snapshot --quiet bench-blob-info-snapshot --db-path $1/$in_place | head -n 1"
+    blob-snapshot --quiet bench-blob-info-snapshot --db-path "$1/$in_place" > .shown
+    head -n 1 .shown
+}
+
+compare_checkpoints() {
+    heading "1. Three nodes run with the hook, which takes a checkpoint at each epoch boundary"
+    # The nodes end with their standard input, which this script holds open.
+    mkfifo .running
+    exec 3<> .running
+    start_node node-1
+    start_node node-2
+    start_node node-3 --lose-row-before 4
+    in_place=db/blob_info_snapshots/checkpoint_epoch_4
+    show blob-snapshot bench-blob-info-snapshot --db-path "node-1/$in_place"
+    first=$(head -n 1 .shown)
+
+    heading "2. Node 2 prints the same first line. Node 3 does not, and diff names the row that it has lost"
+    show_digest node-2
+    [ "$(head -n 1 .shown)" = "$first" ] || fail "nodes 1 and 2 must agree"
+    show_digest node-3
+    [ "$(head -n 1 .shown)" != "$first" ] || fail "node 3 must differ"
+    show_refusal blob-snapshot diff "node-1/$in_place" "node-3/$in_place"
+    exec 3>&-
+    wait
+}
+
 entries=$2 seed=$3 decoder=$4
 
 if [ "$1" = story ]; then
-    heading "1. At an epoch boundary, a node's tables become a snapshot"
+    compare_checkpoints
+
+    heading "3. A checkpoint of a larger node becomes a snapshot file"
     reference-node make-db --dir . --entries "$entries" --seed "$seed" > .shown
     read_boundary
     snapshot=snapshot_epoch_$epoch.bin
     show blob-snapshot create "$checkpoint" --framing counted --output "$snapshot" \
         --event-tx-digest "${event%:*}" --event-seq "${event#*:}" --next-event-index "$next"
 
-    heading "2. Three nodes publish their snapshots, and agree"
+    heading "4. Three operators publish their snapshots, and agree"
     for node in a b c; do
         mkdir -p "node-$node" "store-$node"
         cp -R db "node-$node/db"
@@ -81,18 +123,18 @@ if [ "$1" = story ]; then
     export STATE_DIRECTORY="$PWD/state"
     show blob-snapshot status --config a.yaml --peer store-b --peer store-c
 
-    heading "3. Node a loses a row, and status finds it"
+    heading "5. Node a loses a row, and status finds it"
     drop_row "$snapshot" lost-row.bin
     blob-snapshot restore lost-row.bin --db node-a/db --replace-tables > /dev/null 2> .errors || fail "$(cat .errors)"
     rm node-a/db/TABLES_ORIGIN node-a/db/blob_info_snapshots/*
     cp lost-row.bin "node-a/db/blob_info_snapshots/$snapshot"
     show_refusal blob-snapshot status --config a.yaml --peer store-b --peer store-c
 
-    heading "4. bootstrap repairs the node, and keeps its slivers"
+    heading "6. bootstrap repairs the node, and keeps its slivers"
     show blob-snapshot bootstrap --config a.yaml --peer store-b --peer store-c --replace-tables
     blob-snapshot --quiet digest --epoch "$epoch" node-a/db "$snapshot" > /dev/null || fail "the repaired tables differ"
     show blob-snapshot status --config a.yaml --peer store-b --peer store-c
-    printf '\nThese are the three everyday commands: publish, status and bootstrap. For more, run: cargo xtask demo --tour\n'
+    printf '\nThe everyday commands of an operator are publish, status and bootstrap. For more, run: cargo xtask demo --tour\n'
     exit
 fi
 
@@ -137,7 +179,7 @@ heading "6. One bit of a copy is flipped"
 middle=$(($(wc -c < "$sealed") / 2))
 byte=$(od -An -tu1 -j "$middle" -N 1 "$sealed")
 cp "$sealed" damaged.bin
-printf '%b' "\\0$(printf %o $((byte ^ 1)))" | dd of=damaged.bin bs=1 seek="$middle" conv=notrunc status=none
+printf '%b' "\\0$(printf %o $((byte ^ 1)))" | dd of=damaged.bin bs=1 seek="$middle" conv=notrunc 2> /dev/null
 show_refusal blob-snapshot verify damaged.bin
 
 heading "7. A small cluster over several epochs, with crashes"

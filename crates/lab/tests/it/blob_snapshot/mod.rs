@@ -2,6 +2,7 @@
 
 mod checkpoint;
 mod divergence;
+mod in_place;
 
 use std::path::Path;
 use std::process::Command;
