@@ -2,7 +2,7 @@
 //!
 //! - [`node`] is a small storage node with real databases, [`workload`] makes its events, and
 //!   [`simulation`] runs clusters of such nodes with seeded faults: the program `reference-node`;
-//! - [`faults`] fails or kills every command at each of its file operations: `fault-injection`;
+//! - `faults` fails or kills every command at each of its file operations: `fault-injection`;
 //! - [`mod@bench`] measures the whole job against the way the released node does it:
 //!   `snapshot-bench`.
 
@@ -24,6 +24,8 @@ use rand_chacha::ChaCha8Rng;
 
 pub mod bench;
 pub mod event;
+// The supervisor knows the registers and system calls of x86-64.
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 pub mod faults;
 pub mod follow;
 pub mod node;
@@ -54,11 +56,24 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
 
 /// Removes a file, a directory with all that is in it, or nothing.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
+    match fs::symlink_metadata(path) {
+        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
+        Ok(_) => fs::remove_file(path),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::IsADirectory => fs::remove_dir_all(path),
-        removed => removed,
+        Err(error) => Err(error),
     }
+}
+
+/// Writes everything that is cached for the file system of `path` to its disk.
+#[cfg(target_os = "linux")]
+pub(crate) fn sync_file_system(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn sync_file_system(_path: &Path) -> io::Result<()> {
+    rustix::fs::sync();
+    Ok(())
 }
 
 /// Copies a file or directory recursively. The files for which `is_linked` holds become hard links.

@@ -7,12 +7,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, Path, PathBuf};
 use std::{fs, io};
 
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use nix::unistd::User;
 use rustix::process::geteuid;
 use snapshot_file::compression::ZstdError;
 use snapshot_file::filesystem::is_mount_point;
 use snapshot_file::publish::PublishError;
-use snapshot_file::{ReadError, VerifyError};
+use snapshot_file::{ReadError, VerifyError, os};
 use snapshot_trust::{Difference, ShardCount};
 
 use crate::mount;
@@ -248,7 +248,7 @@ pub(crate) fn chown(path: &Path) -> String {
 }
 
 fn advice_on_read_only(path: &Path) -> String {
-    let is_writable_elsewhere = is_read_only_mount_of_writable_disk(path);
+    let is_writable_elsewhere = os::is_read_only_mount_of_writable_disk(path);
     let path = quoted_path(path);
     if is_writable_elsewhere {
         return format!(
@@ -264,43 +264,13 @@ fn advice_on_read_only(path: &Path) -> String {
     )
 }
 
-/// Whether `path` is on a read-only mount of a file system that is itself writable.
-fn is_read_only_mount_of_writable_disk(path: &Path) -> bool {
-    let status = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID);
-    let mount_id = status.map_or(0, |status| status.stx_mnt_id);
-
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let line_start = format!("{mount_id} ");
-    let Some(line) = mounts.lines().find(|line| line.starts_with(&line_start)) else {
-        return false;
-    };
-
-    let mount_options = line.split(' ').nth(5).unwrap_or_default();
-    let file_system_options = line.rsplit(' ').next().unwrap_or_default();
-    mount_options.starts_with("ro") && !file_system_options.starts_with("ro")
-}
-
-/// A column of /etc/passwd.
-#[derive(Clone, Copy)]
-pub(crate) enum PasswdField {
-    Name = 0,
-    Uid = 2,
-    Home = 5,
-}
-
-/// The `field` of the user's line in /etc/passwd.
-pub(crate) fn passwd_field(uid: u32, field: PasswdField) -> Option<String> {
-    let field_of =
-        |line: &str, field: PasswdField| line.split(':').nth(field as usize).map(str::to_owned);
-    let users = fs::read_to_string("/etc/passwd").ok()?;
-    let line = users
-        .lines()
-        .find(|line| field_of(line, PasswdField::Uid) == Some(uid.to_string()))?;
-    field_of(line, field)
+/// The account with this ID, which may also come from a directory service such as LDAP.
+pub(crate) fn account(uid: u32) -> Option<User> {
+    User::from_uid(uid.into()).ok()?
 }
 
 fn user_name(uid: u32) -> String {
-    passwd_field(uid, PasswdField::Name).unwrap_or_else(|| uid.to_string())
+    account(uid).map_or_else(|| uid.to_string(), |user| user.name)
 }
 
 /// A path, quoted for a shell if necessary, and never taken for an option.

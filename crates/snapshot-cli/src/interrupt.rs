@@ -9,11 +9,11 @@ use std::error::Error;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Once, OnceLock};
 use std::time::Duration;
-use std::{fs, process, thread};
+use std::{process, thread};
 
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::{flag, low_level};
-use snapshot_file::{Cancelled, Progress};
+use snapshot_file::{Cancelled, Progress, os};
 
 /// How long a cancelled job may take to stop. With two ticks, this leaves 0.4 s of the two seconds
 /// to the kernel.
@@ -59,10 +59,8 @@ pub(crate) fn clean_up_on_signals() {
 
 fn install_handlers() {
     // A shell starts background commands with SIGINT ignored, and it must stay ignored.
-    let ignored = ignored_signals();
     for signal in [SIGINT, SIGTERM] {
-        let is_ignored = ignored & (1 << (signal - 1)) != 0;
-        if is_ignored {
+        if os::is_signal_ignored(signal) {
             continue;
         }
 
@@ -78,14 +76,6 @@ fn install_handlers() {
             .and_then(|_| flag::register_usize(signal, &SIGNAL, signal as usize))
             .and_then(|_| flag::register(signal, &ENDS_AT_ONCE));
     }
-}
-
-/// The mask of ignored signals. The lowest bit is signal 1.
-fn ignored_signals() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .unwrap_or_default()
 }
 
 /// Waits for a signal, and ends the process if it is still running after the grace period.

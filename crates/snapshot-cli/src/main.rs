@@ -47,6 +47,7 @@ use crate::hint::CommandOptions;
 use crate::output::Output;
 
 fn main() -> ExitCode {
+    snapshot_file::os::raise_default_file_limit();
     interrupt::init(|signal| Output::unparsed().timed_out(signal));
     let exit = match parse() {
         Ok((cli, options)) => run(cli, options),

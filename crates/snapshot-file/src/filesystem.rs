@@ -7,11 +7,10 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use rustix::fs::{
-    Access, AtFlags, CWD, OFlags, RenameFlags, StatxAttributes, StatxFlags, access, statfs,
-};
+use rustix::fs::{Access, CWD, OFlags, RenameFlags, access};
 use rustix::io::Errno;
 
+use crate::os;
 pub use crate::owner::Owner;
 pub(crate) use crate::owner::{create_dir, give_attributes};
 #[doc(hidden)]
@@ -115,7 +114,8 @@ pub fn exchange(one: &Path, other: &Path) -> io::Result<()> {
 
 /// Whether an error says that the file system does not support the operation.
 pub fn is_unsupported(error: &io::Error) -> bool {
-    let unsupported = [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP];
+    // The last two are the same number on Linux, but not on macOS.
+    let unsupported = [Errno::INVAL, Errno::NOSYS, Errno::NOTSUP, Errno::OPNOTSUPP];
     Errno::from_io_error(error).is_some_and(|errno| unsupported.contains(&errno))
 }
 
@@ -173,7 +173,7 @@ pub fn is_same_file(one: &Path, other: &Path) -> bool {
 
 /// Whether both results are of the same file.
 pub(crate) fn is_same(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool {
-    one.is_ok_and(|one| other.is_ok_and(|other| file_id(&one) == file_id(&other)))
+    one.is_ok_and(|one| other.is_ok_and(|other| os::is_same_file(&one, &other)))
 }
 
 /// Device and inode, which identify a file under all its names.
@@ -196,8 +196,9 @@ const LINKS: usize = 40;
 /// Whether `path` names a file descriptor, as `/dev/fd/5` does, or a file in the directory behind
 /// one, as `/dev/fd/5/file` does. The descriptor need not be open.
 pub(crate) fn leads_through_descriptor(path: &Path) -> bool {
-    links(path)
-        .any(|path| is_in_proc(parent(&path)) || path.ancestors().skip(2).any(is_descriptors))
+    links(path).any(|path| {
+        os::is_process_directory(parent(&path)) || path.ancestors().skip(2).any(is_descriptors)
+    })
 }
 
 /// Follows the links that `path` names. The result is no link, and need not exist.
@@ -217,16 +218,9 @@ fn links(path: &Path) -> impl Iterator<Item = PathBuf> {
     std::iter::successors(Some(path.to_path_buf()), next).take(LINKS + 1)
 }
 
-fn is_in_proc(dir: &Path) -> bool {
-    const PROC_SUPER_MAGIC: u64 = 0x9fa0;
-
-    // This must not open the directory, because that would create a descriptor.
-    statfs(dir).is_ok_and(|found| u64::try_from(found.f_type) == Ok(PROC_SUPER_MAGIC))
-}
-
 /// Whether `dir` is the directory of a process's open descriptors.
 fn is_descriptors(dir: &Path) -> bool {
-    is_in_proc(dir) && fs::canonicalize(dir).is_ok_and(|dir| dir.ends_with("fd"))
+    os::is_process_directory(dir) && fs::canonicalize(dir).is_ok_and(|dir| dir.ends_with("fd"))
 }
 
 /// Removes the directory `path` with its content, without following links. Removes nothing if there
@@ -280,15 +274,8 @@ pub fn mount_point(path: &Path) -> io::Result<Option<PathBuf>> {
 ///
 /// If this cannot be found out.
 pub fn is_mount_point(path: &Path) -> io::Result<bool> {
-    let flags = StatxFlags::BASIC_STATS | StatxFlags::MNT_ID;
-    let root = StatxAttributes::MOUNT_ROOT;
-    match rustix::fs::statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, flags) {
-        Ok(found) if found.stx_attributes_mask.contains(root) => {
-            return Ok(found.stx_attributes.contains(root));
-        }
-        // A kernel before 5.8 does not report mount points.
-        Ok(_) | Err(Errno::NOSYS) => {}
-        Err(error) => return Err(error.into()),
+    if let Some(is_root) = os::is_mount_root(path)? {
+        return Ok(is_root);
     }
     Ok(fs::symlink_metadata(path)?.dev() != fs::metadata(parent(path))?.dev())
 }
@@ -297,9 +284,7 @@ pub fn is_mount_point(path: &Path) -> io::Result<bool> {
 /// `false` if the file system does not report attributes.
 #[must_use]
 pub fn is_immutable(path: &Path) -> bool {
-    let fixed = StatxAttributes::IMMUTABLE | StatxAttributes::APPEND;
-    rustix::fs::statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
-        .is_ok_and(|found| found.stx_attributes.intersects(fixed))
+    os::is_immutable(path)
 }
 
 #[cfg(test)]

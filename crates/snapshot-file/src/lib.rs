@@ -28,6 +28,8 @@ pub mod compression;
 pub mod filesystem;
 pub mod lock;
 pub mod naming;
+#[doc(hidden)]
+pub mod os;
 mod owner;
 mod progress;
 pub mod publish;

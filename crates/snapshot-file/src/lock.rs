@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 
 use crate::filesystem::{file_id, if_exists, is_same};
+use crate::os;
 
 /// How long [`holder`] waits for the kernel to release the lock of a killed process.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -124,7 +125,7 @@ impl Drop for HeldLock {
 /// Finds out who holds the RocksDB database in `db_dir`.
 ///
 /// The kernel does not report a lock of the calling process, and would release it when this
-/// function closes the file. So this first looks for the file among the open ones in `/proc`. If
+/// function closes the file. So this first looks for the file among this process's files. If
 /// the holder was killed, this waits some seconds for its end.
 ///
 /// # Errors
@@ -160,7 +161,7 @@ pub fn holder(db_dir: &Path) -> Result<LockState, LockError> {
         let pid = lock
             .pid
             .and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok());
-        if !pid.is_some_and(is_dying) || Instant::now() >= patience {
+        if !pid.is_some_and(os::is_dying) || Instant::now() >= patience {
             return Ok(LockState::Held { pid });
         }
         #[expect(
@@ -171,35 +172,9 @@ pub fn holder(db_dir: &Path) -> Result<LockState, LockError> {
     }
 }
 
-/// Whether the process was killed, but still has its locks because the kernel has not cleaned up
-/// yet. This happens if an operator kills a node and runs a command directly afterwards.
-fn is_dying(pid: u32) -> bool {
-    /// The flag in `/proc/PID/stat` of a process that is ending.
-    const PF_EXITING: u64 = 0x4;
-    /// SIGKILL in the sets of signals in `/proc/PID/status`.
-    const SIGKILL: u64 = 1 << 8;
-
-    let read = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
-    let stat = read("stat");
-    // The fields follow the name of the process, which may itself contain parentheses.
-    let (_, behind_name) = stat.rsplit_once(") ").unwrap_or_default();
-    let mut fields = behind_name.split(' ');
-    let is_gone = matches!(fields.next(), Some("Z" | "X"));
-    let flags = fields.nth(5).and_then(|flags| flags.parse::<u64>().ok());
-    let status = read("status");
-    let sets = status.lines().filter_map(|line| {
-        line.strip_prefix("SigPnd:")
-            .or_else(|| line.strip_prefix("ShdPnd:"))
-    });
-    let mut pending = sets.filter_map(|set| u64::from_str_radix(set.trim(), 16).ok());
-    is_gone
-        || flags.is_some_and(|flags| flags & PF_EXITING != 0)
-        || pending.any(|set| set & SIGKILL != 0)
-}
-
-/// Whether this process has the file open; `false` without `/proc`.
+/// Whether this process has the file open; `false` if the system does not list open files.
 fn is_open_in_this_process(file: &fs::Metadata) -> bool {
-    let descriptors = fs::read_dir("/proc/self/fd").into_iter().flatten();
+    let descriptors = fs::read_dir(os::DESCRIPTORS).into_iter().flatten();
     let mut open = descriptors.filter_map(|entry| fs::metadata(entry.ok()?.path()).ok());
-    open.any(|open| file_id(&open) == file_id(file))
+    open.any(|open| os::is_same_file(&open, file))
 }

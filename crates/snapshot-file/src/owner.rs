@@ -6,11 +6,14 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
+use nix::unistd::User;
 use rustix::buffer::{SpareCapacity, spare_capacity};
 use rustix::fs::{
     OFlags, XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr, getxattr, listxattr,
 };
 use rustix::io::Errno;
+
+use crate::os;
 
 /// Owner, group and mode for a new file or directory.
 #[derive(Clone, Copy, Debug)]
@@ -73,14 +76,13 @@ impl Owner {
     /// Whether the owner needs only the group, as on a Kubernetes volume with `fsGroup`. A user of
     /// this machine with another primary group may not be a member.
     fn is_shared_by_group(self) -> bool {
-        let (uid, gid) = (self.uid.to_string(), self.gid.to_string());
-        let is_outsider = |line: &str| {
-            let mut ids = line.split(':').skip(2);
-            ids.next() == Some(&uid) && ids.next() != Some(&gid)
+        let group_has_owner_access = (self.mode >> 3) & !self.mode & 0o70 == 0;
+        let is_outsider = || match User::from_uid(self.uid.into()) {
+            Ok(Some(user)) => user.gid.as_raw() != self.gid,
+            // A container may have no user database at all.
+            Ok(None) | Err(_) => false,
         };
-        let users = || fs::read_to_string("/etc/passwd").unwrap_or_default();
-        (self.mode >> 3) & !self.mode & 0o70 == 0
-            && (self.uid == 0 || !users().lines().any(is_outsider))
+        group_has_owner_access && (self.uid == 0 || !is_outsider())
     }
 
     /// As [`Self::give`], but returns `false` if this user may not change the owner.
@@ -204,7 +206,7 @@ fn attribute(
     let mut bytes = Vec::with_capacity(LIMIT);
     match read(spare_capacity(&mut bytes)) {
         Ok(_) => Ok(Some(bytes)),
-        Err(Errno::NODATA | Errno::NOTSUP) => Ok(None),
+        Err(os::NO_ATTRIBUTE | Errno::NOTSUP) => Ok(None),
         Err(errno) => Err(errno.into()),
     }
 }

@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::pipe::fcntl_setpipe_size;
 use snapshot_format::{
     DecodeError, Digest, Event, FormatVersion, Header, Item, Versioned, VersionedDecoder,
 };
 
 use crate::compression::{Foreign, Transport, ZstdError};
+use crate::os;
 use crate::progress::Progress;
 use crate::publish::{AtomicFile, PublishError};
 use crate::sink::{BackgroundHasher, PAGE, READ_BYTES, from_page_start};
@@ -29,10 +29,6 @@ const WAIT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 100_000_000,
 };
-
-/// The size of a pipe's buffer in bytes: 16 times the default, so that writer and reader wait less
-/// often for each other. Every process may set this size.
-const PIPE: usize = 1 << 20;
 
 /// An open snapshot, compressed or not, whose header was read.
 pub struct SnapshotReader {
@@ -63,7 +59,7 @@ impl SnapshotReader {
     /// If it cannot be opened, is a directory, or has no valid header.
     pub fn open(path: &Path) -> Result<Self, VerifyError> {
         let file = File::open(path).map_err(opening(path))?;
-        Self::of(path, file)
+        Self::from_file(path, file)
     }
 
     /// Reads standard input from its current position.
@@ -74,7 +70,7 @@ impl SnapshotReader {
     pub fn stdin() -> Result<Self, VerifyError> {
         let path = Path::new("standard input");
         let file = io::stdin().as_fd().try_clone_to_owned();
-        Self::of(path, file.map_err(opening(path))?.into())
+        Self::from_file(path, file.map_err(opening(path))?.into())
     }
 
     /// Reads `pipe`, which has `length` bytes if that is known. Errors call it `name`.
@@ -83,18 +79,19 @@ impl SnapshotReader {
     ///
     /// As [`Self::open`].
     pub fn pipe(name: &Path, pipe: PipeReader, length: Option<u64>) -> Result<Self, VerifyError> {
-        let reader = Self::of(name, OwnedFd::from(pipe).into())?;
+        let reader = Self::from_file(name, OwnedFd::from(pipe).into())?;
         Ok(Self { length, ..reader })
     }
 
-    fn of(path: &Path, file: File) -> Result<Self, VerifyError> {
+    /// Reads the open `file` from its current position. Errors call it `path`.
+    #[doc(hidden)]
+    pub fn from_file(path: &Path, file: File) -> Result<Self, VerifyError> {
         let metadata = file.metadata().map_err(opening(path))?;
         if metadata.is_dir() {
             return Err(VerifyError::Directory { path: path.into() });
         }
         if metadata.file_type().is_fifo() {
-            // If this fails, the pipe is only slower.
-            let _ = fcntl_setpipe_size(&file, PIPE);
+            os::enlarge_pipe(&file);
         }
         let mut rest = Transport::new(file).map_err(opening(path))?;
         let (beginning, header, version) = begin(&mut rest).map_err(VerifyError::reading(path))?;

@@ -85,7 +85,7 @@ pub fn require_disk(dir: &Path) -> Result<()> {
 /// Waits for all writes to the file system of the current directory, so that they do not slow down
 /// the next measurement.
 pub(super) fn sync() -> Result<()> {
-    Ok(rustix::fs::syncfs(fs::File::open(".")?)?)
+    Ok(crate::sync_file_system(Path::new("."))?)
 }
 
 /// Reads a file or directory into the page cache. Some virtual machines evict pages after a few

@@ -73,6 +73,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    snapshot_file::os::raise_default_file_limit();
     lab::end(run(Cli::parse()).map(|()| true))
 }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::{env, fs};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use lab::bench::{Bench, machine};
 
@@ -33,6 +33,7 @@ fn main() -> ExitCode {
 }
 
 fn run(args: Args) -> Result<()> {
+    ensure!(cfg!(target_os = "linux"), "the benchmark needs Linux");
     let mut out = std::io::stdout().lock();
     if let Some(task) = args.child {
         let usage = lab::bench::tasks::run(&task)?;

@@ -4,15 +4,13 @@
 //! Every row is a function of the seed and its number, so threads write SST files in parallel.
 
 use std::path::{Path, PathBuf};
-use std::{fs, thread};
+use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
-use nix::libc::{SYS_fdatasync, SYS_fsync};
 use node_tables::merge::{BlobInfoOperand, ChangeType, StoragePoolOperand, merge};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY, NodeStatus};
 use rand::RngCore as _;
 use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
-use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, PerTable, Table, TransactionDigest};
 use snapshot_store::merge::MergeFailures;
@@ -278,13 +276,17 @@ pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
         }
         Ok(())
     })?;
-    Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
+    Ok(crate::sync_file_system(path)?)
 }
 
 /// Runs `work` on a thread whose `fsync` and `fdatasync` do nothing. RocksDB has no option for
 /// that, and syncs each file when it writes it and again when it ingests it, which takes minutes
 /// for 50,000 files.
+#[cfg(target_os = "linux")]
 fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
+    use nix::libc::{SYS_fdatasync, SYS_fsync};
+    use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+
     let filter: BpfProgram = SeccompFilter::new(
         [(SYS_fsync, Vec::new()), (SYS_fdatasync, Vec::new())].into(),
         SeccompAction::Allow,
@@ -297,6 +299,11 @@ fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
         work()
     };
     thread::scope(|scope| scope.spawn(worker).join().expect("a writer does not panic"))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
+    work()
 }
 
 fn write_cursor(tables: &Tables, plan: &BenchPlan) -> Result<()> {

@@ -9,6 +9,7 @@ mod baseline;
 mod bench_db;
 mod blob_snapshot;
 mod boundary;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod campaign;
 mod cli;
 mod cluster;
@@ -21,8 +22,10 @@ mod recount;
 mod replay;
 mod restore;
 mod status;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod supervisor;
 mod support;
+#[cfg(target_os = "linux")]
 mod table;
 mod timing;
 mod workload;

@@ -4,9 +4,8 @@
 use std::fs::File;
 use std::{io, thread};
 
-use rustix::process::setpriority_process;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
-use snapshot_file::{Hashing, Progress};
+use snapshot_file::{Hashing, Progress, os};
 use snapshot_format::{ContentDigest, Header, SealedHeader};
 use snapshot_store::{CreateOptions, create_versioned};
 
@@ -15,9 +14,6 @@ use super::snapshot::{OPTIONS, read};
 use crate::error::{HookError, Result};
 use crate::panics;
 use crate::probe::Step;
-
-/// The lowest priority for processors. On Linux, the priority for disks follows from it.
-const LOWEST: i32 = 19;
 
 impl Artifacts {
     /// Computes the content digest of a finished artifact from all its rows.
@@ -60,9 +56,7 @@ impl Artifacts {
 pub(crate) fn at_lowest_priority<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     thread::scope(|scope| {
         let worker = thread::Builder::new().spawn_scoped(scope, || {
-            // On Linux, this changes only the calling thread. If it is not permitted, the priority
-            // stays.
-            let _ = setpriority_process(None, LOWEST);
+            os::lower_thread_priority();
             panics::caught(work)
         });
         let worker = worker.map_err(HookError::NoThread)?;
@@ -86,7 +80,13 @@ mod tests {
                 inherited.join().expect("no panic"),
             ])
         });
-        assert_eq!(inside.expect("done"), [Ok(LOWEST); 2]);
+        let has_thread_priorities = cfg!(all(target_os = "linux", not(portable_os)));
+        let expected = if has_thread_priorities {
+            Ok(19)
+        } else {
+            before
+        };
+        assert_eq!(inside.expect("done"), [expected; 2]);
         assert_eq!(getpriority_process(None), before);
     }
 

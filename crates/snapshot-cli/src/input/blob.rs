@@ -7,7 +7,6 @@
 use std::fs::File;
 use std::io::{self, Read, Seek as _};
 use std::num::NonZeroUsize;
-use std::os::fd::AsRawFd as _;
 use std::path::PathBuf;
 use std::thread;
 use std::time::SystemTime;
@@ -121,7 +120,8 @@ impl Blob {
         Self::copy(source, file, bytes, shards, meter)
     }
 
-    fn of(source: &InputPath, file: File) -> Self {
+    /// The bytes of `file`, which messages name after `source`.
+    pub(super) fn of(source: &InputPath, file: File) -> Self {
         Self {
             source: source.clone(),
             modified: modified(&file),
@@ -176,10 +176,13 @@ impl Blob {
         Ok(Self::of(&InputPath::File(first), file))
     }
 
-    /// A path by which the file can be opened again while this exists, even if it was renamed or
-    /// removed.
-    pub(crate) fn descriptor(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
+    /// The open file at its first byte, even if it was renamed or removed. It shares its position
+    /// with `self.file`.
+    pub(crate) fn rewound(&self) -> Result<File> {
+        let failed = |error| self.source.unreadable(ReadError::new(0, error));
+        let mut file = self.file.try_clone().map_err(failed)?;
+        file.rewind().map_err(failed)?;
+        Ok(file)
     }
 
     pub(crate) fn require_unchanged(&self) -> Result<()> {

@@ -15,7 +15,7 @@ use snapshot_trust::{Network, plain_text};
 use self::yaml::{Document, YamlError};
 use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::{FileKind, read_limited};
-use crate::hint::{Advice, PasswdField, passwd_field};
+use crate::hint::{Advice, account};
 
 /// The longest file that is read, in bytes. A real one has about 10 KiB.
 const MAX_LEN: usize = 1 << 20;
@@ -220,5 +220,5 @@ fn home_of_node(config_file: &File) -> Option<PathBuf> {
     if owner == 0 || !rustix::process::geteuid().is_root() {
         return std::env::home_dir();
     }
-    passwd_field(owner, PasswdField::Home).map(PathBuf::from)
+    account(owner).map(|user| user.dir)
 }

@@ -111,7 +111,7 @@ impl<'a> Recovery<'a> {
         let proven = claim.map(|claim| self.prove(files, claim)).transpose()?;
         let source = match (&proven, files) {
             // The path may name another file by now, so this reads the open file that was checked.
-            (Some((blob, _)), _) => Source::open(&[blob.descriptor()])?,
+            (Some((blob, _)), _) => Source::from_file(blob.source.path(), blob.rewound()?)?,
             (None, [stream]) if stream.as_os_str() == "-" => Source::stdin()?,
             (None, files) => Source::open(files)?,
         };

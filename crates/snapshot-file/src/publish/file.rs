@@ -2,11 +2,9 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
@@ -18,6 +16,7 @@ use super::unfinished::{self, is_name_of};
 use crate::filesystem::{
     Owner, give_attributes, inherit_owner, is_special, is_synced, open_parent, parent,
 };
+use crate::os;
 use crate::space::{self, SpaceError};
 
 /// The kernel is told to start writing after each of this many bytes. On the 2-core machine of the
@@ -197,8 +196,7 @@ impl AtomicFile {
         if !self.is_file() || bytes == 0 || self.limit.is_some_and(|limit| bytes > limit) {
             return Ok(());
         }
-        let flags = FallocateFlags::KEEP_SIZE;
-        let full = match rustix::fs::fallocate(&self.file, flags, 0, bytes) {
+        let full = match os::reserve(&self.file, bytes) {
             Ok(()) => false,
             Err(Errno::NOSPC | Errno::DQUOT) => true,
             Err(_) => space::available(&self.path).is_ok_and(|free| free < bytes),
@@ -282,14 +280,11 @@ impl AtomicFile {
         self.sync_early(bytes.len())
     }
 
-    /// Lets the disk begin to write, so that the sync has less to do. `DontNeed` makes the kernel
-    /// start writing dirty pages, without waiting for them.
+    /// Lets the disk begin to write, so that the sync has less to do.
     fn start_writeback(&mut self) {
         let length = self.written - self.in_writeback;
         if self.is_file() && length >= WRITEBACK_STRIDE {
-            // An error does not matter, because the sync reports what cannot be written.
-            let length = NonZeroU64::new(length);
-            let _ = rustix::fs::fadvise(&self.file, self.in_writeback, length, Advice::DontNeed);
+            os::start_writeback(&self.file, self.in_writeback, length);
             self.in_writeback = self.written;
         }
     }

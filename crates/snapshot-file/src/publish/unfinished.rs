@@ -16,17 +16,17 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags};
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use super::destination::Replace;
 use super::error::PublishError;
 use crate::filesystem::{if_exists, inherit_owner, is_immutable, is_same, parent, rename_new};
+use crate::os;
 
 /// The number of attempts, if other processes take the same name or remove the file at the same
 /// moment.
@@ -39,7 +39,7 @@ pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBu
     if is_immutable(&parent(path).join(".")) {
         return Err(Errno::PERM.into());
     }
-    if let Some(file) = anonymous(dir, OFlags::empty())?
+    if let Some(file) = os::anonymous_file(dir, OFlags::empty())?
         && can_link(path, dir)
     {
         // Some file systems have no locks. Leftovers then remain, because nothing removes a file
@@ -69,10 +69,10 @@ pub(super) fn publish(
     replace: Replace,
 ) -> io::Result<()> {
     match (tmp, replace) {
-        (None, Replace::Refuse) => link_open(file, path),
+        (None, Replace::Refuse) => os::link_anonymous(file, path),
         (None, Replace::Allow) => {
             let inode = file.metadata()?.ino();
-            let ((), tmp) = with_hidden_name(path, inode, |tmp| link_open(file, tmp))?;
+            let ((), tmp) = with_hidden_name(path, inode, |tmp| os::link_anonymous(file, tmp))?;
             fs::rename(&tmp, path).inspect_err(|_| remove(&tmp, file))
         }
         (Some(tmp), Replace::Refuse) => rename_new(tmp, path),
@@ -87,7 +87,7 @@ pub(super) fn publish(
 ///
 /// If the file cannot be created.
 pub fn unnamed_file(dir: &Path) -> io::Result<File> {
-    if let Some(file) = anonymous(&File::open(dir)?, OFlags::empty())? {
+    if let Some(file) = os::anonymous_file(&File::open(dir)?, OFlags::empty())? {
         return Ok(file);
     }
     let (file, tmp) = hidden(&dir.join("unnamed"))?;
@@ -102,48 +102,20 @@ pub(super) fn remove(tmp: &Path, file: &File) {
     }
 }
 
-/// Creates a file without a name; `None` if the file system cannot do that, or `/proc` is missing,
-/// by which it gets a name.
-fn anonymous(dir: &File, flags: OFlags) -> io::Result<Option<File>> {
-    let flags = flags | OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    match rustix::fs::openat(dir, ".", flags, Mode::from_raw_mode(0o666)) {
-        Ok(file) => {
-            let file = File::from(file);
-            let can_be_named = is_same(fs::metadata(open_name(&file)), file.metadata());
-            Ok(can_be_named.then_some(file))
-        }
-        Err(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL | Errno::NOSYS | Errno::NOENT) => {
-            Ok(None)
-        }
-        Err(error) => Err(error.into()),
-    }
-}
-
 /// Whether the file system and the security policy allow linking an anonymous file into `dir`, the
 /// directory of `path`. Finding that out when the output is complete would waste the run.
 ///
 /// The test creates no name, which a kill would leave behind: a file opened with `O_EXCL` can never
 /// be linked, but Linux reports that, as `ENOENT`, only after all permission checks.
 fn can_link(path: &Path, dir: &File) -> bool {
-    let Ok(Some(probe)) = anonymous(dir, OFlags::EXCL) else {
+    let Ok(Some(probe)) = os::anonymous_file(dir, OFlags::EXCL) else {
         return false;
     };
-    match with_hidden_name(path, 0, |tmp| link_open(&probe, tmp)) {
+    match with_hidden_name(path, 0, |tmp| os::link_anonymous(&probe, tmp)) {
         // An emulated kernel may ignore `O_EXCL`.
         Ok(((), tmp)) => fs::remove_file(tmp).is_ok(),
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     }
-}
-
-/// A path that leads to an open file, even if it has no name.
-fn open_name(file: &File) -> String {
-    format!("/proc/self/fd/{}", file.as_raw_fd())
-}
-
-/// Links `file`, which has no name, to `path`. Fails if `path` exists.
-fn link_open(file: &File, path: &Path) -> io::Result<()> {
-    let (from, flags) = (open_name(file), AtFlags::SYMLINK_FOLLOW);
-    Ok(rustix::fs::linkat(CWD, from, CWD, path, flags)?)
 }
 
 /// Calls `make` with hidden names for `path` until one is free. `inode` is the inode number of the

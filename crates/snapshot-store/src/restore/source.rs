@@ -60,6 +60,12 @@ impl Source {
         })
     }
 
+    /// Takes the snapshot in the open `file`, from its current position. Errors call it `name`.
+    #[doc(hidden)]
+    pub fn from_file(name: &Path, file: fs::File) -> Result<Self, RestoreError> {
+        Self::whole(SnapshotReader::from_file(name, file)?, name, &[name.into()])
+    }
+
     /// Takes the snapshot that comes from standard input.
     ///
     /// # Errors

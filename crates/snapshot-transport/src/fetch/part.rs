@@ -6,9 +6,8 @@ use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{MemfdFlags, memfd_create};
 use snapshot_file::publish::{AtomicFile, PublishError, PublishWarning, Replace};
-use snapshot_file::space;
+use snapshot_file::{os, space};
 
 /// The end of an unfinished file's name.
 const SUFFIX: &str = ".part";
@@ -42,7 +41,7 @@ impl Part {
     /// A file in memory, for the first row of a snapshot.
     pub(super) fn in_memory() -> io::Result<Self> {
         Ok(Self {
-            file: memfd_create("snapshot", MemfdFlags::CLOEXEC)?.into(),
+            file: os::memory_file()?,
             path: "a file in memory".into(),
             leftover: 0,
             unfinished: None,

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, Write as _};
-use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::{panic, thread};
 
@@ -156,18 +155,18 @@ fn blob_ids_as_counted(
         Ok(writer.flush()?)
     })?;
 
-    // The temporary file has no name, so it is opened through its descriptor.
-    let copy = InputPath::File(format!("/proc/self/fd/{}", file.as_raw_fd()).into());
-    blob_ids_of(&copy, shards, meter)
+    encode_for_each(&Blob::of(&input.source, file), shards, meter)
 }
 
 fn blob_ids_of(file: &InputPath, shards: &BTreeSet<ShardCount>, meter: Meter) -> Result<BlobIds> {
-    let mut ids = BlobIds::new();
     let Some(fewest) = shards.first() else {
-        return Ok(ids);
+        return Ok(BlobIds::new());
     };
+    encode_for_each(&Blob::open(file, *fewest, meter)?, shards, meter)
+}
 
-    let blob = Blob::open(file, *fewest, meter)?;
+fn encode_for_each(blob: &Blob, shards: &BTreeSet<ShardCount>, meter: Meter) -> Result<BlobIds> {
+    let mut ids = BlobIds::new();
     for &count in shards {
         ids.insert(count, blob.encode(count, meter)?.blob_id());
     }
