@@ -66,6 +66,7 @@ mod tests {
         let sh = Shell::new().unwrap();
         let dir = sh.create_temp_dir().unwrap();
         sh.change_dir(dir.path());
+        sh.set_var("OUT_DIR", dir.path());
         sh.write_file("rocksdb_lib_sources.txt", "a.cc\nb.cc\n")
             .unwrap();
         sh.write_file("rocksdb/a.cc", "int a = 1;").unwrap();
@@ -78,8 +79,41 @@ mod tests {
             compile.run().unwrap();
         }
         cmd!(sh, "{compiler} a.o b.o").run().unwrap();
+
+        // sccache preprocesses a file for its cache key, and orders the arguments differently.
+        let preprocessed = cmd!(sh, "{compiler} -x c++ -E rocksdb/a.cc -O1").read();
+        assert!(preprocessed.unwrap().contains("int main()"));
+
         let alone = cmd!(sh, "{compiler} -c rocksdb/b.cc").ignore_stderr();
         assert!(alone.env("XTASK_PLAIN_CXX", "1").run().is_err());
+    }
+
+    #[test]
+    fn unity_build_runs_one_compiler_in_little_memory() {
+        let sh = Shell::new().unwrap();
+        let dir = sh.create_temp_dir().unwrap();
+        sh.change_dir(dir.path());
+        sh.set_var("OUT_DIR", dir.path());
+        let sources: Vec<String> = (0..=106).map(|file| format!("{file}.cc\n")).collect();
+        sh.write_file("rocksdb_lib_sources.txt", sources.concat())
+            .unwrap();
+
+        // This machine has 3 GB, and its compiler fails if another one is running.
+        sh.write_file("sysctl", "echo 3000000000").unwrap();
+        sh.write_file("c++", "mkdir busy && sleep 0.1 && rmdir busy")
+            .unwrap();
+        cmd!(sh, "chmod +x sysctl c++").run().unwrap();
+        let path = format!("{}:{}", dir.path().display(), sh.var("PATH").unwrap());
+        sh.set_var("PATH", path);
+
+        let compiler = repo::root().unwrap().join("xtask/compiler/c++");
+        let groups = ["0", "53", "106"].map(|first| {
+            let compile = cmd!(sh, "{compiler} -c rocksdb/{first}.cc");
+            std::process::Command::from(compile).spawn()
+        });
+        for group in groups {
+            assert!(group.unwrap().wait().unwrap().success());
+        }
     }
 
     #[test]

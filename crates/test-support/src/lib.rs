@@ -16,17 +16,49 @@ pub mod scripted;
 pub mod server;
 pub mod sweep;
 
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::Command;
-use std::{env, fs};
+use std::{env, fs, thread};
 
-/// Reports that a test returns early because a prerequisite is missing. Panics in CI, where every
-/// test must run.
+/// The variable that names the file in which `cargo xtask test` collects the skipped tests.
+pub const SKIP_LOG: &str = "XTASK_SKIP_LOG";
+
+/// Reports that the calling test leaves out some or all of its checks, because a prerequisite is
+/// missing. In CI, every test must run.
 #[track_caller]
 pub fn skip(reason: &str) {
+    let thread = thread::current();
+    let test = thread.name().expect("a test's thread has the test's name");
+    let reason = reason.lines().next().unwrap_or_default();
+
+    if let Some(log) = env::var_os(SKIP_LOG) {
+        let mut log = fs::File::options()
+            .append(true)
+            .open(log)
+            .expect("the log exists");
+        // A single write keeps the lines of concurrent tests apart.
+        let line = format!("{test}\t{reason}\n");
+        log.write_all(line.as_bytes()).expect("the log is writable");
+        return;
+    }
+
     let is_ci = env::var_os("CI").is_some();
     assert!(!is_ci, "this test must run in CI, but {reason}");
-    eprintln!("skipped: {reason}");
+    // The harness would hide the output of `eprintln!`.
+    let _ = writeln!(io::stderr(), "skipped {test}: {reason}");
+}
+
+/// Whether the test runs as root. If not, this reports that the checks for root are skipped.
+#[must_use]
+#[track_caller]
+pub fn is_root_or_skip() -> bool {
+    let user = Command::new("id").arg("-u").output().expect("`id` runs");
+    let is_root = user.stdout == b"0\n";
+    if !is_root {
+        skip("this test needs root");
+    }
+    is_root
 }
 
 /// Unpacks a `.tar.zst` file into `dir`.

@@ -11,6 +11,9 @@ pub(crate) mod dist;
 pub(crate) mod fuzz;
 #[cfg(feature = "checks")]
 pub(crate) mod linking;
+mod package_manager;
+#[cfg(feature = "checks")]
+mod platforms;
 pub(crate) mod programs;
 #[cfg(feature = "checks")]
 pub(crate) mod second_opinion;
@@ -19,6 +22,8 @@ pub(crate) mod setup;
 mod steps;
 #[cfg(feature = "checks")]
 pub(crate) mod structure;
+#[cfg(feature = "checks")]
+mod suite;
 #[cfg(feature = "checks")]
 pub(crate) mod test;
 #[cfg(feature = "checks")]

@@ -8,6 +8,7 @@ use std::io::{IsTerminal as _, Write as _};
 use anyhow::{Result, bail, ensure};
 use xshell::{Shell, cmd};
 
+use super::package_manager::PackageManager;
 use crate::print;
 
 /// Whether to install what is missing.
@@ -50,11 +51,12 @@ const BUILD: [Need; 4] = [
     Need {
         package: "libclang-dev",
         what: "libclang, for RocksDB's Rust bindings",
-        // These are the places where bindgen looks: the variable, the linker's cache, and the
-        // directory that LLVM names.
+        // These are the places where bindgen looks: the variable, the linker's cache, the
+        // directory that LLVM names, and Xcode's toolchain.
         probe: r#"if [ -n "$LIBCLANG_PATH" ]; then echo "libclang in $LIBCLANG_PATH"; else
             /sbin/ldconfig -p | grep -om1 '/.*/libclang[-.][0-9s].*' ||
-                ls "$(llvm-config --libdir)"/libclang.*
+                ls "$(llvm-config --libdir)"/libclang.* ||
+                ls "$(dirname "$(xcrun --find clang)")"/../lib/libclang.dylib
         fi"#,
     },
     Need {
@@ -148,12 +150,11 @@ pub(crate) fn run(install: Install, more: &[Need]) -> Result<()> {
             print::note(&format!("missing: {}", need.what));
         }
         let is_root = cmd!(sh, "id -u").read()? == "0";
-        let command = command(&wanted, is_root);
+        let Some(command) = command(&wanted, PackageManager::find(&sh), is_root) else {
+            bail!("install the missing tools with this system's package manager");
+        };
         if !is_agreed(install, is_root, &command)? {
-            bail!(
-                "something is missing; this installs it, on Debian and its relatives:\n\n    \
-                 {command}\n"
-            );
+            bail!("something is missing; this installs it:\n\n    {command}\n");
         }
         cmd!(sh, "sh -c {command}").run()?;
         if let Some(need) = needs.iter().find(missing) {
@@ -171,23 +172,18 @@ fn find(sh: &Shell, probe: &str) -> Option<String> {
     printed.lines().next().map(str::to_owned)
 }
 
-/// The shell command that installs what is missing.
-fn command(missing: &[&Need], is_root: bool) -> String {
+/// The shell command that installs what is missing; `None` if that needs an unknown `manager`.
+fn command(missing: &[&Need], manager: Option<PackageManager>, is_root: bool) -> Option<String> {
     let packages = missing.iter().map(|need| need.package);
-    let (cargo, debian): (Vec<_>, Vec<_>) = packages.partition(|name| name.starts_with("cargo-"));
-    let sudo = if is_root { "" } else { "sudo " };
+    let (cargo, system): (Vec<_>, Vec<_>) = packages.partition(|name| name.starts_with("cargo-"));
     let mut commands = Vec::new();
-    if !debian.is_empty() {
-        commands.push(format!(
-            "{sudo}apt-get update && {sudo}DEBIAN_FRONTEND=noninteractive apt-get install -y \
-             --no-install-recommends {}",
-            debian.join(" ")
-        ));
+    if !system.is_empty() {
+        commands.push(manager?.install(&system, is_root));
     }
     if !cargo.is_empty() {
         commands.push(format!("cargo install --locked {}", cargo.join(" ")));
     }
-    commands.join(" && ")
+    Some(commands.join(" && "))
 }
 
 fn is_agreed(install: Install, is_root: bool, command: &str) -> Result<bool> {
@@ -220,12 +216,17 @@ mod tests {
     fn the_command_is_one_that_a_user_can_paste() {
         let [compiler, libclang, ..] = &BUILD;
         assert_eq!(
-            command(&[compiler, libclang, &CARGO_DENY], false),
+            command(
+                &[compiler, libclang, &CARGO_DENY],
+                Some(PackageManager::Apt),
+                false
+            )
+            .unwrap(),
             "sudo apt-get update && sudo DEBIAN_FRONTEND=noninteractive apt-get install -y \
              --no-install-recommends g++ libclang-dev && cargo install --locked cargo-deny"
         );
         assert_eq!(
-            command(&[&CARGO_DENY], true),
+            command(&[&CARGO_DENY], None, true).unwrap(),
             "cargo install --locked cargo-deny"
         );
     }

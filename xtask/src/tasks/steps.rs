@@ -2,14 +2,14 @@
 //!
 //! The steps use the dev profile, and so share one build with the demo and with plain `cargo test`.
 
-use std::num::NonZeroUsize;
-use std::thread;
+use std::cell::RefCell;
 
 use anyhow::{Result, ensure};
 use xshell::{Shell, cmd};
 
 use super::setup::{self, Install};
-use super::{api, dist, fuzz, linking, second_opinion, structure};
+use super::suite::{self, Tally};
+use super::{api, dist, fuzz, linking, platforms, second_opinion, structure};
 use crate::cargo::{self, Profile};
 use crate::{golden, print};
 
@@ -19,6 +19,14 @@ pub(super) struct Context<'a> {
     /// Whether to install missing tools without asking.
     pub(super) yes: bool,
     pub(super) needs_deny: bool,
+    /// The results of the tests so far.
+    pub(super) tally: RefCell<Tally>,
+}
+
+impl Context<'_> {
+    fn run_tests(&self, selection: &[&str], filter: &[&str]) -> Result<()> {
+        suite::run(self.sh, selection, filter, &mut self.tally.borrow_mut())
+    }
 }
 
 pub(super) struct Step {
@@ -100,6 +108,10 @@ const DENY: &str = "cargo deny --locked check --deny unmatched-skip --deny unnec
 const CLIPPY: &str = "cargo clippy --locked --workspace --all-targets \
     --features rocksdb/multi-threaded-cf -- -D warnings";
 const RUSTDOC: &str = "RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps";
+const CROSS_PROBE: &str = "test -x \"$CROSS_RUST/bin/cargo\"";
+const CROSS_SOURCE: &str = "set CROSS_RUST to the directory of a toolchain with that target";
+const ARM64_PROBE: &str = "test -x \"$CROSS_RUST/bin/cargo\" && qemu-aarch64 --version && \
+    aarch64-linux-gnu-gcc --version";
 const FLEET_PROBE: &str = "unshare --map-root-user --mount --net --uts strace -o /dev/null true";
 
 /// Part of the name of every test that simulates a cluster.
@@ -130,8 +142,10 @@ pub(super) fn steps() -> Vec<Step> {
         step("doc-tests", "the examples run", Task(doc_tests)),
         step("node-handles", "the store works with a node's RocksDB handles",
             Task(|c| linking::test_handles(c.sh))).slow(),
+        step("portable-os", "files are safe without the calls of Linux", Task(portable_os)).slow(),
         step("clusters", "simulated nodes agree despite faults", Task(clusters)).slow(),
-        step("faults", "a sample of the fault campaign passes", Task(faults)).slow(),
+        step("faults", "a sample of the fault campaign passes", Task(faults)).slow()
+            .needs("test \"$(uname -sm)\" = 'Linux x86_64'", "Linux on x86-64"),
         step("fleet", "operators who follow the advice end up right", Task(fleet)).slow()
             .needs(FLEET_PROBE, "user namespaces, and Debian's package `strace`"),
         step("disks", "a recovery works on each kind of file system", Task(disks)).slow()
@@ -157,6 +171,18 @@ pub(super) fn steps() -> Vec<Step> {
         step("minimum-rust", "the declared minimum Rust compiles it", Task(minimum_rust)).slow()
             .needs("test -x \"$MINIMUM_RUST/bin/cargo\"",
                 "set MINIMUM_RUST to that toolchain's directory")
+            .in_background(),
+        step("arm64", "an emulated ARM64 CPU gives the same bytes",
+            Task(|c| platforms::test_arm64(c.sh))).slow()
+            .needs(ARM64_PROBE, "CROSS_RUST, `qemu-user` and `gcc-aarch64-linux-gnu`")
+            .in_background(),
+        step("macos", "the workspace and its tests type-check for macOS",
+            Task(|c| platforms::check_macos(c.sh))).slow()
+            .needs(CROSS_PROBE, CROSS_SOURCE)
+            .in_background(),
+        step("windows", "the pure crates type-check for Windows",
+            Task(|c| platforms::check_windows(c.sh))).slow()
+            .needs(CROSS_PROBE, CROSS_SOURCE)
             .in_background(),
         step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow()
             .in_background(),
@@ -217,7 +243,8 @@ const WITHOUT_ROCKSDB: [&str; 9] = [
 
 /// Checks that these packages do not depend on RocksDB, and tests the CLI without its features. The
 /// libraries are the same code as in the step `tests`.
-fn without_rocksdb(Context { sh, .. }: &Context<'_>) -> Result<()> {
+fn without_rocksdb(context: &Context<'_>) -> Result<()> {
+    let sh = context.sh;
     let packages = WITHOUT_ROCKSDB.iter().flat_map(|name| ["--package", name]);
     let mut selection: Vec<&str> = packages.collect();
     selection.extend([
@@ -234,42 +261,26 @@ fn without_rocksdb(Context { sh, .. }: &Context<'_>) -> Result<()> {
          rocksdb` shows which"
     );
 
-    run_tests(
-        sh,
-        &["--package=snapshot-cli", "--no-default-features"],
-        &[],
-    )
+    context.run_tests(&["--package=snapshot-cli", "--no-default-features"], &[])
 }
 
-fn tests(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    run_tests(sh, &["--workspace"], &["--skip", CLUSTERS])
+fn tests(context: &Context<'_>) -> Result<()> {
+    context.run_tests(&["--workspace"], &["--skip", CLUSTERS])
 }
 
-fn doc_tests(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    Ok(cmd!(sh, "cargo test --locked --workspace --doc").run()?)
+fn doc_tests(context: &Context<'_>) -> Result<()> {
+    suite::run_doc_tests(context.sh, &mut context.tally.borrow_mut())
 }
 
-fn clusters(Context { sh, .. }: &Context<'_>) -> Result<()> {
-    run_tests(sh, &["--workspace"], &[CLUSTERS])
+fn clusters(context: &Context<'_>) -> Result<()> {
+    context.run_tests(&["--workspace"], &[CLUSTERS])
 }
 
-/// Runs the tests of the selected packages whose names pass `filter`.
-fn run_tests(sh: &Shell, selection: &[&str], filter: &[&str]) -> Result<()> {
-    // Many tests wait for a disk, a server or a process.
-    let threads = 2 * thread::available_parallelism().map_or(1, NonZeroUsize::get);
-    let threads = format!("--test-threads={threads}");
-    let nextest = cmd!(sh, "cargo nextest --version").ignore_stderr();
-    let runner: &[&str] = if nextest.read().is_ok() {
-        &["nextest", "run", &threads]
-    } else {
-        // Doc tests are a separate step, because nextest cannot run them.
-        &["test", "--lib", "--bins", "--tests"]
-    };
-    let tests = cmd!(
-        sh,
-        "cargo {runner...} --locked --no-fail-fast {selection...} --"
-    );
-    Ok(tests.args(filter).run()?)
+/// Tests `snapshot-file` with the fallbacks that macOS uses.
+fn portable_os(context: &Context<'_>) -> Result<()> {
+    let wrapper = context.sh.current_dir().join("xtask/rustc-portable-os");
+    let _wrapper = context.sh.push_env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+    context.run_tests(&["--package=snapshot-file"], &[])
 }
 
 /// Packs the binary of the tests. `cargo xtask dist --test` repeats this step, `old-cpu`,

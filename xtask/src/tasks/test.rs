@@ -1,5 +1,6 @@
 //! `cargo xtask test`: chooses among the [`steps`], runs them, and prints a summary.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Instant;
@@ -56,13 +57,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.all {
         sh.set_var(test_support::sweep::FULL, "1");
     }
-    let is_chosen = |step: &&Step| left_out(options, step).is_none();
+    let is_chosen = |step: &&Step| options.includes(step);
     let count = steps.iter().filter(is_chosen).count();
     let needs_deny = steps.iter().filter(is_chosen).any(|s| s.name == "deny");
     let context = Context {
         sh: &sh,
         yes: options.yes,
         needs_deny,
+        tally: RefCell::default(),
     };
     let is_delegated = |step: &&Step| options.background_step.as_deref() == Some(step.name);
     if let Some(step) = steps.iter().find(is_delegated) {
@@ -71,19 +73,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
     let mut background = BTreeMap::new();
     let (mut number, mut outcomes, mut again) = (0, Vec::new(), Vec::new());
-    for step in &steps {
-        let outcome = match left_out(options, step) {
-            Some(why) => StepOutcome::Skipped(why.to_owned()),
-            None if !again.is_empty() && !options.keep_going => {
-                StepOutcome::Skipped("an earlier step failed".to_owned())
-            }
-            None => {
-                number += 1;
-                let Step { name, claim, .. } = step;
-                print::heading(&format!("step {number} of {count}, {name}: {claim}"));
-                attempt(&context, step, background.remove(step.name))
-            }
-        };
+    for step in steps.iter().filter(is_chosen) {
+        if !again.is_empty() && !options.keep_going {
+            break;
+        }
+        number += 1;
+        let Step { name, claim, .. } = step;
+        print::heading(&format!("step {number} of {count}, {name}: {claim}"));
+        let outcome = attempt(&context, step, background.remove(step.name));
+
         // Background steps need the tools that `setup` installs.
         if options.all && step.name == "setup" && matches!(outcome, StepOutcome::Passed(_)) {
             for later in steps.iter().filter(is_chosen).filter(|s| s.is_background) {
@@ -97,11 +95,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     print::heading("summary");
     summary(&outcomes).iter().for_each(|line| print::note(line));
-    if steps.iter().filter(is_chosen).any(|s| s.name == "tests")
-        && let Some(line) = missing_programs(&sh)
-    {
+    if number < count {
+        print::note("the later steps did not run: --keep-going runs them");
+    }
+    for line in context.tally.borrow().summary() {
         print::note(&line);
     }
+
     // Without it, a sweep would run only its sample.
     let all = if options.all { "--all " } else { "" };
     ensure!(
@@ -116,7 +116,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 enum StepOutcome {
     Passed(u64),
     Failed(u64),
-    Skipped(String),
+    ToolMissing,
 }
 
 /// Runs `step`, or waits for it if it was `started` in the background.
@@ -124,9 +124,8 @@ fn attempt(context: &Context<'_>, step: &Step, started: Option<Background>) -> S
     let start = Instant::now();
     let result = match step.tool.filter(|tool| !succeeds(context.sh, tool.probe)) {
         Some(Tool { source, .. }) if context.sh.var_os("CI").is_none() => {
-            let why = format!("its tool is missing: {source}");
-            print::note(&format!("skipped, because {why}"));
-            return StepOutcome::Skipped(why);
+            print::note(&format!("skipped, because its tool is missing: {source}"));
+            return StepOutcome::ToolMissing;
         }
         Some(Tool { source, .. }) => Err(anyhow!("its tool is required in CI: {source}")),
         None => match started {
@@ -143,60 +142,43 @@ fn attempt(context: &Context<'_>, step: &Step, started: Option<Background>) -> S
     }
 }
 
-/// A line for each step, and one that counts them.
+/// A line for each step that ran, and one line for all steps whose tool is missing.
 fn summary(outcomes: &[(&str, StepOutcome)]) -> Vec<String> {
-    let (mut lines, mut passed, mut failed, mut skipped) = (Vec::new(), 0, 0, 0);
+    let mut lines = Vec::new();
+    let mut skipped = Vec::new();
     for (name, outcome) in outcomes {
-        let (count, text) = match outcome {
-            StepOutcome::Passed(seconds) => (&mut passed, format!("ok       {seconds} s")),
-            StepOutcome::Failed(seconds) => (&mut failed, format!("FAILED   {seconds} s")),
-            StepOutcome::Skipped(why) => (&mut skipped, format!("skipped  {why}")),
-        };
-        *count += 1;
-        lines.push(format!("{name:<15} {text}"));
+        match outcome {
+            StepOutcome::Passed(seconds) => lines.push(format!("{name:<15} ok       {seconds} s")),
+            StepOutcome::Failed(seconds) => lines.push(format!("{name:<15} FAILED   {seconds} s")),
+            StepOutcome::ToolMissing => skipped.push(*name),
+        }
     }
-    lines.push(format!(
-        "{passed} passed, {failed} failed, {skipped} skipped"
-    ));
+    if !skipped.is_empty() {
+        lines.push(format!(
+            "not run, because their tools are not installed: {}",
+            skipped.join(", ")
+        ));
+    }
     lines
 }
 
-/// Why the options leave out a step; `None` if it runs.
-fn left_out(options: &Options, step: &Step) -> Option<&'static str> {
-    let is_in = |names: &[String]| names.iter().any(|name| name == step.name);
-    let builds_for_skipped = step.name == "fuzz-build" && options.skip.iter().any(|s| s == "fuzz");
-    if is_in(&options.skip) || builds_for_skipped {
-        Some("by --skip")
-    } else if !options.only.is_empty() {
-        (!is_in(&options.only)).then_some("by --only")
-    } else {
-        (step.is_slow && !options.all).then_some("runs with --all")
+impl Options {
+    fn includes(&self, step: &Step) -> bool {
+        let is_in = |names: &[String]| names.iter().any(|name| name == step.name);
+        let builds_for_skipped = step.name == "fuzz-build" && self.skip.iter().any(|s| s == "fuzz");
+        if is_in(&self.skip) || builds_for_skipped {
+            return false;
+        }
+        if !self.only.is_empty() {
+            return is_in(&self.only);
+        }
+        self.all || !step.is_slow
     }
 }
 
 fn succeeds(sh: &Shell, probe: &str) -> bool {
     let probe = cmd!(sh, "/bin/sh -c {probe}");
     probe.ignore_stderr().read().is_ok()
-}
-
-/// Names the programs whose tests did not run. Outside CI, the test runner counts such a test as
-/// passed.
-fn missing_programs(sh: &Shell) -> Option<String> {
-    let mut missing = vec![
-        "nginx",
-        "rclone",
-        "moto_server",
-        "chromium",
-        "fish",
-        "zsh",
-        "fincore",
-        "azurite-blob",
-    ];
-    missing.retain(|program| !succeeds(sh, &format!("command -v {program}")));
-    let names = missing.join(", ");
-    (!missing.is_empty()).then(|| {
-        format!("Not installed, so their tests did not run: {names}. `.ci/run` installs them.")
-    })
 }
 
 #[cfg(test)]
@@ -214,7 +196,7 @@ mod tests {
                 ..Options::default()
             };
             let chosen = steps().into_iter();
-            let chosen = chosen.filter(|step| left_out(&options, step).is_none());
+            let chosen = chosen.filter(|step| options.includes(step));
             chosen.map(|step| step.name).collect::<Vec<_>>()
         };
         assert_eq!(chosen(true, &[], &[]).len(), steps().len());
@@ -222,34 +204,8 @@ mod tests {
         assert_eq!(chosen(true, &[], &["fmt"]).len(), steps().len() - 1);
         assert!(!chosen(true, &[], &["fuzz"]).contains(&"fuzz-build"));
         let by_default = chosen(false, &[], &[]);
-        assert_eq!(by_default.len(), steps().len() - 18);
+        assert_eq!(by_default.len(), 12);
         assert!(by_default.contains(&"tests") && !by_default.contains(&"clippy"));
-    }
-
-    #[test]
-    fn summary_names_missing_programs() {
-        let sh = Shell::new().unwrap();
-        let dir = sh.create_temp_dir().unwrap();
-        let install = |name| std::os::unix::fs::symlink("/bin/sh", dir.path().join(name)).unwrap();
-        sh.set_var("PATH", dir.path());
-        install("rclone");
-        let line = missing_programs(&sh).unwrap();
-        assert!(
-            line.contains(": nginx, moto_server, chromium, fish, zsh, fincore, azurite-blob."),
-            "{line}"
-        );
-        for program in [
-            "nginx",
-            "moto_server",
-            "chromium",
-            "fish",
-            "zsh",
-            "fincore",
-            "azurite-blob",
-        ] {
-            install(program);
-        }
-        assert_eq!(missing_programs(&sh), None);
     }
 
     #[test]
@@ -261,6 +217,7 @@ mod tests {
             sh: &sh,
             yes: false,
             needs_deny: false,
+            tally: RefCell::default(),
         };
         let step = steps().into_iter().find(|step| step.name == "links");
         let outcome = attempt(&context, &step.unwrap(), None);
@@ -271,15 +228,11 @@ mod tests {
     fn a_step_that_did_not_run_counts_as_skipped() {
         let outcomes = [
             ("fmt", StepOutcome::Passed(2)),
-            (
-                "fuzz",
-                StepOutcome::Skipped("its tool is missing".to_owned()),
-            ),
+            ("fuzz", StepOutcome::ToolMissing),
         ];
         let expected = [
             "fmt             ok       2 s",
-            "fuzz            skipped  its tool is missing",
-            "1 passed, 0 failed, 1 skipped",
+            "not run, because their tools are not installed: fuzz",
         ];
         assert_eq!(summary(&outcomes), expected);
     }

@@ -385,8 +385,8 @@ fn publish_of_standard_input_advises_the_option_for_the_list() {
 fn files_of_root_do_not_block_the_owner_of_a_store() {
     let dir = with_store(&[]);
     let dir = dir.path();
-    if !rustix::process::geteuid().is_root() {
-        return test_support::skip("two users are needed, so this test requires root");
+    if !test_support::is_root_or_skip() {
+        return;
     }
     for epoch in 11..=15 {
         of_epoch(dir, epoch);

@@ -390,7 +390,6 @@ fn a_browser_shows_it() {
     let dir = with_fixture();
     report(dir.path(), &["sealed.bin"]).exits(0);
     let Some(browser) = browser() else {
-        test_support::skip("chromium is not installed");
         return;
     };
     let [light, dark] = [("light.png", "1"), ("dark.png", "0")].map(|(name, scheme)| {
@@ -426,7 +425,6 @@ fn it_fits_a_narrow_window() {
     fs::write(dir.path().join("next.bin"), later(12, |_, row| Some(*row))).expect("written");
     report(dir.path(), &["sealed.bin", "less.bin", long, "next.bin"]).exits(1);
     let Some(browser) = browser() else {
-        test_support::skip("chromium is not installed");
         return;
     };
     let frame = "<iframe src=page.html width=500 height=900></iframe><script>onload = () => {\
@@ -473,8 +471,23 @@ fn headless(browser: &Path, dir: &Path) -> Command {
     command
 }
 
-/// A browser of this machine.
+/// A browser that this user can run. Without one, the test is reported as skipped.
 fn browser() -> Option<PathBuf> {
+    let Some(browser) = installed_browser() else {
+        test_support::skip("chromium is not installed");
+        return None;
+    };
+
+    let probe = Command::new("unshare").args(["-r", "true"]).output();
+    let has_sandbox = probe.is_ok_and(|probe| probe.status.success());
+    if !has_sandbox && !rustix::process::geteuid().is_root() {
+        test_support::skip("chromium's sandbox needs user namespaces");
+        return None;
+    }
+    Some(browser)
+}
+
+fn installed_browser() -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     let names = ["chromium", "chromium-browser", "google-chrome"];
     let mut files = std::env::split_paths(&path).flat_map(|dir| names.map(|name| dir.join(name)));

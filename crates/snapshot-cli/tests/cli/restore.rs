@@ -243,7 +243,7 @@ fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
     let file = dir.path().join("c.bin");
     fs::write(&file, fixture_bytes("counted.bin")).expect("written");
     set_mode(&file, 0o644);
-    let is_root = fs::metadata("/proc/self").expect("/proc").uid() == 0;
+    let is_root = test_support::is_root_or_skip();
     for dry in [&["--dry-run"][..], &[]] {
         let mut command = as_nobody(dir.path());
         command.arg("restore").arg(&file).args(dry).arg("--db");
@@ -275,8 +275,8 @@ fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
 #[test]
 fn what_another_user_owns_is_said_to_be_so() {
     let dir = temp_dir();
-    if fs::metadata("/proc/self").expect("/proc").uid() != 0 {
-        return test_support::skip("only root can run this as another user");
+    if !test_support::is_root_or_skip() {
+        return;
     }
     set_mode(dir.path(), 0o755);
     let file = dir.path().join("c.bin");

@@ -165,7 +165,16 @@ pub(crate) fn run_in(dir: &Path, args: &[&str]) -> Outcome {
 /// Runs the binary in `dir` with the words of `line`.
 #[track_caller]
 pub(crate) fn command(dir: &Path, line: &str) -> Outcome {
-    run(blob_snapshot().current_dir(dir).args(line.split(' ')))
+    run(blob_snapshot().current_dir(dir).args(words(line)))
+}
+
+/// Splits `line` at spaces, except those in the path of the checkout, which fixtures begin with.
+pub(crate) fn words(line: &str) -> Vec<String> {
+    let package = env!("CARGO_MANIFEST_DIR");
+    let line = line.replace(package, "\0");
+    line.split(' ')
+        .map(|word| word.replace('\0', package))
+        .collect()
 }
 
 /// As [`run`], whatever happens.

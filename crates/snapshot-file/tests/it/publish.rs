@@ -407,7 +407,7 @@ fn a_file_that_takes_the_place_of_another_gets_its_mode_and_owner() {
     let (_dir, path) = output();
     fs::write(&path, "old").unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o4751)).unwrap();
-    let root = rustix::process::geteuid().is_root();
+    let root = test_support::is_root_or_skip();
     if root {
         chown(&path, Some(4711), Some(4712)).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o4751)).unwrap();

@@ -65,7 +65,10 @@ impl Layout {
 
     /// One layout, or all in a full sweep, for commands that only read the database.
     pub(super) fn sample() -> Vec<Self> {
-        sweep::size(vec![Self::Symlink], Self::all())
+        if sweep::is_full() {
+            return Self::all();
+        }
+        vec![Self::Symlink]
     }
 }
 

@@ -1,7 +1,7 @@
 //! Outputs that cannot be written: exists, no directory, disk full, no permission, nobody reads.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -136,7 +136,7 @@ fn a_directory_without_permission_is_refused() {
 
 /// The binary run by a user for whom permissions count; root, for whom they do not, becomes nobody.
 pub(crate) fn as_nobody(dir: &Path) -> Command {
-    if fs::metadata("/proc/self").expect("/proc").uid() != 0 {
+    if !rustix::process::geteuid().is_root() {
         return blob_snapshot();
     }
     // Where nobody finds it.

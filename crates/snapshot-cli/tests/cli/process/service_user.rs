@@ -229,8 +229,11 @@ fn chown_hint_works_for_leftovers_of_root() {
         follow_chown(dir, &as_service(dir, line).exits(3));
         as_service(dir, line).exits(0);
     }
-    let outcome =
-        as_service(dir, "dump s.bin -o /usr/rows.csv").refused(3, &["/usr belongs to root"]);
+    let foreign = temp_dir();
+    fs::set_permissions(&foreign, fs::Permissions::from_mode(0o755)).expect("changed");
+    let foreign = foreign.path().display();
+    let outcome = as_service(dir, &format!("dump s.bin -o {foreign}/rows.csv"))
+        .refused(3, &[&format!("{foreign} belongs to root")]);
     assert!(!outcome.stderr.contains("chown"), "{}", outcome.stderr);
 }
 

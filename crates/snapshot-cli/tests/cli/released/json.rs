@@ -428,9 +428,10 @@ fn unprinted(printed: &Members, documented: &Members) -> Vec<String> {
 #[test]
 fn an_error_is_told_on_one_line() {
     let file = fixture("sealed.bin").display().to_string();
+    let below_file = format!("{file}/db");
     for (args, code) in [
         (&["verify", &file, "--no-such-option"][..], 2),
-        (&["restore", &file, "--db", "/proc/x"], 3),
+        (&["restore", &file, "--db", &below_file], 3),
     ] {
         let outcome = run(blob_snapshot().args(args).arg("--json")).exits(code);
         let error = outcome.stderr.lines().last().expect("an error");

@@ -224,7 +224,10 @@ fn restore_onto_root_owned_disk_prints_chown_command() {
         .expect("a path")
         .join("walrus/my db");
     fs::create_dir_all(&db).expect("created");
-    let is_root = chown(dir.path().join("walrus"), Some(4321), Some(8765)).is_ok();
+    let is_root = test_support::is_root_or_skip();
+    if is_root {
+        chown(dir.path().join("walrus"), Some(4321), Some(8765)).expect("changed");
+    }
     let mut restore = blob_snapshot();
     let outcome = run(restore
         .arg("restore")
@@ -276,8 +279,8 @@ fn restore_keeps_no_sst_files_open_and_rejects_low_limit_early() {
 
 #[test]
 fn bootstrap_dry_run_warns_of_snapshots_that_root_owns() {
-    if !rustix::process::geteuid().is_root() {
-        return test_support::skip("two users are needed, so this test requires root");
+    if !test_support::is_root_or_skip() {
+        return;
     }
     let dir = with_snapshot();
     let bootstrap = publish(dir.path(), "s.bin");

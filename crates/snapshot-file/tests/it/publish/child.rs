@@ -6,7 +6,9 @@ use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
+#[cfg(target_os = "linux")]
 use nix::libc;
+#[cfg(target_os = "linux")]
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use snapshot_file::publish::{AtomicFile, Destination, Replace};
 use snapshot_file::with_causes;
@@ -98,6 +100,7 @@ fn plays_its_part() {
             file.reserve(1 << 20).unwrap();
             say(&with_causes(&file.append(&vec![7; 1 << 20]).unwrap_err()));
         }
+        #[cfg(target_os = "linux")]
         "write without links" => {
             forbid(&[libc::SYS_linkat], libc::EPERM);
             forbid(&[libc::SYS_renameat2], libc::EINVAL);
@@ -127,6 +130,7 @@ fn plays_its_part() {
 }
 
 /// Has these system calls fail from now on, as on a file system that does not know them.
+#[cfg(target_os = "linux")]
 fn forbid(calls: &[i64], errno: i32) {
     let rules = calls.iter().map(|call| (*call, Vec::new())).collect();
     let action = SeccompAction::Errno(errno.unsigned_abs());

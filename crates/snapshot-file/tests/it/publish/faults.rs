@@ -194,7 +194,8 @@ fn only_a_file_is_taken_for_a_leftover() {
     make_fifo(&tmp);
     refused();
     fs::remove_file(&tmp).unwrap();
-    symlink("/etc/passwd", &tmp).unwrap();
+    let other = tempfile::NamedTempFile::new().unwrap();
+    symlink(&other, &tmp).unwrap();
     refused();
 }
 

@@ -236,7 +236,7 @@ fn a_directory_that_is_no_stage_is_refused_and_stays() {
         },
         |stage| {
             fs::create_dir(&stage).unwrap();
-            std::os::unix::fs::symlink("/tmp", stage.join("new")).unwrap();
+            std::os::unix::fs::symlink("..", stage.join("new")).unwrap();
         },
     ];
     for make in make {
@@ -258,10 +258,11 @@ fn a_directory_that_is_no_stage_is_refused_and_stays() {
 #[test]
 fn what_is_no_file_is_not_moved_aside() {
     let (dir, path) = output();
-    let make: [fn(&Path); 3] = [
-        |path| fs::create_dir(path).unwrap(),
-        |path| std::os::unix::fs::symlink("/etc/passwd", path).unwrap(),
-        super::make_fifo,
+    let other = tempfile::NamedTempFile::new().unwrap();
+    let make: [&dyn Fn(&Path); 3] = [
+        &|path| fs::create_dir(path).unwrap(),
+        &|path| std::os::unix::fs::symlink(&other, path).unwrap(),
+        &super::make_fifo,
     ];
     for make in make {
         make(&dir.path().join("b"));

@@ -3,13 +3,16 @@
 
 use std::fs::File;
 use std::io::Write as _;
+#[cfg(target_os = "linux")]
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::{fs, slice, thread};
+use std::{fs, slice};
 
+#[cfg(target_os = "linux")]
 use nix::libc::{EINVAL, O_DIRECT, SYS_openat};
 use rocksdb::{DBPath, Options};
+#[cfg(target_os = "linux")]
 use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
     SeccompRule,
@@ -309,12 +312,13 @@ fn the_tables_of_a_node_that_was_killed_in_a_write_are_replaced() {
     assert!(matches!(condition(&db), Ok(Condition::Whole { .. })));
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_file_system_may_refuse_reads_past_the_page_cache() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     node_database(&db);
-    thread::scope(|scope| {
+    std::thread::scope(|scope| {
         scope.spawn(|| {
             refuse_direct_reads();
             let direct = File::options()
@@ -330,6 +334,7 @@ fn a_file_system_may_refuse_reads_past_the_page_cache() {
 
 /// Makes the kernel answer this thread, and those that it starts, as a file system without
 /// `O_DIRECT` does.
+#[cfg(target_os = "linux")]
 fn refuse_direct_reads() {
     let flag = O_DIRECT as u64;
     let has_flag = SeccompCmpOp::MaskedEq(flag);

@@ -418,7 +418,7 @@ fn a_node_that_starts_meanwhile_on_a_database_without_a_lock_keeps_it() {
 #[test]
 fn what_appears_has_the_modes_of_what_was_there() {
     let (_dir, target, file) = node();
-    let root = geteuid().is_root();
+    let root = test_support::is_root_or_skip();
     let owner = if root {
         (65_534, 65_534)
     } else {

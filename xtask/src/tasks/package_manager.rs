@@ -1,0 +1,82 @@
+//! The command that installs packages on this system, given their names in Debian.
+
+use xshell::{Shell, cmd};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum PackageManager {
+    Apt,
+    Dnf,
+    Pacman,
+    Homebrew,
+}
+
+impl PackageManager {
+    pub(super) fn find(sh: &Shell) -> Option<Self> {
+        let managers = [
+            ("apt-get", Self::Apt),
+            ("dnf", Self::Dnf),
+            ("pacman", Self::Pacman),
+            ("brew", Self::Homebrew),
+        ];
+        for (program, manager) in managers {
+            let probe = format!("command -v {program}");
+            if cmd!(sh, "/bin/sh -c {probe}").read().is_ok() {
+                return Some(manager);
+            }
+        }
+        None
+    }
+
+    pub(super) fn install(self, debian_names: &[&str], is_root: bool) -> String {
+        let names: Vec<&str> = debian_names.iter().map(|name| self.package(name)).collect();
+        let names = names.join(" ");
+        let sudo = if is_root { "" } else { "sudo " };
+        match self {
+            Self::Apt => format!(
+                "{sudo}apt-get update && {sudo}DEBIAN_FRONTEND=noninteractive apt-get install -y \
+                 --no-install-recommends {names}"
+            ),
+            Self::Dnf => format!("{sudo}dnf install -y {names}"),
+            Self::Pacman => format!("{sudo}pacman -S --needed --noconfirm {names}"),
+            Self::Homebrew => format!("brew install {names}"),
+        }
+    }
+
+    fn package(self, debian_name: &str) -> &str {
+        match (self, debian_name) {
+            (Self::Dnf, "g++") => "gcc-c++",
+            (Self::Dnf, "libclang-dev") => "clang-devel",
+            (Self::Pacman, "libclang-dev") => "clang",
+            (Self::Homebrew, "libclang-dev") => "llvm",
+            (Self::Pacman | Self::Homebrew, "g++") => "gcc",
+            (Self::Pacman | Self::Homebrew, "python3") => "python",
+            (Self::Pacman | Self::Homebrew, "dpkg-dev") => "dpkg",
+            _ => debian_name,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn install_command_fits_the_package_manager_that_is_present() {
+        for (program, expected) in [
+            ("dnf", "sudo dnf install -y clang-devel jq"),
+            ("pacman", "sudo pacman -S --needed --noconfirm clang jq"),
+            ("brew", "brew install llvm jq"),
+        ] {
+            let sh = Shell::new().unwrap();
+            let dir = sh.create_temp_dir().unwrap();
+            sh.set_var("PATH", dir.path());
+            assert!(PackageManager::find(&sh).is_none());
+
+            symlink(std::env::current_exe().unwrap(), dir.path().join(program)).unwrap();
+            let manager = PackageManager::find(&sh).unwrap();
+            assert_eq!(manager.install(&["libclang-dev", "jq"], false), expected);
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Checks other platforms from x86-64 Linux, with the toolchain in `$CROSS_RUST`, which has their
+//! standard libraries. No step compiles RocksDB.
+
+use anyhow::{Result, ensure};
+use xshell::{Cmd, Shell, cmd};
+
+use crate::cargo;
+
+/// The crates without I/O, which compile for every platform.
+const PURE_CRATES: [&str; 4] = [
+    "--package=node-tables",
+    "--package=snapshot-format",
+    "--package=snapshot-tools",
+    "--package=snapshot-trust",
+];
+
+fn cross_cargo<'a>(sh: &'a Shell, task: &str, target: &str) -> Result<Cmd<'a>> {
+    let bin = sh.var("CROSS_RUST")? + "/bin";
+    let directory = cargo::metadata(sh)?.target_directory.join("cross");
+    let cargo = cmd!(sh, "{bin}/cargo {task} --locked --target {target}")
+        .env("CARGO_TARGET_DIR", &directory)
+        .env("RUSTC", bin + "/rustc")
+        // conda-forge's toolchain expects its own linker.
+        .env("CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER", "cc")
+        // A library directory keeps the build script from compiling C++.
+        .env("ROCKSDB_LIB_DIR", &directory)
+        .env("SNAPPY_LIB_DIR", &directory);
+    Ok(cargo)
+}
+
+/// `cargo check` for a target whose SDK is not available.
+fn type_check<'a>(sh: &'a Shell, target: &str) -> Result<Cmd<'a>> {
+    let compiler = sh.current_dir().join("xtask/empty-cc");
+    let check = cross_cargo(sh, "check", target)?
+        .env("TARGET_CC", compiler)
+        .env("TARGET_AR", "ar")
+        // RocksDB's C interface needs only the headers that come with libclang.
+        .env("BINDGEN_EXTRA_CLANG_ARGS", clang_arguments(sh)?);
+    Ok(check)
+}
+
+fn clang_arguments(sh: &Shell) -> Result<String> {
+    let find = "ls -d /usr/lib/llvm-*/lib/clang/*/include | tail -n 1";
+    let headers = cmd!(sh, "sh -c {find}").read()?;
+    ensure!(
+        !headers.is_empty(),
+        "libclang's headers are not in /usr/lib"
+    );
+    Ok(format!("-ffreestanding -isystem {headers}"))
+}
+
+pub(super) fn check_macos(sh: &Shell) -> Result<()> {
+    let check = type_check(sh, "aarch64-apple-darwin")?;
+    Ok(check.args(["--workspace", "--all-targets"]).run()?)
+}
+
+pub(super) fn check_windows(sh: &Shell) -> Result<()> {
+    let check = || type_check(sh, "x86_64-pc-windows-msvc");
+    check()?.args(PURE_CRATES).run()?;
+
+    let refused = check()?.arg("--package=rocksdb-logs");
+    let refused = refused.ignore_status().read_stderr()?;
+    let is_explained = refused.contains("WSL") && !refused.contains("error[E");
+    ensure!(is_explained, "the build must point to WSL:\n{refused}");
+    Ok(())
+}
+
+/// Runs the golden vectors and the blob ID vectors on an emulated ARM64 CPU.
+pub(super) fn test_arm64(sh: &Shell) -> Result<()> {
+    let output = cross_cargo(sh, "test", "aarch64-unknown-linux-gnu")?
+        .args(["--package=snapshot-format", "--test=it"])
+        .args(["--package=snapshot-trust", "--test=blob_id"])
+        .arg("--no-default-features")
+        // Optimizing these tests takes longer than running them.
+        .arg("--config=profile.dev.package.snapshot-format.opt-level=0")
+        .arg("--config=profile.dev.package.zstd-sys.opt-level=0")
+        .args(["--", "golden::", "vectors::"])
+        .env(
+            "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER",
+            "aarch64-linux-gnu-gcc",
+        )
+        .env(
+            "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER",
+            "qemu-aarch64",
+        )
+        .env("QEMU_LD_PREFIX", "/usr/aarch64-linux-gnu")
+        .ignore_status()
+        .read()?;
+
+    // A filter that matches no test would pass, too.
+    crate::print::line(&output);
+    let both_pass = output.matches("test result: ok.").count() == 2;
+    ensure!(
+        both_pass && !output.contains(" 0 passed;"),
+        "the vectors did not pass"
+    );
+    Ok(())
+}

@@ -1,0 +1,321 @@
+//! Runs test binaries, counts their results, and stops a binary in which a test hangs.
+//!
+//! Rust's test harness has no timeout, and counts a test that skipped itself as passed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, Permissions};
+use std::io::{BufRead as _, BufReader};
+use std::num::NonZeroUsize;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::Value;
+use xshell::{Shell, cmd};
+
+use crate::print;
+
+/// How long a binary may run without finishing a test.
+const TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// The variable that names a program which runs its arguments as an ordinary user. If it is set,
+/// only the tests that skip themselves for that user run as the current user.
+const AS_USER: &str = "XTASK_AS_USER";
+
+/// The results of tests.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    passed: usize,
+    failed: Vec<String>,
+    /// The number of tests that skipped all or some of their checks, for each reason.
+    skipped: BTreeMap<String, usize>,
+}
+
+impl Tally {
+    /// The failed tests, the reasons for skipping, and a line with the numbers. Empty if no test ran.
+    pub(super) fn summary(&self) -> Vec<String> {
+        let passed = self.passed;
+        let failed = self.failed.len();
+        let skipped: usize = self.skipped.values().sum();
+        let total = passed + failed + skipped;
+        if total == 0 {
+            return Vec::new();
+        }
+
+        let mut lines = Vec::new();
+        for (reason, count) in &self.skipped {
+            lines.push(format!("{count:>4} skipped: {reason}"));
+        }
+        for test in &self.failed {
+            lines.push(format!("FAILED: {test}"));
+        }
+        lines.push(format!(
+            "{total} tests: {passed} passed, {failed} failed, {skipped} skipped themselves"
+        ));
+        lines
+    }
+
+    fn add(&mut self, run: Run) {
+        self.passed += run.passed;
+        self.failed.extend(run.failed);
+        for reason in run.skipped.into_values() {
+            *self.skipped.entry(reason).or_default() += 1;
+        }
+    }
+}
+
+/// Runs the tests of the selected packages whose names pass `filter`.
+pub(super) fn run(
+    sh: &Shell,
+    selection: &[&str],
+    filter: &[&str],
+    tally: &mut Tally,
+) -> Result<()> {
+    let as_user = sh.var_os(AS_USER).map(PathBuf::from);
+    let is_ci = sh.var_os("CI").is_some();
+    let failed_before = tally.failed.len();
+
+    for binary in build(sh, selection)? {
+        print::note(&format!("running {}", binary.name));
+        let mut run = binary.run(sh, as_user.as_deref(), filter)?;
+
+        if as_user.is_some() && !run.skipped.is_empty() {
+            let skipped = std::mem::take(&mut run.skipped);
+            tally.add(run);
+            print::note("running the tests that an ordinary user has skipped");
+            let mut exactly = vec!["--exact"];
+            exactly.extend(skipped.keys().map(String::as_str));
+            run = binary.run(sh, None, &exactly)?;
+            let repeated = run.passed + run.failed.len() + run.skipped.len();
+            ensure!(
+                repeated == skipped.len(),
+                "cannot repeat all of {skipped:?}"
+            );
+        }
+
+        if is_ci {
+            for (test, reason) in std::mem::take(&mut run.skipped) {
+                run.failed
+                    .insert(format!("{test} must run in CI, but {reason}"));
+            }
+        }
+        tally.add(run);
+    }
+    ensure!(tally.failed.len() == failed_before, "some tests failed");
+    Ok(())
+}
+
+pub(super) fn run_doc_tests(sh: &Shell, tally: &mut Tally) -> Result<()> {
+    // The time limit is not for compiling the libraries.
+    cmd!(sh, "cargo test --locked --workspace --no-run --quiet").run()?;
+    let command = cmd!(sh, "cargo test --locked --workspace --doc");
+    let run = watch("the examples", command.into(), TIMEOUT)?;
+    let has_passed = run.failed.is_empty();
+    tally.add(run);
+    ensure!(has_passed, "some examples failed");
+    Ok(())
+}
+
+struct TestBinary {
+    /// The package's directory and the target.
+    name: String,
+    path: PathBuf,
+    package: PathBuf,
+}
+
+fn build(sh: &Shell, selection: &[&str]) -> Result<Vec<TestBinary>> {
+    let format = "--message-format=json-render-diagnostics";
+    let messages = cmd!(sh, "cargo test --locked --no-run {format} {selection...}").read()?;
+
+    let mut binaries = Vec::new();
+    for line in messages.lines() {
+        let message: Value = serde_json::from_str(line)?;
+        if message["profile"]["test"] == true
+            && let Some(path) = message["executable"].as_str()
+            && let Some(target) = message["target"]["name"].as_str()
+            && let Some(manifest) = message["manifest_path"].as_str()
+            && let Some(package) = Path::new(manifest).parent()
+        {
+            let directory = package.file_name().unwrap_or_default().display();
+            binaries.push(TestBinary {
+                name: format!("{directory} ({target})"),
+                path: path.into(),
+                package: package.into(),
+            });
+        }
+    }
+    ensure!(!binaries.is_empty(), "cargo has built no tests");
+    binaries.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(binaries)
+}
+
+impl TestBinary {
+    /// Runs the binary as `cargo test` does, through the program `wrapper` if there is one.
+    fn run(&self, sh: &Shell, wrapper: Option<&Path>, filter: &[&str]) -> Result<Run> {
+        let dir = sh.create_temp_dir()?;
+        let skip_log = dir.path().join("skipped");
+        fs::write(&skip_log, "")?;
+        let command = match wrapper {
+            Some(wrapper) => {
+                fs::set_permissions(&skip_log, Permissions::from_mode(0o666))?;
+                sh.cmd(wrapper).arg(&self.path)
+            }
+            None => sh.cmd(&self.path),
+        };
+
+        // Many tests wait for a disk, a server or a process.
+        let threads = 2 * thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let mut command = Command::from(command);
+        command
+            .arg(format!("--test-threads={threads}"))
+            .args(filter)
+            .current_dir(&self.package)
+            .env("CARGO_MANIFEST_DIR", &self.package)
+            .env("INSTA_WORKSPACE_ROOT", sh.current_dir())
+            .env(test_support::SKIP_LOG, &skip_log);
+
+        let mut run = watch(&self.name, command, TIMEOUT)?;
+        run.read_skip_log(&fs::read_to_string(skip_log)?)?;
+        Ok(run)
+    }
+}
+
+/// The results of one binary.
+#[derive(Debug, Default)]
+struct Run {
+    passed: usize,
+    failed: BTreeSet<String>,
+    /// The reason for each test.
+    skipped: BTreeMap<String, String>,
+    /// The tests that are running, and that the harness has reported as slow.
+    slow: BTreeSet<String>,
+    /// Whether the harness is printing the output of failed tests, which may quote other results.
+    is_quoting: bool,
+}
+
+impl Run {
+    fn read_line(&mut self, line: &str) {
+        self.is_quoting |= line == "failures:";
+        let Some(report) = line.strip_prefix("test ") else {
+            return;
+        };
+        if self.is_quoting {
+            return;
+        }
+
+        if let Some((test, _)) = report.split_once(" has been running for over ") {
+            self.slow.insert(test.to_owned());
+        } else if let Some(test) = report.strip_suffix(" ... ok") {
+            self.slow.remove(test);
+            self.passed += 1;
+        } else if let Some(test) = report.strip_suffix(" ... FAILED") {
+            self.slow.remove(test);
+            self.failed.insert(test.to_owned());
+        }
+    }
+
+    /// Counts the tests in `log` as skipped instead of passed.
+    fn read_skip_log(&mut self, log: &str) -> Result<()> {
+        for line in log.lines() {
+            let Some((test, reason)) = line.split_once('\t') else {
+                bail!("the log of skipped tests has an invalid line: {line}");
+            };
+            if !self.failed.contains(test) {
+                self.skipped.insert(test.to_owned(), reason.to_owned());
+            }
+        }
+        self.passed = self.passed.saturating_sub(self.skipped.len());
+        Ok(())
+    }
+}
+
+/// Runs a test harness, and passes its output on. Kills it if it prints nothing for `timeout`.
+fn watch(name: &str, mut command: Command, timeout: Duration) -> Result<Run> {
+    let spawned = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+    let mut process = spawned.with_context(|| format!("cannot run {name}"))?;
+    let output = BufReader::new(process.stdout.take().expect("the output is piped"));
+    let (sender, lines) = mpsc::channel();
+    thread::spawn(move || output.split(b'\n').try_for_each(|line| sender.send(line)));
+
+    let mut run = Run::default();
+    loop {
+        match lines.recv_timeout(timeout) {
+            Ok(line) => {
+                let line = String::from_utf8_lossy(&line?).into_owned();
+                print::line(&line);
+                run.read_line(&line);
+            }
+            Err(RecvTimeoutError::Disconnected) => break,
+            Err(RecvTimeoutError::Timeout) => {
+                process.kill()?;
+                let hanging = run.slow.iter().map(|test| format!("{test} timed out"));
+                run.failed.extend(hanging);
+                break;
+            }
+        }
+    }
+
+    let status = process.wait()?;
+    if !status.success() && run.failed.is_empty() {
+        run.failed.insert(format!("{name} ended with {status}"));
+    }
+    Ok(run)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary(run: Run) -> Vec<String> {
+        let mut tally = Tally::default();
+        tally.add(run);
+        tally.summary()
+    }
+
+    fn watch_script(script: &str, timeout: Duration) -> Run {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]);
+        watch("script", command, timeout).unwrap()
+    }
+
+    #[test]
+    fn summary_counts_skipped_tests_apart() {
+        let mut run = Run::default();
+        let output = "test a ... ok\ntest b ... ok\ntest c ... FAILED\nfailures:\ntest d ... ok";
+        output.lines().for_each(|line| run.read_line(line));
+        run.read_skip_log("b\tno root\nb\tno root\nc\tno zsh\n")
+            .unwrap();
+
+        let expected = [
+            "   1 skipped: no root",
+            "FAILED: c",
+            "3 tests: 1 passed, 1 failed, 1 skipped themselves",
+        ];
+        assert_eq!(summary(run), expected);
+    }
+
+    #[test]
+    fn timeout_names_only_unfinished_tests() {
+        let mut run = Run::default();
+        run.read_line("test a has been running for over 60 seconds");
+        run.read_line("test b has been running for over 60 seconds");
+        run.read_line("test a ... ok");
+        assert_eq!(run.slow, ["b".to_owned()].into());
+    }
+
+    #[test]
+    fn timeout_kills_a_hanging_binary() {
+        let run = watch_script("exec sleep 1000", Duration::from_millis(50));
+        assert!(summary(run)[0].contains("SIGKILL"));
+    }
+
+    #[test]
+    fn crash_without_a_failed_test_is_a_failure() {
+        let run = watch_script("exit 7", TIMEOUT);
+        assert_eq!(summary(run)[0], "FAILED: script ended with exit status: 7");
+    }
+}
