@@ -328,7 +328,9 @@ mod release_0_3 {
 
     /// Runs the binary with `dir` at `/mnt`, and with the recorded machine ID.
     fn run_on(host_name: &str, dir: &TempDir, line: &str) -> Outcome {
-        let script = r#"hostname "$0"; mount --bind . /mnt; mount --bind host/etc /etc; "$@""#;
+        // The binary is opened first, because the mount hides a checkout below `/mnt`, as in WSL.
+        let script = r#"hostname "$0"; exec 3< "$1"; shift
+            mount --bind . /mnt; mount --bind host/etc /etc; /dev/fd/3 "$@""#;
         let mut command = cleaned(Command::new("unshare"));
         command.args(["-rmu", "sh", "-ec", script, host_name]);
         command.arg(env!("CARGO_BIN_EXE_blob-snapshot"));
