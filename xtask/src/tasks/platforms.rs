@@ -51,12 +51,16 @@ fn clang_arguments(sh: &Shell) -> Result<String> {
 
 pub(super) fn check_macos(sh: &Shell) -> Result<()> {
     let check = type_check(sh, "aarch64-apple-darwin")?;
-    Ok(check.args(["--workspace", "--all-targets"]).run()?)
+    Ok(check
+        .args(["--workspace", "--all-targets", "--keep-going"])
+        .run()?)
 }
 
 pub(super) fn check_windows(sh: &Shell) -> Result<()> {
     let check = || type_check(sh, "x86_64-pc-windows-msvc");
-    check()?.args(PURE_CRATES).run()?;
+    // The assembly code of BLAKE3 and of the signatures needs Microsoft's assembler.
+    let without_assembly = ["--no-default-features", "--features=blake3/pure"];
+    check()?.args(PURE_CRATES).args(without_assembly).run()?;
 
     let refused = check()?.arg("--package=rocksdb-logs");
     let refused = refused.ignore_status().read_stderr()?;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
 
 /// `TMPFS_MAGIC` of `statfs(2)`.
-const TMPFS: i64 = 0x0102_1994;
+const TMPFS: i128 = 0x0102_1994;
 
 /// `USER_HZ`, the unit of CPU time in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -75,7 +75,7 @@ pub fn require_disk(dir: &Path) -> Result<()> {
     let stat =
         rustix::fs::statfs(dir).with_context(|| format!("cannot access {}", dir.display()))?;
     ensure!(
-        stat.f_type != TMPFS,
+        i128::from(stat.f_type) != TMPFS,
         "{} is in memory (tmpfs), where syncing costs nothing; give --dir on a disk",
         dir.display()
     );

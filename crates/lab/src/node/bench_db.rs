@@ -4,7 +4,6 @@
 //! Every row is a function of the seed and its number, so threads write SST files in parallel.
 
 use std::path::{Path, PathBuf};
-use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use node_tables::merge::{BlobInfoOperand, ChangeType, StoragePoolOperand, merge};
@@ -298,7 +297,7 @@ fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
         seccompiler::apply_filter(&filter)?;
         work()
     };
-    thread::scope(|scope| scope.spawn(worker).join().expect("a writer does not panic"))
+    std::thread::scope(|scope| scope.spawn(worker).join().expect("a writer does not panic"))
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -222,3 +222,21 @@ fn home_of_node(config_file: &File) -> Option<PathBuf> {
     }
     account(owner).map(|user| user.dir)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A test of the binary would read the database of a node on this machine.
+    #[test]
+    fn node_config_without_storage_path_uses_the_default() {
+        let file = tempfile::NamedTempFile::new().expect("created");
+        std::fs::write(&file, "sui:\n  rpc: http://127.0.0.1:1\n").expect("written");
+
+        let config = NodeConfig::read(file.path()).expect("valid");
+        assert_eq!(
+            config.storage_path().ok(),
+            Some(Path::new("/opt/walrus/db"))
+        );
+    }
+}

@@ -337,22 +337,6 @@ fn node_config_is_usable_if_the_node_runs_with_it() {
 }
 
 #[test]
-fn node_config_without_storage_path_uses_the_default() {
-    if Path::new("/opt/walrus").exists() {
-        return test_support::skip("this machine has a storage node");
-    }
-    let network = Network::new();
-    let text = format!(
-        "sui:\n  system_object: {TESTNET}\n  rpc: {}\n",
-        network.servers.url
-    );
-    fs::write(network.path().join("node.yaml"), text).expect("written");
-    network
-        .run("status --state state")
-        .refused(3, &["/opt/walrus/db"]);
-}
-
-#[test]
 fn node_config_is_read_once() {
     let network = Network::new();
     fs::create_dir_all(network.path().join("db/blob_info_snapshots")).expect("created");

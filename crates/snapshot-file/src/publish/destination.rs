@@ -10,7 +10,8 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use super::error::PublishError;
-use crate::filesystem::{end_of_links, file_id, if_exists, leads_through_descriptor};
+use crate::filesystem::{end_of_links, if_exists, leads_through_descriptor};
+use crate::os;
 
 /// What an output path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +51,9 @@ impl Destination {
             Ok(None) => return Ok(Self::New),
             Err(source) => return Err(PublishError::classify("look at", path, 0, source)),
         };
-        let stdout = rustix::fs::fstat(io::stdout().as_fd());
-        let same = stdout.is_ok_and(|out| (out.st_dev, out.st_ino) == file_id(&metadata));
+        let stdout = io::stdout().as_fd().try_clone_to_owned();
+        let stdout = stdout.and_then(|stdout| fs::File::from(stdout).metadata());
+        let same = stdout.is_ok_and(|stdout| os::is_same_file(&stdout, &metadata));
         // If output and standard output are both /dev/null, results may go there too.
         let is_null = metadata.file_type().is_char_device() && !io::stdout().is_terminal();
         if same && !is_null {
