@@ -16,8 +16,10 @@ mod aggregate;
 mod codec;
 mod family;
 pub mod merge;
+mod samples;
 mod status;
 mod tally;
+mod variants;
 
 pub use aggregate::{
     BlobInfo, BlobInfoV1, BlobInfoV2, PermanentBlobInfo, ValidBlobInfoV1, ValidBlobInfoV2,
@@ -28,3 +30,4 @@ pub use status::{
     NODE_STATUS_KEY, NodeStatus, StoredEventCursor,
 };
 pub use tally::{BlobObject, Doubts, Exact, PermanentObject, Tally, TooManyObjects};
+pub use variants::{VariantError, check_variants};

@@ -226,8 +226,8 @@ fn bytes_that_cannot_be_read_are_refused() {
     let mark = BlobInfoOperand::MarkMetadataStored(true).encode();
     let value = v1(rows().0).encode();
     assert_eq!(
-        merge_bytes(FAMILY, Some(&value), [&mark[..], &[9]]),
-        bad_operand(1, ValueError::UnknownVariant { got: 9 })
+        merge_bytes(FAMILY, Some(&value), [&mark[..], &[127]]),
+        bad_operand(1, ValueError::UnknownVariant { got: 127 })
     );
     let long = [&value[..], &[0]].concat();
     assert_eq!(

@@ -14,3 +14,4 @@ mod status;
 mod storage_pool;
 mod tally;
 mod values;
+mod variants;

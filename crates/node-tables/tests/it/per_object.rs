@@ -211,10 +211,10 @@ fn bytes_that_cannot_be_read_are_refused() {
     );
 
     let row = PerObjectBlobInfo::V1(registered()).encode();
-    let unknown = [&[1], &row[1..]].concat();
+    let unknown = [&[127], &row[1..]].concat();
     let long = [&row[..], &[0]].concat();
     for (row, error) in [
-        (unknown, ValueError::UnknownVariant { got: 1 }),
+        (unknown, ValueError::UnknownVariant { got: 127 }),
         (long, trailing(85, 1)),
     ] {
         let merged = merge_bytes(FAMILY, Some(&row), [&register[..]]);

@@ -113,10 +113,10 @@ fn the_blob_id_must_match() {
 fn bytes_that_cannot_be_read_are_refused() {
     let row = PerObjectPooledBlobInfo::V1(registered()).encode();
     let certify = operand(ChangeType::Certify).encode();
-    let unknown = [&[1], &certify[1..]].concat();
+    let unknown = [&[127], &certify[1..]].concat();
     assert_eq!(
         merge_bytes(FAMILY, Some(&row), [&unknown[..]]),
-        bad_operand(0, ValueError::UnknownVariant { got: 1 })
+        bad_operand(0, ValueError::UnknownVariant { got: 127 })
     );
     assert_eq!(
         merge_bytes(FAMILY, Some(&row[..110]), [&certify[..]]),

@@ -60,8 +60,8 @@ fn operands_that_do_not_fit() {
 #[test]
 fn bytes_that_cannot_be_read_are_refused() {
     assert_eq!(
-        merge_bytes(FAMILY, None, [&[2, 0, 0, 0, 0][..]]),
-        bad_operand(0, ValueError::UnknownVariant { got: 2 })
+        merge_bytes(FAMILY, None, [&[127, 0, 0, 0, 0][..]]),
+        bad_operand(0, ValueError::UnknownVariant { got: 127 })
     );
     assert_eq!(
         merge_bytes(FAMILY, Some(&[0; 8]), [&extend(1).encode()[..]]),

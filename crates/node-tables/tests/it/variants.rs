@@ -1,0 +1,151 @@
+//! The variants that `merge` knows, compared with the manual, the format and a node's types.
+
+use node_tables::merge::{BlobInfoOperand, ChangeInfo, MergeError, StoragePoolOperand, merge};
+use node_tables::{BlobInfo, ColumnFamily, VariantError, check_variants};
+use serde::{Deserialize, Serialize};
+use snapshot_format::{StoragePoolInfo, Table, ValueError, validate};
+
+/// The variant indexes of one byte at which `read` does not report an unknown variant.
+fn known(read: impl Fn(u8) -> Option<ValueError>) -> Vec<u8> {
+    let is_known = |index: &u8| !matches!(read(*index), Some(ValueError::UnknownVariant { .. }));
+    (0..0x80).filter(is_known).collect()
+}
+
+fn read_error(merged: Result<Vec<u8>, MergeError>) -> Option<ValueError> {
+    match merged {
+        Err(MergeError::StoredValue { source } | MergeError::Operand { source, .. }) => {
+            Some(source)
+        }
+        _ => None,
+    }
+}
+
+/// The variant indexes in the manual's definition of `name`.
+fn documented(name: &str) -> Vec<u8> {
+    let manual = include_str!("../../../../docs/tables.md");
+    let (_, definition) = manual.split_once(&format!("\n{name} ")).expect(name);
+    definition
+        .lines()
+        .take_while(|line| line.starts_with(' '))
+        .flat_map(str::split_whitespace)
+        .filter_map(|word| word.parse().ok())
+        .collect()
+}
+
+#[test]
+fn variants_of_operands_match_the_manual() {
+    // Each enum, in each operand that contains it, with the bytes before it.
+    let enums: [(&str, ColumnFamily, &[u8]); 7] = [
+        (
+            "per_object_pooled_blob_info",
+            ColumnFamily::PerObjectPooledBlobInfo,
+            &[],
+        ),
+        ("storage_pool_info", ColumnFamily::StoragePoolInfo, &[]),
+        ("aggregate_blob_info", ColumnFamily::AggregateBlobInfo, &[]),
+        ("ChangeType", ColumnFamily::PerObjectBlobInfo, &[]),
+        ("ChangeType", ColumnFamily::PerObjectPooledBlobInfo, &[0]),
+        ("ChangeType", ColumnFamily::AggregateBlobInfo, &[2]),
+        ("ChangeType", ColumnFamily::AggregateBlobInfo, &[5]),
+    ];
+    for (name, family, prefix) in enums {
+        let merged = known(|index| {
+            let operand = [prefix, &[index]].concat();
+            read_error(merge(family, None, [&operand[..]]))
+        });
+        assert_eq!(
+            merged,
+            documented(name),
+            "src/merge/mod.rs (left) and docs/tables.md (right) disagree on {name}, in the \
+             operands of {family} that start with {prefix:?}"
+        );
+    }
+}
+
+#[test]
+fn variants_of_snapshot_values_can_be_merged() {
+    for table in Table::ALL {
+        assert_eq!(
+            known(|index| read_error(merge(table.into(), Some(&[index]), []))),
+            known(|index| validate(table, &[index]).err()),
+            "src/merge/mod.rs (left) and snapshot-format (right) disagree on the rows of {table}"
+        );
+    }
+}
+
+/// The variants that a failed check names.
+fn rejected(checked: Result<(), VariantError>) -> Vec<String> {
+    match checked {
+        Err(VariantError::Unreadable { variants, .. }) => variants,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The fields of a variant that no release will know.
+type Invented = (String, Vec<u64>, Option<i128>);
+
+#[test]
+fn check_variants_names_a_new_row_or_operand() {
+    #[derive(Serialize, Deserialize)]
+    enum Row {
+        V1(u32, u32),
+        New(Invented),
+    }
+    #[derive(Serialize, Deserialize)]
+    enum Operand {
+        Create(u32, u32),
+        Extend { end_epoch: u32 },
+        New(Invented),
+    }
+
+    let checked = check_variants::<Row, StoragePoolOperand>("storage_pool_info");
+    assert_eq!(rejected(checked), ["Row::New"]);
+    let checked = check_variants::<StoragePoolInfo, Operand>("storage_pool_info");
+    assert_eq!(rejected(checked), ["Operand::New"]);
+}
+
+#[test]
+fn check_variants_names_a_nested_variant() {
+    #[derive(Serialize, Deserialize)]
+    enum Change {
+        Register,
+        Certify,
+        Extend,
+        Delete(bool),
+        New(Invented),
+    }
+    #[derive(Serialize, Deserialize)]
+    enum Operand {
+        Stored(bool),
+        Invalid(u32, Vec<u8>, u64),
+        Status(Change, ChangeInfo),
+    }
+
+    let checked = check_variants::<BlobInfo, Operand>("aggregate_blob_info");
+    assert_eq!(rejected(checked), ["Operand::Status", "Change::New"]);
+}
+
+#[test]
+fn check_variants_rejects_a_new_field_and_a_recursive_type() {
+    #[derive(Serialize, Deserialize)]
+    enum Row<T> {
+        V1(u32, u32, T),
+    }
+    #[derive(Serialize, Deserialize)]
+    struct List(Option<Box<List>>);
+
+    let checked = check_variants::<Row<bool>, StoragePoolOperand>("storage_pool_info");
+    assert_eq!(rejected(checked), ["Row::V1"]);
+    let checked = check_variants::<Row<List>, StoragePoolOperand>("storage_pool_info");
+    assert_eq!(rejected(checked), ["Row::V1"]);
+}
+
+#[test]
+fn check_variants_requires_a_column_family_with_operands() {
+    let check = check_variants::<BlobInfo, BlobInfoOperand>;
+    assert_eq!(check("aggregate_blob_info"), Ok(()));
+    for name in ["blob_info", "latest_handled_event_index"] {
+        let expected = VariantError::ColumnFamily { name: name.into() };
+        assert_eq!(check(name), Err(expected));
+    }
+}
