@@ -6,22 +6,30 @@ use std::{env, fs};
 
 use crate::common::probe::Recorder;
 use crate::common::signer::with_blob_ids;
-use crate::common::{Node, left, written};
+use crate::common::{Node, build, config, left, names, written};
+use crate::misconfigured::refused;
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Step};
 use snapshot_format::{Framing, max_size};
 use snapshot_store::{Database, OpenOptions, TableView as _};
 
-const PART: &str = "NODE_HOOK_TEST_PART";
+/// Tells a child where its small file system is mounted.
+const SMALL_DISK: &str = "NODE_HOOK_TEST_DISK";
 
-/// Runs a test of this binary again as a child, whose `/mnt` is a file system of so many MiB.
+fn node_on_small_disk() -> Node {
+    Node::new_in(Path::new(&env::var_os(SMALL_DISK).expect("a child")))
+}
+
+/// Runs a test of this binary again as a child, which has a file system of so many MiB.
 /// Returns whether this is the child.
 fn is_child(test: &str, megabytes: u32) -> bool {
-    if env::var_os(PART).is_some() {
+    if env::var_os(SMALL_DISK).is_some() {
         return true;
     }
-    let script = format!("mount -t tmpfs -o size={megabytes}m none /mnt && exec \"$@\"");
+    let dir = tempfile::tempdir().expect("a directory");
+    let disk = dir.path().to_str().expect("UTF-8");
+    let script = format!("mount -t tmpfs -o size={megabytes}m none \"$0\" && exec \"$@\"");
     let unshare = ["unshare", "--user", "--map-root-user", "--mount"];
-    let wrapper = [&unshare[..], &["sh", "-c", &script, "sh"]].concat();
+    let wrapper = [&unshare[..], &["sh", "-c", &script, disk]].concat();
     let probe = Command::new(wrapper[0]).args(&wrapper[1..]).output();
     if !probe.is_ok_and(|output| output.status.success()) {
         test_support::skip("mounting is not permitted");
@@ -29,7 +37,7 @@ fn is_child(test: &str, megabytes: u32) -> bool {
     }
     let binary = env::current_exe().expect("this binary");
     let mut child = test_support::child_via(&wrapper, &binary, &format!("disk::{test}"));
-    let output = child.env(PART, test).output().expect("started");
+    let output = child.env(SMALL_DISK, disk).output().expect("started");
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{text}");
     let summary = String::from_utf8_lossy(&output.stdout);
@@ -58,7 +66,7 @@ fn a_snapshot_that_does_not_fit_is_an_error_and_made_once_it_does() {
     ) {
         return;
     }
-    let node = Node::new_in(Path::new("/mnt"));
+    let node = node_on_small_disk();
     // Enough for the snapshot, but a node needs some room too.
     fill(node.storage(), 63);
     let probe = Recorder::new();
@@ -78,7 +86,7 @@ fn operands_that_are_not_merged_do_not_count_as_rows() {
     if !is_child("operands_that_are_not_merged_do_not_count_as_rows", 200) {
         return;
     }
-    let node = Node::new_in(Path::new("/mnt"));
+    let node = node_on_small_disk();
     // One pool, extended over and over: RocksDB's estimate takes each for a row of its own.
     let pools = node.db.cf_handle("storage_pool_info").expect("there");
     node.db
@@ -111,7 +119,7 @@ fn a_disk_that_fills_up_while_a_snapshot_is_written_ends_it_in_time() {
     if !is_child(test, 400) {
         return;
     }
-    let node = Node::new_in(Path::new("/mnt"));
+    let node = node_on_small_disk();
     crate::common::write_rows(&node.db, 0, 200_000);
     let storage = node.storage().to_path_buf();
     let probe = move |step, _: &Path| {
@@ -133,7 +141,7 @@ fn a_blob_id_takes_room_for_half_the_file() {
     if !is_child("a_blob_id_takes_room_for_half_the_file", 400) {
         return;
     }
-    let node = Node::new_in(Path::new("/mnt"));
+    let node = node_on_small_disk();
     crate::common::write_rows(&node.db, 0, 100_000);
     let outcome = block_on(node.hook(Mode::Snapshot).boundary(7));
     assert_eq!(outcome, Outcome::Taken);
@@ -179,12 +187,12 @@ fn the_older_checkpoint_goes_first_if_room_demands_it() {
         removed < made
     };
     // Far below what a node needs to flush.
-    let small = Node::new_in(Path::new("/mnt"));
+    let small = node_on_small_disk();
     assert!(
         order(&small, Mode::Checkpoint),
         "the older one is removed first"
     );
-    let small = Node::new_in(Path::new("/mnt"));
+    let small = node_on_small_disk();
     assert!(
         !order(&small, Mode::Snapshot),
         "it may not be a snapshot yet"
@@ -197,4 +205,20 @@ fn the_older_checkpoint_goes_first_if_room_demands_it() {
             "the new one is durable first"
         );
     }
+}
+
+#[test]
+fn a_storage_path_on_another_file_system() {
+    if !is_child("a_storage_path_on_another_file_system", 200) {
+        return;
+    }
+    let node = node_on_small_disk();
+    let other = tempfile::tempdir().expect("a directory");
+    for mode in [Mode::Checkpoint, Mode::Snapshot] {
+        let text = refused(mode, other.path(), &node.store());
+        assert!(text.contains("would be copied"), "{text}");
+    }
+    // It links nothing.
+    build(config(Mode::Live), other.path(), node.store()).expect("all is well");
+    assert!(names(other.path()).is_empty());
 }

@@ -2,7 +2,6 @@
 //! later; but the node starts.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,7 +15,7 @@ use tempfile::TempDir;
 
 const MODES: [Mode; 3] = [Mode::Checkpoint, Mode::Snapshot, Mode::Live];
 
-fn refused(mode: Mode, storage: &Path, store: &Arc<dyn NodeStore>) -> String {
+pub(crate) fn refused(mode: Mode, storage: &Path, store: &Arc<dyn NodeStore>) -> String {
     told(config(mode), storage, store)
 }
 
@@ -61,24 +60,6 @@ fn a_storage_path_that_is_no_directory() {
         text.contains(&*node.directory().to_string_lossy()),
         "{text}"
     );
-}
-
-#[test]
-fn a_storage_path_on_another_file_system() {
-    let node = Node::new();
-    let device = |path: &Path| fs::metadata(path).expect("there").dev();
-    let other = tempfile::tempdir_in("/dev/shm").ok();
-    let Some(other) = other.filter(|other| device(other.path()) != device(node.storage())) else {
-        test_support::skip("there is only one file system");
-        return;
-    };
-    for mode in [Mode::Checkpoint, Mode::Snapshot] {
-        let text = refused(mode, other.path(), &node.store());
-        assert!(text.contains("would be copied"), "{text}");
-    }
-    // It links nothing.
-    build(config(Mode::Live), other.path(), node.store()).expect("all is well");
-    assert!(names(other.path()).is_empty());
 }
 
 /// A store over a new database with these column families.

@@ -17,9 +17,10 @@ impl<'a> Bound<'a> {
     fn new(path: &'a Path) -> Option<Self> {
         let mut mount = Command::new("mount");
         let output = mount.arg("--bind").args([path, path]).output();
-        output
-            .is_ok_and(|output| output.status.success())
-            .then_some(Self(path))
+        if !output.is_ok_and(|output| output.status.success()) {
+            return None;
+        }
+        Some(Self(path))
     }
 }
 
