@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use snapshot_file::publish::PublishError;
 use snapshot_file::space::SpaceError;
-use snapshot_file::{ReadBackError, VerifyError};
-use snapshot_format::Epoch;
+use snapshot_file::{ReadBackError, ReadError, VerifyError};
+use snapshot_format::{DecodeError, Epoch, ValueError};
 use snapshot_store::node::StoreError;
-use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError};
+use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError, ScanError};
 #[cfg(feature = "blob-id")]
 use snapshot_trust::EncodeError;
 
@@ -81,6 +81,10 @@ pub enum SnapshotFileError {
          blob_info_snapshot_hook.framing to counted"
     )]
     Sealed,
+    /// A row or operand has a variant that this release does not know. The hook has logged and
+    /// counted this. A node that has not handled a later event can write the file itself.
+    #[error("this release of the hook cannot read the node's tables: {cause}")]
+    UnknownVariant { cause: String },
 }
 
 /// Why a snapshot has no blob ID or no attestation.
@@ -220,6 +224,25 @@ impl HookError {
         }
     }
 
+    /// Whether the tables have a row or operand of a variant that this release does not know.
+    pub(crate) fn is_unknown_variant_in_tables(&self) -> bool {
+        matches!(self, Self::Create(error) if is_caused_by_unknown_variant(&**error))
+    }
+
+    /// Whether an existing snapshot has a value of a variant that this release does not know.
+    pub(crate) fn is_unknown_variant_in_file(&self) -> bool {
+        let Self::Verify(error) = self else {
+            return false;
+        };
+        matches!(
+            **error,
+            VerifyError::Read {
+                source: ReadError::Decode(DecodeError::UnknownVariant { .. }),
+                ..
+            }
+        )
+    }
+
     /// Whether a sync failed. The artifact must then be discarded and made again, as a second sync
     /// could succeed without the lost pages.
     pub(crate) fn is_failed_sync(&self) -> bool {
@@ -230,4 +253,15 @@ impl HookError {
     pub(crate) fn is_unsynced_name(&self) -> bool {
         matches!(self, Self::Publish(PublishError::SyncDirectory { .. }))
     }
+}
+
+fn is_caused_by_unknown_variant(error: &(dyn Error + 'static)) -> bool {
+    // This error has its cause in its message, and not as its source.
+    if let Some(ScanError::Merge { failure, .. }) = error.downcast_ref() {
+        return is_caused_by_unknown_variant(&failure.cause);
+    }
+    matches!(
+        error.downcast_ref(),
+        Some(ValueError::UnknownVariant { .. })
+    ) || error.source().is_some_and(is_caused_by_unknown_variant)
 }

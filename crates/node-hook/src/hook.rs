@@ -177,9 +177,11 @@ impl SnapshotHookBuilder<'_> {
         for error in self.misconfigurations() {
             report.failed(Stage::Start, &HookError::Misconfigured(Box::new(error)));
         }
+        let rules = self.store.merge_rules();
+        let artifacts = Artifacts::new(self.storage_path, rules, Arc::clone(&self.probe));
         let pipeline = Pipeline {
             config,
-            artifacts: Arc::new(Artifacts::new(self.storage_path, Arc::clone(&self.probe))),
+            artifacts: Arc::new(artifacts),
             report,
             scheduler: Scheduler::new(self.probe),
             #[cfg(feature = "blob-id")]

@@ -28,8 +28,9 @@
 //! as it does after a crash.
 //!
 //! The hook reads the database through a [`NodeStore`], which [`RocksDbStore`] implements for a
-//! RocksDB handle and [`WrappedStore`] for a node's wrapper around one. A node depends on this
-//! crate alone, which builds only on Linux.
+//! RocksDB handle and [`WrappedStore`] for a node's wrapper around one. [`StoreWithOptions`] adds
+//! the node's merge operators, and [`check_variants`] tests the node's row and operand types. A
+//! node depends on this crate alone, and runs it only on Linux.
 
 mod artifacts;
 #[cfg(feature = "blob-id")]
@@ -56,12 +57,16 @@ pub use config::{BlobInfoSnapshotConfig, BlobInfoSnapshotWriterConfig, Mode, Sna
 pub use durable::DurableSnapshot;
 pub use error::{BuildError, SnapshotFileError};
 pub use hook::{SnapshotHook, SnapshotHookBuilder};
+pub use node_tables::{VariantError, check_variants};
 #[doc(hidden)]
 pub use probe::{Probe, Step};
 #[cfg(feature = "blob-id")]
 pub use snapshot_format::ObjectId;
 pub use snapshot_format::{Epoch, EventId, FormatVersion, Framing, TransactionDigest};
 pub use snapshot_store::merge::{note_skipped, note_skipped_operand};
-pub use snapshot_store::node::{Need, NodeStore, NodeView, RocksDbStore, StoreError, WrappedStore};
+pub use snapshot_store::node::{
+    Need, NodeStore, NodeView, RocksDbStore, StoreError, StoreWithOptions, WrappedStore,
+};
+pub use snapshot_store::options::MergeRules;
 #[cfg(feature = "blob-id")]
 pub use snapshot_trust::{Network, PublicKey, Signature, Signer};

@@ -314,7 +314,11 @@ impl Pipeline {
     ) -> Result<()> {
         let epoch = job.boundary.epoch;
         let _writing = lock(&self.writing);
-        let snapshot = self.serialize(job, rows, token)?;
+        let snapshot = self.serialize(job, rows, token).inspect_err(|error| {
+            if error.is_unknown_variant_in_tables() {
+                self.artifacts.leave_to_node(epoch);
+            }
+        })?;
         self.publish(&snapshot, &job.file)?;
         if !snapshot.summary.version.has_marks() {
             self.list_invalid_blobs(epoch, rows, token)?;
@@ -342,15 +346,24 @@ impl Pipeline {
     /// Writes the snapshot, unless a valid one exists.
     fn serialize(&self, job: &BoundaryJob, rows: Rows<'_>, token: &Token) -> Result<SnapshotFile> {
         let name = snapshot_name(job.boundary.epoch);
+        let header = job.boundary.header(self.config.framing);
         let existing = || {
             self.report_other_writer();
             let existing = self.artifacts.existing_snapshot(&job.boundary, token);
+            // The node may have written this file because the hook could not. The file is known to
+            // be corrupt only if the tables have no such variant.
+            if existing
+                .as_ref()
+                .is_err_and(HookError::is_unknown_variant_in_file)
+            {
+                self.artifacts
+                    .require_readable(&header, job.version, rows, token)?;
+            }
             self.unless_corrupt(Stage::Serialize, name, existing)
         };
         if let Some(snapshot) = existing()? {
             return Ok(snapshot);
         }
-        let header = job.boundary.header(self.config.framing);
         match self.artifacts.serialize(&header, job.version, rows, token) {
             // Another writer was faster, and its file has the same rows.
             Err(error @ HookError::Publish(PublishError::Exists { .. })) => {
@@ -592,6 +605,9 @@ impl Pipeline {
                 let cause = with_causes(&error);
                 file.resolve(Err(match error {
                     HookError::Stopped => SnapshotFileError::Stopped,
+                    _ if error.is_unknown_variant_in_tables() => {
+                        SnapshotFileError::UnknownVariant { cause }
+                    }
                     _ => SnapshotFileError::Failed { stage, cause },
                 }));
             }

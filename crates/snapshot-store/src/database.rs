@@ -25,6 +25,7 @@ use snapshot_file::Progress;
 use snapshot_format::Table;
 
 use crate::merge::MergeFailures;
+use crate::options::MergeRules;
 use crate::rocks::{Db, limit_open_files};
 
 pub use self::directory::require_finished;
@@ -115,7 +116,7 @@ impl Database {
             // up to 30%.
             let mut open = |is_direct: bool| {
                 options.set_use_direct_reads(is_direct);
-                let descriptors = descriptors(column_families, &failures);
+                let descriptors = descriptors(column_families, &MergeRules::default(), &failures);
                 Db::open_cf_descriptors_read_only(&options, dir, descriptors, false)
             };
             // Opening reads the end of each table file, so a refusal shows now and not during a

@@ -8,6 +8,7 @@
     reason = "each fails if it cannot do what it says"
 )]
 
+use std::borrow::Borrow;
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,12 +16,15 @@ use std::{fs, io};
 
 use rocksdb::{FlushOptions, Options, ReadOptions};
 
-use crate::database::{self, Database, OpenError, OpenOptions, OpenWarning, WalRecovery};
+use crate::database::{
+    self, Database, OpenError, OpenOptions, OpenWarning, Opener, Replay, WalRecovery,
+};
+use crate::options::MergeRules;
 use crate::rocks::{Db, NodeDatabase};
 use crate::scan::{LiveView, TableView};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
-use snapshot_file::filesystem;
-use snapshot_format::Table;
+use snapshot_file::{Progress, filesystem};
+use snapshot_format::{FormatVersion, Table};
 
 /// A failure of the node's store.
 #[derive(Debug, thiserror::Error)]
@@ -48,8 +52,8 @@ pub enum Need<'a> {
     Views,
 }
 
-/// The database of a running node. Every method may block. All except [`check`](Self::check) are
-/// called on blocking threads.
+/// The database of a running node. Every method may block. All except [`check`](Self::check) and
+/// [`merge_rules`](Self::merge_rules) are called on blocking threads.
 pub trait NodeStore: Send + Sync + 'static {
     /// Checks at startup that the store has the needed capability. Transient faults, such as a full
     /// disk, are ignored. The default implementation checks only views.
@@ -87,6 +91,12 @@ pub trait NodeStore: Send + Sync + 'static {
             TAKE_VIEW,
             "this store does not support views; use mode snapshot",
         ))
+    }
+
+    /// The merge operators with which checkpoints are read. [`StoreWithOptions`] returns the
+    /// node's own. A store that wraps another store must forward this call.
+    fn merge_rules(&self) -> MergeRules {
+        MergeRules::default()
     }
 }
 
@@ -156,13 +166,48 @@ impl<W, F: Fn(&W) -> &dyn NodeStore> WrappedStore<W, F> {
     }
 }
 
-/// Implements all methods of [`NodeStore`] by calls to `self.database()`.
+/// A store whose checkpoints are read with the node's own merge operators. A snapshot then has the
+/// node's rows, even if the node has operands or rules that this release does not know.
+///
+/// `O` is the `Options` type of the node's `rocksdb` crate.
+pub struct StoreWithOptions<S, O> {
+    store: S,
+    options: Vec<(String, O)>,
+}
+
+impl<S: NodeStore, O> StoreWithOptions<S, O> {
+    /// `options` has the names and options of the column families, as Walrus's
+    /// `BlobInfoTable::options` returns them. It must include the snapshot's tables and
+    /// `aggregate_blob_info`. Their block caches are not used.
+    #[must_use]
+    pub fn new(store: S, options: impl IntoIterator<Item = (impl Into<String>, O)>) -> Self {
+        let options = options
+            .into_iter()
+            .map(|(name, options)| (name.into(), options))
+            .collect();
+        Self { store, options }
+    }
+
+    fn database(&self) -> &dyn NodeStore {
+        &self.store
+    }
+}
+
+/// Implements methods of [`NodeStore`] by calls to `self.database()`: all of them, or only those
+/// that capture the tables.
 macro_rules! forward_to_database {
     () => {
+        forward_to_database!(capture);
+
         fn check(&self, need: Need<'_>) -> Result<(), StoreError> {
             self.database().check(need)
         }
 
+        fn merge_rules(&self) -> MergeRules {
+            self.database().merge_rules()
+        }
+    };
+    (capture) => {
         fn begin_flush(&self, go_on: &dyn Fn() -> bool) -> Result<(), StoreError> {
             self.database().begin_flush(go_on)
         }
@@ -192,6 +237,29 @@ where
     F: Send + Sync + 'static,
 {
     forward_to_database!();
+}
+
+impl<S: NodeStore, O: Borrow<Options> + Send + Sync + 'static> NodeStore
+    for StoreWithOptions<S, O>
+{
+    forward_to_database!(capture);
+
+    fn check(&self, need: Need<'_>) -> Result<(), StoreError> {
+        for family in FormatVersion::ALL.iter().copied().flat_map(families_of) {
+            if !self.options.iter().any(|(name, _)| name == family.name()) {
+                let cause = format!(
+                    "there are no options for {family}; pass the options of all blob info tables"
+                );
+                return Err(StoreError::new("use the node's merge operators", cause));
+            }
+        }
+        self.store.check(need)
+    }
+
+    fn merge_rules(&self) -> MergeRules {
+        let options = self.options.iter();
+        MergeRules::of_node(options.map(|(name, options)| (name.as_str(), options.borrow())))
+    }
 }
 
 /// [`NodeStore::check`] for a database inside the node's own wrapper type. The tables must be open.
@@ -277,26 +345,42 @@ impl<D: NodeDatabase> NodeView for LiveView<'_, D> {
 /// table files. Only this damage is tolerated, with a warning. Table files that the manifest does
 /// not know are an error.
 pub fn open_checkpoint(path: &Path) -> Result<Database, OpenError> {
-    open_families_of_checkpoint(path, &Table::ALL.map(ColumnFamily::from))
+    open_checkpoint_versioned(path, FormatVersion::V1, &MergeRules::default())
 }
 
 /// As [`open_checkpoint`], with `aggregate_blob_info`, which
 /// [`invalid_blobs`](crate::invalid_blobs) reads, too.
 pub fn open_checkpoint_for_invalid_blobs(path: &Path) -> Result<Database, OpenError> {
-    let mut families = vec![ColumnFamily::AggregateBlobInfo];
-    families.extend(Table::ALL.map(ColumnFamily::from));
-    open_families_of_checkpoint(path, &families)
+    open_checkpoint_versioned(path, FormatVersion::V2, &MergeRules::default())
 }
 
-fn open_families_of_checkpoint(
+/// The column families that a snapshot of `version` is read from.
+fn families_of(version: FormatVersion) -> Vec<ColumnFamily> {
+    let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
+    if version.has_marks() {
+        families.push(ColumnFamily::AggregateBlobInfo);
+    }
+    families
+}
+
+/// As [`open_checkpoint`], for a snapshot of `version`, with the merge operators of `rules`.
+pub fn open_checkpoint_versioned(
     path: &Path,
-    families: &[ColumnFamily],
+    version: FormatVersion,
+    rules: &MergeRules,
 ) -> Result<Database, OpenError> {
     let options = OpenOptions {
         wal_recovery: WalRecovery::TolerateTornTail,
         ..OpenOptions::default()
     };
-    let database = Database::open_column_families(path, families, &options)?;
+    let opener = Opener {
+        path,
+        column_families: &families_of(version),
+        with_node_state: false,
+        spare: None,
+        progress: &Progress::new(),
+    };
+    let database = opener.open_with(rules, &options, Replay::Wal, |_| {})?;
     for warning in database.warnings() {
         if let OpenWarning::UnreferencedFiles { manifest, files } = warning {
             return Err(OpenError::UnreferencedFiles {
@@ -310,7 +394,7 @@ fn open_families_of_checkpoint(
 
 /// Checks the checkpoint at `path` without reading all of it. The manifest must be intact, every
 /// file of every column family must have the length that the manifest says, and the three tables
-/// must open. Returns warnings for the user. Nothing is written.
+/// must open. Returns warnings for the user. Nothing is written, and no row is merged.
 ///
 /// RocksDB opens only the three tables. It would replay the log into the other column families,
 /// too, and take the log for damaged if it merges into one that was opened without its merge

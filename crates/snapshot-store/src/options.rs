@@ -3,6 +3,9 @@
 //! Every supported release of RocksDB must know these options, and a node's RocksDB 8.10 must be
 //! able to read the files that they lead to.
 
+use std::collections::BTreeMap;
+use std::fmt;
+
 use node_tables::ColumnFamily;
 use rocksdb::{BlockBasedOptions, DBCompressionType, Options};
 
@@ -24,6 +27,48 @@ const FILE_SIZE: usize = 64 << 20;
 /// Bytes of the first level below 0, as a node has it.
 const LEVEL_BASE_SIZE: u64 = 512 << 20;
 
+/// The merge operators with which a database is read. The default is this release's copy of
+/// Walrus's operators. [`StoreWithOptions`](crate::node::StoreWithOptions) has a node's own.
+#[derive(Clone, Default)]
+pub struct MergeRules {
+    /// The node's options, adapted for a scan, by the name of their column family.
+    of_node: Option<BTreeMap<String, Options>>,
+}
+
+impl MergeRules {
+    pub(crate) fn of_node<'a>(options: impl Iterator<Item = (&'a str, &'a Options)>) -> Self {
+        let options = options.map(|(name, options)| (name.to_owned(), for_scan(options.clone())));
+        Self {
+            of_node: Some(options.collect()),
+        }
+    }
+
+    pub(crate) const fn is_of_node(&self) -> bool {
+        self.of_node.is_some()
+    }
+
+    /// As [`reader_options`]. `None` if the node gave no options for `column_family`: our own
+    /// operator could silently produce other rows.
+    pub(crate) fn reader_options(
+        &self,
+        column_family: ColumnFamily,
+        failures: &MergeFailures,
+    ) -> Option<Options> {
+        match &self.of_node {
+            Some(options) => options.get(column_family.name()).cloned(),
+            None => Some(reader_options(column_family, failures)),
+        }
+    }
+}
+
+impl fmt::Debug for MergeRules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MergeRules")
+            .field("is_of_node", &self.is_of_node())
+            .finish()
+    }
+}
+
 /// The options to read `column_family` with, in an ordered scan; rows that cannot be merged go to
 /// `failures`.
 #[must_use]
@@ -33,13 +78,17 @@ pub fn reader_options(column_family: ColumnFamily, failures: &MergeFailures) -> 
     options
 }
 
-/// The options for a table whose blocks are read at most once, so there is no block cache. Without
-/// a filter policy, RocksDB does not load the Bloom filters, which would take more than a byte of
-/// memory for each row.
+/// The options to scan a table, without a merge operator.
 pub(crate) fn scan_options() -> Options {
+    for_scan(Options::default())
+}
+
+/// Adapts `options` to a table whose blocks are read at most once, so there is no block cache.
+/// Without a filter policy, RocksDB does not load the Bloom filters, which would take more than a
+/// byte of memory for each row.
+fn for_scan(mut options: Options) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.disable_cache();
-    let mut options = Options::default();
     options.set_block_based_table_factory(&blocks);
     options.set_disable_auto_compactions(true);
     options

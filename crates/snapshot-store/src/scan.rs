@@ -129,7 +129,7 @@ impl<'a> RangeScan<'a> {
         let mut options = range.read_options();
         options.set_readahead_size(database.read_ahead);
         let iterator = database.db.raw_iterator_cf_opt(family, options);
-        Ok(Self::over(iterator, table, Some(&database.failures)))
+        Ok(Self::over(iterator, table, database.failures.as_ref()))
     }
 }
 
@@ -188,8 +188,14 @@ pub(crate) fn get(
     table: ColumnFamily,
     key: &[u8],
 ) -> Result<Option<Vec<u8>>, ScanError> {
+    // An operand that was skipped on this thread before belongs to another read.
+    take_skipped();
     let value = database.db.get_cf(family(&*database.db, table)?, key);
-    value.map_err(|source| unreadable(Some(&database.failures), table, source))
+    if let Some(mut operand) = take_skipped() {
+        operand.key = key.to_vec();
+        return Err(ScanError::Skipped { table, operand });
+    }
+    value.map_err(|source| unreadable(database.failures.as_ref(), table, source))
 }
 
 fn family<D: NodeDatabase>(database: &D, table: ColumnFamily) -> Result<D::Family<'_>, ScanError> {

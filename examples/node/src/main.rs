@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex};
 use tokio::task::JoinHandle;
 
 use self::node::{
-    BlobInfoSnapshotWriterConfig, Digest, EventID, NodeMetricSet, Registry, Result, RocksDB,
-    Storage, get_epoch_bucket, snapshot_file_path,
+    BlobInfoSnapshotWriterConfig, Digest, EventID, EventStreamCursor, NodeMetricSet, Registry,
+    Result, RocksDB, Storage, get_epoch_bucket, snapshot_file_path,
 };
 
 #[cfg(all(target_os = "linux", not(msim)))]
@@ -26,7 +26,8 @@ mod snapshot_hook {
     use std::time::Duration;
 
     use node_hook::{
-        Epoch, EpochBoundary, EventId, FormatVersion, TransactionDigest, WrappedStore,
+        Epoch, EpochBoundary, EventId, FormatVersion, SnapshotFileError, StoreWithOptions,
+        TransactionDigest, WrappedStore,
     };
     pub use node_hook::{SnapshotHook, SnapshotHookConfig};
 
@@ -43,6 +44,7 @@ mod snapshot_hook {
             RocksDB::DB(db) => &db.underlying,
             RocksDB::OptimisticTransactionDB(db) => &db.underlying,
         });
+        let store = StoreWithOptions::new(store, storage.blob_info_options());
         let own = &config.blob_info_snapshot;
         let section = config.blob_info_snapshot_hook;
         let settings = section.for_node(own.enabled, n_shards);
@@ -75,15 +77,29 @@ mod snapshot_hook {
         hook.on_epoch_boundary_versioned(boundary, version).await;
     }
 
-    pub async fn wait_for_file(node: &Arc<StorageNodeInner>, epoch: u32) -> bool {
-        let (metrics, limit) = (&node.metrics, Duration::from_secs(600));
-        let file = match node.snapshot_hook.snapshot_file(Epoch(epoch), limit).await {
-            Ok(file) => file,
-            Err(error) => {
-                metrics.blob_info_snapshot_error_total.inc();
-                tracing::warn!(%error, epoch, "no blob info snapshot to publish");
-                return false;
+    /// Pass `paused_at` only while the tables are still those of the boundary.
+    pub async fn wait_for_file(
+        node: &Arc<StorageNodeInner>,
+        epoch: u32,
+        paused_at: Option<EventStreamCursor>,
+    ) -> bool {
+        let metrics = &node.metrics;
+        let no_file = |error: String| {
+            metrics.blob_info_snapshot_error_total.inc();
+            tracing::warn!(error, epoch, "no blob info snapshot to publish");
+            false
+        };
+        let limit = Duration::from_secs(600);
+        let file = node.snapshot_hook.snapshot_file(Epoch(epoch), limit).await;
+        let file = match (file, paused_at) {
+            (Ok(file), _) => file,
+            (Err(SnapshotFileError::UnknownVariant { .. }), Some(cursor)) => {
+                match serialize_snapshot_at_epoch_boundary(node.clone(), epoch, cursor).await {
+                    Ok(_) => return true,
+                    Err(error) => return no_file(format!("{error:#}")),
+                }
             }
+            (Err(error), _) => return no_file(error.to_string()),
         };
         let digests = &metrics.per_object_blob_info_snapshot_digest;
         let digest = digests.with_label_values(&[&get_epoch_bucket(epoch)]);
@@ -119,7 +135,11 @@ mod snapshot_hook {
         // A real node calls its `serialize_snapshot_at_epoch_boundary` here, and counts its error.
     }
 
-    pub async fn wait_for_file(node: &Arc<StorageNodeInner>, epoch: u32) -> bool {
+    pub async fn wait_for_file(
+        node: &Arc<StorageNodeInner>,
+        epoch: u32,
+        _: Option<EventStreamCursor>,
+    ) -> bool {
         snapshot_file_path(&node.storage_path, epoch).exists()
     }
 }
@@ -169,7 +189,8 @@ impl StorageNode {
         let mut has_file = false;
         if should_serialize {
             snapshot_hook::capture(&self.inner, epoch, event_id, event_index).await;
-            has_file = snapshot_hook::wait_for_file(&self.inner, epoch).await;
+            let cursor = EventStreamCursor::new(Some(event_id), event_index + 1);
+            has_file = snapshot_hook::wait_for_file(&self.inner, epoch, Some(cursor)).await;
         }
         execute_epoch_change().await;
         if has_file {
@@ -193,7 +214,7 @@ impl StorageNode {
         execute_epoch_change().await;
         let node = Arc::clone(&self.inner);
         *publication = Some(tokio::spawn(async move {
-            if should_serialize && snapshot_hook::wait_for_file(&node, epoch).await {
+            if should_serialize && snapshot_hook::wait_for_file(&node, epoch, None).await {
                 publish_snapshot_after_epoch_change(&node, epoch).await;
             }
         }));
@@ -202,6 +223,16 @@ impl StorageNode {
 }
 
 async fn reconcile_previous_publication() {}
+
+/// Stands in for the node's own serializer.
+async fn serialize_snapshot_at_epoch_boundary(
+    node: Arc<StorageNodeInner>,
+    epoch: u32,
+    _: EventStreamCursor,
+) -> Result<()> {
+    let path = snapshot_file_path(&node.storage_path, epoch);
+    Ok(std::fs::write(path, "the node's own snapshot")?)
+}
 
 async fn execute_epoch_change() {}
 
@@ -213,7 +244,7 @@ async fn publish_snapshot_after_epoch_change(node: &StorageNodeInner, epoch: u32
     }
 }
 
-/// Runs a node for three epochs, with format version 2 from the second, and returns its votes.
+/// Runs a node for four epochs, with format version 2 from the second, and returns its votes.
 async fn run(storage_path: &Path, db: RocksDB, uses_task: bool) -> Result<Vec<(u32, u64)>> {
     let config = StorageNodeConfig {
         storage_path: storage_path.to_path_buf(),
@@ -225,13 +256,15 @@ async fn run(storage_path: &Path, db: RocksDB, uses_task: bool) -> Result<Vec<(u
         blob_info_snapshot_hook: Default::default(),
     };
     let node = StorageNode::new(config, Storage::new(db))?;
-    for epoch in 1..=3 {
+    for epoch in 1..=4 {
         let (index, tx_digest) = (u64::from(epoch) * 100, Digest([epoch as u8; 32]));
         let event_id = EventID {
             tx_digest,
             event_seq: 0,
         };
-        node.inner.storage.handle_event(epoch, index - 1)?;
+        // In the last epoch, the node writes a row that the hook does not know.
+        let variant = if epoch == 4 { 127 } else { 0 };
+        node.inner.storage.handle_event(epoch, variant, index - 1)?;
         if uses_task {
             node.wait_in_task(epoch, event_id, index).await;
         } else {
@@ -253,7 +286,8 @@ async fn main() -> Result<()> {
     let (a, b) = (dir.path().join("node-a"), dir.path().join("node-b"));
     let votes_a = run(&a, RocksDB::open_plain(&a)?, false).await?;
     let votes_b = run(&b, RocksDB::open_optimistic(&b)?, true).await?;
-    if votes_a.len() != 3 || votes_a != votes_b {
+    // Only the node that waits in its handler can use its own serializer for the last epoch.
+    if votes_a.len() != 4 || votes_a[..3] != votes_b {
         return Err("a node missed a vote, or the nodes voted differently".into());
     }
     Ok(())

@@ -35,16 +35,16 @@ impl RocksDB {
         Ok(Self::OptimisticTransactionDB(DBWrapper { underlying }))
     }
 
-    fn put(&self, family: &str, key: &[u8], value: &[u8]) -> Result<()> {
+    fn merge(&self, family: &str, key: &[u8], value: &[u8]) -> Result<()> {
         const MISSING: &str = "no such column family";
         match self {
             Self::DB(DBWrapper { underlying }) => {
                 let family = underlying.cf_handle(family).ok_or(MISSING)?;
-                Ok(underlying.put_cf(&family, key, value)?)
+                Ok(underlying.merge_cf(&family, key, value)?)
             }
             Self::OptimisticTransactionDB(DBWrapper { underlying }) => {
                 let family = underlying.cf_handle(family).ok_or(MISSING)?;
-                Ok(underlying.put_cf(&family, key, value)?)
+                Ok(underlying.merge_cf(&family, key, value)?)
             }
         }
     }
@@ -57,61 +57,87 @@ fn options() -> Options {
     options
 }
 
+pub struct DatabaseTableOptionsFactory;
+
+struct BlobInfoTable;
+
+impl BlobInfoTable {
+    fn options(_: &DatabaseTableOptionsFactory) -> Vec<(&'static str, Options)> {
+        let names = [
+            "aggregate_blob_info",
+            "per_object_blob_info",
+            "latest_handled_event_index",
+            "per_object_pooled_blob_info",
+            "storage_pool_info",
+        ];
+        let mut options = Options::default();
+        options.set_merge_operator("replace", merge, |_, _, _| None);
+        names.map(|name| (name, options.clone())).into()
+    }
+}
+
 /// The column families of a node with 48 shards.
 fn families() -> Vec<ColumnFamilyDescriptor> {
-    let merged = [
-        "per_object_blob_info",
-        "per_object_pooled_blob_info",
-        "storage_pool_info",
-    ];
-    let merged = merged.map(|name| {
-        let mut options = Options::default();
-        options.set_merge_operator(name, merge, |_, _, _| None);
-        ColumnFamilyDescriptor::new(name, options)
-    });
+    let tables = BlobInfoTable::options(&DatabaseTableOptionsFactory)
+        .into_iter()
+        .map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
     let shards = (0..48).flat_map(|shard| {
         ["primary", "secondary"].map(|kind| format!("shard-{shard}/{kind}-slivers"))
     });
-    let others = [
-        "aggregate_blob_info",
-        "latest_handled_event_index",
-        "metadata",
-    ];
-    let others = others.map(str::to_owned);
-    let others = others.into_iter().chain(shards);
-    let others = others.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
-    merged.into_iter().chain(others).collect()
+    let shards = shards.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
+    tables.chain(shards).collect()
 }
 
-/// A merge operator that skips operands which it cannot read, as that of a node does. It reports
-/// them, for mode `live`.
+/// The variant of this node's only operand, which replaces the row. The hook does not know it.
+const REPLACE: u8 = 127;
+
+/// A merge operator that skips the operands that it cannot read, as Walrus's does.
 fn merge(_: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
-    for _ in operands {
-        #[cfg(all(target_os = "linux", not(msim)))]
-        node_hook::note_skipped_operand("this node knows no operands");
+    let mut row = existing;
+    for operand in operands {
+        let [REPLACE, new_row @ ..] = operand else {
+            #[cfg(all(target_os = "linux", not(msim)))]
+            node_hook::note_skipped_operand("unknown operand");
+            continue;
+        };
+        row = Some(new_row);
     }
-    existing.map(<[u8]>::to_vec)
+    row.map(<[u8]>::to_vec)
 }
 
-pub struct Storage(Arc<RocksDB>);
+pub struct Storage {
+    database: Arc<RocksDB>,
+    db_table_opts_factory: DatabaseTableOptionsFactory,
+}
 
 impl Storage {
     pub fn new(db: RocksDB) -> Self {
-        Self(Arc::new(db))
+        Self {
+            database: Arc::new(db),
+            db_table_opts_factory: DatabaseTableOptionsFactory,
+        }
     }
 
     pub fn get_db(&self) -> Arc<RocksDB> {
-        Arc::clone(&self.0)
+        Arc::clone(&self.database)
     }
+
+    // hook
+    pub(crate) fn blob_info_options(&self) -> Vec<(&'static str, rocksdb::Options)> {
+        BlobInfoTable::options(&self.db_table_opts_factory)
+    }
+    // end
 
     /// Stands for the node's event processing: a storage pool that lasts for ten epochs, and the
     /// event's index.
-    pub fn handle_event(&self, epoch: u32, index: u64) -> Result<()> {
+    pub fn handle_event(&self, epoch: u32, variant: u8, index: u64) -> Result<()> {
         let (start, end) = (epoch.to_le_bytes(), (epoch + 10).to_le_bytes());
-        let pool = [&[0], &start[..], &end[..]].concat();
-        self.0.put("storage_pool_info", &[epoch as u8; 32], &pool)?;
-        self.0
-            .put("latest_handled_event_index", b"", &index.to_le_bytes())
+        let pool = [&[REPLACE, variant], &start[..], &end[..]].concat();
+        self.database
+            .merge("storage_pool_info", &[epoch as u8; 32], &pool)?;
+        let index = [&[REPLACE], &index.to_le_bytes()[..]].concat();
+        self.database
+            .merge("latest_handled_event_index", b"", &index)
     }
 }
 
@@ -166,6 +192,14 @@ impl NodeMetricSet {
             blob_info_snapshot_size_bytes: size,
             per_object_blob_info_snapshot_digest: digest,
         })
+    }
+}
+
+pub struct EventStreamCursor;
+
+impl EventStreamCursor {
+    pub fn new(_event_id: Option<EventID>, _element_index: u64) -> Self {
+        Self
     }
 }
 

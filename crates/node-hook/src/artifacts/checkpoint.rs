@@ -133,11 +133,7 @@ impl Artifacts {
     /// Opens the tables of the checkpoint of `epoch` that a snapshot of `version` reads.
     pub(super) fn open_checkpoint(&self, epoch: Epoch, version: FormatVersion) -> Result<Database> {
         let path = self.path_of(checkpoint_name(epoch));
-        let opened = if version.has_marks() {
-            node::open_checkpoint_for_invalid_blobs(&path)
-        } else {
-            node::open_checkpoint(&path)
-        };
+        let opened = node::open_checkpoint_versioned(&path, version, &self.rules);
         Ok(opened.map_err(Box::new)?)
     }
 

@@ -29,6 +29,8 @@ type Version = (Inode, u64, (i64, i64));
 pub(super) struct KnownFiles {
     /// The snapshots that existed when the hook was built, and those that it has written since.
     ours: Mutex<BTreeSet<(ArtifactName, Inode)>>,
+    /// The snapshots that the hook cannot write, so that the node's own writer is expected to.
+    left_to_node: Mutex<BTreeSet<ArtifactName>>,
     /// The snapshot that was verified last.
     read: Mutex<Option<(Version, Summary)>>,
 }
@@ -39,7 +41,7 @@ impl KnownFiles {
         let there = snapshots(directory).map(|(name, inode, _)| (name, inode));
         Self {
             ours: Mutex::new(there.collect()),
-            read: Mutex::default(),
+            ..Self::default()
         }
     }
 
@@ -48,10 +50,15 @@ impl KnownFiles {
         lock(&self.ours).insert((name, inode(file)));
     }
 
+    pub(super) fn leave_to_node(&self, name: ArtifactName) {
+        lock(&self.left_to_node).insert(name);
+    }
+
     /// A snapshot in `directory` that another writer has made since the hook was built.
     pub(super) fn foreign_snapshot(&self, directory: &Path) -> Option<PathBuf> {
         let ours = lock(&self.ours);
-        let mut found = snapshots(directory);
+        let left_to_node = lock(&self.left_to_node);
+        let mut found = snapshots(directory).filter(|(name, ..)| !left_to_node.contains(name));
         let foreign = found.find(|(name, inode, _)| !ours.contains(&(*name, *inode)));
         foreign.map(|(_, _, path)| path)
     }

@@ -18,6 +18,7 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::{AtomicFile, PublishError, PublishStep, Replace};
 use snapshot_format::Epoch;
 use snapshot_store::node::{Need, NodeStore};
+use snapshot_store::options::MergeRules;
 
 use self::known::KnownFiles;
 pub(crate) use self::known::Summary;
@@ -44,6 +45,7 @@ const MAX_SET_ASIDE: u32 = 9;
 pub(crate) struct Artifacts {
     storage: PathBuf,
     pub(crate) path: PathBuf,
+    rules: MergeRules,
     probe: Arc<dyn Probe>,
     is_name_durable: AtomicBool,
     /// The directory in which the last checkpoint was built, from its removal until the background
@@ -59,12 +61,13 @@ struct Paths {
 }
 
 impl Artifacts {
-    pub(crate) fn new(storage: &Path, probe: Arc<dyn Probe>) -> Self {
+    pub(crate) fn new(storage: &Path, rules: MergeRules, probe: Arc<dyn Probe>) -> Self {
         let path = storage.join(DIRECTORY);
         Self {
             storage: storage.to_path_buf(),
             known: KnownFiles::of(&path),
             path,
+            rules,
             probe,
             is_name_durable: AtomicBool::new(false),
             build_directory: Mutex::default(),
@@ -117,6 +120,11 @@ impl Artifacts {
     /// A snapshot that another writer has made since the hook was built.
     pub(crate) fn foreign_snapshot(&self) -> Option<PathBuf> {
         self.known.foreign_snapshot(&self.path)
+    }
+
+    /// Lets the node write the snapshot of `epoch` itself.
+    pub(crate) fn leave_to_node(&self, epoch: Epoch) {
+        self.known.leave_to_node(snapshot_name(epoch));
     }
 
     /// Lists the artifacts. A directory that does not exist has none.

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactName, invalid_blobs_path};
 use snapshot_file::publish::Replace;
-use snapshot_format::Epoch;
-use snapshot_store::{TableView, all_invalid_blobs, node};
+use snapshot_format::{Epoch, FormatVersion};
+use snapshot_store::{TableView, all_invalid_blobs};
 
 use super::snapshot::Rows;
 use super::{Artifacts, Paths, checkpoint_name, existing_file, snapshot_name, unfinished};
@@ -46,8 +46,8 @@ impl Artifacts {
                     // already.
                     return Ok(());
                 }
-                let opened = node::open_checkpoint_for_invalid_blobs(&checkpoint);
-                database = opened.map_err(Box::new)?;
+                // The list has the marks, which version 2 reads too.
+                database = self.open_checkpoint(epoch, FormatVersion::V2)?;
                 &database
             }
         };

@@ -156,6 +156,22 @@ impl Artifacts {
         })
     }
 
+    /// Reads all `rows` as [`Self::serialize`] would, and writes nothing.
+    pub(crate) fn require_readable(
+        &self,
+        header: &Header,
+        version: FormatVersion,
+        rows: Rows<'_>,
+        token: &Token,
+    ) -> Result<()> {
+        let view: &dyn TableView = match rows {
+            Rows::View(view) => view,
+            Rows::Checkpoint => &self.open_checkpoint(header.epoch(), version)?,
+        };
+        exact_size(view, header, version, token).map_err(|error| token.or(error))?;
+        Ok(())
+    }
+
     fn write(
         &self,
         paths: &Paths,
@@ -228,12 +244,21 @@ fn require_room(
     let estimate = max_size(header.framing(), &view.estimated_counts());
     match require(estimate) {
         Err(SpaceError::TooLittle { .. }) => {
-            let (out, progress) = (io::sink(), token.progress());
-            let summary = create_versioned(view, header, version, out, None, &OPTIONS, &progress);
-            Ok(require(summary.map_err(Box::new)?.size)?)
+            Ok(require(exact_size(view, header, version, token)?)?)
         }
         other => Ok(other?),
     }
+}
+
+fn exact_size(
+    view: &dyn TableView,
+    header: &Header,
+    version: FormatVersion,
+    token: &Token,
+) -> Result<u64> {
+    let progress = token.progress();
+    let summary = create_versioned(view, header, version, io::sink(), None, &OPTIONS, &progress);
+    Ok(summary.map_err(Box::new)?.size)
 }
 
 /// Writes the snapshot, and fails if disk space gets scarce meanwhile: the estimate may have been

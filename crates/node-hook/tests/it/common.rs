@@ -134,9 +134,13 @@ impl Node {
     }
 
     pub(crate) fn new_in(dir: &Path) -> Self {
+        Self::with_families(dir, families())
+    }
+
+    pub(crate) fn with_families(dir: &Path, families: Vec<ColumnFamilyDescriptor>) -> Self {
         let storage = tempfile::tempdir_in(dir).expect("a directory");
         let path = storage.path().join("db");
-        let db = Db::open_cf_descriptors(&database_options(), path, families()).expect("opened");
+        let db = Db::open_cf_descriptors(&database_options(), path, families).expect("opened");
         write_rows(&db, 0, 300);
         for name in ["per_object_blob_info", "slivers"] {
             db.flush_cf(db.cf_handle(name).expect("there"))

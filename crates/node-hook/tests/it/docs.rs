@@ -34,8 +34,13 @@ fn blocks(text: &str, begin: &str, end: &str) -> BTreeSet<String> {
 
 #[test]
 fn the_code_in_the_docs_is_that_of_the_example() {
-    let example = blocks(&file("examples/node/src/main.rs"), "// hook", "// end");
-    assert_eq!(example.len(), 3, "{example:?}");
+    let sources = [
+        "examples/node/src/main.rs",
+        "examples/node/src/node.rs",
+        "crates/node-hook/tests/it/node_types.rs",
+    ];
+    let example = blocks(&sources.map(file).concat(), "// hook", "// end");
+    assert_eq!(example.len(), 5, "{example:?}");
     assert_eq!(
         blocks(&file("docs/lifecycle.md"), "```rust", "```"),
         example

@@ -20,6 +20,8 @@ mod metrics;
 mod misconfigured;
 mod modes;
 mod mounts;
+mod newer_node;
+mod node_types;
 mod offered;
 mod prepare;
 mod retention;

@@ -10,13 +10,14 @@ use tempfile::TempDir;
 use super::error::OpenWarning;
 use super::read_only::ReadOnlyDb;
 use crate::merge::MergeFailures;
-use crate::options;
+use crate::options::MergeRules;
 
 /// A node's database, opened read-only. Its rows do not change while it is open.
 pub struct Database {
     pub(crate) db: ReadOnlyDb,
     pub(super) path: PathBuf,
-    pub(crate) failures: MergeFailures,
+    /// `None` with a node's own merge operators, which record no failures.
+    pub(crate) failures: Option<MergeFailures>,
     pub(super) warnings: Vec<OpenWarning>,
     /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the
     /// kernel.
@@ -38,7 +39,7 @@ impl Database {
         Self {
             db,
             path: path.to_path_buf(),
-            failures,
+            failures: Some(failures),
             warnings: Vec::new(),
             read_ahead: 0,
             held: None,
@@ -53,14 +54,16 @@ pub(super) struct Held {
     pub(super) files: HeldFiles,
 }
 
-/// The `column_families` and `default`, with the options to scan them.
+/// The `column_families` and `default`, with the options to scan them. A column family without
+/// options in `rules` is left out, so reading it fails.
 pub(super) fn descriptors(
     column_families: &[ColumnFamily],
+    rules: &MergeRules,
     failures: &MergeFailures,
 ) -> Vec<ColumnFamilyDescriptor> {
-    let families = column_families.iter().map(|family| {
-        let options = options::reader_options(*family, failures);
-        ColumnFamilyDescriptor::new(family.name(), options)
+    let families = column_families.iter().filter_map(|family| {
+        let options = rules.reader_options(*family, failures)?;
+        Some(ColumnFamilyDescriptor::new(family.name(), options))
     });
     // RocksDB always opens this column family, although nothing reads it. Without a merge operator,
     // RocksDB refuses operands in the log or takes them for damage. This one is never called.

@@ -22,6 +22,7 @@ use super::read_only::{Logs, ReadOnlyDb};
 use super::table_files::{require_families, require_family_files_in};
 use crate::limits;
 use crate::merge::MergeFailures;
+use crate::options::MergeRules;
 use crate::rocks::Db;
 
 /// RocksDB does not report how far it is, so this stage has no total.
@@ -76,6 +77,17 @@ impl Opener<'_> {
         &self,
         options: &OpenOptions,
         replay: Replay,
+        observe: impl FnMut(OpenStep),
+    ) -> Result<Database, OpenError> {
+        self.open_with(&MergeRules::default(), options, replay, observe)
+    }
+
+    /// As [`Self::open`], with the merge operators of `rules`.
+    pub(crate) fn open_with(
+        &self,
+        rules: &MergeRules,
+        options: &OpenOptions,
+        replay: Replay,
         mut observe: impl FnMut(OpenStep),
     ) -> Result<Database, OpenError> {
         let path = self.path;
@@ -83,7 +95,7 @@ impl Opener<'_> {
         require_finished(path)?;
         let stamp = Stamp::take(path).map_err(unreadable(&path.join("CURRENT")))?;
 
-        let opened = self.open_stamped(options, replay, &stamp, &mut observe);
+        let opened = self.open_stamped(rules, options, replay, &stamp, &mut observe);
         // A node that starts changes its files, which can look like corruption.
         let has_changed = || Stamp::take(path).is_ok_and(|now| now != stamp);
         if opened.is_err() && !options.allow_live && has_changed() {
@@ -94,6 +106,7 @@ impl Opener<'_> {
 
     fn open_stamped(
         &self,
+        rules: &MergeRules,
         options: &OpenOptions,
         replay: Replay,
         stamp: &Stamp,
@@ -114,7 +127,7 @@ impl Opener<'_> {
         let logs = Logs::from_extract(path, examined.extract.as_ref());
         // RocksDB needs this memory for the same rows.
         drop(examined.extract);
-        let mut database = self.open_rocksdb(path, &manifest, &logs, examined.damage)?;
+        let mut database = self.open_rocksdb(path, &manifest, &logs, examined.damage, rules)?;
         observe(OpenStep::Opened);
 
         require_unchanged(path, stamp, options, &mut warnings)?;
@@ -171,13 +184,14 @@ impl Opener<'_> {
         manifest: &Manifest,
         logs: &Logs<'_>,
         damage: Damage,
+        rules: &MergeRules,
     ) -> Result<Database, OpenError> {
         self.progress.enter(REPLAYING_WAL, 0);
         let mut state_families = self.state_families();
         state_families.retain(|name| manifest.family(name).is_some());
         let failures = MergeFailures::new();
         let families = || -> Vec<ColumnFamilyDescriptor> {
-            let mut families = descriptors(self.column_families, &failures);
+            let mut families = descriptors(self.column_families, rules, &failures);
             families.extend(state_families.iter().copied().map(node_state::descriptor));
             families
         };
@@ -192,7 +206,11 @@ impl Opener<'_> {
             });
             opened.map_err(|source| explain(self.path, damage, source))
         })?;
-        Ok(Database::new(db, self.path, failures))
+        let mut database = Database::new(db, self.path, failures);
+        if rules.is_of_node() {
+            database.failures = None;
+        }
+        Ok(database)
     }
 }
 

@@ -20,6 +20,7 @@ use super::handle::{Database, Held};
 use super::opener::{OpenStep, Opener, Replay};
 use super::read_only::{Logs, temporary_dir};
 use crate::limits;
+use crate::options::MergeRules;
 
 /// The number of attempts. Most fail before they read the WAL, because a file came and went while
 /// the directory was listed.
@@ -169,7 +170,8 @@ impl Opener<'_> {
         let logs = Logs::from_extract(self.path, scan.extract.as_ref());
         // RocksDB needs this memory for the same rows.
         drop(scan.extract);
-        let database = self.open_rocksdb(held.links.path(), manifest, &logs, damage)?;
+        let rules = MergeRules::default();
+        let database = self.open_rocksdb(held.links.path(), manifest, &logs, damage, &rules)?;
         observe(OpenStep::Opened);
         Ok(database)
     }

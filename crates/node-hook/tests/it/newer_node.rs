@@ -1,0 +1,307 @@
+//! A node that is newer than the hook: it has a new operand, a changed rule or a new kind of row.
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{env, fs};
+
+use node_hook::FormatVersion::{self, V1, V2};
+use node_hook::SnapshotFileError::{self, Failed, UnknownVariant};
+use node_hook::{
+    BlobInfoSnapshotConfig, Epoch, Framing, Mode, NodeStore, RocksDbStore, Step, StoreWithOptions,
+};
+use node_tables::ColumnFamily::{self, AggregateBlobInfo, StoragePoolInfo};
+use node_tables::{BlobInfo, BlobInfoV1};
+use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, MergeOperands, Options};
+use test_support::rows::{event, pool_row};
+
+use crate::common::probe::Recorder;
+use crate::common::{Hook, Node, config, identity, key};
+use crate::misconfigured::refused;
+
+const FILE_MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
+
+/// A variant that no release knows. As an operand, it replaces the row.
+const NEW: u8 = 127;
+
+/// The variant of the known operand that extends a pool.
+const EXTEND: u8 = 1;
+
+fn newer_merge(_: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
+    let mut row = existing.unwrap_or_default().to_vec();
+    for operand in operands {
+        match operand {
+            [NEW, new_row @ ..] => row = new_row.to_vec(),
+            // The changed rule: an earlier end epoch shortens the pool.
+            [EXTEND, end_epoch @ ..] => row[5..].copy_from_slice(end_epoch),
+            _ => node_hook::note_skipped_operand("unreadable"),
+        }
+    }
+    Some(row)
+}
+
+/// As in Walrus, merely opening a table file puts its index into `cache`.
+fn newer_options(cache: &Cache) -> Vec<(&'static str, Options)> {
+    let mut blocks = BlockBasedOptions::default();
+    blocks.set_block_cache(cache);
+    blocks.set_cache_index_and_filter_blocks(true);
+    let mut options = Options::default();
+    options.set_block_based_table_factory(&blocks);
+    options.set_disable_auto_compactions(true);
+    options.set_merge_operator("newer", newer_merge, |_, _, _| None);
+
+    let names = ColumnFamily::ALL
+        .map(ColumnFamily::name)
+        .into_iter()
+        .chain(["slivers"]);
+    names.map(|name| (name, options.clone())).collect()
+}
+
+fn cache() -> Cache {
+    Cache::new_lru_cache(8 << 20)
+}
+
+fn newer_node() -> Node {
+    let families = newer_options(&cache())
+        .into_iter()
+        .map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
+    let node = Node::with_families(&env::temp_dir(), families.collect());
+    // A flush would merge an operand whose row is in the same memtable.
+    compact(&node);
+    node
+}
+
+fn store_with(node: &Node, options: Vec<(&str, Options)>) -> Arc<dyn NodeStore> {
+    let store = RocksDbStore::new(Arc::clone(&node.db));
+    Arc::new(StoreWithOptions::new(store, options))
+}
+
+fn hook_with_options(node: &Node, mode: Mode) -> Hook {
+    node.hook_with_store(mode, store_with(node, newer_options(&cache())))
+}
+
+fn put(node: &Node, family: ColumnFamily, row: u32, value: &[u8]) {
+    let family = node.db.cf_handle(family.name()).expect("open");
+    node.db.put_cf(family, key(row), value).expect("written");
+}
+
+fn merge(node: &Node, family: ColumnFamily, row: u32, variant: u8, fields: &[u8]) {
+    let family = node.db.cf_handle(family.name()).expect("open");
+    let operand = [&[variant], fields].concat();
+    node.db
+        .merge_cf(family, key(row), operand)
+        .expect("written");
+}
+
+fn compact(node: &Node) {
+    for family in [StoragePoolInfo, AggregateBlobInfo] {
+        let family = node.db.cf_handle(family.name()).expect("open");
+        node.db
+            .compact_range_cf(family, None::<&[u8]>, None::<&[u8]>);
+    }
+}
+
+/// A newer node with unmerged operands, and a released node that stores the resulting rows.
+fn newer_and_reference() -> (Node, Node) {
+    let pool = pool_row(3, 99).encode();
+    let mark = BlobInfo::V1(BlobInfoV1::Invalid {
+        epoch: Epoch(3),
+        event: event(3),
+    })
+    .encode();
+
+    let newer = newer_node();
+    put(&newer, AggregateBlobInfo, 1, b"replaced below");
+    compact(&newer);
+    merge(&newer, StoragePoolInfo, 10, NEW, &pool);
+    merge(&newer, StoragePoolInfo, 20, EXTEND, &20_u32.to_le_bytes());
+    merge(&newer, AggregateBlobInfo, 1, NEW, &mark);
+
+    let reference = Node::new();
+    put(&reference, StoragePoolInfo, 10, &pool);
+    put(&reference, StoragePoolInfo, 20, &pool_row(20, 20).encode());
+    put(&reference, AggregateBlobInfo, 1, &mark);
+    (newer, reference)
+}
+
+/// Removes the snapshot and its list, and returns their names and bytes.
+fn take_files(node: &Node) -> Vec<(String, Vec<u8>)> {
+    let read = |name: String| (name.clone(), fs::read(node.path(&name)).expect(&name));
+    let files = node.names().into_iter().map(read).collect();
+    fs::remove_dir_all(node.directory()).expect("removed");
+    files
+}
+
+async fn snapshot(
+    hook: &Hook,
+    epoch: u32,
+    version: FormatVersion,
+) -> Result<(), SnapshotFileError> {
+    hook.boundary_versioned(epoch, version).await;
+    let file = hook
+        .hook
+        .snapshot_file(Epoch(epoch), Duration::from_secs(3600));
+    file.await.map(drop)
+}
+
+#[tokio::test]
+async fn node_options_give_the_nodes_bytes_before_and_after_compaction() {
+    let (newer, reference) = newer_and_reference();
+    for is_compacted in [false, true] {
+        for version in [V1, V2] {
+            assert_eq!(
+                snapshot(&reference.hook(Mode::Live), 7, version).await,
+                Ok(())
+            );
+            let expected = take_files(&reference);
+            for mode in FILE_MODES {
+                let hook = hook_with_options(&newer, mode);
+                assert_eq!(snapshot(&hook, 7, version).await, Ok(()));
+                assert!(
+                    take_files(&newer) == expected,
+                    "{mode} {version:?} {is_compacted}"
+                );
+            }
+        }
+
+        // Without the options, the hook shows whether the operands were really unmerged.
+        match snapshot(&newer.hook(Mode::Snapshot), 7, V2).await {
+            Ok(()) => assert!(is_compacted),
+            Err(UnknownVariant { .. }) => assert!(!is_compacted),
+            Err(other) => panic!("{other}"),
+        }
+        fs::remove_dir_all(newer.directory()).expect("removed");
+        compact(&newer);
+    }
+}
+
+#[tokio::test]
+async fn node_options_apply_to_a_resumed_snapshot_and_leave_the_cache_empty() {
+    let (newer, reference) = newer_and_reference();
+    let cache = cache();
+    let empty = cache.get_usage();
+    let store = || store_with(&newer, newer_options(&cache));
+
+    let crash = Recorder::failing(Step::RenameSnapshot, 1);
+    let hook = newer.hook_on(config(Mode::Snapshot), store(), Some(crash));
+    hook.boundary(7).await;
+    assert_eq!(newer.names(), ["checkpoint_epoch_7"]);
+    merge(&newer, StoragePoolInfo, 30, NEW, &pool_row(7, 8).encode());
+    newer.hook_with_store(Mode::Snapshot, store()).start().await;
+
+    reference.hook(Mode::Live).boundary(7).await;
+    assert!(take_files(&newer) == take_files(&reference));
+    assert_eq!(cache.get_usage(), empty);
+}
+
+#[tokio::test]
+async fn node_options_apply_to_the_content_digest_of_a_checkpoint() {
+    let (newer, reference) = newer_and_reference();
+    let mut digests = Vec::new();
+    for node in [&newer, &reference] {
+        let config = BlobInfoSnapshotConfig {
+            content_digest: true,
+            ..config(Mode::Checkpoint)
+        };
+        let hook = node.hook_on(config, store_with(node, newer_options(&cache())), None);
+        hook.boundary_versioned(7, V2).await;
+        digests.push(
+            hook.metric("content_digest{epoch_bucket=\"7\"}")
+                .expect("computed"),
+        );
+    }
+    assert_eq!(digests[0], digests[1]);
+}
+
+#[tokio::test]
+async fn node_options_without_a_table_or_its_operator_give_no_file() {
+    let node = newer_node();
+    merge(&node, StoragePoolInfo, 20, EXTEND, &20_u32.to_le_bytes());
+    let mut options = newer_options(&cache());
+    options.retain(|(name, _)| *name != StoragePoolInfo.name());
+    let without_table = store_with(&node, options.clone());
+    options.push((StoragePoolInfo.name(), Options::default()));
+    let without_operator = store_with(&node, options);
+
+    let text = refused(Mode::Snapshot, node.storage(), &without_table);
+    assert!(text.contains("no options for storage_pool_info"), "{text}");
+    for store in [without_table, without_operator] {
+        let result = snapshot(&node.hook_with_store(Mode::Snapshot, store), 7, V1).await;
+        assert!(matches!(result, Err(Failed { .. })), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn node_options_do_not_hide_a_skipped_operand() {
+    let node = newer_node();
+    merge(&node, StoragePoolInfo, 20, NEW - 1, &[]);
+    // The node's own serializer would write a wrong row, so this is not `UnknownVariant`.
+    let result = snapshot(&hook_with_options(&node, Mode::Snapshot), 7, V1).await;
+    let Err(Failed { cause, .. }) = result else {
+        panic!("{result:?}");
+    };
+    assert!(
+        cause.contains("skipped an operand of storage_pool_info, row 0x00000014"),
+        "{cause}"
+    );
+}
+
+#[tokio::test]
+async fn unknown_variant_differs_from_a_corrupt_row() {
+    for family in [StoragePoolInfo, AggregateBlobInfo] {
+        let node = newer_node();
+        for mode in FILE_MODES {
+            let hook = hook_with_options(&node, mode);
+            put(&node, family, 1, &[NEW, 0]);
+            let result = snapshot(&hook, 7, V2).await;
+            assert!(matches!(result, Err(UnknownVariant { .. })), "{result:?}");
+
+            put(&node, family, 1, &[0, 0]);
+            let result = snapshot(&hook, 8, V2).await;
+            assert!(matches!(result, Err(Failed { .. })), "{result:?}");
+            assert_eq!(hook.failures_in("serialize"), 2.0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn unknown_variant_in_a_file_is_corruption_unless_the_tables_have_one() {
+    for mode in FILE_MODES {
+        let node = Node::new();
+        let config = BlobInfoSnapshotConfig {
+            framing: Framing::Counted,
+            ..config(mode)
+        };
+        let new_hook = || node.hook_on(config, node.store(), None);
+        let path = node.path("snapshot_epoch_7.bin");
+        assert_eq!(snapshot(&new_hook(), 7, V1).await, Ok(()));
+        let original = fs::read(&path).expect("written");
+
+        let row = pool_row(20, 21).encode();
+        let offset = original
+            .windows(row.len())
+            .rposition(|bytes| bytes == row)
+            .expect("the row");
+        let mut newer = original.clone();
+        newer[offset] = NEW;
+        fs::write(&path, &newer).expect("written");
+        assert_eq!(snapshot(&new_hook(), 7, V1).await, Ok(()));
+        assert!(fs::read(&path).expect("written again") == original);
+        fs::remove_dir_all(node.directory()).expect("removed");
+
+        // Now the node has that row, and writes the file with its own serializer.
+        put(&node, StoragePoolInfo, 20, &newer[offset..][..row.len()]);
+        let hook = new_hook();
+        assert!(snapshot(&hook, 7, V1).await.is_err());
+        fs::write(&path, &newer).expect("written");
+        let before = identity(&path);
+
+        // A restart, a replay and the next boundary leave it alone, and report no other writer.
+        new_hook().start().await;
+        for epoch in [7, 8] {
+            let result = snapshot(&hook, epoch, V1).await;
+            assert!(matches!(result, Err(UnknownVariant { .. })), "{result:?}");
+            assert_eq!(identity(&path), before);
+        }
+        assert_eq!(hook.metric("error_total"), Some(3.0), "one per boundary");
+    }
+}
