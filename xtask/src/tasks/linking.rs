@@ -3,10 +3,11 @@
 //! such a node. `examples/released` has programs that were written against released commits, and
 //! are never changed.
 //!
-//! RocksDB's C++ does not depend on any of this, and is not compiled again.
+//! RocksDB's C++ does not depend on any of this, and is not compiled again. The newest
+//! `rocksdb` that the hook permits is only type-checked.
 
 use std::env;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
@@ -19,6 +20,9 @@ const MANY_THREADS: &str = "rocksdb/multi-threaded-cf";
 
 /// The latest release of each `prometheus` that the hook allows.
 const PROMETHEUS: [&str; 2] = ["0.13.4", "0.14.0"];
+
+/// The newest release of `rocksdb` that the hook allows. Everything else uses the oldest.
+const NEWEST_ROCKSDB: &str = "0.25.0";
 
 const EXAMPLE: &str = "examples/node";
 
@@ -47,14 +51,14 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     // In the workspace's own target directory, a new `ROCKSDB_LIB_DIR` would make cargo compile
     // RocksDB again.
     let target = cargo::metadata(sh)?.target_directory.join("example-node");
-    let _target = sh.push_env("CARGO_TARGET_DIR", target);
+    let _target = sh.push_env("CARGO_TARGET_DIR", &target);
     // With one profile, both packages share their dependencies. With a named target, build scripts
     // are not compiled again for other `RUSTFLAGS`.
     let host = cmd!(sh, "rustc --print host-tuple").read()?;
     let _settings = [
         sh.push_env("CARGO_PROFILE_DEV_DEBUG", "false"),
         sh.push_env("CARGO_PROFILE_DEV_PANIC", "abort"),
-        sh.push_env("CARGO_BUILD_TARGET", host),
+        sh.push_env("CARGO_BUILD_TARGET", &host),
     ];
     let _library = match env::var_os("ROCKSDB_LIB_DIR") {
         Some(_) => None,
@@ -72,6 +76,8 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     cmd!(sh, "cargo check --quiet --locked {manifest}")
         .env("RUSTFLAGS", "--cfg msim")
         .run()?;
+    print::note(&format!("the example, with rocksdb {NEWEST_ROCKSDB}"));
+    check_newest_rocksdb(sh, &target, &host)?;
     let [.., newest] = PROMETHEUS;
     print::note("programs written against released commits");
     run_package(sh, RELEASED, newest, &RELEASED_PROGRAMS)?;
@@ -85,6 +91,61 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
          feature"
     );
     require_plain_blst(sh)
+}
+
+/// Type-checks the example, and with it the libraries, against [`NEWEST_ROCKSDB`].
+fn check_newest_rocksdb(sh: &Shell, target: &Path, host: &str) -> Result<()> {
+    // Without the default features, there are no compression libraries to compile.
+    let newest = format!(
+        r#"version = "={NEWEST_ROCKSDB}", default-features = false, features = ["bindgen-runtime","#
+    );
+    let example = sh.current_dir().join(EXAMPLE);
+    let hook = example.join("../../crates/node-hook");
+    let main = example.join("src/main.rs");
+    let mut text = sh
+        .read_file(example.join("Cargo.toml"))?
+        .replace(r#"version = "0.22", features = ["#, &newest)
+        .replace(r#""../../crates/node-hook""#, &format!("{hook:?}"));
+    ensure!(
+        text.contains(&newest),
+        "cannot find rocksdb's version in {EXAMPLE}/Cargo.toml"
+    );
+    text += &format!("[[bin]]\nname = \"node\"\npath = {main:?}\n[workspace]\n");
+
+    let package = target.join("newest-rocksdb");
+    let manifest = package.join("Cargo.toml");
+    sh.write_file(&manifest, text)?;
+    lock_with(sh, &package, "rocksdb", NEWEST_ROCKSDB)?;
+
+    // Nothing is linked, so the build scripts may assume that the native libraries exist. If one
+    // compiles C++ anyway, it fails at once.
+    let no_zstd = format!("--config=target.{host}.zstd.rustc-link-lib=[]");
+    cmd!(
+        sh,
+        "cargo check --quiet --locked {no_zstd} --manifest-path {manifest}"
+    )
+    .env("ROCKSDB_LIB_DIR", &package)
+    .env("SNAPPY_LIB_DIR", &package)
+    .env("CXX", "false")
+    .run()?;
+    Ok(())
+}
+
+/// Locks the package in `directory` to this `version` of `dependency`, and otherwise to the
+/// versions with which everything else is tested.
+fn lock_with(sh: &Shell, directory: &Path, dependency: &str, version: &str) -> Result<()> {
+    sh.copy_file("Cargo.lock", directory)?;
+    let manifest = &directory.join("Cargo.toml");
+    let update = || {
+        cmd!(
+            sh,
+            "cargo update --quiet --manifest-path {manifest} {dependency} --precise {version}"
+        )
+    };
+    if update().arg("--offline").ignore_stderr().run().is_err() {
+        update().run()?;
+    }
+    Ok(())
 }
 
 /// A feature of `blst` would apply to the node's own signatures, and can conflict with its choice.
@@ -107,13 +168,7 @@ fn require_plain_blst(sh: &Shell) -> Result<()> {
 fn run_package(sh: &Shell, directory: &str, prometheus: &str, programs: &[&str]) -> Result<()> {
     let manifest = ["--manifest-path", &format!("{directory}/Cargo.toml")];
     cmd!(sh, "cargo fmt {manifest...} --check").run()?;
-    // The lock file gives the example the versions with which everything else is tested.
-    sh.copy_file("Cargo.lock", directory)?;
-    let update = ["prometheus", "--precise", prometheus, "--quiet"];
-    let offline = cmd!(sh, "cargo update --offline {manifest...} {update...}");
-    if offline.ignore_stderr().run().is_err() {
-        cmd!(sh, "cargo update {manifest...} {update...}").run()?;
-    }
+    lock_with(sh, Path::new(directory), "prometheus", prometheus)?;
     for program in programs {
         let run = cmd!(sh, "cargo run --quiet --locked {manifest...}");
         run.args(["--bin", program]).run()?;
