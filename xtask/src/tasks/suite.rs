@@ -36,7 +36,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// The failed tests, the reasons for skipping, and a line with the numbers. Empty if no test ran.
+    /// The failed tests, the reasons for skipping, and the totals. Empty if no test ran.
     pub(super) fn summary(&self) -> Vec<String> {
         let passed = self.passed;
         let failed = self.failed.len();

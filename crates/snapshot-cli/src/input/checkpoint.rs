@@ -51,7 +51,7 @@ impl Mislabeled {
             }
         }
 
-        // An earlier index proves nothing, because the cursor waits for blobs that are being fetched.
+        // An earlier index proves nothing: the cursor waits for blobs that are being fetched.
         if let Some(record) = boundary
             && let Some(next) = state.next_event_index()?
             && next > record.event_cursor().element_index

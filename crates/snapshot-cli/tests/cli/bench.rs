@@ -144,8 +144,8 @@ fn what_a_killed_run_left_is_deleted_and_what_others_use_is_not() {
     );
 }
 
-/// Runs `script` where `disk` is a file system of 200 MiB with a copy of the checkpoint. `$0` is the
-/// binary. `None` if mounting is not permitted.
+/// Runs `script` where `disk` is a file system of 200 MiB with a copy of the checkpoint. `$0` is
+/// the binary. `None` if mounting is not permitted.
 fn with_small_disk(script: &str) -> Option<Outcome> {
     let probe = Command::new("unshare").args(["-rm", "true"]).output();
     if !probe.is_ok_and(|probe| probe.status.success()) {
@@ -156,7 +156,8 @@ fn with_small_disk(script: &str) -> Option<Outcome> {
     let dir = temp_dir();
     checkpoint(dir.path());
     let script = format!(
-        "mkdir disk; mount -t tmpfs -o size=200m none disk; cp -R checkpoint_epoch_11 disk; {script}"
+        "mkdir disk; mount -t tmpfs -o size=200m none disk
+         cp -R checkpoint_epoch_11 disk; {script}"
     );
     let mut command = cleaned(Command::new("unshare"));
     command.args(["-rm", "sh", "-ec", &script]);
