@@ -69,6 +69,16 @@ pub fn unpack(archive: &Path, dir: &Path) {
     unpacked.unwrap_or_else(|error| panic!("cannot unpack {}: {error}", archive.display()));
 }
 
+/// Copies a program to a place where every user can run it.
+///
+/// Another process writes the file. If this process did, a child of another test could inherit the
+/// descriptor, and the kernel refuses to run a file that is open for writing.
+pub fn copy_program(from: &Path, to: &Path) {
+    let mut install = Command::new("install");
+    let status = install.args(["-m", "755"]).arg(from).arg(to).status();
+    assert!(status.expect("`install` runs").success());
+}
+
 /// A command that runs one test of this binary in a child process.
 pub fn child(test: &str) -> Command {
     child_via(&[], &env::current_exe().expect("this binary"), test)

@@ -293,9 +293,10 @@ fn a_proxy_may_speak_socks_or_want_a_password() {
         let told = through(strict.url(), from).refused(3, &[expected]).stderr;
         assert!(!told.contains("hint"), "{told}");
     }
-    let cut = "http://me:12#s3cret@127.0.0.1:1".to_owned();
+    // The # makes the user and the start of the password look like a host and a port.
+    let cut = "http://127.0.0.1:3#s3cret@127.0.0.1:1".to_owned();
     let told = through(cut, "http://127.0.0.1:2").refused(3, &["set in http_proxy https_proxy"]);
-    assert!(!told.stderr.contains("me:12"), "{}", told.stderr);
+    assert!(!told.stderr.contains("127.0.0.1:3"), "{}", told.stderr);
     let down = "socks5://127.0.0.1:1".to_owned();
     through(down, "http://127.0.0.1:2").refused(3, &["password in http_proxy https_proxy"]);
 
@@ -504,7 +505,14 @@ fn a_dry_run_writes_nothing_and_a_certificate_is_proof() {
 fn what_is_written_in_place_goes_to_a_plain_file() {
     for output in ["-", "/dev/null", "a.bin.zst"] {
         let mut command = blob_snapshot();
-        command.args(["fetch", "--from", "/srv", "-o", output, "--expect-blob-id"]);
+        command.args([
+            "fetch",
+            "--from",
+            "mirror",
+            "-o",
+            output,
+            "--expect-blob-id",
+        ]);
         run(command.arg("3GPQL3HZNnFhN_F7l5Aa-X1VOtAKwIsg9zuWk8R81v4")).refused(2, &[output]);
     }
 }

@@ -161,8 +161,10 @@ fn a_dry_run_says_what_stands_in_the_way_and_does_nothing() {
     let json = run(command.arg("--json")).exits(1).json();
     assert_eq!(json["findings"].as_array().map(Vec::len), Some(2));
     // It ends as the run that is not dry would.
-    run(restore(&fixture("counted.bin"), Path::new("/etc")).arg("--dry-run"))
-        .refused(3, &["/etc is not empty"]);
+    let used = temp_dir();
+    fs::write(used.path().join("notes"), "").expect("written");
+    run(restore(&fixture("counted.bin"), used.path()).arg("--dry-run"))
+        .refused(3, &["is not empty and holds no database"]);
     let missing = dir.path().join("none/db");
     run(restore(&fixture("counted.bin"), &missing).arg("--dry-run"))
         .refused(3, &["nothing was touched", "none is not a directory"]);

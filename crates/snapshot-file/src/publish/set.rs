@@ -413,6 +413,8 @@ impl Drop for Stage {
             let _ =
                 fs::remove_file(self.path.join(RECORD)).and_then(|()| fs::remove_dir(&self.path));
         }
+        // Closing is not enough while another thread spawns a process, which shares the descriptor.
+        let _ = self.record.unlock();
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
-use std::process::Command;
 use std::{env, fs, io};
 
 use snapshot_file::filesystem::{in_temporary_dir, remove_tree};
@@ -37,6 +36,8 @@ fn links_are_removed_and_not_followed() {
     assert!(!tree.exists() && other.join("file").exists());
 }
 
+/// The fallback compares devices, which shows every mount except the bind mounts of Linux.
+#[cfg(all(target_os = "linux", not(portable_os)))]
 #[test]
 fn nothing_is_removed_through_a_mount_point() {
     let dir = tempfile::tempdir().expect("a directory for the test");
@@ -49,12 +50,15 @@ fn nothing_is_removed_through_a_mount_point() {
     // Of the same file system, with the same device.
     for (from, to) in [("other", "tree/below/mount"), ("other/file", "tree/a")] {
         let (from, to) = (dir.path().join(from), dir.path().join(to));
-        let mounted = Command::new("mount").arg("-B").args([&from, &to]).status();
+        let mounted = std::process::Command::new("mount")
+            .arg("-B")
+            .args([&from, &to])
+            .status();
         if !mounted.is_ok_and(|status| status.success()) {
             return test_support::skip("mounting is not permitted here");
         }
         let removed = remove_tree(&tree).map_err(|error| error.to_string());
-        let unmounted = Command::new("umount").arg(&to).status();
+        let unmounted = std::process::Command::new("umount").arg(&to).status();
         assert!(unmounted.is_ok_and(|status| status.success()));
         let said = removed.expect_err("refused");
         assert!(said.contains(&to.display().to_string()), "{said}");

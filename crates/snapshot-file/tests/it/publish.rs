@@ -44,14 +44,21 @@ fn make_fifo(path: &Path) {
     rustix::fs::mknodat(rustix::fs::CWD, path, rustix::fs::FileType::Fifo, mode, 0).unwrap();
 }
 
+/// The number of names that an unfinished file has, and that a kill could leave behind. Only Linux
+/// has files without a name.
+const UNFINISHED_NAMES: usize = if cfg!(all(target_os = "linux", not(portable_os))) {
+    0
+} else {
+    1
+};
+
 #[test]
 fn a_file_appears_complete_and_alone() {
     let (dir, path) = output();
     let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.append(b"snap").unwrap();
     file.write_all(b"shot").unwrap();
-    // It has no name that a kill could leave behind.
-    assert!(names(dir.path()).is_empty());
+    assert_eq!(names(dir.path()).len(), UNFINISHED_NAMES);
     assert_eq!(file.written(), 8);
     assert!(file.commit().unwrap().is_empty());
     assert_eq!(names(dir.path()), ["out.bin"]);
@@ -279,13 +286,15 @@ fn each_step_is_told_before_it_is_taken() {
     let (dir, path) = output();
     let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.append(b"whole").unwrap();
+    let unfinished = names(dir.path());
+    assert_eq!(unfinished.len(), UNFINISHED_NAMES);
     let mut told = Vec::new();
     let watched = |step| {
         told.push((step, names(dir.path())));
         Ok(())
     };
     file.commit_watched(watched).unwrap();
-    let seen = [vec![], vec![], vec!["out.bin".to_owned()]];
+    let seen = [unfinished.clone(), unfinished, vec!["out.bin".to_owned()]];
     assert_eq!(told, STEPS.into_iter().zip(seen).collect::<Vec<_>>());
 
     let (tmp, path) = (dir.path().join("dir.tmp"), dir.path().join("dir"));

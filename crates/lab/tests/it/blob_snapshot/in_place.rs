@@ -133,7 +133,7 @@ fn commands_read_a_checkpoint_in_place_from_any_directory() {
     let (rows, _) = run(blob_snapshot().arg("dump").arg(&checkpoint), 0);
     let rows = String::from_utf8(rows).unwrap();
     let object_id = &rows[rows.find("0x").unwrap()..][..66];
-    let get = format!("get DB {object_id}");
+    let get = format!("get DB --object-id {object_id}");
     let lines = [
         "bench DB --zstd-levels none",
         "check DB",

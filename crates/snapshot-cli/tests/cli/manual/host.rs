@@ -78,6 +78,8 @@ pub(super) struct Host {
     chain: StandIn,
     root: PathBuf,
     _directory: TempDir,
+    /// Has the link `repository`. Unlike the checkout's path, that needs no quotes in a script.
+    links: TempDir,
 }
 
 impl Host {
@@ -106,7 +108,10 @@ impl Host {
         // Other users can enter, as on a real host.
         fs::set_permissions(&root, fs::Permissions::from_mode(0o755)).expect("changed");
         let certified = json!([{"epoch": 11, "blob_id": blob_id, "end_epoch": 64}]);
+        let links = temp_dir();
+        symlink(repository(), links.path().join("repository")).expect("linked");
         let host = Self {
+            links,
             layout,
             shards,
             chain: StandIn::start(&root, chain(shards, &certified)),
@@ -186,6 +191,8 @@ impl Host {
         }
         let script = script.replace("/usr/share/doc/blob-snapshot", "\"$REPOSITORY\"");
         let script = format!("{}\n{script}", include_str!("prelude.bash"));
+        let repository = self.links.path().join("repository");
+        let fixtures = repository.join("crates/snapshot-store/tests/fixtures/node-b");
 
         let mut command = cleaned(Command::new("env"));
         if self.layout == Layout::MountPoint {
@@ -201,13 +208,13 @@ impl Host {
             .env("PATH", std::env::var_os("PATH").expect("set"))
             .env("HOME", self.root.join("home/walrus"))
             .env("ROOT", root)
-            .env("REPOSITORY", repository())
+            .env("REPOSITORY", repository)
             .env("PROGRAM", Path::new(env!("CARGO_BIN_EXE_blob-snapshot")))
             .env("FULL_NODE", &self.chain.url)
             .env("AGGREGATOR", &self.chain.aggregator)
             .env("SHARDS", self.shards.to_string())
-            .env("V1", fixture("counted.bin"))
-            .env("V2", fixture("counted-v2.bin"));
+            .env("V1", fixtures.join("counted.bin"))
+            .env("V2", fixtures.join("counted-v2.bin"));
         let outcome = run_unjudged(&mut command);
         // The prelude adds the aggregator, which is a default on a real host.
         let output = (outcome.text() + &outcome.stderr)

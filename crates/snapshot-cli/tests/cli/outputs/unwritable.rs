@@ -141,8 +141,7 @@ pub(crate) fn as_nobody(dir: &Path) -> Command {
     }
     // Where nobody finds it.
     let bin = dir.join("blob-snapshot");
-    fs::copy(BIN, &bin).expect("copy");
-    set_mode(&bin, 0o755);
+    test_support::copy_program(BIN.as_ref(), &bin);
     let mut command = cleaned(Command::new("setpriv"));
     command
         .args(["--reuid", "65534", "--regid", "65534", "--clear-groups"])

@@ -492,6 +492,15 @@ mod since_release_0_4 {
             )
             .expect("written");
 
+            // Since release 0.5, the peers' answers have their own file.
+            let ballots = dir.path().join("status/state/peers.json");
+            if ballots.exists() {
+                let recorded = read_json(&ballots);
+                let answers = recorded.as_object().expect("paths").values().next();
+                let moved = json!({ snapshots.to_string_lossy(): answers.expect("one node") });
+                fs::write(ballots, moved.to_string()).expect("written");
+            }
+
             // The second run reads what the first one has saved.
             for _ in 0..2 {
                 let status =

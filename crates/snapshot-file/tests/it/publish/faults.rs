@@ -9,7 +9,7 @@ use std::path::Path;
 use snapshot_file::publish::{AtomicFile, PublishError, Replace};
 
 use super::child::{self, Running};
-use super::{make_fifo, names, output};
+use super::{UNFINISHED_NAMES, make_fifo, names, output};
 
 #[test]
 fn a_killed_run_leaves_nothing_and_one_with_a_fixed_name_its_leftover() {
@@ -18,6 +18,9 @@ fn a_killed_run_leaves_nothing_and_one_with_a_fixed_name_its_leftover() {
     assert_eq!(running.said().as_deref(), Some("written"));
     running.child.kill().unwrap();
     running.child.wait().unwrap();
+    assert_eq!(names(dir.path()).len(), UNFINISHED_NAMES);
+    // The next run removes a leftover.
+    drop(AtomicFile::create(&path, Replace::Refuse).unwrap());
     assert!(names(dir.path()).is_empty());
 
     let part = "write under a fixed name and hang";
@@ -68,6 +71,7 @@ fn a_file_system_without_links_and_special_renames_will_do() {
     }
 }
 
+#[cfg(all(target_os = "linux", not(portable_os)))]
 #[test]
 fn output_has_no_name_at_any_time_before_commit() {
     use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
@@ -84,6 +88,7 @@ fn output_has_no_name_at_any_time_before_commit() {
     assert!(has_new_name());
 }
 
+#[cfg(all(target_os = "linux", not(portable_os)))]
 #[test]
 fn output_in_append_only_directory_fails_at_once() {
     let (dir, path) = output();
@@ -278,8 +283,7 @@ fn a_directory_without_permission_is_reported() {
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
     };
     let binary = dir.path().join("test");
-    fs::copy(std::env::current_exe().unwrap(), &binary).unwrap();
-    mode(&binary, 0o755);
+    test_support::copy_program(&std::env::current_exe().unwrap(), &binary);
     let path = dir.path().join("out.bin");
     mode(dir.path(), 0o555);
     let mut command = child::command_of(&binary, &[], "create", &path);
