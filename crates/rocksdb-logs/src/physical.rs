@@ -4,6 +4,7 @@
 //! file end. One block is in memory. `records` joins the fragments of a record.
 
 use std::io::{self, Read, Write};
+use std::ops::Range;
 use std::path::Path;
 
 use crate::error::{Fault, LogKind, WalError, io_error};
@@ -95,6 +96,8 @@ pub(crate) struct PhysicalReader<'a, R> {
     /// Whether headers carry the number of the file, as those of recycled files do; known from the
     /// first record on.
     numbered: Option<bool>,
+    /// The sequence number after the last write batch that has begun, in a WAL.
+    next_sequence: Option<u64>,
     /// Where the last record ended, in bytes from the start of the file.
     pub(crate) end: u64,
     /// What follows the last record.
@@ -112,6 +115,7 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
             // Nothing is left of the block before the first one.
             at: BLOCK,
             numbered: None,
+            next_sequence: None,
             end: 0,
             tail: None,
         }
@@ -149,6 +153,9 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         self.at = begin + record.lengths.payload;
         self.end = self.start + self.at as u64;
         let payload = self.block.get(begin..self.at).unwrap_or_default();
+        if matches!(role, Role::Full | Role::First) {
+            self.next_sequence = sequences_of(payload).map(|batch| batch.end);
+        }
         Ok(Some(Physical {
             role,
             offset,
@@ -211,7 +218,8 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         let is_truncated = matches!(fault, Fault::TruncatedPayload { .. });
         if found.has_record && is_truncated && self.log.kind == LogKind::Wal {
             // A user's blob can contain log records, so an intact one alone shows no corruption.
-            found.has_record = self.ends_after_complete_write(offset, &here);
+            found.has_record =
+                self.ends_after_complete_write(offset, &here) || self.has_next_batch(&here);
         }
 
         let fault = match fault {
@@ -286,6 +294,27 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
             let last = &rest[start..];
             let Lengths { header, payload } = Lengths::of(last);
             header + payload == last.len() && self.is_own(last)
+        })
+    }
+
+    /// Whether an intact write batch in `rest` continues the sequence numbers of this log. A log
+    /// inside a user's blob has other numbers.
+    fn has_next_batch(&self, rest: &[u8]) -> bool {
+        let batch_at = |start: usize| {
+            let record = &rest[start..];
+            sequences_of(record.get(Lengths::of(record).header..)?)
+        };
+        // The unreadable record may still show its own numbers.
+        let own = batch_at(0).filter(|own| self.next_sequence.is_none_or(|next| next == own.start));
+        let Some(next) = own.map(|own| own.end).or(self.next_sequence) else {
+            return false;
+        };
+
+        (1..rest.len()).any(|start| {
+            // Each operation in between has at least one byte.
+            let possible = next..=next.saturating_add(start as u64);
+            batch_at(start).is_some_and(|batch| possible.contains(&batch.start))
+                && self.is_own(&rest[start..])
         })
     }
 
@@ -410,6 +439,14 @@ pub(crate) fn append_record(
         (record, is_first) = (rest, false);
     }
     Ok(())
+}
+
+/// The sequence numbers of the write batch that `payload` begins.
+fn sequences_of(payload: &[u8]) -> Option<Range<u64>> {
+    let (first, rest) = payload.split_first_chunk()?;
+    let first = u64::from_le_bytes(*first);
+    let count = u32::from_le_bytes(*rest.first_chunk()?);
+    Some(first..first.saturating_add(count.into()))
 }
 
 /// The log number in the header of a record that has one.

@@ -185,6 +185,27 @@ fn corrupt_header_before_intact_records_is_not_an_unfinished_write() {
 }
 
 #[test]
+fn corrupt_header_is_recognized_if_the_log_also_ends_with_an_unfinished_write() {
+    const PAGE: usize = 4096;
+
+    // The damage is in the first record or a later one. It may also cover the sequence number.
+    for (record, length) in [(0, 6), (5, 6), (5, 20), (5, 200)] {
+        let mut writer = LogWriter::default();
+        for sequence in 1..200 {
+            writer.batch(sequence, 1, 10);
+        }
+        let start = writer.ends[0] * record;
+        writer.bytes[start..start + length].fill(0x11);
+
+        let (_, fault) = damage(verify(&writer.bytes[..PAGE]));
+        assert!(
+            matches!(fault, Fault::WrongLength { .. }),
+            "{record}, {length}: {fault}"
+        );
+    }
+}
+
+#[test]
 fn fragments_out_of_place_are_rejected() {
     let whole = batch(1, 1, 50);
     let (head, tail) = whole.split_at(4);
