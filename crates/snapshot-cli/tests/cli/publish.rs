@@ -2,6 +2,7 @@
 
 #[cfg(feature = "database")]
 mod azure;
+mod google;
 #[cfg(feature = "database")]
 mod node;
 mod remote_stores;
@@ -95,7 +96,8 @@ fn a_store_that_a_web_server_cannot_read_is_told_with_the_command_that_opens_it(
         ("11/snapshot_epoch_11.bin", 0o644),
     ] {
         let there = fs::metadata(store.join(name)).expect("published");
-        assert_eq!(there.permissions().mode() & 0o777, mode, "{name}");
+        // The umask decides whether the group may write.
+        assert_eq!(there.permissions().mode() & 0o757, mode, "{name}");
     }
     let open = publish("counted.bin", &store, &[]).exits(0).stderr;
     assert!(!open.contains("chmod"), "{open}");

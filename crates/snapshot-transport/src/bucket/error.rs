@@ -97,7 +97,9 @@ pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
     } else {
         // Azure appends lines with the ID and the time of the request.
         let message = element(&answer, "Message").split("\nRequestId:").next();
-        format!("{code}: {}", message.unwrap_or_default())
+        // Google names the missing permission only here.
+        let details = element(&answer, "Details");
+        format!("{code}: {} {details}", message.unwrap_or_default())
     };
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let text = text.trim_end_matches([':', ' ', '.']);

@@ -82,8 +82,9 @@ impl Bucket {
         };
 
         let observed = Arc::default();
-        let store = build_store(&settings, Arc::clone(&observed))
-            .map_err(|error| error::explain(&error, &settings.secrets()))?;
+        let store = build_store(&settings, Arc::clone(&observed)).map_err(|error| {
+            format!("{} ({access})", error::explain(&error, &settings.secrets()))
+        })?;
         Ok(Self {
             store,
             relocated: OnceCell::new(),

@@ -44,6 +44,13 @@ const FALLBACKS: [(&str, &str); 9] = [
     ("aws_metadata_endpoint", "ec2_metadata_service_endpoint"),
 ];
 
+/// The variables that name a key file for Google, in the order in which the library prefers them.
+const GOOGLE_KEY_FILES: [&str; 3] = [
+    "google_service_account_path",
+    "google_service_account",
+    "google_application_credentials",
+];
+
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) url: Url,
@@ -85,7 +92,7 @@ impl Settings {
             settings.choose_credentials(&profile)?
         } else {
             // The library finds the credentials of the other providers itself.
-            Access::Decided(settings.describe_credentials(prefix))
+            Access::Decided(settings.describe_credentials(prefix)?)
         };
 
         settings.validate()?;
@@ -98,14 +105,33 @@ impl Settings {
     }
 
     /// Describes the access to a bucket of Google or Azure, whose variables start with `prefix`.
-    fn describe_credentials(&self, prefix: &str) -> String {
+    /// Fails if a key file cannot be read, which the library would report without its path.
+    fn describe_credentials(&self, prefix: &str) -> Result<String, String> {
         if self.is_anonymous() {
-            format!("without credentials: {prefix}SKIP_SIGNATURE is set")
-        } else if self.values_for_library().any(|(name, _)| is_secret(name)) {
-            "with the given credentials".to_owned()
-        } else {
-            format!("a public bucket needs {prefix}SKIP_SIGNATURE=true")
+            return Ok(format!(
+                "without credentials: {prefix}SKIP_SIGNATURE is set"
+            ));
         }
+        if self.values_for_library().any(|(name, _)| is_secret(name)) {
+            return Ok("with the given credentials".to_owned());
+        }
+
+        for name in GOOGLE_KEY_FILES {
+            let Some(path) = self.get(name) else {
+                continue;
+            };
+            let variable = name.to_ascii_uppercase();
+            // The variable may hold the key itself by mistake.
+            if path.contains(['{', '\n']) {
+                return Err(format!(
+                    "{variable} must be the path of a key file, not its content"
+                ));
+            }
+            File::open(path)
+                .map_err(|error| format!("cannot read {path}, which {variable} names: {error}"))?;
+            return Ok(format!("with the key in {path}, which {variable} names"));
+        }
+        Ok(format!("a public bucket needs {prefix}SKIP_SIGNATURE=true"))
     }
 
     /// The values that the library reads. The provider's tools have many other variables.
