@@ -14,11 +14,22 @@ use crate::error::{WalError, io_error};
 /// databases that it does not open.
 #[must_use]
 pub fn opened_for_writing(dir: &Path) -> Option<&'static str> {
-    const WITNESSES: [&str; 3] = ["IDENTITY", "LOG", "LOCK"];
+    let has = |name| !matches!(dir.join(name).try_exists(), Ok(false));
+    if has("IDENTITY") {
+        return Some("IDENTITY");
+    }
+    // A node that finds the database locked writes a report too, but changes nothing else.
+    if has("LOG") && !matches!(last_run(dir), LastRun::Failed) {
+        return Some("LOG");
+    }
+    has("LOCK").then_some("LOCK")
+}
 
-    WITNESSES
-        .into_iter()
-        .find(|name| !matches!(dir.join(name).try_exists(), Ok(false)))
+/// Whether the database in `dir` is a checkpoint or a backup that no node has opened.
+#[doc(hidden)]
+#[must_use]
+pub fn is_checkpoint(dir: &Path) -> bool {
+    matches!(opened_for_writing(dir), None | Some("LOCK"))
 }
 
 /// The numbers of the write-ahead logs that RocksDB's report, the file `LOG`, mentions since the
@@ -39,17 +50,33 @@ pub(crate) fn reported_ingestions(dir: &Path) -> BTreeSet<u64> {
     numbers.flatten().collect()
 }
 
-/// Whether the process that last had the database in the directory `dir` open was killed. Otherwise
-/// RocksDB's report tells of its opening (`DBImpl::Open`) and ends with its closing
-/// (`DBImpl::CloseHelper`).
+/// Whether the process that last had the database in the directory `dir` open was killed.
 pub(crate) fn was_killed(dir: &Path) -> bool {
+    matches!(last_run(dir), LastRun::Killed)
+}
+
+/// How the last process that had a database open has ended.
+enum LastRun {
+    Closed,
+    Killed,
+    /// Every report is from a process that failed to open the database.
+    Failed,
+    /// There is no report, or one that would decide cannot be read.
+    Unknown,
+}
+
+/// Reads RocksDB's reports in `dir`. A report tells of the opening (`DBImpl::Open`), and ends with
+/// the closing (`DBImpl::CloseHelper`).
+fn last_run(dir: &Path) -> LastRun {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
     let mut reports: Vec<_> = names.filter(|name| name.starts_with("LOG")).collect();
     // Each process renames the report `LOG` of the one before to `LOG.old.` and the time.
     reports.sort_by_key(|name| (name == "LOG", name.clone()));
+    let mut are_all_read = !reports.is_empty();
     for name in reports.into_iter().rev() {
         let Some((is_whole, lines)) = report_lines(&dir.join(name)) else {
+            are_all_read = false;
             continue;
         };
         let (mut was_open, mut is_closed) = (!is_whole, false);
@@ -59,11 +86,18 @@ pub(crate) fn was_killed(dir: &Path) -> bool {
         }
         // A process that failed to open the database closes it, too, so that the one before
         // decides.
-        if was_open || !is_closed {
-            return !is_closed;
+        if !is_closed {
+            return LastRun::Killed;
+        }
+        if was_open {
+            return LastRun::Closed;
         }
     }
-    false
+    if are_all_read {
+        LastRun::Failed
+    } else {
+        LastRun::Unknown
+    }
 }
 
 /// The last lines of a report, and whether these are all; `None` if it cannot be read. A report

@@ -43,7 +43,7 @@ mod wal;
 
 pub use crate::edit::LiveFile;
 pub use crate::error::{Fault, LogKind, WalError};
-pub use crate::files::opened_for_writing;
+pub use crate::files::{is_checkpoint, opened_for_writing};
 pub use crate::logs::{WalSummary, WalVerifier, is_killed_write};
 pub use crate::manifest::{
     Family, Manifest, ManifestSummary, TableFiles, compare_table_files, read_manifest,

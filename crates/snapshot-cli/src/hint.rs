@@ -17,6 +17,11 @@ use snapshot_trust::{Difference, ShardCount};
 
 use crate::mount;
 
+/// The advice for a snapshot that may be from another network.
+#[cfg(feature = "database")]
+pub(crate) const OTHER_BLOBS: &str = "check that the snapshot and the database belong to the same \
+    network; if they do, pass --allow-other-blobs";
+
 /// The steps that the operator can take, in order. A text converts to one step that applies to
 /// every command.
 #[derive(Debug, Default)]
@@ -150,7 +155,9 @@ pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
         io::ErrorKind::ReadOnlyFilesystem => advice_on_read_only(&existing),
         io::ErrorKind::PermissionDenied => match mount::missing(path) {
             Some(point) => advice_on_mounting(&point),
-            None => advice_on_owner(&existing).unwrap_or_default(),
+            None => advice_on_mode(&existing)
+                .or_else(|| advice_on_owner(&existing))
+                .unwrap_or_default(),
         },
         _ => String::new(),
     }
@@ -191,6 +198,24 @@ pub(crate) fn advice_on_committee(difference: &Difference) -> Option<String> {
 pub(crate) fn nearest_existing(path: &Path) -> Option<PathBuf> {
     let path = path::absolute(path).ok()?;
     path.ancestors().find_map(|path| path.canonicalize().ok())
+}
+
+/// The advice if `path` is this user's own directory, but its mode keeps the user out, as after
+/// `chmod -R 644`.
+pub(crate) fn advice_on_mode(path: &Path) -> Option<String> {
+    const READ_AND_SEARCH: u32 = 0o500;
+
+    let metadata = fs::metadata(path).ok()?;
+    let is_own_directory = metadata.is_dir() && metadata.uid() == geteuid().as_raw();
+    if !is_own_directory || metadata.mode() & READ_AND_SEARCH == READ_AND_SEARCH {
+        return None;
+    }
+    Some(format!(
+        "the directory {} has mode {:o}, so its owner cannot enter or list it: run `chmod -R u+rX {}`",
+        path.display(),
+        metadata.mode() & 0o777,
+        quoted_path(path)
+    ))
 }
 
 /// The advice for a `path` that this user may not access. `None` if no other user's file is the

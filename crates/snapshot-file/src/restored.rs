@@ -93,8 +93,11 @@ impl RestoreRecord {
     ///
     /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record.
     pub fn read(db: &Path) -> io::Result<Option<Self>> {
-        // Only the user of a killed restore may be able to read its working directory.
-        let unmoved = Self::unmoved(db).unwrap_or_default();
+        let unmoved = match Self::unmoved(db) {
+            // Only the user of a killed restore may be able to read its working directory.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => None,
+            unmoved => unmoved?,
+        };
         read_record(&unmoved.unwrap_or_else(|| db.join(Self::FILE)))
     }
 

@@ -29,7 +29,9 @@ use crate::options::MergeRules;
 use crate::rocks::{Db, limit_open_files};
 
 pub use self::directory::require_finished;
-pub(crate) use self::directory::{UNFINISHED_FAMILY, UNFINISHED_FILE, WORKING};
+pub(crate) use self::directory::{
+    UNFINISHED_FAMILY, UNFINISHED_FILE, WORKING, find_unusual_contents,
+};
 pub use self::error::{OpenError, OpenWarning, OptionsFileError};
 pub(crate) use self::examine::{Damage, examine};
 pub use self::examine::{OpenOptions, WalRecovery};

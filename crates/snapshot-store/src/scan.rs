@@ -45,7 +45,7 @@ pub enum ScanError {
     #[error("cannot read {table}: {}", without_compression(method))]
     Compression { table: ColumnFamily, method: String },
     #[error(
-        "cannot read {table} {}; the database is corrupt: copy it again",
+        "cannot read {table} {}; the database is corrupt",
         after.map_or_else(|| "from its start".to_owned(), |key| format!("after key {key}"))
     )]
     RocksDb {

@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io, iter};
 
+use node_tables::ColumnFamily;
 use rustix::io::Errno;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::filesystem::parent;
@@ -16,19 +17,48 @@ use snapshot_file::lock::LockError;
 use snapshot_store::check::CheckError;
 use snapshot_store::restore::{CursorError, Finding, Obstacle, RestoreError};
 use snapshot_store::wal::{LogKind, WalError};
-use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError};
+use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError, ScanError};
 
 use super::{CliError, Exit, FailureKind};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{
-    Advice, advice_on_access, advice_on_mounting, advice_on_publishing, advice_on_verifying,
-    nearest_existing, quoted_path,
+    Advice, OTHER_BLOBS, advice_on_access, advice_on_mode, advice_on_mounting,
+    advice_on_publishing, advice_on_verifying, nearest_existing, quoted_path,
 };
 use crate::mount;
 
+/// The advice for a corrupt blob info table.
+const REPAIR: &str = "if this is a copy, copy it again; in a node's own database, \
+    `blob-snapshot bootstrap --replace-tables` repairs this table and keeps the slivers \
+    (docs/recovery.md, \"Wrong tables\")";
+
+/// Whether `error` is about a corrupt or missing file of a table that a repair replaces.
+fn is_in_blob_info_table(error: &OpenError) -> bool {
+    match error {
+        OpenError::MissingFile { family, .. }
+        | OpenError::WrongSize { family, .. }
+        | OpenError::CutTable { family, .. } => ColumnFamily::from_name(family).is_some(),
+        // Commands open no sliver's column family, and the logs were checked before.
+        OpenError::RocksDb { source, .. } => {
+            error.is_verdict() && source.to_string().contains(".sst")
+        }
+        _ => false,
+    }
+}
+
+fn advice_on_scanning(error: &ScanError) -> Advice {
+    match error {
+        ScanError::RocksDb { .. } => REPAIR.into(),
+        _ => Advice::default(),
+    }
+}
+
 impl From<OpenError> for CliError {
     fn from(error: OpenError) -> Self {
-        let advice = advice_on_opening(&error);
+        let mut advice = advice_on_opening(&error);
+        if is_in_blob_info_table(&error) {
+            advice = advice.and(REPAIR);
+        }
         let wrong = match &error {
             OpenError::Unreadable { path, source }
                 if source.kind() == io::ErrorKind::NotADirectory =>
@@ -47,6 +77,10 @@ impl From<CheckError> for CliError {
     fn from(error: CheckError) -> Self {
         match error {
             CheckError::Files(error) => error.into(),
+            CheckError::Scan { ref source, .. } => {
+                let advice = advice_on_scanning(source);
+                Self::new(FailureKind::Database, error).advise(advice)
+            }
             error => Self::new(FailureKind::Database, error),
         }
     }
@@ -59,6 +93,10 @@ impl From<InvalidBlobsScanError> for CliError {
                 kind: FailureKind::Database,
                 ..error.into()
             },
+            InvalidBlobsScanError::Scan { ref source, .. } => {
+                let advice = advice_on_scanning(source);
+                Self::new(FailureKind::Database, error).advise(advice)
+            }
             error => Self::new(FailureKind::Database, error),
         }
     }
@@ -68,9 +106,11 @@ impl From<CreateError> for CliError {
     fn from(error: CreateError) -> Self {
         match error {
             CreateError::Output(error) => error.into(),
-            CreateError::Scan { .. } | CreateError::Entry { .. } => {
-                Self::new(FailureKind::Database, error)
+            CreateError::Scan { ref source, .. } => {
+                let advice = advice_on_scanning(source);
+                Self::new(FailureKind::Database, error).advise(advice)
             }
+            CreateError::Entry { .. } => Self::new(FailureKind::Database, error),
             error => Self::new(FailureKind::Output, error),
         }
     }
@@ -196,6 +236,10 @@ fn advice_on_permission(path: &Path) -> String {
         return advice_on_mounting(&point);
     }
 
+    if let Some(advice) = nearest_existing(path).and_then(|existing| advice_on_mode(&existing)) {
+        return advice;
+    }
+
     let Some(db) = enclosing_database(path) else {
         let advice = advice_on_access(path, io::ErrorKind::PermissionDenied);
         if advice.is_empty() {
@@ -270,6 +314,7 @@ fn advice_on_finding(finding: &Finding) -> Advice {
         Finding::Cursor(CursorError::NoIndex) => on_cursor("add --next-event-index"),
         Finding::Cursor(CursorError::NoEvent) => on_cursor("add --event-tx-digest and --event-seq"),
         Finding::Database(error) => advice_on_replacing(error),
+        Finding::OtherBlobs { .. } => OTHER_BLOBS.into(),
         _ => Advice::default(),
     }
 }

@@ -238,6 +238,16 @@ impl Peers {
             .collect()
     }
 
+    /// The names of the peers whose catalogs cannot be read.
+    #[cfg(feature = "database")]
+    pub(crate) fn unreachable(&self) -> Vec<String> {
+        let silent = self
+            .stores
+            .iter()
+            .filter(|store| store.answer.catalog.is_err());
+        silent.map(|store| store.name.clone()).collect()
+    }
+
     /// Whether a snapshot of `epoch` can win once the peers that are late have published it.
     pub(crate) fn is_winner_due(&self, epoch: Epoch) -> bool {
         let absent = self.absent(epoch);

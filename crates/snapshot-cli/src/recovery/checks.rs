@@ -2,16 +2,18 @@
 //! switch"). Nothing here does I/O.
 //!
 //! The switch is the step that replaces the node's tables. A snapshot is rejected before it if its
-//! rows contradict themselves and nothing proves it, or if it seems to be from another network. A
-//! download is also rejected if the node cannot replay the events since its epoch.
+//! rows contradict themselves and nothing proves it, or if only the unread chain could show that it
+//! is from the node's network. A download is also rejected if the node cannot replay the events
+//! since its epoch. The library itself rejects a snapshot that lacks the node's blobs.
 
 use snapshot_format::{Epoch, Versioned};
 use snapshot_store::restore::{RestoreReport, RestoreWarning};
 
 use super::warning::Warning;
-use super::wording::{EXPIRED, contradictions, other_blobs};
+use super::wording::{EXPIRED, contradictions};
 use super::{Request, RestoreInput};
 use crate::error::{CliError, FailureKind, Result};
+use crate::hint::OTHER_BLOBS;
 use crate::input::Proof;
 
 /// The number of epochs for which the network keeps its events.
@@ -88,34 +90,15 @@ pub(super) fn rejections(
         )));
     }
 
-    if !request.allow_other_blobs {
-        for problem in signs_of_other_network(request, report) {
-            let message = format!("nothing was installed: {problem}");
-            rejections.push(CliError::rejection(FailureKind::Restore, message).advise(
-                "check that the snapshot and the database belong to the same network; if they do, \
-                 pass --allow-other-blobs",
-            ));
-        }
+    // A network with much higher epochs looks the same. Only the chain can show that the epoch is
+    // the node's.
+    let may_be_other_network =
+        request.is_chain_unread && report.warnings.contains(&RestoreWarning::ExpiredBlobs);
+    if may_be_other_network && !request.allow_other_blobs {
+        let message = format!(
+            "nothing was installed: {EXPIRED}, and the chain cannot be read to confirm its epoch"
+        );
+        rejections.push(CliError::rejection(FailureKind::Restore, message).advise(OTHER_BLOBS));
     }
     rejections
-}
-
-/// The restore has looked up a sample of the node's present blobs in the snapshot. A snapshot that
-/// lacks them would make the node delete their slivers.
-fn signs_of_other_network(request: &Request<'_>, report: &Report) -> Vec<String> {
-    let mut signs = Vec::new();
-    for warning in &report.warnings {
-        match *warning {
-            RestoreWarning::OtherBlobs { known, found } => {
-                signs.push(other_blobs(&report.target, known, found));
-            }
-            // A network with much higher epochs looks the same. Only the chain can show that the
-            // epoch is the node's.
-            RestoreWarning::ExpiredBlobs if request.is_chain_unread => signs.push(format!(
-                "{EXPIRED}, and the chain cannot be read to confirm its epoch"
-            )),
-            _ => {}
-        }
-    }
-    signs
 }

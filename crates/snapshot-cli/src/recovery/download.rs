@@ -25,7 +25,9 @@ use snapshot_file::{
 };
 use snapshot_format::Digest;
 use snapshot_format::limits::MAGIC;
-use snapshot_store::restore::{Plan, RestoreError, Source, Tables, last_restore, needed_space};
+use snapshot_store::restore::{
+    Plan, RestoreError, Source, Tables, TargetLock, last_restore, needed_space,
+};
 use snapshot_transport::{Event, Found, fetch_undecoded};
 
 use super::builder::Builder;
@@ -64,10 +66,13 @@ impl Download {
     /// gets each snapshot that is found.
     pub(super) fn build(
         &self,
+        lock: &TargetLock,
         mirrors: &Mirrors,
         reporter: Reporter<'_>,
         plan: impl FnMut(Source, Found) -> Result<Plan>,
     ) -> Result<Tables> {
+        // The file may be inside the database's directory.
+        lock.directory()?;
         let mut options = mirrors.options();
         options.keep_partial = true;
         options.extra_space = needed_space;
@@ -106,34 +111,48 @@ impl Download {
 
     /// Removes the download after a recovery, unless that ended with an `error` after which the
     /// same command resumes.
-    pub(super) fn clean_up(&self, error: Option<&CliError>, reporter: Reporter<'_>) {
+    pub(super) fn clean_up(
+        &self,
+        lock: &TargetLock,
+        error: Option<&CliError>,
+        reporter: Reporter<'_>,
+    ) {
         // A rejected snapshot would be rejected again, so its download is of no use.
         let is_final = |error: &CliError| match error.cause::<RestoreError>() {
             Some(cause) => cause.is_verdict() || matches!(cause, RestoreError::Refused { .. }),
             None => error.is_rejection,
         };
         if error.is_none_or(is_final) {
-            self.remove_all(reporter);
+            self.remove_all(lock, reporter);
         }
     }
 
     /// Moves or removes the download of a run that was killed after it had installed `db`, which
     /// resumes at event `next`.
     pub(super) fn remove_leftover(&self, db: &Path, next: u64, reporter: Reporter<'_>) {
-        match Leftover::of(&self.part, db, next) {
+        let leftover = Leftover::of(&self.part, db, next);
+        if matches!(leftover, Leftover::Resumable) && !self.inside.exists() {
+            return;
+        }
+        // If a node has started since, the next run tries again.
+        let Ok(lock) = &TargetLock::take(db) else {
+            return;
+        };
+
+        match leftover {
             Leftover::RestoredFile => {
-                keep::keep(db, &Restored::Download(&self.part), reporter);
-                self.remove_all(reporter);
+                keep::keep(lock, &Restored::Download(&self.part), reporter);
+                self.remove_all(lock, reporter);
             }
-            Leftover::Redundant => self.remove_all(reporter),
+            Leftover::Redundant => self.remove_all(lock, reporter),
             // Only the complete download of an earlier release is removed.
-            Leftover::Resumable => remove(&self.inside, reporter),
+            Leftover::Resumable => remove(lock, &self.inside, reporter),
         }
     }
 
-    fn remove_all(&self, reporter: Reporter<'_>) {
+    fn remove_all(&self, lock: &TargetLock, reporter: Reporter<'_>) {
         for path in [&self.part, &partial(&self.inside), &self.inside] {
-            remove(path, reporter);
+            remove(lock, path, reporter);
         }
     }
 }
@@ -221,8 +240,9 @@ fn decode(file: &Path) -> Option<SnapshotSummary> {
     decoded.ok().map(|summary| summary.base)
 }
 
-fn remove(path: &Path, reporter: Reporter<'_>) {
+fn remove(lock: &TargetLock, path: &Path, reporter: Reporter<'_>) {
     if path.exists()
+        && lock.directory().is_ok()
         && let Err(error) = fs::remove_file(path)
     {
         reporter.warn(format_args!(

@@ -16,7 +16,8 @@ use std::time::Instant;
 use snapshot_file::{Progress, SnapshotSummary, filesystem};
 use snapshot_format::{FormatVersion, Versioned};
 use snapshot_store::restore::{
-    self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, Source, Tables,
+    self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, RestoreWarning, Source,
+    Tables, TargetLock,
 };
 
 use super::keep::{self, Restored};
@@ -67,6 +68,8 @@ struct Recovery<'a> {
     /// When the current stage began.
     start: Instant,
     marks: Marks,
+    /// The library's warnings when the header was read.
+    early_warnings: Vec<RestoreWarning>,
     outcome: Outcome,
 }
 
@@ -98,6 +101,7 @@ impl<'a> Recovery<'a> {
             reporter,
             start: Instant::now(),
             marks: Marks::default(),
+            early_warnings: Vec::new(),
             outcome,
         }
     }
@@ -133,6 +137,7 @@ impl<'a> Recovery<'a> {
         }
 
         let snapshot = tables.snapshot_versioned().base;
+        let lock = tables.lock();
         self.install(tables)?;
 
         // No other node can resume from a snapshot without an event cursor.
@@ -141,24 +146,24 @@ impl<'a> Recovery<'a> {
             [file] if has_cursor && is_regular_file(file) => Restored::File(file),
             _ => Restored::NotKept,
         };
-        self.keep(&snapshot, &restored);
+        self.keep(&lock, &snapshot, &restored);
         Ok(())
     }
 
     /// Keeps the snapshot for `publish --config`, if the database was restored from it.
-    fn keep(&self, snapshot: &SnapshotSummary, restored: &Restored<'_>) {
-        if self.has_violations() || keep::has_other_file(self.request.db, snapshot) {
+    fn keep(&self, lock: &TargetLock, snapshot: &SnapshotSummary, restored: &Restored<'_>) {
+        if self.has_violations() {
             return;
         }
-
-        // The snapshot is kept if this run may change the database, or if an earlier run was killed
-        // just before this step. Otherwise the node's directory is left alone.
         let may_change_directory =
             self.outcome.action == restore::Action::Create || self.request.options.replace_tables;
-        let is_unfinished = keep::is_missing(self.request.db, snapshot);
-        if may_change_directory || is_unfinished {
-            keep::keep(self.request.db, restored, self.reporter);
-        }
+        keep::keep_if_recorded(
+            lock,
+            snapshot,
+            restored,
+            may_change_directory,
+            self.reporter,
+        );
     }
 
     /// Whether the new tables have failed their consistency check, and so were not installed.
@@ -208,8 +213,9 @@ impl<'a> Recovery<'a> {
             return self.preview_download(destination, mirrors);
         }
 
+        let lock = &destination.lock()?;
         let mut examined = Some(destination);
-        let tables = download.build(mirrors, reporter, |source, found| {
+        let tables = download.build(lock, mirrors, reporter, |source, found| {
             let destination = match examined.take() {
                 Some(destination) => destination,
                 // The download has fallen back to an older snapshot.
@@ -222,10 +228,10 @@ impl<'a> Recovery<'a> {
         let installed = tables.and_then(|tables| {
             let snapshot = tables.snapshot_versioned().base;
             self.install(tables)?;
-            self.keep(&snapshot, &download.as_restored(snapshot.digest));
+            self.keep(lock, &snapshot, &download.as_restored(snapshot.digest));
             Ok(())
         });
-        download.clean_up(installed.as_ref().err(), reporter);
+        download.clean_up(lock, installed.as_ref().err(), reporter);
         installed
     }
 
@@ -286,7 +292,10 @@ impl<'a> Recovery<'a> {
         let age = checks::age(request, epoch)?;
 
         let chain_epoch = request.origin.chain().map(|(current, _)| current);
-        let plan = destination.plan(source, chain_epoch);
+        let mut plan = destination.plan(source, chain_epoch);
+        if request.allow_other_blobs {
+            plan = plan.allowing_other_blobs();
+        }
         let (plan, marks) = list::add(plan, request, epoch, version, self.reporter)?;
         let preflight = plan.preflight();
         self.marks = marks;
@@ -294,6 +303,8 @@ impl<'a> Recovery<'a> {
         // Earlier actions were for a snapshot that the download has abandoned.
         self.outcome.actions.clear();
         self.warn(age);
+        self.warn(wording::before_change(preflight, &self.marks));
+        self.early_warnings.clone_from(&preflight.warnings);
         self.warn(target::owned_by_root(request.db, preflight));
 
         self.outcome.action = preflight.action;
@@ -376,8 +387,16 @@ impl<'a> Recovery<'a> {
     /// obstacles.
     fn conclude(&mut self, report: Versioned<RestoreReport>, is_possible: bool) {
         let is_proven = self.outcome.proof.is_some();
-        let warnings =
-            wording::after_reading(self.request, &report, &self.marks, is_proven, is_possible);
+        // Rows can become unreadable during the restore.
+        let is_new = |warning: &&RestoreWarning| !self.early_warnings.contains(warning);
+        let mut warnings = wording::of_overlooked(report.warnings.iter().filter(is_new));
+        warnings.extend(wording::after_reading(
+            self.request,
+            &report,
+            &self.marks,
+            is_proven,
+            is_possible,
+        ));
         self.warn(warnings);
         self.outcome.report = Some(report);
     }

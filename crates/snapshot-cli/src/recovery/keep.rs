@@ -3,19 +3,20 @@
 //! A restored node writes no snapshot until the next boundary, which can be two weeks away. Without
 //! this file, the other operators could neither compare with the node nor recover from it.
 
+use std::error::Error;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
+use snapshot_file::SnapshotSummary;
 use snapshot_file::filesystem::{self, Owner};
 use snapshot_file::publish::{AtomicFile, Replace};
-use snapshot_file::{RestoreRecord, SnapshotSummary};
-use snapshot_store::restore::last_restore;
+use snapshot_store::restore::{TargetLock, last_restore};
 
 use super::Reporter;
-use crate::error::Cause;
+use crate::error::{Cause, CliError, FailureKind};
 use crate::input::artifacts::restored_snapshot;
-use crate::output::{Escaped, one_line};
+use crate::output::one_line;
 
 const BUFFER_SIZE: usize = 1 << 20;
 
@@ -30,39 +31,67 @@ pub(super) enum Restored<'a> {
     NotKept,
 }
 
-/// Keeps the snapshot that `db` was restored from. The restore is complete without it, so a failure
-/// is only a warning.
-pub(super) fn keep(db: &Path, restored: &Restored<'_>, reporter: Reporter<'_>) {
+/// Keeps the snapshot that the locked database was restored from. The restore is complete without
+/// it, so a failure is only a warning.
+pub(super) fn keep(lock: &TargetLock, restored: &Restored<'_>, reporter: Reporter<'_>) {
+    let db = match lock.directory() {
+        Ok(db) => db,
+        Err(error) => return warn_of_failure(&error, reporter),
+    };
+
     let path = restored_snapshot(db);
     if let Err(error) = put(restored, &path, db) {
         // A file that is there now may be stale, or not durable. Without it, the same command keeps
         // the snapshot again.
         let _ = remove(&path);
-        reporter.warn(format_args!(
-            "cannot keep the snapshot as {}, so `publish --config` may have nothing to publish \
-             until the next epoch boundary: {}",
-            Escaped(path.display()),
-            one_line(&*error)
-        ));
+        let error = CliError::new(FailureKind::Restore, error).context(path.display());
+        warn_of_failure(&error, reporter);
     }
 }
 
-/// Whether `db` was restored from the rows of `snapshot`, by a run that ended before it had kept
-/// its file.
-pub(super) fn is_missing(db: &Path, snapshot: &SnapshotSummary) -> bool {
-    record_of(db, snapshot).is_some() && !restored_snapshot(db).exists()
+/// As [`keep`], if the database has the rows of `snapshot`. Unless the caller `may_replace` a kept
+/// file, this only finishes a run that was killed before it had kept one.
+pub(super) fn keep_if_recorded(
+    lock: &TargetLock,
+    snapshot: &SnapshotSummary,
+    restored: &Restored<'_>,
+    may_replace: bool,
+    reporter: Reporter<'_>,
+) {
+    match is_wanted(lock, snapshot, may_replace) {
+        Ok(true) => keep(lock, restored, reporter),
+        Ok(false) => {}
+        Err(error) => warn_of_failure(&*error, reporter),
+    }
 }
 
-/// Whether `db` was restored from the same rows in another file. Only that file is published.
-pub(super) fn has_other_file(db: &Path, snapshot: &SnapshotSummary) -> bool {
-    let recorded_digest = record_of(db, snapshot).and_then(|record| record.digest);
-    recorded_digest.is_some_and(|digest| digest != snapshot.digest)
+fn is_wanted(
+    lock: &TargetLock,
+    snapshot: &SnapshotSummary,
+    may_replace: bool,
+) -> Result<bool, Cause> {
+    let db = lock.directory()?;
+    let record = last_restore(db)?.filter(|record| snapshot.content == Some(record.content));
+    let Some(record) = record else {
+        return Ok(may_replace);
+    };
+
+    // If the database was restored from the same rows in another file, only that file is published.
+    if record
+        .digest
+        .is_some_and(|digest| digest != snapshot.digest)
+    {
+        return Ok(false);
+    }
+    Ok(may_replace || !restored_snapshot(db).try_exists()?)
 }
 
-/// The record of the restore of `db`, if that installed the rows of `snapshot`.
-fn record_of(db: &Path, snapshot: &SnapshotSummary) -> Option<RestoreRecord> {
-    let record = last_restore(db).ok()??;
-    (snapshot.content == Some(record.content)).then_some(record)
+fn warn_of_failure(error: &(dyn Error + 'static), reporter: Reporter<'_>) {
+    reporter.warn(format_args!(
+        "cannot keep the snapshot, so `publish --config` may have nothing to publish until the next \
+         epoch boundary: {}",
+        one_line(error)
+    ));
 }
 
 fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {
@@ -77,6 +106,8 @@ fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {
         #[cfg(feature = "transport")]
         Restored::Download(download) => {
             filesystem::create_dir_like_parent(dir)?;
+            // A download is not synced, and its new name must not become durable before its bytes.
+            File::open(download)?.sync_all()?;
             // The node's snapshots may be on another disk.
             if fs::rename(download, path).is_err() {
                 remove(path)?;
@@ -88,8 +119,12 @@ fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {
 
     // The user of the database must be able to read the file.
     let owner = Owner::of(&fs::metadata(db.join("CURRENT"))?);
-    owner.give_if_permitted(&File::open(path)?)?;
-    Ok(filesystem::sync_dir(dir)?)
+    let file = File::open(path)?;
+    owner.give_if_permitted(&file)?;
+    file.sync_all()?;
+    filesystem::sync_dir(dir)?;
+    // The directory may be new.
+    Ok(filesystem::sync_dir(db)?)
 }
 
 /// Removes the snapshot of an earlier restore.

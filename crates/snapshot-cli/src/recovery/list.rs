@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use snapshot_file::naming::invalid_blobs_path;
-use snapshot_format::{Epoch, FormatVersion, InvalidBlobs, InvalidBlobsDigest};
+use snapshot_format::{Epoch, FormatVersion, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::restore::{KeptMarks, Plan};
 
 use super::{ListRequest, Reporter, Request, RestoreInput};
@@ -21,6 +21,10 @@ pub(super) struct Marks {
     pub(super) offers: Vec<(String, String)>,
     /// Whether those lists have marks that the node neither keeps nor gets.
     pub(super) lacks_disputed_marks: bool,
+    /// The peers that did not answer, if the node does not get all marks.
+    pub(super) silent_peers: Vec<String>,
+    /// The node's marks that `--replace-marks` removes.
+    pub(super) removed: Vec<InvalidBlob>,
     #[cfg(feature = "transport")]
     pub(super) disputed: Vec<crate::peers::Dispute>,
 }
@@ -76,10 +80,15 @@ pub(super) fn add(
     };
 
     if asked.replaces_marks {
-        return Ok((
-            plan.with_only_invalid_blobs(require_complete(choice)?),
-            marks,
-        ));
+        let list = require_complete(choice)?;
+        marks.removed = plan.previous_marks();
+        marks.removed.retain(|mark| {
+            let found = list
+                .blobs()
+                .binary_search_by_key(&mark.blob_id, |listed| listed.blob_id);
+            found.is_err()
+        });
+        return Ok((plan.with_only_invalid_blobs(list), marks));
     }
     match choice {
         Choice::List(list) => {
@@ -182,6 +191,9 @@ fn for_download(
             .push((offer.peer, adding_command(epoch, offer.digest)));
     }
     marks.lacks_disputed_marks = search.disputed.iter().any(|dispute| !dispute.node_has_it);
+    if marks.lacks_disputed_marks || search.found.is_err() {
+        marks.silent_peers = mirrors.peers().unreachable();
+    }
     marks.disputed = search.disputed;
 
     Ok(match search.found {

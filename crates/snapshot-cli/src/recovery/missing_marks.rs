@@ -29,6 +29,7 @@ pub(super) fn warning(
         && let Some(effect) = effect_of_gap(gap, marks, warnings)
     {
         let action = how_to_add_offers(marks).unwrap_or_else(|| how_to_add_list(request));
+        let action = after_retry(marks, action);
         let problem = format!(
             "{}, and format version 1 does not record invalid blobs: {effect}; any healthy node's \
              operator can create the complete list, and print its digest, with `{}`",
@@ -45,10 +46,23 @@ pub(super) fn warning(
     if !marks.lacks_disputed_marks {
         return None;
     }
+    let action = how_to_add_offers(marks).unwrap_or_else(|| CONTRADICTION.to_owned());
     Some(Warning::needing(
         "the node does not get the disputed marks, and may not become active without a true one",
-        how_to_add_offers(marks).unwrap_or_else(|| CONTRADICTION.to_owned()),
+        after_retry(marks, action),
     ))
+}
+
+/// Puts a retry before `action` if a peer did not answer, because its list may settle the marks.
+fn after_retry(marks: &Marks, action: String) -> String {
+    if marks.silent_peers.is_empty() {
+        return action;
+    }
+    format!(
+        "no answer came from {}, whose list may decide, so try again with --replace-tables when it \
+         is back; otherwise, {action}",
+        Escaped(joined(&marks.silent_peers, ", "))
+    )
 }
 
 /// The commands that add lists which no majority has. Each depends on somebody's confirmation.
@@ -85,8 +99,8 @@ fn effect_of_gap(gap: &Gap, marks: &Marks, warnings: &[RestoreWarning]) -> Optio
             "the node will differ from other nodes once format version 2 is active"
         }
         Remedy::OwnMarks(_) if own_marks_are_lost => {
-            "the node's own marks are lost, so it will keep requesting invalid blobs and may never \
-             become active"
+            "the node's own marks are lost with the unread rows, so it may keep requesting invalid \
+             blobs and never become active"
         }
         Remedy::OwnMarks(KeptMarks::Current) => return None,
         Remedy::OwnMarks(KeptMarks::Older) => {

@@ -4,14 +4,14 @@
 use std::path::Path;
 
 use snapshot_format::Versioned;
-use snapshot_store::restore::{Preflight, RestoreReport, RestoreWarning};
+use snapshot_store::restore::{Finding, Preflight, RestoreReport, RestoreWarning};
 
 use super::Request;
 use super::list::Marks;
 use super::missing_marks::{self, AGGREGATE};
 use super::warning::Warning;
 use crate::hint::quoted_path;
-use crate::output::{Escaped, counted};
+use crate::output::{Escaped, counted, joined};
 
 pub(super) const EXPIRED: &str = "the snapshot has none of the node's sampled blobs, which is \
     normal only if the node was stopped until they expired";
@@ -19,6 +19,60 @@ pub(super) const EXPIRED: &str = "the snapshot has none of the node's sampled bl
 const CONFIRM: &str = "confirm that the snapshot is from the node's network";
 
 type Report = Versioned<RestoreReport>;
+
+/// The number of unknown column families that a warning names. Each shard may have one.
+const MAX_FAMILIES: usize = 20;
+
+/// The warnings about what the restore will lose or leave out. They come before anything changes.
+pub(super) fn before_change(preflight: &Preflight, marks: &Marks) -> Vec<Warning> {
+    let mut warnings = of_overlooked(preflight.warnings.iter());
+    for mark in &marks.removed {
+        warnings.push(Warning::from(format!(
+            "--replace-marks removes the node's mark of the blob {} from epoch {}, which the list \
+             does not have",
+            mark.blob_id, mark.epoch
+        )));
+    }
+    warnings
+}
+
+/// Words those `warnings` that are about parts of the target which the restore cannot take over.
+pub(super) fn of_overlooked<'a>(
+    warnings: impl Iterator<Item = &'a RestoreWarning>,
+) -> Vec<Warning> {
+    let word = |warning: &RestoreWarning| match warning {
+        RestoreWarning::Unread { family, cause } => Some(Warning::from(format!(
+            "{family} of the previous database cannot be read completely ({cause}): {}",
+            effect_of_unread(family)
+        ))),
+        RestoreWarning::UnknownFamilies { names } => Some(unknown_families(names)),
+        RestoreWarning::WrongDirectory { cause } => Some(Warning::needing(
+            format!(
+                "{}; a new database here has none of its slivers",
+                Escaped(cause)
+            ),
+            "check that the path is the node's storage_path, and that no files belong in it"
+                .to_owned(),
+        )),
+        _ => None,
+    };
+    warnings.filter_map(word).collect()
+}
+
+fn unknown_families(names: &[String]) -> Warning {
+    let mut listed = joined(names.iter().take(MAX_FAMILIES), ", ");
+    if let Some(others @ 1..) = names.len().checked_sub(MAX_FAMILIES) {
+        listed += &format!(" and {others} more");
+    }
+    Warning::needing(
+        format!(
+            "this program does not know these column families, which a repair leaves as they are \
+             while it moves the event cursor: {}; if events update them, they no longer match it",
+            Escaped(listed)
+        ),
+        "check whether a newer version of this program knows those column families".to_owned(),
+    )
+}
 
 /// The warnings that a dry run can give without the rows of the snapshot.
 #[cfg(feature = "transport")]
@@ -86,15 +140,6 @@ pub(super) fn contradictions(report: &Report) -> String {
     )
 }
 
-pub(super) fn other_blobs(db: &Path, known: u64, found: u64) -> String {
-    format!(
-        "the snapshot has only {found} of {known} sampled blobs that {} should still have, so it \
-         is probably from another network, and the node's garbage collection would delete its \
-         slivers",
-        Escaped(db.display())
-    )
-}
-
 /// Words the library's `warnings` about the database `db`.
 fn of_database(request: &Request<'_>, db: &Path, warnings: &[RestoreWarning]) -> Vec<Warning> {
     let mut worded: Vec<Warning> = warnings
@@ -128,19 +173,17 @@ fn word(request: &Request<'_>, db: &Path, warning: &RestoreWarning) -> Option<Wa
             ),
         ),
         RestoreWarning::Database(warning) => Warning::from(warning.to_string()),
-        RestoreWarning::Unread { family, cause } => Warning::from(format!(
-            "{family} of the previous database cannot be read completely ({cause}): {}",
-            effect_of_unread(family)
-        )),
         RestoreWarning::GoesBack { database, snapshot } => Warning::from(format!(
             "the snapshot is from epoch {snapshot}, but the node was in epoch {database}: the node \
              goes back by {}, and must replay all later events before it is Active; use the \
              snapshot of epoch {database} to avoid this",
             counted(database.0.saturating_sub(snapshot.0).into(), "epoch")
         )),
-        // Without the option, `checks` rejects the snapshot.
-        RestoreWarning::OtherBlobs { known, found } if request.allow_other_blobs => {
-            Warning::needing(other_blobs(db, *known, *found), CONFIRM.to_owned())
+        // Without the option, this is an obstacle.
+        &RestoreWarning::OtherBlobs { known, found } if request.allow_other_blobs => {
+            let path = db.to_path_buf();
+            let problem = Escaped(Finding::OtherBlobs { path, known, found });
+            Warning::needing(problem, CONFIRM.to_owned())
         }
         RestoreWarning::ExpiredBlobs => Warning::needing(EXPIRED, CONFIRM.to_owned()),
         RestoreWarning::CleanupFailed { cause } => Warning::from(format!(
@@ -170,7 +213,10 @@ fn leftover(path: &Path, old_database: Option<&Path>) -> Warning {
 /// What it means for the node that the column `family` of its database cannot be read.
 fn effect_of_unread(family: &str) -> &'static str {
     match family {
-        AGGREGATE => "the node's blobs were listed from the metadata column family instead",
+        AGGREGATE => {
+            "marks of invalid blobs in the unread rows are lost unless the snapshot or a list has \
+             them, and the node's blobs are listed from the metadata column family instead"
+        }
         "metadata" => {
             "the node will not delete the data of some expired blobs, and may fail when it reads \
              metadata, which a restore does not replace; if it fails, restore to a new directory"

@@ -33,7 +33,7 @@ impl Checker<'_> {
                 if let Some((row_id, info)) = &rows.next
                     && row_id == blob_id
                 {
-                    self.compare(blob_id, info, tally);
+                    self.compare(blob_id, info.as_ref(), tally);
                     return rows.advance(self);
                 }
                 let objects = tally.objects();
@@ -44,11 +44,13 @@ impl Checker<'_> {
         rows.compare_before(None, self)
     }
 
-    /// Compares a row with the objects of its blob ID; there may be none.
-    fn compare(&mut self, blob_id: &BlobId, info: &BlobInfo, tally: &Tally) {
-        let info = match *info {
-            BlobInfo::V1(row) => row.into(),
-            BlobInfo::V2(row) => row,
+    /// Compares a row with the objects of its blob ID; there may be none. `info` is `None` for a
+    /// row that cannot be read, which was reported.
+    fn compare(&mut self, blob_id: &BlobId, info: Option<&BlobInfo>, tally: &Tally) {
+        let info = match info {
+            Some(BlobInfo::V1(row)) => (*row).into(),
+            Some(BlobInfo::V2(row)) => *row,
+            None => return,
         };
         match info {
             BlobInfoV2::Valid(row) => self.compare_valid(blob_id, &row, tally),
@@ -74,6 +76,10 @@ impl Checker<'_> {
         let key = blob_id.as_bytes();
         let in_row = numbers_of(row);
         let from_objects = tally.exact();
+        if self.has_unreadable_objects && objects_in(row) > tally.objects() {
+            // The objects that seem to be missing may be the unreadable ones.
+            return;
+        }
 
         for (index, field) in Exact::COUNTS.into_iter().enumerate() {
             let expected = from_objects.counts[index];
@@ -114,6 +120,17 @@ impl Checker<'_> {
     }
 }
 
+/// The number of objects that `row` counts.
+fn objects_in(row: &ValidBlobInfoV2) -> u64 {
+    let permanent = row.permanent_total.map_or(0, |info| info.count.get());
+    let counts = [
+        permanent,
+        row.count_deletable_total,
+        row.count_pooled_refs_total,
+    ];
+    counts.into_iter().map(u64::from).sum()
+}
+
 /// The fields of `row` that the blob's objects determine exactly.
 fn numbers_of(row: &ValidBlobInfoV2) -> Exact {
     let counts = [
@@ -132,30 +149,36 @@ fn numbers_of(row: &ValidBlobInfoV2) -> Exact {
     }
 }
 
-/// The rows that have not been compared yet. The next one is decoded already.
+/// The rows that have not been compared yet. The next one is decoded already, if it can be.
 struct AggregateRows<'a> {
     scan: RangeScan<'a>,
-    next: Option<(BlobId, BlobInfo)>,
+    next: Option<(BlobId, Option<BlobInfo>)>,
 }
 
 impl AggregateRows<'_> {
-    /// Moves on to the next row that decodes, and reports those that do not.
+    /// Moves on to the next row with a valid key, and reports each row that does not decode.
     fn advance(&mut self, checker: &mut Checker<'_>) -> Result<(), Cause> {
         self.next = None;
         while let Some((key, value)) = self.scan.next()? {
             checker.report.aggregate_rows += 1;
             let problem = match (<[u8; 32]>::try_from(key), BlobInfo::decode(value)) {
                 (Ok(id), Ok(info)) => {
-                    self.next = Some((BlobId::new(id), info));
+                    self.next = Some((BlobId::new(id), Some(info)));
                     return Ok(());
                 }
                 (Err(_), _) => Problem::KeyLength { got: key.len() },
-                (Ok(_), Err(error)) => Problem::Value(error),
+                (Ok(id), Err(error)) => {
+                    self.next = Some((BlobId::new(id), None));
+                    Problem::Value(error)
+                }
             };
             checker.found(FAMILY, key, problem);
             // The row may be a mark, so a digest that covers the marks is unknown.
             if checker.version.has_marks() {
                 checker.content = None;
+            }
+            if self.next.is_some() {
+                return Ok(());
             }
         }
         Ok(())
@@ -170,7 +193,7 @@ impl AggregateRows<'_> {
         while let Some((id, info)) = &self.next
             && blob_id.is_none_or(|blob_id| id < blob_id)
         {
-            checker.compare(id, info, &Tally::default());
+            checker.compare(id, info.as_ref(), &Tally::default());
             self.advance(checker)?;
         }
         Ok(())

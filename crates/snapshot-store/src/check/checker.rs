@@ -30,6 +30,8 @@ pub(super) struct Checker<'a> {
     /// Computes the content digest. `None` if no digest is wanted, or after a row that a snapshot
     /// cannot hold.
     pub(super) content: Option<ContentHasher>,
+    /// Whether a row of an object cannot be read. It may belong to any blob.
+    pub(super) has_unreadable_objects: bool,
     pub(super) report: CheckReport,
     pub(super) on_violation: &'a mut dyn FnMut(&Violation),
 }
@@ -47,6 +49,7 @@ impl<'a> Checker<'a> {
             progress,
             version: FormatVersion::V1,
             content: None,
+            has_unreadable_objects: false,
             report: CheckReport::default(),
             on_violation,
         }

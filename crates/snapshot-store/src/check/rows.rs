@@ -63,6 +63,7 @@ impl Checker<'_> {
             Err(problem) => {
                 self.found(family, key, problem);
                 self.content = None;
+                self.has_unreadable_objects |= table != Table::StoragePoolInfo;
                 return Ok(None);
             }
         };

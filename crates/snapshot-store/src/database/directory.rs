@@ -1,12 +1,13 @@
 //! Checks that a directory holds a database that can be read by itself: it has `CURRENT`, no
 //! restore of it is unfinished, and its write-ahead logs are not elsewhere. Nothing here writes.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use super::error::{OpenError, OptionsFileError, unreadable};
-use crate::files::{exists, numbered_files};
+use crate::files::{exists, if_exists, numbered_files};
 
 /// Refuses a directory that is not a database, with advice for the usual mistakes.
 pub(super) fn require_database(path: &Path) -> Result<(), OpenError> {
@@ -15,7 +16,10 @@ pub(super) fn require_database(path: &Path) -> Result<(), OpenError> {
         return Err(OpenError::NotUtf8 { path: given });
     }
 
-    let entries = fs::read_dir(path).map_err(unreadable(path))?;
+    let children = children(path).map_err(unreadable(path))?;
+    if let Some(path) = backup_repository(path) {
+        return Err(OpenError::BackupRepository { path });
+    }
     if exists(&path.join("CURRENT")).map_err(unreadable(path))? {
         return Ok(());
     }
@@ -23,13 +27,56 @@ pub(super) fn require_database(path: &Path) -> Result<(), OpenError> {
     if exists(&path.join(WORKING)).map_err(unreadable(path))? {
         return Err(OpenError::Unrestored { path: given });
     }
-    if is_backup_repository(path) {
-        return Err(OpenError::BackupRepository { path: given });
-    }
     Err(OpenError::NotADatabase {
         path: given,
-        found: suggest_database(entries),
+        found: suggest_database(children),
     })
+}
+
+/// Describes a directory without a database, if its contents suggest that the user meant another
+/// one. The databases that a node or the manual keeps below a storage path do not count.
+pub(crate) fn find_unusual_contents(path: &Path) -> io::Result<Option<OpenError>> {
+    const SET_ASIDE: [&str; 4] = [".", "broken-", "discarded", "wiped-"];
+
+    if let Some(path) = backup_repository(path) {
+        return Ok(Some(OpenError::BackupRepository { path }));
+    }
+    let mut children = if_exists(children(path))?.unwrap_or_default();
+    children.retain(|child| {
+        let is_kept = child
+            .extension()
+            .is_some_and(|extension| extension == "old");
+        !is_kept
+            && !SET_ASIDE
+                .iter()
+                .any(|prefix| name_starts_with(child, prefix))
+    });
+
+    Ok(
+        suggest_database(children).map(|found| OpenError::NotADatabase {
+            path: path.to_path_buf(),
+            found: Some(found),
+        }),
+    )
+}
+
+fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect()
+}
+
+/// The backup repository that `path` is, or in which it is `private` or `private/ID`. The last has
+/// a `CURRENT`, but no table files.
+fn backup_repository(path: &Path) -> Option<PathBuf> {
+    if is_backup_repository(path) {
+        return Some(path.to_path_buf());
+    }
+    let path = path.canonicalize().ok()?;
+    let private = path
+        .ancestors()
+        .take(2)
+        .find(|dir| dir.ends_with("private"))?;
+    let repository = private.parent()?;
+    is_backup_repository(repository).then(|| repository.to_path_buf())
 }
 
 fn is_backup_repository(path: &Path) -> bool {
@@ -37,10 +84,8 @@ fn is_backup_repository(path: &Path) -> bool {
     has_dir("meta") && (has_dir("private") || has_dir("shared") || has_dir("shared_checksum"))
 }
 
-/// The database among the `entries` of a directory that the user may have meant instead.
-fn suggest_database(entries: fs::ReadDir) -> Option<PathBuf> {
-    let children: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-
+/// The database among the `children` of a directory that the user may have meant instead.
+fn suggest_database(children: Vec<PathBuf>) -> Option<PathBuf> {
     // A directory with a manifest is the intended database, which has only lost `CURRENT`.
     if children
         .iter()
@@ -102,12 +147,26 @@ pub fn require_finished(path: &Path) -> Result<(), OpenError> {
     })
 }
 
+/// Whether a restore has added files to the database in `path`, or has begun to.
+pub(super) fn has_restored_files(path: &Path) -> io::Result<bool> {
+    Ok(exists(&path.join(WORKING))? || exists(&path.join(snapshot_file::RestoreRecord::FILE))?)
+}
+
+/// Whether RocksDB's own repair has replaced the manifest of `path`, and no node has run since. The
+/// repair moves the real manifest to `lost`, and starts a new one with a low `number`.
+pub(super) fn has_manifest_of_repair(path: &Path, number: u64) -> io::Result<bool> {
+    let lost = numbered_files(&path.join("lost"))?;
+    let is_later_manifest = |(lost_number, name): &(u64, OsString)| {
+        name.as_encoded_bytes().starts_with(b"MANIFEST-") && *lost_number >= number
+    };
+    Ok(lost.iter().any(is_later_manifest))
+}
+
 /// Refuses a database whose newest `OPTIONS-*` file names another directory for the write-ahead
 /// logs. RocksDB would read the tables without these logs. A checkpoint has its own logs, whatever
 /// the node's options say.
 pub(super) fn require_own_logs(path: &Path) -> Result<(), OpenError> {
-    let is_checkpoint = rocksdb_logs::opened_for_writing(path).is_none();
-    if is_checkpoint {
+    if rocksdb_logs::is_checkpoint(path) {
         return Ok(());
     }
 

@@ -86,8 +86,8 @@ pub enum OpenError {
     #[error(transparent)]
     Log(#[from] WalError),
     #[error(
-        "{manifest} does not list {}: it was truncated, or is out of date; take another \
-         checkpoint, or copy the database again",
+        "{manifest} does not list {}: it was truncated, or these files are left over from another \
+         copy; take another checkpoint, or copy the database again into an empty directory",
         listed(files)
     )]
     UnreferencedFiles {
@@ -204,6 +204,13 @@ pub enum OpenError {
         path: PathBuf,
         source: rocksdb::Error,
     },
+    #[error(
+        "RocksDB's repair of {path} has not finished: its manifest does not list {}, and a node \
+         would delete these files; do not start the node, but finish that repair, or move the \
+         files in lost/ back and write the name of that manifest to CURRENT",
+        listed(files)
+    )]
+    UnfinishedRepair { path: PathBuf, files: Vec<PathBuf> },
 }
 
 /// Why an options file cannot be read.
@@ -233,6 +240,7 @@ impl OpenError {
             | Self::Unfinished { .. }
             | Self::Unrestored { .. }
             | Self::UnreferencedFiles { .. }
+            | Self::UnfinishedRepair { .. }
             | Self::MissingColumnFamily { .. }
             | Self::MissingFile { .. }
             | Self::CutTable { .. }

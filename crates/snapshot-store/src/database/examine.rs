@@ -10,8 +10,10 @@ use rocksdb_logs::{Extract, Fault, Keep, Loss, Manifest, Scan, TableFiles, Wal, 
 use snapshot_file::lock::{self, LockState};
 use snapshot_file::{Progress, Stage, Unit, with_causes};
 
-use super::directory::{require_database, require_own_logs};
-use super::error::{OpenError, OpenWarning};
+use super::directory::{
+    has_manifest_of_repair, has_restored_files, require_database, require_own_logs,
+};
+use super::error::{OpenError, OpenWarning, unreadable};
 
 const READING_WAL: Stage = Stage {
     name: "reading the WAL",
@@ -189,9 +191,17 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
         return Ok(None);
     }
 
+    let listed = rocksdb_logs::read_manifest(path)?;
+    if has_manifest_of_repair(path, listed.number).map_err(unreadable(path))? {
+        let path = path.to_path_buf();
+        return Err(OpenError::UnfinishedRepair { path, files });
+    }
+
     // A checkpoint has only files that it needs. In other databases, a process that was killed
     // while it wrote table files leaves unknown ones, which RocksDB ignores.
-    let is_checkpoint = !is_live && rocksdb_logs::opened_for_writing(path).is_none();
+    let is_checkpoint = !is_live
+        && rocksdb_logs::is_checkpoint(path)
+        && !has_restored_files(path).map_err(unreadable(path))?;
     if is_checkpoint {
         return Err(OpenError::UnreferencedFiles { manifest, files });
     }

@@ -1,8 +1,12 @@
 //! Reads how far a node is: its event cursor, its status and its garbage collection
 //! (`docs/tables.md`, "The state of a node").
 
-#![expect(clippy::missing_errors_doc, reason = "all errors are those of RocksDB")]
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "each fails if its row cannot be read"
+)]
 
+use std::io;
 use std::path::Path;
 
 use node_tables::{
@@ -13,7 +17,7 @@ use node_tables::{
 use rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, Options};
 use snapshot_format::Epoch;
 
-use super::error::OpenError;
+use super::error::{OpenError, unreadable};
 use super::examine::Damage;
 use super::explain::explain;
 use super::read_only::{Logs, ReadOnlyDb};
@@ -45,7 +49,7 @@ impl NodeState<'_> {
     /// As [`collection_epoch`].
     pub fn collection_epoch(self) -> Result<Option<Epoch>, OpenError> {
         let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?;
-        Ok(started.as_deref().and_then(started_epoch))
+        self.decode(GARBAGE_COLLECTOR_FAMILY, started.as_deref(), started_epoch)
     }
 
     /// As [`is_collecting`].
@@ -59,13 +63,35 @@ impl NodeState<'_> {
     pub fn next_event_index(self) -> Result<Option<u64>, OpenError> {
         let cursor = self.get(EVENT_CURSOR, EVENT_CURSOR_KEY)?;
         let handled = self.get(LATEST_HANDLED, LATEST_HANDLED_EVENT_INDEX_KEY)?;
+        self.decode(EVENT_CURSOR, cursor.as_deref(), |value| {
+            StoredEventCursor::decode(value).ok()
+        })?;
         Ok(next_index(cursor, handled))
     }
 
     /// As [`node_status`].
     pub fn status(self) -> Result<Option<NodeStatus>, OpenError> {
         let value = self.get(NODE_STATUS_FAMILY, NODE_STATUS_KEY)?;
-        Ok(value.and_then(|value| NodeStatus::decode(&value).ok()))
+        self.decode(NODE_STATUS_FAMILY, value.as_deref(), |value| {
+            NodeStatus::decode(value).ok()
+        })
+    }
+
+    /// Decodes the `value` of a row of `family`, if the row exists.
+    fn decode<T>(
+        self,
+        family: &str,
+        value: Option<&[u8]>,
+        decode: impl FnOnce(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, OpenError> {
+        let Some(value) = value else {
+            return Ok(None);
+        };
+        let decoded = decode(value).ok_or_else(|| {
+            let cause = format!("its row in {family} is corrupt, or newer software wrote it");
+            unreadable(self.path)(io::Error::new(io::ErrorKind::InvalidData, cause))
+        });
+        decoded.map(Some)
     }
 
     fn get(self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, OpenError> {

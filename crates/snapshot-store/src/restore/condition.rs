@@ -73,8 +73,7 @@ impl Inspection {
             });
         }
 
-        let is_checkpoint = rocksdb_logs::opened_for_writing(&path).is_none();
-        let wal_recovery = if is_checkpoint {
+        let wal_recovery = if rocksdb_logs::is_checkpoint(&path) {
             // A checkpoint has all rows in its tables, and may end within the node's next record.
             WalRecovery::TolerateTornTail
         } else {
@@ -96,6 +95,12 @@ impl Inspection {
         })
     }
 
+    /// What a directory without a database has instead, if that suggests a wrong path.
+    #[must_use]
+    pub fn unusual_contents(&self) -> Option<OpenError> {
+        database::find_unusual_contents(&self.path).ok()?
+    }
+
     /// As [`next_event_index`](crate::next_event_index), without another pass over the WAL.
     ///
     /// # Errors
@@ -115,11 +120,11 @@ fn without_database(path: &Path) -> Result<Option<Condition>, RestoreError> {
     if staging::is_held(path)? {
         return Ok(Some(Condition::Restoring));
     }
-    if target::unfinished_wipe(path).is_some() {
+    let unreadable = cannot("read", path);
+    if target::find_wipe(path).map_err(&unreadable)?.is_some() {
         return Ok(Some(Condition::Wiping));
     }
 
-    let unreadable = cannot("read", path);
     if exists(&path.join("CURRENT")).map_err(&unreadable)? {
         return Ok(None);
     }

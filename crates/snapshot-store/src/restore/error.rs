@@ -160,6 +160,16 @@ pub enum Finding {
     },
     #[error(transparent)]
     Space(SpaceError),
+    #[error(
+        "the snapshot has only {found} of {known} sampled blobs that {path} should still have, so \
+         it is probably from another network, and the node's garbage collection would delete its \
+         slivers"
+    )]
+    OtherBlobs {
+        path: PathBuf,
+        known: u64,
+        found: u64,
+    },
 }
 
 /// Each obstacle has one text, which follows a path in a message.
@@ -200,7 +210,8 @@ obstacles! {
         the attribute (`chattr -i -a`)",
     Kept: "already exists, so the previous database cannot be kept there: move it aside",
     Busy: "is locked by another restore that is still running: wait until it has finished",
-    Started: "was opened by a node during the restore: stop the node, and restore again",
+    Started: "was opened by a node during the restore, or its file LOCK was deleted: stop the \
+        node, and restore again",
     #[deprecated = "never returned: the directory may be a mount point"]
     MountPoint: "is a mount point",
     #[deprecated = "never returned: other directories stay"]

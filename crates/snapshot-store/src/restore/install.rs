@@ -34,7 +34,7 @@ use crate::files::{copy_file, if_exists};
 use crate::options::scan_options;
 use crate::rocks::{Db, limit_open_files, options_with};
 use node_tables::ColumnFamily;
-use snapshot_file::{Progress, RestoreRecord, filesystem, publish};
+use snapshot_file::{Progress, RestoreRecord, filesystem};
 
 /// The number of levels that a column family has by default.
 const LEVELS: i32 = 7;
@@ -85,7 +85,7 @@ impl<'a> WorkingCopy<'a> {
             // RocksDB recovers a damaged log only if no table is newer than the damage, but the new
             // tables are.
             if options.wal_recovery != WalRecovery::Absolute {
-                logs::cut(target, loss)?;
+                logs::cut(staging.lock(), loss)?;
             }
         }
         Ok(Self {
@@ -117,9 +117,7 @@ impl<'a> WorkingCopy<'a> {
         progress: &Progress,
     ) -> Result<bool, RestoreError> {
         let names = made_files(&self.manifest);
-        let has_owner =
-            publish::move_files(&self.path, self.target, &names, staging.owner, progress)
-                .map_err(cannot("move files into", self.target))?;
+        let has_owner = staging.add_files(&self.path, &names, progress)?;
         staging.switch(&manifest_name(&self.manifest), record, warnings)?;
         Ok(has_owner)
     }

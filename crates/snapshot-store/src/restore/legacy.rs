@@ -8,26 +8,53 @@
 //!   in the target, and the original in `<database>.restore.tmp/old`. The *marker* is the file
 //!   [`UNFINISHED_FILE`] in that working directory. It is empty until the clone is complete, and
 //!   then has one line, which ends in ` keep` if the old database is to be kept.
+//! - Releases up to 0.5 kept no journal of the files that they added to the database.
 
-use std::ffi::OsString;
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::old_database;
+use super::target_lock::TargetLock;
 use crate::database::UNFINISHED_FILE;
-use crate::files::{exists, if_exists};
+use crate::files::{exists, if_exists, numbered_files};
 use snapshot_file::{filesystem, publish};
 
 /// The name of the working directory inside the database, and the end of the name of the one beside
 /// it.
 const WORKING: &str = "restore.tmp";
 
-/// Removes the markers of a restore in place from the database in `target`, whose tables are
+/// The files that a restore without a journal has added to `target`. Their numbers start at
+/// `first`. If a node has run since, its files have such numbers too, so none is returned.
+pub(super) fn added_files(target: &Path, first: u64) -> io::Result<BTreeSet<OsString>> {
+    let mut added = BTreeSet::new();
+    for (number, name) in numbered_files(target)? {
+        if number < first {
+            continue;
+        }
+        let file = target.join(&name);
+        let may_be_from_restore = match file.extension().and_then(OsStr::to_str) {
+            Some("sst" | "dbtmp") => true,
+            // Only a node writes anything into a log.
+            Some("log") => fs::metadata(&file)?.len() == 0,
+            _ => name.as_encoded_bytes().starts_with(b"MANIFEST-"),
+        };
+        if !may_be_from_restore {
+            return Ok(BTreeSet::new());
+        }
+        added.insert(name);
+    }
+    Ok(added)
+}
+
+/// Removes the markers of a restore in place from the locked database, whose tables are
 /// complete now, and syncs the directory. The working directory was removed last, so it can be
 /// there without the other marker.
-pub(super) fn remove_markers(target: &Path) -> Result<(), RestoreError> {
+pub(super) fn remove_markers(lock: &TargetLock) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
     let file = target.join(UNFINISHED_FILE);
     let dir = target.join(WORKING);
     if exists(&dir.join(UNFINISHED_FILE)).map_err(cannot("read", &dir))? {
@@ -170,7 +197,7 @@ pub(super) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> 
 
     // The rename above changes what is left.
     match find_leftover(target, keep_old).map_err(&read)? {
-        Leftover::Old(old) => old_database::rename(&old, target)?,
+        Leftover::Old(old) => old_database::rename(&old, &TargetLock::take(target)?)?,
         Leftover::Waste => {}
         Leftover::Nothing | Leftover::Unnamed(_) | Leftover::Unknown(_) => return Ok(()),
     }

@@ -12,6 +12,7 @@ use rocksdb_logs::{Loss, Manifest};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::state;
+use super::target_lock::TargetLock;
 use crate::files::{if_exists, numbered_files};
 
 /// The obstacle if a column family that stays has rows from after a corrupt record. No node opens
@@ -40,11 +41,12 @@ fn retire_report(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Cuts the `loss` off the logs of the database in `dir`, durably. A node would drop it, too.
-pub(super) fn cut(dir: &Path, loss: Option<&Loss>) -> Result<(), RestoreError> {
+/// Cuts the `loss` off the logs of the locked database, durably. A node would drop it, too.
+pub(super) fn cut(lock: &TargetLock, loss: Option<&Loss>) -> Result<(), RestoreError> {
+    let dir = lock.directory()?;
     let cuts = loss.map_or(&[][..], |loss| &loss.cuts);
-    // The offsets are from the start of the restore. A database without a lock file does not keep a
-    // node from starting, and that node's writes must not be cut.
+    // The offsets are from the start of the restore. The lock does not reach a node on another
+    // machine on every network file system, and that node's writes must not be cut.
     for cut in cuts {
         let log = if_exists(fs::metadata(&cut.path)).map_err(cannot("read", &cut.path))?;
         if log.is_none_or(|log| log.len() != cut.from) {
@@ -54,7 +56,7 @@ pub(super) fn cut(dir: &Path, loss: Option<&Loss>) -> Result<(), RestoreError> {
 
     let mut logs = numbered_files(dir).map_err(cannot("read", dir))?;
     logs.retain(|(_, name)| name.as_encoded_bytes().ends_with(b".log"));
-    // The last log is cut first, so that a node that starts in between drops the same writes.
+    // The last log is cut first, so that a node drops the same writes after an interruption.
     for (_, name) in logs.iter().rev() {
         let log = dir.join(name);
         // A log without a cut is only synced.

@@ -21,6 +21,7 @@
 //! A node that links this crate calls [`condition`] before it opens its database, and passes the
 //! options of column families with a custom comparator as [`RestoreOptions::other_families`].
 
+mod added;
 mod aggregate;
 mod build;
 mod condition;
@@ -53,7 +54,7 @@ use std::path::{Path, PathBuf};
 /// Released under these names, before they moved to `node_tables`.
 #[doc(hidden)]
 pub use node_tables::{BlobObject, Doubts, PermanentObject, Tally, TooManyObjects};
-use snapshot_file::{Progress, lock};
+use snapshot_file::Progress;
 
 pub use self::aggregate::{AggregateSummary, BlobCounts};
 #[doc(hidden)]
@@ -71,6 +72,8 @@ pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
 pub use self::source::Source;
 pub use self::tables::{Built, Tables};
 pub use self::target::unfinished_wipe;
+#[doc(hidden)]
+pub use self::target_lock::TargetLock;
 pub use self::verified::Verified;
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all
@@ -79,6 +82,9 @@ pub use self::verified::Verified;
 /// A directory that does not exist, or is empty, becomes a new database. With
 /// [`RestoreOptions::replace_tables`] the blob info tables of the database there are replaced; the
 /// database must be closed. If the target holds exactly these tables already, nothing is done.
+///
+/// A snapshot that has almost none of the database's blobs is refused, because the node would
+/// delete their slivers. [`Plan::allowing_other_blobs`] installs it anyway.
 ///
 /// `progress` names each stage, and starts over with it.
 ///
@@ -124,10 +130,10 @@ pub fn recover(
     // The preflight reports a database that cannot be locked.
     if staging::is_left(&target).map_err(cannot("read", &target))?
         && !staging::is_held(&target)?
-        && let Ok(Ok(_held)) = lock::hold(&target)
+        && let Ok(lock) = TargetLock::take(&target)
     {
         // The restore warns about a working directory that remains.
-        staging::clear(&target)?;
+        staging::clear(&lock)?;
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use snapshot_file::{Progress, filesystem, publish};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::report::KEEPING;
+use super::target_lock::TargetLock;
 use crate::files::{copy_file, exists, if_exists};
 
 /// The name of the directory with which a rename and a hard link are tried.
@@ -82,9 +83,17 @@ fn new_trial(target: &Path) -> io::Result<PathBuf> {
     Ok(trial)
 }
 
-/// Tries what keeping the database in `target` needs, and adds the obstacles to `findings`.
-/// Returns the path that the old database will have.
-pub(super) fn try_keeping(target: &Path, findings: &mut Vec<Finding>) -> io::Result<PathBuf> {
+/// Tries what keeping the locked database needs, and adds the obstacles to `findings`. Returns the
+/// path that the old database will have.
+pub(super) fn try_keeping(
+    lock: &TargetLock,
+    findings: &mut Vec<Finding>,
+) -> Result<PathBuf, RestoreError> {
+    let target = lock.directory()?;
+    try_place_and_link(target, findings).map_err(cannot("prepare to keep", target))
+}
+
+fn try_place_and_link(target: &Path, findings: &mut Vec<Finding>) -> io::Result<PathBuf> {
     let place = find_place(target)?;
     if exists(&place)? {
         findings.push(Obstacle::Kept.at(&place));
@@ -111,8 +120,9 @@ fn link(target: &Path, file: &Path, to: &Path) -> Result<(), Finding> {
     })
 }
 
-/// Renames `old`, the old database of `target`, to the path at which it is kept.
-pub(super) fn rename(old: &Path, target: &Path) -> Result<(), RestoreError> {
+/// Renames `old`, the old database of the target, to the path at which it is kept.
+pub(super) fn rename(old: &Path, lock: &TargetLock) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
     let place = find_place(target).map_err(cannot("rename a directory out of", target))?;
     if exists(&place).map_err(cannot("read", &place))? {
         return Err(cannot("rename", old)(Obstacle::Kept.at(&place)));
@@ -131,8 +141,9 @@ pub(super) fn bytes_to_copy(target: &Path) -> io::Result<u64> {
     Ok(copied)
 }
 
-/// Links or copies the files of the database in `target` into the new directory `old`, durably.
-pub(super) fn keep(target: &Path, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
+/// Links or copies the files of the locked database into the new directory `old`, durably.
+pub(super) fn keep(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
     let read = cannot("read", target);
     let target_metadata = fs::metadata(target).map_err(&read)?;
     let copy = |file: &Path, to: &Path| -> io::Result<()> {

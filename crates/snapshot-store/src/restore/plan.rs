@@ -45,7 +45,7 @@ impl Reservation {
     /// such as a running node, is left alone, and [`Self::examine`] reports the obstacle.
     pub fn new(target: &Path, options: &RestoreOptions) -> Result<Self, RestoreError> {
         let target = target::resolve(target)?;
-        let lock = target::lock_early(&target, options)?.map(Arc::new);
+        let lock = target::lock_early(&target, options)?;
         Ok(Self { target, lock })
     }
 
@@ -107,6 +107,7 @@ impl Destination {
             target,
             list: None,
             replaces_marks: false,
+            allows_other_blobs: false,
             chain_epoch: None,
             lacks_marks: false,
             preflight,
@@ -124,6 +125,13 @@ impl Destination {
             run.preflight.add_work_findings();
         }
         run.preflight.require_clear()
+    }
+
+    /// As [`Self::require_clear`], and returns the lock for the caller's own files in the target.
+    #[doc(hidden)]
+    pub fn lock(&mut self) -> Result<Arc<TargetLock>, RestoreError> {
+        self.require_clear()?;
+        self.0.target.lock()
     }
 
     /// Examines the header of `source`. `chain_epoch` is the network's current epoch, for the
@@ -180,8 +188,7 @@ impl Plan {
         Ok(Destination::examine(target, options)?.plan(source, None))
     }
 
-    /// The marks of invalid blobs that the target keeps if the snapshot has version 1. This may
-    /// scan `aggregate_blob_info`.
+    /// The marks of invalid blobs that the target keeps if the snapshot has version 1.
     #[must_use]
     pub fn kept_marks(&self) -> KeptMarks {
         match &self.run.target.previous {
@@ -190,12 +197,11 @@ impl Plan {
         }
     }
 
-    /// The marks that the target has now, as far as they can be read, ordered by blob ID. This
-    /// scans `aggregate_blob_info`.
+    /// The marks that the target has now, as far as they can be read, ordered by blob ID.
     #[must_use]
     pub fn previous_marks(&self) -> Vec<InvalidBlob> {
         let previous = self.run.target.previous.as_ref();
-        previous.map(Previous::marks).unwrap_or_default()
+        previous.map(Previous::marks).unwrap_or_default().to_vec()
     }
 
     /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps
@@ -234,6 +240,14 @@ impl Plan {
         // The target's own marks no longer make up for an incomplete list.
         self.run.lacks_marks = !self.source.version().has_marks();
         self.with_invalid_blobs(blobs)
+    }
+
+    /// Accepts a snapshot that has almost none of the target's blobs. The node will delete their
+    /// slivers. [`Finding::OtherBlobs`] becomes a [warning](super::RestoreWarning::OtherBlobs).
+    #[must_use]
+    pub const fn allowing_other_blobs(mut self) -> Self {
+        self.run.allows_other_blobs = true;
+        self
     }
 
     /// The obstacles, and what will be done.
@@ -292,6 +306,7 @@ impl Plan {
 
     fn build_scope(mut self, scope: Scope, progress: &Progress) -> Result<Tables, RestoreError> {
         self.require_clear()?;
+        let lock = self.run.target.lock()?;
         if !self.run.preflight.work_findings.is_empty() {
             // No table can be written, which is an error unless the target has these tables
             // already.
@@ -299,15 +314,16 @@ impl Plan {
             verified.require_clear()?;
             return Ok(Tables {
                 verified,
+                lock,
                 work: Work::Unneeded,
             });
         }
 
         let Self { source, mut run } = self;
         let target = &mut run.target;
-        let staging = Staging::make(&target.path, target.lock.take())?;
+        let staging = Staging::make(Arc::clone(&lock))?;
         if target.options.keep_old {
-            old_database::keep(&target.path, &staging.path.join(OLD), progress)?;
+            old_database::keep(&lock, &staging.path.join(OLD), progress)?;
         }
         let (snapshot, written) =
             build::write_tables(source, scope, target, &staging.path, progress)?;
@@ -318,13 +334,21 @@ impl Plan {
             Action::Nothing => Work::Unneeded,
             _ => Work::Staged(staging, written),
         };
-        Ok(Tables { verified, work })
+        Ok(Tables {
+            verified,
+            work,
+            lock,
+        })
     }
 
     /// Builds and installs only the rows of the snapshot.
     pub(crate) fn load(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
         let scope = Scope::SnapshotTablesOnly;
-        let Tables { verified, work } = self.build_scope(scope, progress)?;
+        let Tables {
+            verified,
+            work,
+            lock,
+        } = self.build_scope(scope, progress)?;
 
         // No derived tables are added.
         let work = work.then(|_dir, written| {
@@ -336,6 +360,7 @@ impl Plan {
         let built = Built {
             verified,
             work,
+            lock,
             scope,
         };
         built.install(progress)

@@ -1,9 +1,11 @@
 //! Reads the database whose tables a restore replaces: its state, its marks, and its blobs.
 //!
-//! That database may be corrupt, which can be the reason for the restore. A table that cannot be
-//! read is left out with a warning. Opening the tables and scanning the blobs are retried once, so
+//! That database may be corrupt, which can be the reason for the restore. A table or a row that
+//! cannot be read is left out with a warning. Opening the tables and scanning the blobs are retried once, so
 //! that a transient I/O error does not lose marks.
 
+use std::collections::BTreeMap;
+use std::fmt::{self, Display, Formatter};
 use std::io;
 use std::path::Path;
 
@@ -14,7 +16,7 @@ use node_tables::{
 };
 use rocksdb::IteratorMode;
 use rocksdb_logs::{Keep, Manifest};
-use snapshot_file::{RestoreRecord, with_causes};
+use snapshot_file::{Progress, RestoreRecord, with_causes};
 use snapshot_format::{BlobId, Epoch, InvalidBlob};
 
 use super::record::{lacks_marks, last_restore};
@@ -53,9 +55,13 @@ pub(super) struct Previous {
     db: ReadOnlyDb,
     /// The column families that say how far each shard is filled.
     shards: Vec<String>,
-    /// Whether `aggregate_blob_info` may lack rows: it cannot be opened, or a restore by an early
-    /// version was interrupted.
+    /// The marks that can be read, ordered by blob ID.
+    marks: Vec<InvalidBlob>,
+    /// Whether `aggregate_blob_info` may lack rows: some or all of them cannot be read, or a restore
+    /// by an early version was interrupted.
     is_incomplete: bool,
+    /// Whether the column family with the node's status exists, but cannot be opened.
+    has_unopened_status: bool,
     /// The last restore of the database.
     restored: Option<RestoreRecord>,
     /// Whether that restore had no complete list of invalid blobs.
@@ -72,30 +78,67 @@ impl Previous {
             .collect()
     }
 
-    /// Opens the database in `path`, and adds a warning for each table that is left out.
+    /// Opens the database in `path`, and adds a warning for each table that is left out, or
+    /// has rows that are. `progress` can cancel this.
     pub(super) fn open(
         path: &Path,
         logs: &Logs<'_>,
         warnings: &mut Vec<RestoreWarning>,
+        progress: &Progress,
     ) -> Result<Self, OpenError> {
         let manifest = rocksdb_logs::read_manifest(path)?;
         let (db, unreadable) = open_intact_tables(path, logs, &manifest)?;
 
         let mut is_incomplete = manifest.family(UNFINISHED_FAMILY).is_some();
+        let mut has_unopened_status = false;
         for (family, error) in unreadable {
+            has_unopened_status |= family == NODE_STATUS_FAMILY;
             is_incomplete |= family == AGGREGATE;
             let cause = with_causes(&error);
             warnings.push(RestoreWarning::Unread { family, cause });
         }
 
         let names = manifest.families.into_values().map(|family| family.name);
-        Ok(Self {
+        let mut previous = Self {
             db,
             shards: names.filter(|name| is_shard_status(name)).collect(),
+            marks: Vec::new(),
             is_incomplete,
+            has_unopened_status,
             restored: last_restore(path).unwrap_or_default(),
             lacks_marks: lacks_marks(path),
-        })
+        };
+        let read = previous.read_marks(warnings, progress);
+        read.map_err(|source| OpenError::Unreadable {
+            path: path.to_path_buf(),
+            source,
+        })?;
+        Ok(previous)
+    }
+
+    /// Reads all of `aggregate_blob_info`, so that its unreadable rows are known before any change.
+    fn read_marks(
+        &mut self,
+        warnings: &mut Vec<RestoreWarning>,
+        progress: &Progress,
+    ) -> io::Result<()> {
+        let mut marks = BTreeMap::new();
+        let scanned = self.scan_blobs(AGGREGATE, warnings, &mut |&blob_id, known| {
+            if let Some((epoch, event_id)) = known.invalid {
+                marks.insert(
+                    blob_id,
+                    InvalidBlob {
+                        blob_id,
+                        epoch,
+                        event_id,
+                    },
+                );
+            }
+            progress.check()
+        })?;
+        self.marks = marks.into_values().collect();
+        self.is_incomplete |= !scanned.is_complete();
+        Ok(())
     }
 
     pub(super) fn get(&self, family: &str, key: &[u8]) -> Option<Vec<u8>> {
@@ -118,23 +161,13 @@ impl Previous {
         rows.into_iter().flatten().map_while(Result::ok)
     }
 
-    /// All marks, up to the first row that cannot be read.
-    pub(super) fn marks(&self) -> Vec<InvalidBlob> {
-        let mark_of = |(key, row): (Box<[u8]>, Box<[u8]>)| {
-            let (epoch, event_id) = known(&row).invalid?;
-            Some(InvalidBlob {
-                blob_id: BlobId::new((*key).try_into().ok()?),
-                epoch,
-                event_id,
-            })
-        };
-        self.rows(AGGREGATE).filter_map(mark_of).collect()
+    pub(super) fn marks(&self) -> &[InvalidBlob] {
+        &self.marks
     }
 
     /// The marks that stay if the node resumes at `resume`.
     pub(super) fn kept_marks(&self, resume: Option<StoredEventCursor>) -> KeptMarks {
-        let is_mark = |(_, row): (_, Box<[u8]>)| known(&row).invalid.is_some();
-        if self.is_incomplete || !self.rows(AGGREGATE).any(is_mark) {
+        if self.is_incomplete || self.marks.is_empty() {
             KeptMarks::None
         } else if self.has_all_marks(resume) {
             KeptMarks::Current
@@ -152,7 +185,7 @@ impl Previous {
             return false;
         };
 
-        if self.is_catching_up() {
+        if self.may_be_catching_up() {
             // A restore moves the cursor to the snapshot's, whichever marks the database has. So
             // only a later cursor shows that the node has handled the events itself.
             next > resume.next_event_index()
@@ -176,6 +209,16 @@ impl Previous {
     /// Whether the node has the status that a restore writes.
     pub(super) fn is_catching_up(&self) -> bool {
         self.get(NODE_STATUS_FAMILY, NODE_STATUS_KEY) == Some(NodeStatus::RecoveryCatchUp.encode())
+    }
+
+    /// As [`Self::is_catching_up`], but also if the status cannot be read.
+    fn may_be_catching_up(&self) -> bool {
+        let status = self.db.cf_handle(NODE_STATUS_FAMILY);
+        let is_unreadable = match status {
+            Some(family) => self.db.get_cf(family, NODE_STATUS_KEY).is_err(),
+            None => self.has_unopened_status,
+        };
+        is_unreadable || self.is_catching_up()
     }
 
     /// The new rows that record how far garbage collection and the node's shards are.
@@ -220,74 +263,117 @@ impl Previous {
 
     pub(super) fn has_marks(&self, marks: &[InvalidBlob]) -> bool {
         marks.iter().all(|mark| {
-            let row = self.get(AGGREGATE, mark.blob_id.as_bytes());
-            row.is_some_and(|row| known(&row).invalid == Some((mark.epoch, mark.event_id)))
+            let found = self
+                .marks
+                .binary_search_by_key(&mark.blob_id, |own| own.blob_id);
+            found.is_ok_and(|index| self.marks[index] == *mark)
         })
     }
 
     /// Calls `on_blob` with what is known of each blob, for some blobs more than once. Adds a
-    /// warning for each column family that cannot be read to its end.
+    /// warning for each column family that cannot be read completely.
     pub(super) fn blobs(
         &self,
         warnings: &mut Vec<RestoreWarning>,
         mut on_blob: impl FnMut(&BlobId, Known) -> io::Result<()>,
     ) -> io::Result<()> {
-        for family in [AGGREGATE, METADATA] {
-            let mut scanned = self.scan_blobs(family, &mut on_blob)?;
-            if let Scanned::Failed(_) = scanned {
-                // The error may be transient.
-                scanned = self.scan_blobs(family, &mut on_blob)?;
-            }
-
-            match scanned {
-                // The metadata is large. It is read only if `aggregate_blob_info` may lack rows.
-                Scanned::Rows if !self.is_incomplete => break,
-                Scanned::Rows | Scanned::Empty => {}
-                Scanned::Failed(error) => {
-                    let cause = error.to_string();
-                    warnings.push(RestoreWarning::Unread { family, cause });
-                }
-            }
+        let aggregate = self.scan_blobs(AGGREGATE, warnings, &mut on_blob)?;
+        // The metadata is large. It is read only if `aggregate_blob_info` may lack rows.
+        if self.is_incomplete || !aggregate.is_complete() || aggregate.rows == 0 {
+            self.scan_blobs(METADATA, warnings, &mut on_blob)?;
         }
         Ok(())
     }
 
-    /// Calls `on_blob` for each row of `family`. Only `on_blob` causes an `Err`.
+    /// Calls `on_blob` for each row of `family` that can be read, and warns once of the others.
+    /// Only `on_blob` causes an `Err`.
     fn scan_blobs(
+        &self,
+        family: &'static str,
+        warnings: &mut Vec<RestoreWarning>,
+        on_blob: &mut impl FnMut(&BlobId, Known) -> io::Result<()>,
+    ) -> io::Result<Scanned> {
+        let mut scanned = self.scan_once(family, on_blob)?;
+        if scanned.error.is_some() {
+            // The error may be transient.
+            scanned = self.scan_once(family, on_blob)?;
+        }
+
+        let is_about_family = |warning: &RestoreWarning| match warning {
+            RestoreWarning::Unread { family: other, .. } => *other == family,
+            _ => false,
+        };
+        if !scanned.is_complete() && !warnings.iter().any(is_about_family) {
+            let cause = scanned.to_string();
+            warnings.push(RestoreWarning::Unread { family, cause });
+        }
+        Ok(scanned)
+    }
+
+    fn scan_once(
         &self,
         family: &str,
         on_blob: &mut impl FnMut(&BlobId, Known) -> io::Result<()>,
     ) -> io::Result<Scanned> {
+        let mut scanned = Scanned::default();
         let Some(handle) = self.db.cf_handle(family) else {
-            return Ok(Scanned::Empty);
+            return Ok(scanned);
         };
         let mut rows = self.db.raw_iterator_cf(handle);
         rows.seek_to_first();
-        let has_rows = rows.valid();
 
         while let Some((key, value)) = rows.item() {
+            scanned.rows += 1;
             // Nodes have no other keys than blob IDs.
             if let Ok(key) = key.try_into() {
-                let mut known = known(value);
-                known.has_metadata |= family == METADATA;
-                on_blob(&BlobId::new(key), known)?;
+                let known = known(family, value);
+                scanned.unreadable_rows += u64::from(known.is_none());
+                // The blob keeps a row in any case, so that the node deletes its data when due.
+                on_blob(&BlobId::new(key), known.unwrap_or_default())?;
             }
             rows.next();
         }
-
-        Ok(match rows.status() {
-            Err(error) => Scanned::Failed(error),
-            Ok(()) if has_rows => Scanned::Rows,
-            Ok(()) => Scanned::Empty,
-        })
+        scanned.error = rows.status().err();
+        Ok(scanned)
     }
 }
 
-/// How the scan of a column family ended.
-enum Scanned {
-    Empty,
-    Rows,
-    Failed(rocksdb::Error),
+/// The result of scanning a column family.
+#[derive(Default)]
+struct Scanned {
+    rows: u64,
+    /// The rows whose value or merge operands this release cannot read.
+    unreadable_rows: u64,
+    /// The error that ended the scan early.
+    error: Option<rocksdb::Error>,
+}
+
+impl Scanned {
+    const fn is_complete(&self) -> bool {
+        self.unreadable_rows == 0 && self.error.is_none()
+    }
+}
+
+/// Says why the scan is incomplete.
+impl Display for Scanned {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if let Some(error) = &self.error {
+            write!(f, "{error}")?;
+        }
+        if self.unreadable_rows == 0 {
+            return Ok(());
+        }
+
+        if self.error.is_some() {
+            f.write_str("; ")?;
+        }
+        write!(
+            f,
+            "{} of {} rows cannot be decoded: they are corrupt, or newer software wrote them, so \
+             check for a newer version of this program",
+            self.unreadable_rows, self.rows
+        )
+    }
 }
 
 /// A table that is left out, with the reason.
@@ -353,19 +439,26 @@ fn is_corruption(error: &OpenError) -> bool {
     error.is_verdict() || matches!(error, OpenError::AheadOfLogs { .. })
 }
 
-/// The facts in a row of `aggregate_blob_info` that do not follow from the blob's objects.
-fn known(row: &[u8]) -> Known {
-    let row = match BlobInfo::decode(row) {
-        Ok(BlobInfo::V1(row)) => row.into(),
-        Ok(BlobInfo::V2(row)) => row,
-        Err(_) => return Known::default(),
+/// The facts in a `row` of `family` that do not follow from the blob's objects. `None` if the row
+/// cannot be read.
+fn known(family: &str, row: &[u8]) -> Option<Known> {
+    if family == METADATA {
+        return Some(Known {
+            invalid: None,
+            has_metadata: true,
+        });
+    }
+
+    let row = match BlobInfo::decode(row).ok()? {
+        BlobInfo::V1(row) => row.into(),
+        BlobInfo::V2(row) => row,
     };
     let (invalid, has_metadata) = match row {
         BlobInfoV2::Invalid { epoch, event } => (Some((epoch, event)), false),
         BlobInfoV2::Valid(row) => (None, row.is_metadata_stored),
     };
-    Known {
+    Some(Known {
         invalid,
         has_metadata,
-    }
+    })
 }

@@ -20,8 +20,9 @@ use snapshot_file::{RestoreRecord, filesystem};
 use super::error::{RestoreError, cannot};
 use super::renames::DIRECTORY;
 use super::state::node_wide_families;
+use super::target_lock::TargetLock;
 use crate::database::OpenError;
-use crate::files::if_exists;
+use crate::files::{exists, if_exists};
 
 const MARKS_MISSING: &str = "MARKS_MISSING";
 
@@ -33,24 +34,39 @@ const MARKS_MISSING: &str = "MARKS_MISSING";
 /// If the record cannot be read, or the manifest that says whether its copy applies.
 pub fn last_restore(db: &Path) -> io::Result<Option<RestoreRecord>> {
     let record = RestoreRecord::read(db)?;
-    let has_tables = db.join("CURRENT").exists();
-    if record.is_some() || !has_tables || !has_any(db, RestoreRecord::FILE) {
+    if record.is_some() || !exists(&db.join("CURRENT"))? || !has_any(db, RestoreRecord::FILE)? {
         return Ok(record);
     }
 
-    // A running node may be appending to its manifest, or replacing it.
-    let manifest = read_manifest(db).or_else(|_| read_manifest(db));
-    RestoreRecord::read_copy(&copy_path(db, &manifest.map_err(io::Error::other)?))
+    let copy = copy_path(db, &read_live_manifest(db)?);
+    RestoreRecord::read_copy(&copy).map_err(naming(&copy))
 }
 
-/// Whether the database in `db` was restored without all marks of invalid blobs.
+/// Whether the database in `db` was restored without all marks of invalid blobs. It counts as such
+/// if the record of its restore cannot be read.
 #[must_use]
 pub fn lacks_marks(db: &Path) -> bool {
-    if let Ok(Some(record)) = last_restore(db) {
-        return record.lacks_marks;
-    }
-    has_any(db, MARKS_MISSING)
-        && read_manifest(db).is_ok_and(|manifest| marker_path(db, &manifest).exists())
+    let read = || -> io::Result<bool> {
+        if let Some(record) = last_restore(db)? {
+            return Ok(record.lacks_marks);
+        }
+        if !exists(&db.join("CURRENT"))? || !has_any(db, MARKS_MISSING)? {
+            return Ok(false);
+        }
+        exists(&marker_path(db, &read_live_manifest(db)?))
+    };
+    read().unwrap_or(true)
+}
+
+/// Reads the manifest of a running node, which may be appending to it, or replacing it.
+fn read_live_manifest(db: &Path) -> io::Result<Manifest> {
+    let manifest = read_manifest(db).or_else(|_| read_manifest(db));
+    manifest.map_err(io::Error::other)
+}
+
+/// Adds `path` to the message of an error.
+fn naming(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// Puts the new column `families` in the order in which a restore of `content` creates them.
@@ -65,8 +81,9 @@ pub(super) fn shuffle(families: &mut [&str], content: impl Hash) {
     });
 }
 
-/// Copies the record of `db` for its present tables, durably.
-pub(super) fn preserve(db: &Path) -> Result<(), RestoreError> {
+/// Copies the record of the locked database for its present tables, durably.
+pub(super) fn preserve(lock: &TargetLock) -> Result<(), RestoreError> {
+    let db = lock.directory()?;
     let record = match RestoreRecord::read(db) {
         Ok(Some(record)) => record,
         Err(error) if error.kind() != io::ErrorKind::InvalidData => {
@@ -109,13 +126,18 @@ pub(super) fn preserve(db: &Path) -> Result<(), RestoreError> {
 
 /// Whether any tables of `db` have a file with this `prefix`. This saves reading the manifest,
 /// which can be large.
-fn has_any(db: &Path, prefix: &str) -> bool {
-    let Ok(entries) = fs::read_dir(db.join(DIRECTORY)) else {
-        return false;
+fn has_any(db: &Path, prefix: &str) -> io::Result<bool> {
+    let dir = db.join(DIRECTORY);
+    let Some(entries) = if_exists(fs::read_dir(&dir)).map_err(naming(&dir))? else {
+        return Ok(false);
     };
-    entries
-        .flatten()
-        .any(|entry| entry.file_name().to_string_lossy().starts_with(prefix))
+    for entry in entries {
+        let name = entry.map_err(naming(&dir))?.file_name();
+        if name.to_string_lossy().starts_with(prefix) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn copy_path(db: &Path, manifest: &Manifest) -> PathBuf {

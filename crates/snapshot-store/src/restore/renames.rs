@@ -3,8 +3,8 @@
 //! [`stale`](super::stale) decides which files are stale. Its result is one
 //! [`RestoreWarning::StaleArtifact`] for each file, so these functions take the restore's warnings.
 
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::{AtomicFile, Replace};
@@ -13,6 +13,7 @@ use snapshot_format::Epoch;
 
 use super::error::{RestoreError, cannot};
 use super::report::RestoreWarning;
+use super::target_lock::TargetLock;
 use crate::files::{exists, if_exists};
 
 /// The directory in which a node keeps its snapshots, below its database.
@@ -38,24 +39,30 @@ pub(super) fn journal(warnings: &[RestoreWarning]) -> String {
 }
 
 /// Renames the stale files in `warnings`, durably.
-pub(super) fn rename(target: &Path, warnings: &[RestoreWarning]) -> Result<(), RestoreError> {
+pub(super) fn rename(lock: &TargetLock, warnings: &[RestoreWarning]) -> Result<(), RestoreError> {
+    let dir = lock.directory()?.join(DIRECTORY);
     for (path, renamed) in renames(warnings) {
         if_exists(fs::rename(path, renamed)).map_err(cannot("rename", path))?;
     }
     // Also if nothing was renamed: a killed run may have renamed files without syncing them.
-    let dir = target.join(DIRECTORY);
-    if dir.is_dir() {
+    if is_directory(&dir)? {
         filesystem::sync_dir(&dir).map_err(cannot("sync", &dir))?;
     }
     Ok(())
 }
 
+fn is_directory(path: &Path) -> Result<bool, RestoreError> {
+    let metadata = if_exists(fs::metadata(path)).map_err(cannot("read", path))?;
+    Ok(metadata.is_some_and(|metadata| metadata.is_dir()))
+}
+
 /// Gives the node's snapshots their names back, if a restore renamed them and then did not switch
 /// the tables. Otherwise a node that differs would seem to have no snapshot.
-pub(super) fn undo_renames(target: &Path) -> Result<(), RestoreError> {
+pub(super) fn undo_renames(lock: &TargetLock) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
     let dir = target.join(DIRECTORY);
     let renames = RestoreRecord::premature_renames(target).map_err(cannot("read", target))?;
-    if renames.is_empty() || !dir.is_dir() {
+    if renames.is_empty() || !is_directory(&dir)? {
         return Ok(());
     }
 
@@ -80,13 +87,18 @@ pub(super) fn keeps_snapshot(target: &Path, epoch: Epoch, warnings: &[RestoreWar
 /// Writes the `record` of a restore that finds its tables in place, if the node has stale files, no
 /// record, or a record of missing marks. Results that were derived from those files are void.
 pub(super) fn record(
-    target: &Path,
+    lock: &TargetLock,
     warnings: &[RestoreWarning],
     record: Option<RestoreRecord>,
 ) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
     let path = target.join(RestoreRecord::FILE);
     let has_stale = renames(warnings).next().is_some();
-    let old = RestoreRecord::read(target).unwrap_or_default();
+    let old = match RestoreRecord::read(target) {
+        // A corrupt record is replaced.
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+        read => read.map_err(cannot("read", &path))?,
+    };
     let needs_record = has_stale || old.is_none_or(|old| old.lacks_marks);
 
     if needs_record && let Some(record) = record {

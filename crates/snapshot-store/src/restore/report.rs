@@ -78,14 +78,14 @@ pub enum RestoreWarning {
     TakenLate { objects: u64 },
     /// A warning about the database that was replaced.
     Database(OpenWarning),
-    /// A column family of the replaced database cannot be read to its end, so that less is known of
+    /// A column family of the replaced database has rows that cannot be read, so less is known of
     /// its blobs. If it is `aggregate_blob_info`, `metadata` is read in its place.
     Unread { family: &'static str, cause: String },
     /// The replaced database was in a later epoch than the snapshot, so the node goes back.
     GoesBack { database: Epoch, snapshot: Epoch },
     /// Of `known` sampled blobs of the replaced database that should still exist in the snapshot's
     /// epoch, fewer than 5% were `found` in the snapshot, which is probably from another network.
-    /// [`Tables::report`](super::Tables::report) has this warning before anything is installed.
+    /// It is installed only after [`Plan::allowing_other_blobs`](super::Plan::allowing_other_blobs).
     OtherBlobs { known: u64, found: u64 },
     /// The snapshot has none of the sampled blobs of the replaced database, but nearly all of them
     /// expire before its epoch. So they do not show whether it is from the same network.
@@ -105,6 +105,11 @@ pub enum RestoreWarning {
         path: PathBuf,
         old_database: Option<PathBuf>,
     },
+    /// The replaced database has column families that this release does not know. They stay as they
+    /// are, so if events update them, they no longer match the event cursor.
+    UnknownFamilies { names: Vec<String> },
+    /// A new database is created in a directory that has another database below it, or backups.
+    WrongDirectory { cause: String },
 }
 
 /// A restored column family, with the number and the total length of its SST files.

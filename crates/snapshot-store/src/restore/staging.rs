@@ -3,8 +3,8 @@
 //! the old database if it is to be kept.
 //!
 //! RocksDB finds the files of a database through `CURRENT` alone, and ignores this directory. The
-//! files that a restore moves into the database have higher numbers than all others there, so the
-//! next run recognises and removes those of a killed one.
+//! files that a restore moves into the database are in a [journal](added), so the next run removes
+//! those of a killed one.
 //!
 //! 1. [`Staging::make`] creates the directory with its [`MARKER`].
 //! 2. [`old_database::keep`] puts the old database into it, if that is to be kept.
@@ -17,7 +17,7 @@
 //! therefore remove them.
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -31,11 +31,11 @@ use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::report::RestoreWarning;
 use super::state::is_replaced;
 use super::target_lock::{self, TargetLock};
-use super::{old_database, renames};
+use super::{added, old_database, renames};
 use crate::database::{OpenError, WORKING};
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
 use snapshot_file::filesystem::Owner;
-use snapshot_file::{RestoreRecord, filesystem};
+use snapshot_file::{Progress, RestoreRecord, filesystem, publish};
 
 /// The file in the working directory that a run keeps locked. Its first line is the smallest number
 /// of a file that the run adds to the database. If tables are replaced, the second line has the ID
@@ -56,11 +56,11 @@ pub(super) struct Staging {
     target: PathBuf,
     marker: Option<File>,
     /// The owner, group and mode that new files get.
-    pub(super) owner: Owner,
+    owner: Owner,
     lock: Arc<TargetLock>,
     is_switched: bool,
     /// Files of the old database that are removed after the switch.
-    obsolete: Vec<PathBuf>,
+    obsolete: Vec<OsString>,
 }
 
 /// Whether `file` is in the working directory of a restore to `target`, which will be removed.
@@ -118,8 +118,7 @@ pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
 /// another database, unless a killed restore left it, or any other file: the directory is then used
 /// for something else. Hidden files do not count, nor do other files in the root of a file system.
 pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
-    let marker = fs::read_to_string(target.join(WORKING).join(MARKER)).unwrap_or_default();
-    let first = first_number(&marker).unwrap_or(u64::MAX);
+    let added = added_files(target, &read_marker(target)?)?;
     let Some(entries) = if_exists(fs::read_dir(target))? else {
         return Ok(None);
     };
@@ -128,15 +127,11 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
     for entry in entries {
         let entry = entry?;
         let name = entry.file_name();
-        if is_from_failed_start(&name) {
+        if is_from_failed_start(&name) || added.contains(&name) {
             continue;
         }
-        if let Some(number) = number(&name) {
-            // A killed restore has created the files from `first` on.
-            if number < first {
-                return Ok(Some(Obstacle::NoCurrent.at(&entry.path())));
-            }
-            continue;
+        if number(&name).is_some() {
+            return Ok(Some(Obstacle::NoCurrent.at(&entry.path())));
         }
 
         let is_hidden = name.as_encoded_bytes().starts_with(b".");
@@ -151,8 +146,9 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
     Ok(None)
 }
 
-/// Renames and removes an empty file in `target`, which some FUSE file systems refuse.
-pub(super) fn try_renaming(target: &Path) -> io::Result<()> {
+/// Renames and removes an empty file in the target, which some FUSE file systems refuse.
+pub(super) fn try_renaming(lock: &TargetLock) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
     let first = target.join(".blob-snapshot-trial-1");
     let second = target.join(".blob-snapshot-trial-2");
 
@@ -161,7 +157,10 @@ pub(super) fn try_renaming(target: &Path) -> io::Result<()> {
     let renamed = if_exists(fs::rename(&first, &second));
     let trial = if renamed.is_ok() { second } else { first };
     let removed = if_exists(fs::remove_file(trial));
-    renamed.and(removed).map(drop)
+
+    let action = "rename and remove files, as RocksDB must, in";
+    renamed.and(removed).map_err(cannot(action, target))?;
+    Ok(())
 }
 
 /// Whether RocksDB creates a file of this name before it has a database. A node that finds the
@@ -182,20 +181,17 @@ fn is_from_failed_start(name: &OsStr) -> bool {
 }
 
 impl Staging {
-    /// Removes what a killed run left in `target`, and makes the working directory. `lock` is the
-    /// lock of `target`; `None` creates the lock of a new database.
-    pub(super) fn make(target: &Path, lock: Option<Arc<TargetLock>>) -> Result<Self, RestoreError> {
+    /// Removes what a killed run left in the target, and makes the working directory.
+    pub(super) fn make(lock: Arc<TargetLock>) -> Result<Self, RestoreError> {
+        let target = lock.directory()?;
         let path = target.join(WORKING);
         let owner = target_lock::owner(target).map_err(cannot("read", target))?;
-        let lock = match lock {
-            Some(lock) => lock,
-            None => Arc::new(TargetLock::of_new_database(target)?),
-        };
 
-        if let Cleared::Partly(_) = clear(target)? {
+        if let Cleared::Partly(_) = clear(&lock)? {
             set_aside(&path).map_err(cannot("remove or rename", &path))?;
         }
         let first = 1 + largest_number(target).map_err(cannot("read", target))?;
+        let manifest = read_manifest_if_any(target)?.unwrap_or_default();
 
         // The value exists before the directory does, so that a failure below cleans up.
         let mut staging = Self {
@@ -209,32 +205,48 @@ impl Staging {
             obsolete: Vec::new(),
         };
         let marker = staging
-            .mark()
+            .mark(&manifest)
             .map_err(cannot("write into", &staging.path))?;
         staging.marker = Some(marker);
         Ok(staging)
     }
 
-    /// Makes the working directory with its marker, durably.
-    fn mark(&self) -> io::Result<File> {
+    /// Makes the working directory with its marker, durably. `manifest` is the target's.
+    fn mark(&self, manifest: &Manifest) -> io::Result<File> {
         filesystem::create_dirs(&self.path)?;
+        added::start(&self.path)?;
         let mut marker = File::create_new(self.path.join(MARKER))?;
         filesystem::inherit_owner(&marker, &self.path);
         marker.try_lock()?;
 
         writeln!(marker, "{}", self.first)?;
-        // If the manifest cannot be read, the restore fails later.
-        if let Ok(manifest) = rocksdb_logs::read_manifest(&self.target) {
-            let mut families = manifest.families.iter();
-            if let Some((id, family)) = families.find(|(_, family)| is_replaced(&family.name)) {
-                writeln!(marker, "{id} {}", family.name)?;
-            }
+        let mut families = manifest.families.iter();
+        if let Some((id, family)) = families.find(|(_, family)| is_replaced(&family.name)) {
+            writeln!(marker, "{id} {}", family.name)?;
         }
 
         marker.sync_all()?;
         filesystem::sync_dir(&self.path)?;
         filesystem::sync_dir(&self.target)?;
         Ok(marker)
+    }
+
+    pub(super) fn lock(&self) -> &TargetLock {
+        &self.lock
+    }
+
+    /// Moves the files `names` from the directory `from` into the database, durably. Returns
+    /// whether all of them got the right owner.
+    pub(super) fn add_files(
+        &self,
+        from: &Path,
+        names: &[String],
+        progress: &Progress,
+    ) -> Result<bool, RestoreError> {
+        let target = self.lock.directory()?;
+        added::record(&self.path, from, names).map_err(cannot("write into", &self.path))?;
+        publish::move_files(from, target, names, self.owner, progress)
+            .map_err(cannot("move files into", target))
     }
 
     /// Switches the database to `manifest`, which is durable in its directory together with all
@@ -246,12 +258,8 @@ impl Staging {
         record: Option<RestoreRecord>,
         warnings: &[RestoreWarning],
     ) -> Result<(), RestoreError> {
-        if !self.lock.is_held() {
-            return Err(Obstacle::Started.at(&self.target).into());
-        }
         self.obsolete = obsolete_tables(&self.target).unwrap_or_default();
 
-        let current = self.target.join("CURRENT");
         let next = self.path.join("CURRENT");
         let write = |path: &Path, content: &[u8]| -> io::Result<()> {
             let mut file = File::create_new(path)?;
@@ -274,8 +282,9 @@ impl Staging {
             let path = self.path.join(RestoreRecord::RENAMES);
             write(&path, journal.as_bytes()).map_err(cannot("write", &path))?;
         }
-        renames::rename(&self.target, warnings)?;
+        renames::rename(&self.lock, warnings)?;
 
+        let current = self.lock.directory()?.join("CURRENT");
         fs::rename(&next, &current).map_err(cannot("replace", &current))?;
         self.is_switched = true;
         filesystem::sync_dir(&self.target).map_err(|source| RestoreError::NotDurable {
@@ -287,10 +296,11 @@ impl Staging {
     /// Called after the switch. Renames the old database if it is kept, and removes the working
     /// directory.
     pub(super) fn finish(mut self) -> Result<(), RestoreError> {
-        for file in &self.obsolete {
+        let target = self.lock.directory()?;
+        for name in &self.obsolete {
             // A file that cannot be removed leads to a warning when the database is read, but to no
             // wrong row.
-            let _ = fs::remove_file(file);
+            let _ = fs::remove_file(target.join(name));
         }
         match self.close_and_clear()? {
             Cleared::Completely => Ok(()),
@@ -301,7 +311,7 @@ impl Staging {
     fn close_and_clear(&mut self) -> Result<Cleared, RestoreError> {
         // NFS and FUSE keep a removed file in its directory until the file is closed.
         self.marker = None;
-        clear(&self.target)
+        clear(&self.lock)
     }
 }
 
@@ -322,51 +332,51 @@ pub(super) enum Cleared {
     Partly(RestoreError),
 }
 
-/// Removes what a killed or failed run made in `target`. If that run had switched the database and
-/// was to keep the old one, the old one is renamed first, as is the record of the restore. The
-/// caller holds the lock of the database.
-pub(super) fn clear(target: &Path) -> Result<Cleared, RestoreError> {
-    let path = target.join(WORKING);
+/// Removes what a killed or failed run made in the target. If that run had switched the database
+/// and was to keep the old one, the old one is renamed first, as is the record of the restore.
+pub(super) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreError> {
+    let target = lock.directory()?;
     let read = cannot("read", target);
     if !is_left(target).map_err(&read)? {
         return Ok(Cleared::Completely);
     }
-    renames::undo_renames(target)?;
+    renames::undo_renames(lock)?;
 
-    let marker = if_exists(fs::read_to_string(path.join(MARKER))).map_err(&read)?;
-    let marker = marker.unwrap_or_default();
-    // Without `CURRENT` there is no database, so no file is needed.
-    let has_current = exists(&target.join("CURRENT")).map_err(&read)?;
-    let manifest = if has_current {
-        rocksdb_logs::read_manifest(target).map_err(OpenError::from)?
-    } else {
-        Manifest::default()
-    };
-
-    move_or_remove_record(target, has_current)?;
-
-    // A manifest with a higher number is the new one of that run, or of a node that has removed all
-    // other files.
-    if let Some(first) = first_number(&marker)
-        && manifest.number < first
-    {
-        remove_added_files(target, &manifest, first)?;
-    }
+    let marker = read_marker(target).map_err(&read)?;
+    let manifest = read_manifest_if_any(target)?;
+    move_or_remove_record(lock, manifest.is_some())?;
+    remove_added_files(lock, &marker, manifest.as_ref())?;
 
     // If the database was moved aside, its manifest is empty, and so the old one is kept too.
-    let is_switched = has_switched(&marker, &manifest);
-    Ok(match remove_working_directory(target, is_switched) {
+    let is_switched = has_switched(&marker, &manifest.unwrap_or_default());
+    Ok(match remove_working_directory(lock, is_switched) {
         Ok(()) => Cleared::Completely,
         Err(cause) => Cleared::Partly(cause),
     })
 }
 
+/// The text of the [`MARKER`] in `target`; empty if there is none.
+fn read_marker(target: &Path) -> io::Result<String> {
+    let marker = if_exists(fs::read_to_string(target.join(WORKING).join(MARKER)))?;
+    Ok(marker.unwrap_or_default())
+}
+
+/// The manifest of the database in `target`; `None` without `CURRENT`.
+fn read_manifest_if_any(target: &Path) -> Result<Option<Manifest>, RestoreError> {
+    if !exists(&target.join("CURRENT")).map_err(cannot("read", target))? {
+        return Ok(None);
+    }
+    let manifest = rocksdb_logs::read_manifest(target).map_err(OpenError::from)?;
+    Ok(Some(manifest))
+}
+
 /// Removes the working directory. After a switch, the old database is moved out of it first.
-fn remove_working_directory(target: &Path, is_switched: bool) -> Result<(), RestoreError> {
+fn remove_working_directory(lock: &TargetLock, is_switched: bool) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
     let path = target.join(WORKING);
     let old = path.join(OLD);
     if is_switched && exists(&old).map_err(cannot("read", &old))? {
-        old_database::rename(&old, target)?;
+        old_database::rename(&old, lock)?;
     }
 
     remove_closed_tree(&path).map_err(cannot("remove", &path))?;
@@ -419,7 +429,8 @@ pub(super) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
 
 /// Moves the [`RestoreRecord`] from the working directory into the database if the switch has made
 /// it valid, and otherwise removes it.
-fn move_or_remove_record(target: &Path, has_current: bool) -> Result<(), RestoreError> {
+fn move_or_remove_record(lock: &TargetLock, has_current: bool) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
     let path = target.join(WORKING);
     let read = cannot("read", target);
     let record = path.join(RestoreRecord::FILE);
@@ -444,30 +455,56 @@ fn has_switched(marker: &str, manifest: &Manifest) -> bool {
     family.is_none_or(|family| family.name != name)
 }
 
-/// Removes the files that a run added to `target` before a switch that did not happen. Their
-/// numbers start at `first`. A node may have run since, and its files stay.
-fn remove_added_files(target: &Path, manifest: &Manifest, first: u64) -> Result<(), RestoreError> {
-    let live = live_tables(manifest);
-    for (number, name) in numbered_files(target).map_err(cannot("read", target))? {
-        let file = target.join(&name);
-        let is_leftover = match file.extension().and_then(OsStr::to_str) {
-            Some("sst") => !live.contains(&number),
-            // Only a node writes anything into a log.
-            Some("log") => fs::metadata(&file).is_ok_and(|log| log.len() == 0),
-            Some("dbtmp") => true,
-            _ => name.as_encoded_bytes().starts_with(b"MANIFEST-"),
-        };
-        if number >= first && is_leftover {
+/// The files that the run with this `marker` has added to `target`.
+fn added_files(target: &Path, marker: &str) -> io::Result<BTreeSet<OsString>> {
+    match first_number(marker) {
+        Some(first) => added::find(target, first),
+        // A run adds no file before its marker is complete.
+        None => Ok(BTreeSet::new()),
+    }
+}
+
+/// Removes the files that the run with this `marker` has added, unless a database may need them.
+/// `manifest` is the target's, if it has a `CURRENT`.
+fn remove_added_files(
+    lock: &TargetLock,
+    marker: &str,
+    manifest: Option<&Manifest>,
+) -> Result<(), RestoreError> {
+    let target = lock.directory()?;
+    let read = cannot("read", target);
+    let may_be_needed = match manifest {
+        // A manifest with a higher number is the new one of that run, or of a node that has removed
+        // all other files.
+        Some(manifest) => first_number(marker).is_none_or(|first| manifest.number >= first),
+        // The other files may be a database that has switched, and has only lost its `CURRENT`.
+        None => matches!(
+            find_obstacle(target).map_err(&read)?,
+            Some(Finding::Path {
+                what: Obstacle::NoCurrent,
+                ..
+            })
+        ),
+    };
+    if may_be_needed {
+        return Ok(());
+    }
+
+    let live = manifest.map(live_tables).unwrap_or_default();
+    for name in added_files(target, marker).map_err(&read)? {
+        if number(&name).is_some_and(|number| !live.contains(&number)) {
+            let file = target.join(name);
             fs::remove_file(&file).map_err(cannot("remove", &file))?;
         }
     }
-    Ok(())
+    // The journal must outlast the files that it names.
+    filesystem::sync_dir(target).map_err(cannot("sync", target))
 }
 
 /// The table files in `target` that its manifest knows as deleted, or as those of a dropped column
 /// family. RocksDB removes such files when it opens the database for writing. The manifest after
 /// the switch does not mention them, and a reader would conclude that it was cut.
-fn obsolete_tables(target: &Path) -> Option<Vec<PathBuf>> {
+fn obsolete_tables(target: &Path) -> Option<Vec<OsString>> {
     let live = live_tables(&rocksdb_logs::read_manifest(target).ok()?);
     let compared = rocksdb_logs::compare_table_files(target).ok()?;
     let TableFiles::Compared { unreferenced, .. } = compared else {
@@ -477,10 +514,10 @@ fn obsolete_tables(target: &Path) -> Option<Vec<PathBuf>> {
     let mut obsolete = Vec::new();
     for (number, name) in numbered_files(target).ok()? {
         let is_table = *name == *format!("{number:06}.sst");
-        let file = target.join(name);
+        let file = target.join(&name);
         // A file that the manifest never knew may show that the manifest was truncated. It stays.
         if is_table && !live.contains(&number) && !unreferenced.contains(&file) {
-            obsolete.push(file);
+            obsolete.push(name);
         }
     }
     Some(obsolete)

@@ -5,8 +5,8 @@
 //! a boundary, it votes for that file without checking it. So [`renames`](super::renames) moves
 //! these files aside, and the node creates them again.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use node_tables::StoredEventCursor;
 use snapshot_file::naming::{ArtifactKind, ArtifactName, invalid_blobs_path};
@@ -58,7 +58,7 @@ pub(super) fn find(
     }
     stale.sort();
     for path in stale {
-        let renamed = unused_name(&path);
+        let renamed = unused_name(&path).map_err(&unreadable)?;
         preflight
             .warnings
             .push(RestoreWarning::StaleArtifact { path, renamed });
@@ -112,14 +112,14 @@ fn artifact(path: &Path) -> Option<(ArtifactKind, Epoch)> {
 }
 
 /// The first of `<path>.before-restore`, `<path>.before-restore-2` and so on that does not exist.
-fn unused_name(path: &Path) -> PathBuf {
+fn unused_name(path: &Path) -> io::Result<PathBuf> {
     let mut name = path.as_os_str().to_owned();
     name.push(".before-restore");
     let mut renamed = PathBuf::from(name);
     let mut number = 1;
-    while exists(&renamed).unwrap_or(false) {
+    while exists(&renamed)? {
         number += 1;
         renamed.set_extension(format!("before-restore-{number}"));
     }
-    renamed
+    Ok(renamed)
 }

@@ -39,16 +39,42 @@ pub(super) fn is_replaced(family: &str) -> bool {
         || family == UNFINISHED_FAMILY
 }
 
+/// Whether the column family is one of Walrus's, so that a restore either replaces it, or may leave
+/// it as it is (`docs/tables.md`).
+pub(super) fn is_known(family: &str) -> bool {
+    const KEPT: [&str; 5] = [
+        "default",
+        "metadata",
+        "pending_recover_blobs",
+        "blob_info_snapshot_publication",
+        "sliver_store_backend",
+    ];
+    const KEPT_OF_SHARD: [&str; 4] = [
+        "primary-slivers",
+        "secondary-slivers",
+        "sync-progress",
+        "pending-recover-slivers",
+    ];
+
+    is_replaced(family)
+        || KEPT.contains(&family)
+        || name_in_shard(family).is_some_and(|name| KEPT_OF_SHARD.contains(&name))
+        // These matter only if `sliver_store_backend` selects them, which is an obstacle.
+        || family.starts_with("strata_")
+}
+
+/// `NAME` of the column family `shard-N/NAME`.
+fn name_in_shard(family: &str) -> Option<&str> {
+    let (shard, name) = family.strip_prefix("shard-")?.split_once('/')?;
+    shard.parse::<u16>().is_ok().then_some(name)
+}
+
 /// Whether the column family is `shard-N/status`, which says how far a shard is filled.
 ///
 /// If a shard was complete when the node left the committee, a node that rejoins takes it for
 /// complete again, and never fetches what it has missed. Without that status it checks each sliver.
 pub(super) fn is_shard_status(family: &str) -> bool {
-    let Some(rest) = family.strip_prefix("shard-") else {
-        return false;
-    };
-    let shard = rest.strip_suffix("/status");
-    shard.is_some_and(|shard| shard.parse::<u16>().is_ok())
+    name_in_shard(family) == Some("status")
 }
 
 /// The rows for a node that resumes at `resume`, ordered by column family and key.

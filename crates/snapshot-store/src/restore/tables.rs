@@ -7,6 +7,7 @@
 //! backups. A restore that finds its tables in place has no switch, and does only those steps.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use snapshot_file::{Progress, SnapshotSummary, with_causes};
 use snapshot_format::{InvalidBlobs, Versioned};
@@ -17,6 +18,7 @@ use super::error::RestoreError;
 use super::install::WorkingCopy;
 use super::report::{self, CHECKING, INSTALLING, RestoreReport, RestoreWarning};
 use super::staging::{self, Staging};
+use super::target_lock::TargetLock;
 use super::verified::{Run, Verified};
 use super::{legacy, read_back, renames};
 use crate::check::{CheckOptions, CheckReport, Violation, check_versioned};
@@ -50,6 +52,7 @@ impl<T> Work<T> {
 pub struct Tables {
     pub(super) verified: Verified,
     pub(super) work: Work<Written>,
+    pub(super) lock: Arc<TargetLock>,
 }
 
 impl Tables {
@@ -57,6 +60,13 @@ impl Tables {
     #[must_use]
     pub const fn snapshot_versioned(&self) -> &Versioned<SnapshotSummary> {
         &self.verified.snapshot
+    }
+
+    /// The lock of the target, for a caller that adds its own files after the installation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lock(&self) -> Arc<TargetLock> {
+        Arc::clone(&self.lock)
     }
 
     /// The report of this restore as far as it is known before anything is installed.
@@ -72,7 +82,11 @@ impl Tables {
     ///
     /// If something cannot be written. The target is not changed.
     pub fn build_aggregate(self, progress: &Progress) -> Result<Built, RestoreError> {
-        let Self { mut verified, work } = self;
+        let Self {
+            mut verified,
+            work,
+            lock,
+        } = self;
         let Run {
             target,
             list,
@@ -88,6 +102,7 @@ impl Tables {
         Ok(Built {
             verified,
             work,
+            lock,
             scope: Scope::AllTables,
         })
     }
@@ -98,6 +113,7 @@ impl Tables {
 pub struct Built {
     pub(super) verified: Verified,
     pub(super) work: Work<Rebuilt>,
+    pub(super) lock: Arc<TargetLock>,
     pub(super) scope: Scope,
 }
 
@@ -150,6 +166,7 @@ impl Built {
         F: FnOnce(&Verified, Option<&NewTables<'_>>) -> Result<bool, RestoreError>,
     {
         let verified = &self.verified;
+        let lock = &*self.lock;
         let target = &verified.run.target;
         let action = verified.preflight().action;
         let warnings = &verified.preflight().warnings;
@@ -158,14 +175,14 @@ impl Built {
         let mut report = match self.work {
             Work::Unneeded => {
                 if approve(verified, None)? {
-                    finish_without_switch(verified)?;
+                    finish_without_switch(verified, lock)?;
                     // Even if the caller did not ask for a change, this may be the rerun of a
                     // restore that was killed before this step. The copy changes no fact.
-                    cleanup.push(verified.preserve_record());
+                    cleanup.push(verified.preserve_record(lock));
                 }
                 // An earlier run may have failed or been killed directly after its switch, so this
                 // makes the tables durable, even if `approve` has found violations in them.
-                legacy::remove_markers(&target.path)?;
+                legacy::remove_markers(lock)?;
                 verified.report()
             }
             Work::Staged(mut staging, rebuilt) => {
@@ -186,9 +203,9 @@ impl Built {
                 let has_owner = copy.switch(&mut staging, verified.record(), warnings, progress)?;
                 cleanup.push(staging.finish());
                 if self.scope == Scope::AllTables {
-                    cleanup.push(verified.preserve_record());
+                    cleanup.push(verified.preserve_record(lock));
                 }
-                cleanup.push(legacy::remove_markers(&target.path));
+                cleanup.push(legacy::remove_markers(lock));
                 RestoreReport {
                     families: report::families(&rebuilt.files),
                     aggregate: rebuilt.summary,
@@ -270,13 +287,13 @@ fn check_tables(
 }
 
 /// Does the remaining steps of a restore whose tables are in the target already.
-fn finish_without_switch(verified: &Verified) -> Result<(), RestoreError> {
+fn finish_without_switch(verified: &Verified, lock: &TargetLock) -> Result<(), RestoreError> {
     let target = &verified.run.target;
     let preflight = verified.preflight();
 
     if target.may_change(preflight.action) {
-        renames::record(&target.path, &preflight.warnings, verified.record())?;
-        renames::rename(&target.path, &preflight.warnings)?;
+        renames::record(lock, &preflight.warnings, verified.record())?;
+        renames::rename(lock, &preflight.warnings)?;
     }
     Ok(())
 }

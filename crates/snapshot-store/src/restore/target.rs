@@ -27,7 +27,7 @@ use super::previous::Previous;
 use super::report::{Action, COMPARING, RestoreWarning};
 use super::sample::BlobSample;
 use super::state::{self, BYTEWISE, REVERSE};
-use super::target_lock::{self, TargetLock};
+use super::target_lock::TargetLock;
 use super::{logs, old_database, staging};
 use crate::check::{CheckOptions, check_versioned};
 use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
@@ -38,8 +38,9 @@ pub(super) struct Target {
     pub(super) path: PathBuf,
     /// The caller's options, with the recovery mode that the logs of this database need.
     pub(super) options: RestoreOptions,
-    /// The lock of the database. It is taken before the database is examined.
-    pub(super) lock: Option<Arc<TargetLock>>,
+    /// The lock of the directory, which is taken before a database is examined. `None` if there is
+    /// an obstacle, or if the directory does not exist yet.
+    lock: Option<Arc<TargetLock>>,
     /// The database, if its tables can be replaced.
     pub(super) previous: Option<Previous>,
     pub(super) sample: BlobSample,
@@ -73,11 +74,13 @@ impl Target {
             extract: None,
         };
         target.check_directory(preflight, progress)?;
-        target.check_resources(preflight);
+        target.check_resources(preflight)?;
 
         let has_database = preflight.action == Action::Replace;
         if has_database && preflight.findings.is_empty() {
-            let previous = Previous::open(&target.path, &target.logs(), &mut preflight.warnings);
+            let warnings = &mut preflight.warnings;
+            let previous = Previous::open(&target.path, &target.logs(), warnings, progress);
+            progress.check().map_err(cannot("read", &target.path))?;
             target.previous = preflight.note(previous);
         }
         if !target.looks_already_restored() {
@@ -95,16 +98,51 @@ impl Target {
         Ok(target)
     }
 
+    /// The lock of a target without obstacles. The directory of a new database is created for it.
+    pub(super) fn lock(&mut self) -> Result<Arc<TargetLock>, RestoreError> {
+        if let Some(lock) = &self.lock {
+            return Ok(Arc::clone(lock));
+        }
+        let lock = Arc::new(TargetLock::of_new_database(&self.path)?);
+        self.lock = Some(Arc::clone(&lock));
+        Ok(lock)
+    }
+
+    /// Locks the existing directory. `None` if an obstacle, which is noted, prevents that.
+    fn try_lock(
+        &mut self,
+        preflight: &mut Preflight,
+    ) -> Result<Option<Arc<TargetLock>>, RestoreError> {
+        if self.lock.is_none() {
+            let taken = match preflight.action {
+                Action::Create => TargetLock::of_new_database(&self.path),
+                _ => TargetLock::take(&self.path),
+            };
+            match taken {
+                Ok(lock) => self.lock = Some(Arc::new(lock)),
+                Err(RestoreError::Refused { findings }) => preflight.findings.extend(findings),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(self.lock.clone())
+    }
+
     /// Checks the limit on open files, that no wipe is using the directory, and the free space.
-    fn check_resources(&self, preflight: &mut Preflight) {
+    fn check_resources(&self, preflight: &mut Preflight) -> Result<(), RestoreError> {
         // Each thread has a file of sorted objects and an SST file open, and each new column family
         // has its directory open.
         let files = 2 * self.options.threads().max(MAX_THREADS) + self.shards;
         let needed = database::OTHER_FILES + files as u64;
         preflight.note(database::require_open_files(&self.path, needed));
 
-        preflight.findings.extend(unfinished_wipe(&self.path));
+        // A directory that cannot be read is an obstacle already.
+        match find_wipe(&self.path) {
+            Ok(wipe) => preflight.findings.extend(wipe),
+            Err(_) if !preflight.findings.is_empty() => {}
+            Err(error) => return Err(cannot("read", &self.path)(error)),
+        }
         preflight.check_space();
+        Ok(())
     }
 
     fn has_external_slivers(&self) -> Result<bool, RestoreError> {
@@ -194,35 +232,51 @@ impl Target {
             return Ok(());
         }
 
-        if has_current.map_err(&unreadable)? {
+        let has_current = has_current.map_err(&unreadable)?;
+        if !has_current {
+            self.check_creation(preflight).map_err(&unreadable)?;
+            // No lock file may appear in a directory that is used for something else.
+            if !preflight.findings.is_empty() || !exists(&target).map_err(&unreadable)? {
+                return Ok(());
+            }
+        }
+        let Some(lock) = self.try_lock(preflight)? else {
+            return Ok(());
+        };
+
+        if has_current {
             let checked = self.check_database(preflight, progress);
             // A cancelled pass over the WAL is not an obstacle.
             progress.check().map_err(&unreadable)?;
             if preflight.note(checked).is_some() {
-                self.check_keeping(preflight)
-                    .map_err(cannot("prepare to keep", &target))?;
+                self.check_keeping(&lock, preflight)?;
             }
-        } else {
-            let finding = self.find_creation_obstacle().map_err(&unreadable)?;
-            preflight.findings.extend(finding);
         }
 
         if preflight.findings.is_empty() && self.may_change(preflight.action) {
-            let action = "rename and remove files, as RocksDB must, in";
-            staging::try_renaming(&target).map_err(cannot(action, &target))?;
+            staging::try_renaming(&lock)?;
         }
+        Ok(())
+    }
+
+    /// Checks a target that has no database.
+    fn check_creation(&self, preflight: &mut Preflight) -> io::Result<()> {
+        if let Some(meant) = database::find_unusual_contents(&self.path)? {
+            if self.options.replace_tables {
+                preflight.findings.push(meant.into());
+                return Ok(());
+            }
+            let cause = meant.to_string();
+            preflight
+                .warnings
+                .push(RestoreWarning::WrongDirectory { cause });
+        }
+        preflight.findings.extend(self.find_creation_obstacle()?);
         Ok(())
     }
 
     /// The obstacle, if any, in a target that has no database.
     fn find_creation_obstacle(&self) -> io::Result<Option<Finding>> {
-        // A node has the lock before it has created its database.
-        if self.lock.is_none()
-            && exists(&self.path.join("LOCK"))?
-            && let Err(finding) = target_lock::hold(&self.path)
-        {
-            return Ok(Some(finding));
-        }
         let finding = staging::find_obstacle(&self.path)?;
 
         // A caller who wants to replace tables has probably given the wrong path. Only the remains
@@ -240,17 +294,13 @@ impl Target {
         Ok(finding)
     }
 
-    /// Checks the database in the target, after taking its lock.
+    /// Checks the database in the target, which is locked.
     fn check_database(
         &mut self,
         preflight: &mut Preflight,
         progress: &Progress,
     ) -> Result<(), Finding> {
         let path = self.path.clone();
-        if self.lock.is_none() {
-            self.lock = Some(Arc::new(TargetLock::of_database(&path)?));
-        }
-
         let reading = OpenOptions {
             wal_recovery: self.options.wal_recovery,
             ..OpenOptions::default()
@@ -297,6 +347,16 @@ impl Target {
             preflight.findings.extend(finding);
         }
 
+        let names = manifest.families.values().map(|family| &family.name);
+        let unknown: Vec<String> = names
+            .filter(|name| !state::is_known(name))
+            .cloned()
+            .collect();
+        if !unknown.is_empty() {
+            let warning = RestoreWarning::UnknownFamilies { names: unknown };
+            preflight.warnings.push(warning);
+        }
+
         let mut newest_format = 0;
         for family in manifest.families.into_values() {
             if state::is_shard_status(&family.name) {
@@ -327,15 +387,20 @@ impl Target {
     }
 
     /// Checks that the old database can be kept, if the caller asks for that.
-    fn check_keeping(&self, preflight: &mut Preflight) -> io::Result<()> {
+    fn check_keeping(
+        &self,
+        lock: &TargetLock,
+        preflight: &mut Preflight,
+    ) -> Result<(), RestoreError> {
         if self.options.replace_tables && self.options.keep_old {
-            let place = old_database::try_keeping(&self.path, &mut preflight.work_findings)?;
+            let place = old_database::try_keeping(lock, &mut preflight.work_findings)?;
             // A real run first renames this database to `place`.
             if let Some(earlier) = staging::unrenamed_database(&self.path) {
                 preflight.work_findings.push(Obstacle::Kept.at(&earlier));
             }
             preflight.kept = Some(place);
-            preflight.needed += old_database::bytes_to_copy(&self.path)?;
+            let copied = old_database::bytes_to_copy(&self.path);
+            preflight.needed += copied.map_err(cannot("prepare to keep", &self.path))?;
         }
         Ok(())
     }
@@ -353,22 +418,18 @@ impl Target {
 pub(super) fn lock_early(
     target: &Path,
     options: &RestoreOptions,
-) -> Result<Option<TargetLock>, RestoreError> {
+) -> Result<Option<Arc<TargetLock>>, RestoreError> {
     if matches!(exists(&target.join("CURRENT")), Ok(true)) {
-        if options.replace_tables {
-            // The examination reports a directory that is not writable.
-            let _ = target_lock::recreate_lock_file(target);
-        }
-        return Ok(TargetLock::of_database(target).ok());
+        // The examination tries again, and reports the cause.
+        return Ok(TargetLock::take(target).ok().map(Arc::new));
     }
 
-    // No lock file may appear in a directory that is used for something else.
     let mut preflight = Preflight::new(target.to_path_buf());
-    Target::examine(None, options, &mut preflight, &Progress::new())?;
+    let mut target = Target::examine(None, options, &mut preflight, &Progress::new())?;
     if !preflight.findings.is_empty() {
         return Ok(None);
     }
-    TargetLock::of_new_database(target).map(Some)
+    target.lock().map(Some)
 }
 
 /// The nearest directory above `target` that is a database.
@@ -447,11 +508,13 @@ fn holds_tables(
 /// it did.
 #[must_use]
 pub fn unfinished_wipe(path: &Path) -> Option<Finding> {
-    let marker = path.join("wipe-in-progress");
     // Opening the database reports a directory that cannot be read.
-    exists(&marker)
-        .unwrap_or(false)
-        .then(|| Obstacle::Wiping.at(&marker))
+    find_wipe(path).unwrap_or_default()
+}
+
+pub(super) fn find_wipe(path: &Path) -> io::Result<Option<Finding>> {
+    let marker = path.join("wipe-in-progress");
+    Ok(exists(&marker)?.then(|| Obstacle::Wiping.at(&marker)))
 }
 
 /// Resolves the symlinks in the path of the target, so that its parent is the directory that really

@@ -1,7 +1,8 @@
 //! The lock that keeps a node from starting during a restore, and the owner of new files.
 //!
-//! This is RocksDB's own lock. In a directory without a database it is created first, because a
-//! node that starts there would create an empty database.
+//! This is RocksDB's own lock. Its file is created if it is missing, as in a new directory or in a
+//! database from a backup. Every function that adds, moves or removes a file in a database's
+//! directory takes a [`TargetLock`], and gets the path from it.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,75 +10,138 @@ use std::path::{Path, PathBuf};
 
 use snapshot_file::filesystem::Owner;
 use snapshot_file::lock::{self, HeldLock};
-use snapshot_file::{filesystem, publish};
+use snapshot_file::{filesystem, os, publish};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use crate::database::OpenError;
 use crate::files::exists;
 
-/// The lock of a restore's target. If the target still has no database when this is dropped, the
-/// lock file is removed, and so is a directory that was created for it.
+const LOCK: &str = "LOCK";
+
+/// The name of the lock file while it is being removed.
+const REMOVED_LOCK: &str = ".blob-snapshot-lock";
+
+/// The proof that no node uses a database's directory.
+///
+/// When this is dropped, a lock file and a directory that were created for it are removed, unless a
+/// new database needs them.
 #[derive(Debug)]
-pub(super) struct TargetLock {
+pub struct TargetLock {
     target: PathBuf,
-    /// `None` only while this is dropped.
+    /// `None` only before the lock is taken, and while this is dropped.
     held: Option<HeldLock>,
+    /// Whether the directory had a database without a lock file.
+    had_unlockable_database: bool,
     made_target: bool,
 }
 
 impl TargetLock {
-    /// Locks the database in `target`. A database that was never opened for writing has no lock
-    /// file, so only [`Self::is_held`] protects it.
-    pub(super) fn of_database(target: &Path) -> Result<Self, Finding> {
-        Ok(Self {
-            held: Some(hold(target)?),
+    /// Locks the directory `target`, which is created if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError::Refused`] if another process has the lock, or another error if the lock file
+    /// cannot be created.
+    pub fn take(target: &Path) -> Result<Self, RestoreError> {
+        let read = cannot("read", target);
+        let has_database = exists(&target.join("CURRENT")).map_err(&read)?;
+        let has_lock_file = exists(&target.join(LOCK)).map_err(&read)?;
+        let mut lock = Self {
             target: target.to_path_buf(),
-            made_target: false,
-        })
+            held: None,
+            had_unlockable_database: has_database && !has_lock_file,
+            made_target: !exists(target).map_err(&read)?,
+        };
+
+        if !has_lock_file {
+            let owner = owner(target).map_err(&read)?;
+            make_lock(target, owner).map_err(cannot("create the lock file in", target))?;
+        }
+        let held = hold(target)?;
+        // Another restore may have removed the file in between, and `hold` accepts a missing one.
+        if !exists(&target.join(LOCK)).map_err(&read)? || !held.is_held(target) {
+            return Err(Obstacle::Busy.at(target).into());
+        }
+        lock.held = Some(held);
+        Ok(lock)
     }
 
-    /// Creates and takes the lock of a new database in `target`.
+    /// As [`Self::take`], for a `target` that had no database when it was examined without a lock.
     pub(super) fn of_new_database(target: &Path) -> Result<Self, RestoreError> {
-        let read = cannot("read", target);
-        let made_target = !exists(target).map_err(&read)?;
-        let owner = owner(target).map_err(&read)?;
-        make_lock(target, owner).map_err(cannot("create", target))?;
-
-        let mut lock = Self::of_database(target)?;
-        lock.made_target = made_target;
-
-        // The target was examined without a lock, so a node may have created a database since.
-        if exists(&target.join("CURRENT")).map_err(&read)? {
+        let lock = Self::take(target)?;
+        if exists(&target.join("CURRENT")).map_err(cannot("read", target))? {
             return Err(Obstacle::Exists.at(target).into());
         }
         Ok(lock)
     }
 
-    /// Whether nobody has opened the target for writing since it was locked.
-    pub(super) fn is_held(&self) -> bool {
+    /// The locked directory, for changing it.
+    ///
+    /// # Errors
+    ///
+    /// If somebody has deleted the lock file, so that a node may have started.
+    pub fn directory(&self) -> Result<&Path, RestoreError> {
+        if !self.is_held() {
+            return Err(Obstacle::Started.at(&self.target).into());
+        }
+        Ok(&self.target)
+    }
+
+    fn is_held(&self) -> bool {
         let held = self.held.as_ref();
         held.is_some_and(|held| held.is_held(&self.target))
+    }
+
+    /// Removes the lock file, unless a node may have opened it. Such a node would lock a file that
+    /// no longer exists, and the next restore would not see it.
+    ///
+    /// A node writes `LOG` before it opens `LOCK`. So if there is no `LOG` after the file has lost
+    /// its name, no node has it open.
+    fn remove_file(&self) -> io::Result<()> {
+        if has_info_log(&self.target)? {
+            return Ok(());
+        }
+
+        let path = self.target.join(LOCK);
+        let removed = self.target.join(REMOVED_LOCK);
+        fs::rename(&path, &removed)?;
+        if has_info_log(&self.target).unwrap_or(true) {
+            // This fails if the node has created its own lock file since.
+            let _ = fs::hard_link(&removed, &path);
+        }
+        fs::remove_file(removed)
     }
 }
 
 impl Drop for TargetLock {
     fn drop(&mut self) {
         let has_no_database = matches!(exists(&self.target.join("CURRENT")), Ok(false));
-        if !has_no_database || !self.is_held() {
-            return;
+        if self.is_held() && (has_no_database || self.had_unlockable_database) {
+            // An empty lock file that stays does no harm.
+            let _ = self.remove_file();
         }
 
-        let _ = fs::remove_file(self.target.join("LOCK"));
         // NFS and FUSE keep a removed file in its directory until the file is closed.
         self.held = None;
         if self.made_target {
+            // This fails for a directory that is not empty.
             let _ = fs::remove_dir(&self.target);
         }
     }
 }
 
+/// Whether `dir` has RocksDB's `LOG`, or one that was rotated.
+fn has_info_log(dir: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(dir)? {
+        if entry?.file_name().as_encoded_bytes().starts_with(b"LOG") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Takes the lock of `target`, without creating or removing its file.
-pub(super) fn hold(target: &Path) -> Result<HeldLock, Finding> {
+fn hold(target: &Path) -> Result<HeldLock, Finding> {
     let held = lock::hold(target).map_err(OpenError::from)?;
     held.map_err(|pid| held_by(target, pid))
 }
@@ -85,23 +149,13 @@ pub(super) fn hold(target: &Path) -> Result<HeldLock, Finding> {
 /// The obstacle if the process `pid` holds the lock of `target`.
 fn held_by(target: &Path, pid: Option<u32>) -> Finding {
     // A restore that still waits for its snapshot has no working directory that would identify it.
-    let program = pid.and_then(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok());
+    let program = pid.and_then(os::program_name);
     if program.is_some_and(|name| name.starts_with("blob-snapshot")) {
         return Obstacle::Busy.at(target);
     }
 
     let path = target.to_path_buf();
     OpenError::InUse { path, pid }.into()
-}
-
-/// Gives the database in `target` a lock file if it has lost its own, as after going back to a kept
-/// database. A checkpoint or backup gets none: the absence of `LOCK`, and of the `LOG` that a
-/// refused node would write, tells readers which checks apply to it.
-pub(super) fn recreate_lock_file(target: &Path) -> io::Result<()> {
-    if rocksdb_logs::opened_for_writing(target).is_none() {
-        return Ok(());
-    }
-    make_lock(target, owner(target)?)
 }
 
 /// Makes a lock file in `target`, and that directory if it is missing.
@@ -116,7 +170,7 @@ fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         Err(error) => return Err(error),
     }
-    match File::create_new(target.join("LOCK")) {
+    match File::create_new(target.join(LOCK)) {
         Ok(file) => owner.give_if_permitted(&file).map(drop),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(error),

@@ -5,12 +5,13 @@ use snapshot_format::{Epoch, InvalidBlobs, Versioned};
 
 use super::aggregate::AggregateSummary;
 use super::build::MarkSource;
-use super::error::{RestoreError, cannot};
+use super::error::{Finding, RestoreError, cannot};
 use super::preflight::Preflight;
 use super::report::{Action, RestoreReport, RestoreWarning};
 use super::source::Counts;
 use super::target::Target;
-use super::{record, renames, stale, target_lock};
+use super::target_lock::{self, TargetLock};
+use super::{record, renames, stale};
 
 /// The state that all stages share.
 #[derive(Debug)]
@@ -20,6 +21,8 @@ pub(super) struct Run {
     pub(super) list: Option<InvalidBlobs>,
     /// Whether that list replaces the target's marks.
     pub(super) replaces_marks: bool,
+    /// Whether the snapshot may lack the target's blobs.
+    pub(super) allows_other_blobs: bool,
     /// The network's current epoch, if the caller knows it.
     pub(super) chain_epoch: Option<Epoch>,
     /// Whether neither the snapshot, the list nor the target has all marks of invalid blobs.
@@ -50,6 +53,16 @@ impl Run {
             preflight.work_findings.clear();
         } else {
             preflight.add_work_findings();
+        }
+
+        if target.options.replace_tables
+            && !self.allows_other_blobs
+            && let Some(RestoreWarning::OtherBlobs { known, found }) = target.sample.warning()
+        {
+            let path = target.path.clone();
+            preflight
+                .findings
+                .push(Finding::OtherBlobs { path, known, found });
         }
 
         // The node goes back to an earlier epoch only if its tables are really replaced.
@@ -140,13 +153,12 @@ impl Verified {
     }
 
     /// Copies the record to a place that survives the node's own backup and restore.
-    pub(super) fn preserve_record(&self) -> Result<(), RestoreError> {
-        let preflight = &self.run.preflight;
+    pub(super) fn preserve_record(&self, lock: &TargetLock) -> Result<(), RestoreError> {
         // Without an event cursor, no node runs on the tables.
-        if preflight.resume.is_none() {
+        if self.run.preflight.resume.is_none() {
             return Ok(());
         }
-        record::preserve(&preflight.target)
+        record::preserve(lock)
     }
 
     /// The report of a restore that did `action`. `has_owner` says whether all files could be given

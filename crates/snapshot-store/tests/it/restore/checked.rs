@@ -21,7 +21,11 @@ type Checked = (CheckReport, Vec<Violation>);
 fn install_checked(file: &Path, db: &Path, options: &RestoreOptions) -> (Action, Checked) {
     let (progress, mut found) = (&Progress::new(), Vec::new());
     let plan = Plan::new(Source::open(&[file.to_path_buf()]).unwrap(), db, options).unwrap();
-    let built = plan.build(progress).unwrap().build_aggregate(progress);
+    let built = plan
+        .allowing_other_blobs()
+        .build(progress)
+        .unwrap()
+        .build_aggregate(progress);
     let installed = built
         .unwrap()
         .install_checked(progress, |it| found.push(it.clone()));

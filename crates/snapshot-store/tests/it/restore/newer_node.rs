@@ -9,7 +9,7 @@ use rocksdb::Options;
 use snapshot_file::Progress;
 use snapshot_file::RestoreRecord;
 use snapshot_format::{Epoch, InvalidBlobs};
-use snapshot_store::check::{CheckOptions, check};
+use snapshot_store::check::{CheckOptions, Problem, check};
 use snapshot_store::restore::{
     Action, Condition, Finding, Obstacle, Plan, RestoreError, RestoreOptions, RestoreReport,
     RestoreWarning, Source, condition,
@@ -115,6 +115,110 @@ fn restore_keeps_new_column_families_and_wiped_directories() {
         assert_eq!(after[family], before[family], "{family}");
     }
     assert_eq!(contents(&wiped), files);
+}
+
+fn dry_run(db: &Path, snapshot: &str) -> Vec<RestoreWarning> {
+    let source = Source::open(&[fixture(snapshot)]).unwrap();
+    Plan::new(source, db, &replacing())
+        .unwrap()
+        .preflight()
+        .warnings
+        .clone()
+}
+
+#[test]
+fn restore_names_only_unknown_column_families() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = unpack("backend-00", dir.path());
+    put(&db, "pending_recover_blobs", &[7; 32], &[1; 13]);
+    put(&db, "strata_index", b"key", b"value");
+    assert_eq!(dry_run(&db, "counted-v2.bin"), []);
+
+    let names = vec!["leases".to_owned(), "shard-0/leases".to_owned()];
+    for name in &names {
+        put(&db, name, b"key", b"value");
+    }
+    let expected = [RestoreWarning::UnknownFamilies { names }];
+    assert_eq!(dry_run(&db, "counted-v2.bin"), expected);
+    assert_eq!(replace(&db).unwrap().warnings, expected);
+}
+
+#[test]
+fn restore_counts_unreadable_rows_and_keeps_their_metadata_flags() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = unpack("healthy", dir.path());
+    let before = with_metadata(&db);
+    for key in before.iter().take(2) {
+        // The next variant of the value.
+        put(&db, "aggregate_blob_info", key, &[2, 0]);
+    }
+
+    let planned = dry_run(&db, "snapshot.bin");
+    let [
+        RestoreWarning::Unread {
+            family: "aggregate_blob_info",
+            cause,
+        },
+    ] = &planned[..]
+    else {
+        panic!("{planned:?}");
+    };
+    assert!(
+        cause.starts_with("2 of ") && cause.contains("newer software"),
+        "{cause}"
+    );
+
+    let report = restored(&fixture("snapshot.bin"), &db, &replacing()).unwrap();
+    assert_eq!(
+        report.warnings,
+        [planned[0].clone(), RestoreWarning::NoInvalidBlobs]
+    );
+    assert!(snapshot_store::restore::lacks_marks(&db));
+    assert_eq!(with_metadata(&db), before);
+}
+
+#[test]
+fn check_reports_an_unreadable_row_and_derives_nothing_from_it() {
+    for family in [
+        ColumnFamily::AggregateBlobInfo,
+        ColumnFamily::PerObjectBlobInfo,
+        ColumnFamily::PerObjectPooledBlobInfo,
+        ColumnFamily::StoragePoolInfo,
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let db = unpack("healthy", dir.path());
+        let keys: Vec<Vec<u8>> = rows(&db, family)
+            .into_iter()
+            .map(|(key, _)| key)
+            .take(5)
+            .collect();
+        for key in &keys {
+            put(&db, family.name(), key, &[2, 0]);
+        }
+
+        let database =
+            Database::open_column_families(&db, &ColumnFamily::ALL, &OpenOptions::default());
+        let options = CheckOptions {
+            epoch: None,
+            scratch: dir.path().to_path_buf(),
+        };
+        let mut reported = Vec::new();
+        check(
+            &database.unwrap(),
+            &options,
+            &Progress::new(),
+            |violation| {
+                assert!(
+                    matches!(violation.problem, Problem::Value(_)),
+                    "{violation}"
+                );
+                reported.push(violation.key.clone());
+            },
+        )
+        .unwrap();
+        assert!(!keys.is_empty());
+        assert_eq!(reported, keys);
+    }
 }
 
 /// The blobs whose rows have `is_metadata_stored`.

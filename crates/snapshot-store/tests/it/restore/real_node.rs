@@ -343,7 +343,9 @@ fn a_snapshot_without_the_blobs_of_the_node_is_told_before_it_is_installed() {
     // Each plan holds the lock of the database until it is dropped.
     let looked_at = plan(other.clone(), told(1000)).verify(&progress);
     assert!(is_told(looked_at.unwrap().report()));
-    let built = plan(other, told(1000)).build(&progress);
+    let built = plan(other, told(1000))
+        .allowing_other_blobs()
+        .build(&progress);
     assert!(is_told(built.unwrap().report()));
     let own = plan(fixture("snapshot.bin"), RestoreOptions::default());
     assert!(!is_told(own.build(&progress).unwrap().report()));

@@ -128,7 +128,10 @@ fn a_database_that_keeps_track_of_its_logs_gets_new_tables() {
     let file = snapshot(target.parent().unwrap());
     let source = Source::open(slice::from_ref(&file)).unwrap();
     let plan = Plan::new(source, &target, &options(true)).unwrap();
-    let planned = plan.verify(&Progress::new()).unwrap();
+    let planned = plan
+        .allowing_other_blobs()
+        .verify(&Progress::new())
+        .unwrap();
     assert!(planned.preflight().findings.is_empty());
     drop(planned);
     assert!(target.join(TRASH).exists());

@@ -11,7 +11,6 @@ use snapshot_file::publish::Replace;
 use snapshot_file::{Cancelled, Progress};
 use snapshot_store::restore::{
     Condition, Finding, Plan, RestoreError, RestoreOptions, RestoreReport, Source, condition,
-    restore,
 };
 
 use super::model::{self, Numbers};
@@ -31,7 +30,7 @@ fn piped(
             let _ = writer.write_all(bytes);
         });
         let path = PathBuf::from(format!("/dev/fd/{}", reader.as_raw_fd()));
-        let done = restore(&[path], target, options, &Progress::new());
+        let done = restored(&path, target, options);
         drop(reader);
         done
     })
@@ -115,7 +114,7 @@ fn a_run_can_be_cancelled_in_every_stage() {
         let cancel_at = |at| CANCELLED.store(stage == at, Ordering::Relaxed);
         let run = || -> Result<RestoreReport, RestoreError> {
             let source = Source::open(std::slice::from_ref(&file))?;
-            let plan = Plan::new(source, &target, &options(true))?;
+            let plan = Plan::new(source, &target, &options(true))?.allowing_other_blobs();
             cancel_at(0);
             let tables = plan.build(&progress)?;
             assert_eq!(progress.stage().unwrap().name, "building");

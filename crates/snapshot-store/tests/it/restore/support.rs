@@ -10,7 +10,9 @@ use rocksdb::{ColumnFamilyDescriptor, IteratorMode, Options};
 use snapshot_file::Progress;
 use snapshot_format::{Encoder, Epoch, EventId, Record, SealedHeader, Table, TransactionDigest};
 use snapshot_store::merge::MergeFailures;
-use snapshot_store::restore::{RestoreError, RestoreOptions, RestoreReport, ToldCursor, restore};
+use snapshot_store::restore::{
+    Plan, RestoreError, RestoreOptions, RestoreReport, Source, ToldCursor, recover,
+};
 use snapshot_store::{Db, options};
 
 /// The rows of each column family.
@@ -44,13 +46,20 @@ pub(crate) fn rows(path: &Path, family: ColumnFamily) -> Vec<(Vec<u8>, Vec<u8>)>
     all_rows(path).remove(family.name()).unwrap_or_default()
 }
 
-/// Restores with these options.
+/// Restores with these options. The made-up snapshots may lack the blobs of the made-up databases.
 pub(crate) fn restored(
     file: &Path,
     target: &Path,
     options: &RestoreOptions,
 ) -> Result<RestoreReport, RestoreError> {
-    restore(&[file.to_path_buf()], target, options, &Progress::new())
+    let files = [file.to_path_buf()];
+    let progress = &Progress::new();
+    recover(&files, target, options)?;
+    Plan::new(Source::open(&files)?, target, options)?
+        .allowing_other_blobs()
+        .build(progress)?
+        .build_aggregate(progress)?
+        .install(progress)
 }
 
 /// Any event.

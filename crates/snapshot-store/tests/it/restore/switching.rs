@@ -356,7 +356,17 @@ fn the_old_database_is_kept_if_that_is_asked_for() {
 
 #[test]
 fn the_lock_is_held_from_the_first_look_to_the_end() {
+    assert_locked_throughout(|_| {});
+}
+
+#[test]
+fn lock_is_taken_in_a_database_without_a_lock_file() {
+    assert_locked_throughout(|db| fs::remove_file(db.join("LOCK")).unwrap());
+}
+
+fn assert_locked_throughout(prepare: impl Fn(&Path)) {
     let (_dir, target, file) = node();
+    prepare(&target);
     let db = target.clone();
     let locked = move || {
         // As another process sees it: one that asks for the lock of this file is refused.
@@ -381,7 +391,7 @@ fn the_lock_is_held_from_the_first_look_to_the_end() {
     assert_eq!(holder(&target).unwrap(), LockState::Free);
     assert!(hold(&target).unwrap().is_err());
     locked();
-    let tables = plan.build(&progress).unwrap();
+    let tables = plan.allowing_other_blobs().build(&progress).unwrap();
     let built = tables.build_aggregate(&progress).unwrap();
     locked();
     assert_eq!(times.load(Ordering::Relaxed), 0);
@@ -401,18 +411,111 @@ fn asks_for_the_lock() {
 }
 
 #[test]
-fn a_node_that_starts_meanwhile_on_a_database_without_a_lock_keeps_it() {
-    let (dir, target, file) = node();
+fn restore_changes_nothing_once_its_lock_file_is_deleted() {
+    let (_dir, target, file) = node();
+    let progress = Progress::new();
+    let plan = Plan::new(Source::open(&[file]).unwrap(), &target, &options(true)).unwrap();
+    let tables = plan.allowing_other_blobs().build(&progress).unwrap();
+    let built = tables.build_aggregate(&progress).unwrap();
+
+    // An operator who takes the lock for a stale one lets the node start.
     fs::remove_file(target.join("LOCK")).unwrap();
-    let lock = target.join("LOCK");
-    let starts = meanwhile(move || fs::write(&lock, "").unwrap());
-    let refused = restored(&file, &target, &starts);
+    fs::write(target.join("LOCK"), "").unwrap();
+    fs::write(target.join("999999.sst"), "flushed by the node").unwrap();
+    let before = contents_of_files(&target);
+    let refused = built.install(&progress);
     assert!(
         matches!(&refused, Err(RestoreError::Refused { findings })
             if matches!(findings[..], [Finding::Path { what: Obstacle::Started, .. }])),
         "{refused:?}"
     );
-    assert_eq!(names(dir.path()), ["db", "snapshot.bin"]);
+    assert_eq!(contents_of_files(&target), before);
+}
+
+#[test]
+fn dry_run_leaves_no_lock_file_in_a_backup() {
+    let (_dir, target, file) = node();
+    for name in files(&target) {
+        if name.starts_with("LO") || name == "IDENTITY" {
+            fs::remove_file(target.join(name)).unwrap();
+        }
+    }
+    let before = names(&target);
+    let plan = Plan::new(Source::open(&[file]).unwrap(), &target, &options(true)).unwrap();
+    assert!(target.join("LOCK").exists());
+    drop(plan.verify(&Progress::new()).unwrap());
+    assert_eq!(names(&target), before);
+}
+
+/// Leaves the working directory of a run that has recorded the files `added` of `target`.
+fn leave_journal(target: &Path, added: &[&str]) {
+    let mut journal = String::new();
+    for name in added {
+        let file = fs::metadata(target.join(name)).unwrap();
+        let (seconds, nanos) = (file.mtime(), file.mtime_nsec());
+        journal += &format!("{name} {} {seconds}.{nanos:09}\n", file.len());
+    }
+    let staging = target.join(STAGING);
+    fs::create_dir(&staging).unwrap();
+    fs::write(staging.join("restore"), "2000\n").unwrap();
+    fs::write(staging.join("added"), journal).unwrap();
+}
+
+#[test]
+fn cleanup_removes_only_the_files_in_its_journal() {
+    let (_dir, target, _) = node();
+    let added = ["002001.sst", "002002.sst"];
+    for name in added {
+        fs::write(target.join(name), "of the restore").unwrap();
+    }
+    leave_journal(&target, &added);
+    // A node was killed while it opened the database. It has used one of the names again.
+    for name in ["002002.sst", "002003.sst", "MANIFEST-002004"] {
+        fs::write(target.join(name), "of the node").unwrap();
+    }
+
+    let mut expected = files(&target);
+    expected.retain(|name| name != "002001.sst");
+    snapshot_store::restore::recover(&[], &target, &options(true)).unwrap();
+    assert_eq!(files(&target), expected);
+    assert!(!target.join(STAGING).exists());
+}
+
+#[test]
+fn cleanup_keeps_the_files_of_a_node_that_has_lost_current_since() {
+    for has_journal in [true, false] {
+        let (_dir, target, file) = node();
+        leave_journal(&target, &[]);
+        // The interrupted run was creating a new database, so every number is one of its own.
+        fs::write(target.join(STAGING).join("restore"), "1\n").unwrap();
+        if !has_journal {
+            fs::remove_file(target.join(STAGING).join("added")).unwrap();
+        }
+        fs::remove_file(target.join("CURRENT")).unwrap();
+
+        let before = contents_of_files(&target);
+        let refused = restored(&file, &target, &options(false));
+        assert!(
+            matches!(&refused, Err(RestoreError::Refused { findings })
+                if matches!(findings[..], [Finding::Path { what: Obstacle::NoCurrent, .. }])),
+            "{refused:?}"
+        );
+        assert_eq!(contents_of_files(&target), before);
+    }
+}
+
+#[test]
+fn restore_refuses_a_snapshot_without_the_blobs_of_the_node() {
+    let (_dir, target, file) = node();
+    let before = contents(&target);
+    let progress = Progress::new();
+    let refused = snapshot_store::restore::restore(&[file], &target, &options(true), &progress);
+    assert!(
+        matches!(&refused, Err(RestoreError::Refused { findings })
+            if matches!(findings[..], [Finding::OtherBlobs { known: 45, found: 0, .. }])),
+        "{refused:?}"
+    );
+    assert_eq!(contents(&target), before);
 }
 
 #[test]
