@@ -333,6 +333,10 @@ impl WrongKind {
     fn conversion(&self) -> Option<String> {
         let path = quoted_path(&self.path);
         match self.found {
+            // A zip file may have several members, which a pipe would join.
+            FileKind::Compressed(Foreign::Zip) if self.path.is_file() => Some(format!(
+                "unpack it with `unzip -n {path}`, and pass the unpacked path"
+            )),
             FileKind::Compressed(foreign) => Some(decompress(foreign.decompressor(), &self.path)),
             FileKind::Archive => Some(format!(
                 "unpack it with `tar -xf {path}`, and pass the unpacked path"

@@ -24,7 +24,8 @@ pub(crate) const MAX_METADATA: usize = 5 << 20;
 
 /// Limit on a list of invalid blobs, in bytes: enough for 200,000, where a network has a few. It is
 /// small because all sources may send one at the same time.
-pub(crate) const MAX_LIST: usize = 16 << 20;
+#[doc(hidden)]
+pub const MAX_LIST: usize = 16 << 20;
 
 /// Limit on a certificate, in bytes: enough for thousands of signers. All sources may send one at
 /// the same time.

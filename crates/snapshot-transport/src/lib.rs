@@ -25,7 +25,9 @@ mod store;
 mod tls;
 
 pub use bucket::ignored_settings;
-pub use catalog::{CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATALOG, Origin};
+pub use catalog::{
+    CATALOG, Catalog, CatalogEntry, CatalogError, Files, MAX_CATALOG, MAX_LIST, Origin,
+};
 pub use chain::{Chain, ChainError, ChainFault, ChainState};
 pub use fetch::{
     Event, FetchError, FetchOptions, Fetched, FetchedInvalidBlobs, Found, Prefix, PrefixReader,

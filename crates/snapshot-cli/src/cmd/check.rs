@@ -85,6 +85,7 @@ struct Violations {
     listed: Vec<Value>,
     /// Whether a violation is anything other than an object whose storage pool is missing.
     has_other_than_missing_pool: bool,
+    has_unreadable_value: bool,
 }
 
 impl Violations {
@@ -92,6 +93,7 @@ impl Violations {
         if !matches!(violation.problem, Problem::NoPool { .. }) {
             self.has_other_than_missing_pool = true;
         }
+        self.has_unreadable_value |= matches!(violation.problem, Problem::Value(_));
         if self.listed.len() < MAX_LISTED {
             self.listed.push(json!({
                 "table": violation.family.name(),
@@ -149,7 +151,12 @@ fn check_tables(args: &CheckArgs, out: &mut Output) -> Result<()> {
         listed: violations.listed,
     })?;
 
-    if checked.next_event_index.is_none() {
+    if violations.has_unreadable_value {
+        out.note(
+            "rows that cannot be read are corrupt, or newer software wrote them; they were not \
+             compared with other rows",
+        );
+    } else if checked.next_event_index.is_none() {
         out.note(
             "event_cursor is empty, so a node cannot resume from these tables: restore a snapshot \
              that has an event cursor",

@@ -17,7 +17,7 @@ use crate::args::{ByteSize, threads};
 use crate::decimal;
 use crate::error::{CliError, Result};
 use crate::input::{
-    ChainArgs, Signers, host_id, location, parse_expected_blob_id, read_chain, read_committee,
+    ChainArgs, Endpoint, Signers, host_id, location, parse_expected_blob_id, read_committee,
     shards, warn_of_low_threshold,
 };
 use crate::output::{Escaped, Meter, Output, Reporter, one_line};
@@ -271,11 +271,11 @@ impl FetchingArgs {
     /// Reads the chain, if the options name one, for a run that has another proof and so can do
     /// without it.
     fn read_chain_if_possible(&self, deadline: Instant, out: &mut Output) -> Option<ChainState> {
-        let state = match self.chain.trusted_chain(out) {
-            Ok(None) => return None,
-            Ok(Some(chain)) => read_chain(&chain.until(Some(deadline)), out),
-            Err(error) => Err(error),
-        };
+        if matches!(self.chain.chain(), Ok(None)) {
+            return None;
+        }
+        let answer = self.chain.read(Endpoint::Trusted, Some(deadline), out);
+        let state = answer.map(|answer| answer.state);
         if let Err(error) = &state {
             let cause = one_line(error);
             out.warn(format_args!(

@@ -16,6 +16,7 @@ use std::path::Path;
 use serde::Serialize;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::publish::PublishError;
+use snapshot_file::with_causes;
 use snapshot_file::{OutputError, ReadBackError, VerifyError};
 
 #[cfg(feature = "transport")]
@@ -107,14 +108,15 @@ pub(crate) struct CliError {
 
 impl CliError {
     pub(crate) fn new(kind: FailureKind, cause: impl Into<Cause>) -> Self {
+        let cause = cause.into();
         Self {
             context: None,
-            cause: cause.into(),
             kind,
             exit: Exit::Unusable,
             is_unsound: false,
             is_rejection: false,
-            advice: Advice::default(),
+            advice: advice_on_unknown_number(&*cause),
+            cause,
             completed: None,
         }
     }
@@ -214,7 +216,7 @@ impl CliError {
     }
 
     pub(crate) fn advise(mut self, advice: impl Into<Advice>) -> Self {
-        self.advice = advice.into();
+        self.advice = advice.into().and(advice_on_unknown_number(&*self.cause));
         self
     }
 
@@ -226,6 +228,18 @@ impl CliError {
     pub(crate) fn cause<T: Error + 'static>(&self) -> Option<&T> {
         self.cause.downcast_ref()
     }
+}
+
+/// The decoders blame newer software for any unknown version or variant, and the golden vectors fix
+/// their messages. But a changed or inserted byte gives such a number too.
+fn advice_on_unknown_number(error: &(dyn Error + 'static)) -> Advice {
+    let message = with_causes(error);
+    if !message.contains("written by newer software") || message.contains("corrupt") {
+        return Advice::default();
+    }
+    "the file may also be corrupt, for example by a transfer in text mode: copy it again, and \
+     compare its checksum with the original's"
+        .into()
 }
 
 impl Display for CliError {

@@ -68,11 +68,18 @@ fn finished_artifact(path: &Path) -> Option<ArtifactName> {
 /// The record of the last restore of the database `db`.
 pub(crate) fn restore_record(db: &Path) -> Result<Option<RestoreRecord>> {
     let path = db.join(RestoreRecord::FILE);
+    let record =
+        RestoreRecord::read(db).map_err(|error| CliError::scratch("read", &path, error))?;
+
+    // After the node's own backup and restore, only a copy is left. Its error names that file.
     #[cfg(feature = "database")]
-    let record = snapshot_store::restore::last_restore(db);
-    #[cfg(not(feature = "database"))]
-    let record = RestoreRecord::read(db);
-    record.map_err(|error| CliError::scratch("read", &path, error))
+    if record.is_none() {
+        return snapshot_store::restore::last_restore(db).map_err(|error| {
+            CliError::new(FailureKind::Scratch, error)
+                .context("cannot read the record of the last restore")
+        });
+    }
+    Ok(record)
 }
 
 /// Where a restore of `db` keeps its snapshot. A node would vote for a file with the usual name.

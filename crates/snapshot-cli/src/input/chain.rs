@@ -119,33 +119,101 @@ impl ChainArgs {
 
     /// The chain that the options or the configuration name, if any. Nothing is contacted.
     pub(crate) fn chain(&self) -> Result<Option<Chain>> {
-        self.chain_of(Hosts::All)
-    }
-
-    /// As [`Self::chain`], for a proof: full nodes whose answers can be forged are left out.
-    pub(crate) fn trusted_chain(&self, out: &mut Output) -> Result<Option<Chain>> {
-        let Some(chain) = self.chain()? else {
+        let Some((network, endpoints)) = self.network_and_endpoints()? else {
             return Ok(None);
         };
-        let (trusted, untrusted): (Vec<String>, Vec<String>) =
-            chain.hosts().partition(|host| is_authenticated(host));
-
-        if trusted.is_empty()
-            && let Some(host) = untrusted.first()
-        {
-            return Err(CliError::usage(forgeable(host, "cannot be a proof")).advise(
-                "pass an https:// full node with --sui-rpc, or reach this one through a tunnel on \
-                 localhost",
-            ));
-        }
-        for host in untrusted {
-            out.warn(forgeable(&host, "is not used"));
-        }
-        self.chain_of(Hosts::Authenticated)
+        endpoints
+            .chain(network, &endpoints.usable(network))
+            .map(Some)
     }
 
-    /// The chain with only the endpoints on `hosts`. `None` if nothing names a network.
-    fn chain_of(&self, hosts: Hosts) -> Result<Option<Chain>> {
+    /// Reads the chain from the first full node that answers, and shows the progress. All commands
+    /// read it here. Full nodes whose answers can be forged are asked last, or not at all.
+    pub(crate) fn read(
+        &self,
+        endpoint: Endpoint,
+        deadline: Option<Instant>,
+        out: &mut Output,
+    ) -> Result<ChainAnswer> {
+        let mut faults = BTreeSet::new();
+        let mut failure = None;
+        for chain in self.chains_in_order(endpoint, out)? {
+            let is_trusted = chain.hosts().all(|host| is_authenticated(&host));
+            if !is_trusted {
+                let consequence = "cannot be a proof for a recovery";
+                out.warn_all(chain.hosts().map(|host| forgeable(&host, consequence)));
+            }
+
+            let chain = chain.until(deadline);
+            let mut on_fault = |fault| {
+                faults.insert(fault);
+            };
+            let read = out
+                .meter()
+                .stages(|progress| chain.read_reporting(progress, &mut on_fault));
+            match read {
+                Ok(state) => return Ok(ChainAnswer { state, is_trusted }),
+                Err(error) => failure = Some(after_failure(failure, error)),
+            }
+            if !matches!(failure, Some(ChainError::Unanswered { .. })) {
+                break;
+            }
+        }
+
+        // Each kind of fault gets its advice once, however many full nodes had it.
+        let advice = faults
+            .into_iter()
+            .map(advice_on_fault)
+            .fold(Advice::default(), Advice::and);
+        let error = failure.expect("there is at least one chain to ask");
+        Err(CliError::new(FailureKind::Chain, error).advise(advice))
+    }
+
+    /// The chain with the trusted full nodes, and then the chain with the others if they may be
+    /// asked. One of the two may be missing.
+    fn chains_in_order(&self, endpoint: Endpoint, out: &mut Output) -> Result<Vec<Chain>> {
+        let (network, endpoints) = self.network_and_endpoints()?.ok_or_else(no_network)?;
+        let urls = endpoints.usable(network);
+        let all = endpoints.chain(network, &urls)?;
+
+        let mut trusted = Vec::new();
+        let mut untrusted = Vec::new();
+        let mut untrusted_hosts = Vec::new();
+        for (url, host) in urls.into_iter().zip(all.hosts()) {
+            if is_authenticated(&host) {
+                trusted.push(url);
+            } else {
+                untrusted.push(url);
+                untrusted_hosts.push(host);
+            }
+        }
+        let Some(first_untrusted) = untrusted_hosts.first() else {
+            return Ok(vec![all]);
+        };
+
+        if endpoint == Endpoint::Trusted {
+            if trusted.is_empty() {
+                return Err(CliError::usage(forgeable(first_untrusted, "cannot be a proof")).advise(
+                    "pass an https:// full node with --sui-rpc, or reach this one through a tunnel on \
+                     localhost",
+                ));
+            }
+            out.warn_all(
+                untrusted_hosts
+                    .iter()
+                    .map(|host| forgeable(host, "is not used")),
+            );
+            untrusted.clear();
+        }
+        [trusted, untrusted]
+            .iter()
+            .filter(|urls| !urls.is_empty())
+            .map(|urls| endpoints.chain(network, urls))
+            .collect()
+    }
+
+    /// `None` if nothing names a network.
+    fn network_and_endpoints(&self) -> Result<Option<(Network, Endpoints<'_>)>> {
         let config = self.config()?;
         let configured_network = config.and_then(|config| config.network);
         let Some(network) = self.named_network().or(configured_network) else {
@@ -154,16 +222,7 @@ impl ChainArgs {
             }
             return Ok(None);
         };
-
-        let endpoints = self.endpoints(config);
-        let usable = endpoints.usable(network, hosts);
-        let mut chain = Chain::new(network, &usable).map_err(|error| endpoints.invalid(error))?;
-
-        // The headers are for the first endpoint's provider, and must not go to a fallback.
-        if usable.first() == endpoints.urls.first() {
-            add_provider_headers(&mut chain)?;
-        }
-        Ok(Some(chain))
+        Ok(Some((network, self.endpoints(config))))
     }
 
     fn endpoints<'a>(&'a self, config: Option<&'a NodeConfig>) -> Endpoints<'a> {
@@ -202,13 +261,12 @@ impl ChainArgs {
         deadline: Option<Instant>,
         out: &mut Output,
     ) -> Result<(ChainState, SnapshotState)> {
-        let chain = self.or_default_config().trusted_chain(out)?;
-        let Some(chain) = chain else {
+        let args = self.or_default_config();
+        let Some(chain) = args.chain()? else {
             let peers = "to trust other operators in place of the chain, pass --peer";
             return Err(no_network().advise(Advice::with("peer", peers)));
         };
-        let chain = chain.until(deadline);
-        let mut state = read_chain(&chain, out)?;
+        let mut state = args.read(Endpoint::Trusted, deadline, out)?.state;
 
         let cause = match state.snapshots.take() {
             Some(snapshots) if !snapshots.certified.is_empty() => return Ok((state, snapshots)),
@@ -221,10 +279,29 @@ impl ChainArgs {
 
 /// Which full nodes may be asked.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Hosts {
-    All,
+pub(crate) enum Endpoint {
     /// Only full nodes whose answers cannot be forged on the way.
-    Authenticated,
+    Trusted,
+    /// The others too, if no trusted one answers.
+    Any,
+}
+
+pub(crate) struct ChainAnswer {
+    pub(crate) state: ChainState,
+    /// Whether the answer cannot have been forged on the way, so that it can be a proof.
+    pub(crate) is_trusted: bool,
+}
+
+/// Adds the causes of the `earlier` failure to `error`.
+fn after_failure(earlier: Option<ChainError>, mut error: ChainError) -> ChainError {
+    if let Some(ChainError::Unanswered {
+        causes: earlier, ..
+    }) = earlier
+        && let ChainError::Unanswered { causes, .. } = &mut error
+    {
+        causes.insert_str(0, &earlier);
+    }
+    error
 }
 
 /// The URLs of full nodes, in the order in which they are tried.
@@ -235,31 +312,30 @@ struct Endpoints<'a> {
 }
 
 impl Endpoints<'_> {
+    /// The chain with these `urls`, which are some of the endpoints.
+    fn chain(&self, network: Network, urls: &[String]) -> Result<Chain> {
+        let mut chain = Chain::new(network, urls).map_err(|error| self.invalid(error))?;
+        // The headers are for the first endpoint's provider, and must not go to a fallback.
+        if urls.first() == self.urls.first() {
+            add_provider_headers(&mut chain)?;
+        }
+        Ok(chain)
+    }
+
     /// The URLs to give to [`Chain::new`].
-    fn usable(&self, network: Network, hosts: Hosts) -> Vec<String> {
-        let usable: Vec<String> = self
-            .urls
-            .iter()
-            .filter(|url| self.keeps(url, network, hosts))
-            .cloned()
-            .collect();
+    fn usable(&self, network: Network) -> Vec<String> {
+        // A node runs with an invalid endpoint next to a valid one, so a configured URL is skipped.
+        // A URL from the command line is kept, so that it causes an error.
+        let is_kept = |url: &&String| {
+            self.config_path.is_none() || Chain::new(network, slice::from_ref(url)).is_ok()
+        };
+        let usable: Vec<String> = self.urls.iter().filter(is_kept).cloned().collect();
 
         // An empty list would select the public full node, and hide that every URL is invalid.
-        // Invalid URLs are the only possible cause: `trusted_chain` asks for `Hosts::Authenticated`
-        // only after it has found such a host.
         if usable.is_empty() {
             return self.urls.to_vec();
         }
         usable
-    }
-
-    fn keeps(&self, url: &String, network: Network, hosts: Hosts) -> bool {
-        let Ok(chain) = Chain::new(network, slice::from_ref(url)) else {
-            // A node runs with an invalid endpoint next to a valid one, so a configured URL is
-            // skipped. A URL from the command line is kept, so that it causes an error.
-            return self.config_path.is_none();
-        };
-        hosts == Hosts::All || chain.hosts().all(|host| is_authenticated(&host))
     }
 
     /// The error of an invalid list, with the place where the operator can correct it.
@@ -307,11 +383,6 @@ fn no_network() -> CliError {
     )
 }
 
-/// Whether `chain` has a full node whose answers cannot be forged.
-pub(crate) fn can_be_proof(chain: &Chain) -> bool {
-    chain.hosts().any(|host| is_authenticated(&host))
-}
-
 fn is_authenticated(host: &str) -> bool {
     host.parse::<Location>()
         .is_ok_and(|location| location.is_authenticated())
@@ -321,30 +392,6 @@ fn forgeable(host: &str, consequence: &str) -> String {
     format!(
         "the full node {host} {consequence}: without https://, its answers can be forged on the way"
     )
-}
-
-/// Reads the chain from the first full node that answers, and shows the progress.
-pub(crate) fn read_chain(chain: &Chain, out: &mut Output) -> Result<ChainState> {
-    for host in chain.hosts().filter(|host| !is_authenticated(host)) {
-        out.warn(forgeable(&host, "cannot be a proof for a recovery"));
-    }
-
-    // Each kind of fault gets its advice once, however many full nodes had it.
-    let mut faults = BTreeSet::new();
-    let mut on_fault = |fault| {
-        faults.insert(fault);
-    };
-    let state = out
-        .meter()
-        .stages(|progress| chain.read_reporting(progress, &mut on_fault));
-
-    state.map_err(|error| {
-        let advice = faults
-            .into_iter()
-            .map(advice_on_fault)
-            .fold(Advice::default(), Advice::and);
-        CliError::new(FailureKind::Chain, error).advise(advice)
-    })
 }
 
 fn advice_on_fault(fault: ChainFault) -> Advice {

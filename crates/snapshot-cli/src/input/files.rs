@@ -61,7 +61,10 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
             }
         }
         Condition::Absent => {
-            let problem = file_in_place_of(db).map(|wrong| wrong.to_string());
+            let problem = match inspection.unusual_contents() {
+                Some(contents) => Some(contents.to_string()),
+                None => file_in_place_of(db).map(|wrong| wrong.to_string()),
+            };
             FilesCheck::new(FilesCondition::Missing, "there is no database", problem)
         }
         Condition::Restoring => {

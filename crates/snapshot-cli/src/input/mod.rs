@@ -46,7 +46,7 @@ mod trust;
 pub(crate) use self::blob::{Blob, Bytes, blob_id, shards};
 pub(crate) use self::causes::{CauseReport, Causes, Others};
 #[cfg(feature = "transport")]
-pub(crate) use self::chain::{ChainArgs, HEADER_VARIABLE, can_be_proof, read_chain};
+pub(crate) use self::chain::{ChainArgs, Endpoint, HEADER_VARIABLE};
 #[cfg(feature = "database")]
 pub(crate) use self::database::{open_database, open_families};
 pub(crate) use self::expect::{

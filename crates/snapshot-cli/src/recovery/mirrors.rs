@@ -61,7 +61,7 @@ impl Mirrors {
     ) -> Result<Self> {
         let view = ChainView::new(chain.state.as_ref(), chain.aggregator);
         let version_of = |snapshot: &_, mirrors| {
-            read_version(snapshot, mirrors, ask::time_limit(options.timeout))
+            read_version(snapshot, mirrors, ask::time_limit(options.timeout)).ok()
         };
         let plan = plan(&peers, &view, &asked, version_of)
             .map_err(|reason| advice::error(reason, &peers, &view, &asked, purpose))?;
@@ -176,18 +176,19 @@ const fn proof_of(snapshot: &PlannedSnapshot) -> Proof {
     }
 }
 
-/// The format version of `snapshot`, if the `mirrors` send its header within the time `limit`.
+/// The format version of `snapshot`. Fails unless the `mirrors` send its header within the time
+/// `limit`.
 pub(crate) fn read_version(
     snapshot: &PlannedSnapshot,
     mirrors: Vec<Location>,
     limit: Duration,
-) -> Option<FormatVersion> {
+) -> Result<FormatVersion, FetchError> {
     let mut options = FetchOptions::new(mirrors, proof_of(snapshot));
     options.epoch = Some(snapshot.epoch);
     options.timeout = Some(limit);
     options.retries = 1;
-    let found = find(&options, &interrupt::cancellable_progress(), &|_| {}).ok()?;
-    Some(found.version)
+    let found = find(&options, &interrupt::cancellable_progress(), &|_| {})?;
+    Ok(found.version)
 }
 
 /// The options with which `verify` checks the proof of `authority`.

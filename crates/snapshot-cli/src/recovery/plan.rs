@@ -274,6 +274,35 @@ mod tests {
     }
 
     #[test]
+    fn plan_leaves_out_an_epoch_that_has_expired_on_chain() {
+        let mut answers = ["b", "c"].map(|name| store_with_list(name, name, &[1]));
+        for answer in &mut answers {
+            publish(
+                answer.catalog.as_mut().expect("a catalog"),
+                None,
+                &[(7, RIGHT)],
+            );
+        }
+        let peers = peers(answers.into());
+        let epochs = |expired: &[u32]| -> Result<Vec<u32>, NoPlan> {
+            let chain = ChainView {
+                expired: expired.iter().copied().map(Epoch).collect(),
+                ..ChainView::default()
+            };
+            let plan = plan(&peers, &chain, &PlanOptions::default(), |_, _| None)?;
+            Ok(plan
+                .snapshots
+                .iter()
+                .map(|snapshot| snapshot.epoch.0)
+                .collect())
+        };
+
+        assert_eq!(epochs(&[]), Ok(vec![7, 6]));
+        assert_eq!(epochs(&[6]), Ok(vec![7]));
+        assert_eq!(epochs(&[6, 7]), Err(NoPlan::NoWinner));
+    }
+
+    #[test]
     fn plan_takes_no_older_epoch_against_the_options() {
         for options in [
             PlanOptions {

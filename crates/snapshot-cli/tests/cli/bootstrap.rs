@@ -6,6 +6,7 @@ pub(crate) mod peers;
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -285,8 +286,29 @@ fn a_run_that_is_killed_anywhere_is_continued() {
                 child.kill().expect("killed");
             }
         }
+        assert_eq!(child.wait().expect("a child").signal(), Some(9), "{share}");
         assert!(!dir.path().join("db/CURRENT").exists());
     }
+
+    let earlier_requests = slow.requests().len();
     run(&mut command()).exits(0);
     assert_eq!(names(dir.path()), ["db"]);
+
+    let requested: usize = slow.requests()[earlier_requests..]
+        .iter()
+        .filter(|request| request.method == "GET" && request.path.ends_with(".bin"))
+        .map(|request| {
+            request
+                .range
+                .map_or(made.bytes.len(), |(start, end)| end - start)
+        })
+        .sum();
+    assert!(
+        requested < made.bytes.len(),
+        "it requested all {requested} bytes again"
+    );
+
+    fs::write(dir.path().join("s.bin"), &made.bytes).expect("written");
+    let content = |line| crate::support::command(dir.path(), line).exits(0).text()[..64].to_owned();
+    assert_eq!(content("digest db --epoch 9"), content("digest s.bin"));
 }

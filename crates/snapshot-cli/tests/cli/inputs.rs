@@ -8,6 +8,8 @@ mod corrupt_databases;
 mod corrupt_files;
 #[cfg(feature = "database")]
 mod locked_databases;
+#[cfg(feature = "database")]
+mod real_causes;
 mod same_node;
 #[cfg(feature = "database")]
 mod unusable_databases;

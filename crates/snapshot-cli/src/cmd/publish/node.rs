@@ -19,7 +19,7 @@ use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::report;
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{ChainArgs, InputPath, mismatch, read_chain, with_store};
+use crate::input::{ChainArgs, Endpoint, InputPath, mismatch, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
 
@@ -100,6 +100,9 @@ impl<'a> Node<'a> {
         }
 
         let Some(file) = &holdings.snapshot else {
+            if holdings.restored.is_some() {
+                node_files::require_readable_kept_snapshot(self.db)?;
+            }
             out.line(match holdings.restored {
                 Some(_) => "the node has written no snapshot since it was restored",
                 None => "the node has written no snapshot yet",
@@ -209,8 +212,8 @@ fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
     let Some(chain) = args.chain()? else {
         return Ok(ShardCount::MAINNET);
     };
-    let error = match read_chain(&chain, out) {
-        Ok(state) => return Ok(state.shards),
+    let error = match args.read(Endpoint::Any, None, out) {
+        Ok(answer) => return Ok(answer.state.shards),
         Err(error) => error,
     };
 

@@ -23,7 +23,41 @@ pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {
     let id = NodeId::new(names, host_id(db));
     let written = newest_written(db)?;
     let restored = restore_record(db)?;
+    // This comes last, because the files may be moved aside at this moment.
+    require_database(db)?;
     Ok(Holdings::new(id, restored, written, kept_by_restore(db)))
+}
+
+/// Without the database, nothing shows which of the node's snapshots a restore has withdrawn.
+fn require_database(db: &Path) -> Result<()> {
+    let current = db.join("CURRENT");
+    fs::metadata(&current).map_err(|error| {
+        let context = format!(
+            "{} has no database, so the stores stay as they are: cannot read {}",
+            db.display(),
+            current.display()
+        );
+        CliError::new(FailureKind::Database, error)
+            .context(context)
+            .advise(
+                "check storage_path, or recover the node (docs/recovery.md, \"A lost database\")",
+            )
+    })?;
+    Ok(())
+}
+
+/// Fails if the snapshot that the last restore of `db` has kept exists, but cannot be read.
+pub(super) fn require_readable_kept_snapshot(db: &Path) -> Result<()> {
+    let path = restored_snapshot(db);
+    if matches!(path.try_exists(), Ok(false)) {
+        return Ok(());
+    }
+    SnapshotReader::open(&path).map_err(|error| {
+        CliError::new(FailureKind::Snapshot, error).advise(
+            "if it is corrupt, delete it; the node writes a snapshot at the next epoch boundary",
+        )
+    })?;
+    Ok(())
 }
 
 fn newest_written(db: &Path) -> Result<Option<SnapshotFile>> {
@@ -67,7 +101,7 @@ fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     describe(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)
 }
 
-/// The snapshot that the last restore of `db` has kept, unless it is gone.
+/// The snapshot that the last restore of `db` has kept, unless it is gone or unreadable.
 fn kept_by_restore(db: &Path) -> Option<SnapshotFile> {
     let path = restored_snapshot(db);
     let epoch = SnapshotReader::open(&path).ok()?.header().epoch();

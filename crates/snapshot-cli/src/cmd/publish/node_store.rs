@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use snapshot_format::{Epoch, InvalidBlobs};
-use snapshot_transport::{Catalog, Files, Store, StoreError, verify_daily};
+use snapshot_transport::{Catalog, Files, MAX_LIST, Store, StoreError, verify_daily};
 
 use super::plan::{Holdings, Writer};
 
@@ -160,8 +160,8 @@ fn examine_copy(
     }
 
     // Format version 1 also needs the complete list of invalid blobs.
-    let list_size = size_of(&names.list).unwrap_or(0);
-    let bytes = store.read(&names.list, list_size as usize)?;
+    // A longer file is truncated here, so it counts as corrupt and is sent again.
+    let bytes = store.read(&names.list, MAX_LIST + 1)?;
     let list = bytes.and_then(|bytes| InvalidBlobs::decode(&bytes).ok());
     let has_list = list.is_some_and(|list| {
         list.is_complete() && catalog.invalid_blobs(file.epoch) == Some(list.digest())

@@ -76,7 +76,8 @@ impl Explanation {
         if !check.args.no_diff
             && let Some(other) = check.other(epoch, id)
         {
-            other.diff(&mut check.node, TIMEOUT, out);
+            let failure = other.diff(&mut check.node, TIMEOUT, out);
+            check.failed_downloads.extend(failure);
             // A state that cannot be saved was reported with the verdict.
             let _ = check.node.save(out);
         }

@@ -5,6 +5,7 @@
 //! that snapshot's header shows whether the rows must differ. Only if it does not, as in another
 //! format version, is the snapshot downloaded and compared row by row.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::mem;
 use std::time::{Duration, Instant};
@@ -15,15 +16,15 @@ use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
 use super::facts::{Claimant, Facts, Rows, SnapshotId};
-use super::lookups::{ListCache, Lookups};
+use super::lookups::{Delivery, ListCache, Lookups};
 use super::node::Node;
-use super::other::Other;
+use super::other::{FailedDownload, Other, is_fault_of_mirrors};
 use super::sources::Sources;
 use super::verdict::compare_with_network;
 use super::{last_ballots, marks, recall};
 use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt::cancellable_progress;
-use crate::output::Output;
+use crate::output::{Output, one_line};
 use crate::peers::ask::in_parallel;
 use crate::peers::{LastBallots, Lists};
 use crate::recovery::plan::PlannedSnapshot;
@@ -40,7 +41,10 @@ pub(super) struct Check<'a> {
     pub(super) node: Node,
     pub(super) sources: Sources,
     pub(super) facts: Facts,
+    pub(super) failed_downloads: Vec<FailedDownload>,
     lists: ListCache,
+    /// The snapshots whose headers a mirror has sent in this run, or has failed to.
+    deliveries: RefCell<Vec<(BlobId, Vec<Location>, Delivery)>>,
 }
 
 impl<'a> Check<'a> {
@@ -61,7 +65,9 @@ impl<'a> Check<'a> {
         };
         facts.add_claims_of_peers(&last);
         Ok(Self {
+            failed_downloads: Vec::new(),
             lists: ListCache::default(),
+            deliveries: RefCell::default(),
             args,
             node,
             sources,
@@ -177,7 +183,8 @@ impl<'a> Check<'a> {
                 .any(|claim| claim.id == other.id() && record.rows_of(claim) == Rows::Unknown);
             // A mirror that has not even sent the header would delay the verdict for minutes.
             if is_unknown && !record.needs_header(other.id()) {
-                other.diff(&mut self.node, ROWS_TIMEOUT, out);
+                let failure = other.diff(&mut self.node, ROWS_TIMEOUT, out);
+                self.failed_downloads.extend(failure);
             }
         }
     }
@@ -280,6 +287,47 @@ impl Lookups for Check<'_> {
             self.mirrors_of(epoch, blob_id, snapshot.is_certified),
             HEADER_TIMEOUT,
         )
+        .ok()
+    }
+
+    fn delivery(&self, snapshot: &PlannedSnapshot, from: &[Location]) -> Delivery {
+        let blob_id = snapshot.blob_id;
+        let mut failures = self.failed_downloads.iter();
+        if let Some(failure) = failures.find(|failure| failure.blob_id == blob_id) {
+            return Delivery::Failed(failure.cause.clone());
+        }
+        // The chain shows that Walrus stores it, and an aggregator may take minutes to answer.
+        let has_aggregator = match from {
+            [] => self.aggregator().is_some(),
+            _ => from
+                .iter()
+                .any(|mirror| matches!(mirror, Location::Walrus(_))),
+        };
+        if snapshot.is_certified && has_aggregator {
+            return Delivery::Likely;
+        }
+
+        let mut mirrors = self
+            .facts
+            .peers
+            .locations(|catalog| snapshot.is_in(catalog));
+        mirrors.retain(|peer| !from.contains(peer));
+        mirrors.extend_from_slice(from);
+        let mut known = self.deliveries.borrow_mut();
+        if let Some((.., delivery)) = known
+            .iter()
+            .find(|(id, asked, _)| *id == blob_id && *asked == mirrors)
+        {
+            return delivery.clone();
+        }
+
+        let delivery = match read_version(snapshot, mirrors.clone(), HEADER_TIMEOUT) {
+            Ok(_) => Delivery::Likely,
+            Err(error) if is_fault_of_mirrors(&error) => Delivery::Failed(one_line(&error)),
+            Err(_) => Delivery::Slow,
+        };
+        known.push((blob_id, mirrors, delivery.clone()));
+        delivery
     }
 }
 

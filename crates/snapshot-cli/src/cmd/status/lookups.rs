@@ -1,14 +1,25 @@
-//! Downloads the lists and format versions that a plan needs, when `status` asks for them.
+//! Downloads the lists and headers that a plan needs, when `status` asks for them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use snapshot_format::{Epoch, FormatVersion, InvalidBlobs};
+use snapshot_transport::Location;
 
 use crate::error::Result;
 use crate::peers::{Lists, PeerLists, Peers, ask};
 use crate::recovery::peer_lists::{FormerMarks, plan_list};
 use crate::recovery::plan::PlannedSnapshot;
+
+/// Whether a snapshot can be downloaded.
+#[derive(Clone)]
+pub(super) enum Delivery {
+    Likely,
+    /// No mirror has sent its header in the short time that `status` waits.
+    Slow,
+    /// With the cause.
+    Failed(String),
+}
 
 pub(super) trait Lookups {
     /// The lists of `epoch` that the peers name in this run.
@@ -16,6 +27,9 @@ pub(super) trait Lookups {
 
     /// The format version of `snapshot`, if it can be found out.
     fn version(&self, snapshot: &PlannedSnapshot) -> Option<FormatVersion>;
+
+    /// Whether the peers or the mirrors `from` can be expected to deliver `snapshot`.
+    fn delivery(&self, snapshot: &PlannedSnapshot, from: &[Location]) -> Delivery;
 
     /// Whether a recovery of `snapshot` from these `peers` gets all marks of invalid blobs. Fails
     /// if that recovery would.

@@ -81,7 +81,7 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     cancellable_progress().check()?;
     let gauges = Gauges::new(&check.facts, verdict.status, &readiness);
     // The verdict is printed even if the textfile cannot be written.
-    let written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
+    let mut written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
 
     let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
     warn_of_risks(&check, &verdict, &readiness, out);
@@ -94,6 +94,15 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
         let _ = fs::remove_file(download);
     }
     report.explanation = Explanation::new(&mut check, &verdict, out);
+    if readiness == Readiness::Recoverable && !check.failed_downloads.is_empty() {
+        // The download has shown more than the header did.
+        let readiness = self::readiness(&check.facts, &args.peer, &check);
+        if let Readiness::NotRecoverable(warning) = &readiness {
+            out.warn(warning);
+            let gauges = Gauges::new(&check.facts, verdict.status, &readiness);
+            written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
+        }
+    }
     out.line(&report.explanation)?;
     out.json_result(&report)?;
     written

@@ -34,6 +34,20 @@ pub(super) struct Other {
     pub(super) mirrors: Vec<Location>,
 }
 
+/// A snapshot that its mirrors do not deliver.
+pub(super) struct FailedDownload {
+    pub(super) blob_id: BlobId,
+    pub(super) cause: String,
+}
+
+/// Whether `bootstrap` would meet `error` too. It has its own disk, and no time limit.
+pub(super) const fn is_fault_of_mirrors(error: &FetchError) -> bool {
+    !matches!(
+        error,
+        FetchError::Timeout { .. } | FetchError::Publish(_) | FetchError::Io(_)
+    )
+}
+
 impl Other {
     pub(super) const fn id(&self) -> SnapshotId {
         SnapshotId::Blob(self.blob_id, self.shards.get())
@@ -87,27 +101,43 @@ impl Other {
     }
 
     /// Downloads the snapshot and compares the rows, once. The next run resumes after `timeout`. A
-    /// failure is only a warning.
-    pub(super) fn diff(&self, node: &mut Node, timeout: Duration, out: &mut Output) {
+    /// failure is only a warning. It is also returned if the mirrors have caused it.
+    pub(super) fn diff(
+        &self,
+        node: &mut Node,
+        timeout: Duration,
+        out: &mut Output,
+    ) -> Option<FailedDownload> {
         // The node may have deleted its snapshot. An unusable state directory is reported
         // elsewhere.
         let own = node.present.get(&self.epoch);
         let kept = node.kept.get_mut(&self.epoch);
         let download = node.state_dir.file(DOWNLOAD);
         let (Some(own), Some(kept), Ok(download)) = (own, kept, download) else {
-            return;
+            return None;
         };
         if kept.record.diff(self.id()).is_some() {
-            return;
+            return None;
         }
 
         let compared = self
             .download(&download, timeout, out)
             .and_then(|()| self.compare_rows(own, &download, out));
-        match compared {
-            Ok(diff) => kept.record.diffs.push(diff),
-            Err(error) => out.warn(format!("cannot compare rows: {}", one_line(&error))),
-        }
+        let error = match compared {
+            Ok(diff) => {
+                kept.record.diffs.push(diff);
+                return None;
+            }
+            Err(error) => error,
+        };
+
+        let cause = one_line(&error);
+        out.warn(format_args!("cannot compare rows: {cause}"));
+        let is_from_mirrors = error.cause().is_some_and(is_fault_of_mirrors);
+        is_from_mirrors.then_some(FailedDownload {
+            blob_id: self.blob_id,
+            cause,
+        })
     }
 
     fn download(&self, path: &Path, timeout: Duration, out: &Output) -> Result<()> {

@@ -7,11 +7,11 @@ use snapshot_format::Epoch;
 use snapshot_transport::Location;
 
 use super::facts::Facts;
-use super::lookups::Lookups;
+use super::lookups::{Delivery, Lookups};
 use crate::output::Escaped;
 use crate::peers::PeerLists;
 use crate::recovery::advice;
-use crate::recovery::plan::{PlanOptions, can_be_peer, plan};
+use crate::recovery::plan::{PlanOptions, PlannedSnapshot, can_be_peer, plan};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Readiness {
@@ -53,8 +53,14 @@ fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option
         &PlanOptions::default(),
         version_of,
     );
-    let expected = planned.ok().and_then(|plan| plan.expected);
-    let Some(snapshot) = expected.filter(|snapshot| snapshot.epoch >= previous) else {
+    let mut candidates = Vec::new();
+    if let Ok(plan) = planned
+        && let Some(expected) = plan.expected
+    {
+        candidates = plan.snapshots;
+        candidates.retain(|snapshot| (previous..=expected.epoch).contains(&snapshot.epoch));
+    }
+    if candidates.is_empty() {
         let mut causes = advice::causes(peers, current);
         if causes.is_empty() {
             causes.push("their snapshot is not one that the chain accepts".to_owned());
@@ -64,8 +70,12 @@ fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option
              their operators, and replace any peer that has retired",
             causes.join("; ")
         ));
-    };
+    }
 
+    let snapshot = match first_delivered(&candidates, lookups) {
+        Ok(snapshot) => snapshot,
+        Err(causes) => return Some(format!("{causes}; tell their operators")),
+    };
     if matches!(lookups.has_all_marks(&snapshot, peers), Ok(true)) {
         return None;
     }
@@ -81,6 +91,26 @@ fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option
          their operators",
         missing_lists(votes).join("; ")
     ))
+}
+
+/// The snapshot that `bootstrap` would end up with, or why none of the `candidates` is delivered.
+fn first_delivered(
+    candidates: &[PlannedSnapshot],
+    lookups: &impl Lookups,
+) -> Result<PlannedSnapshot, String> {
+    let mut causes = Vec::new();
+    for snapshot in candidates {
+        let cause = match lookups.delivery(snapshot, &[]) {
+            Delivery::Likely => return Ok(*snapshot),
+            Delivery::Slow => "its first bytes did not arrive in time".to_owned(),
+            Delivery::Failed(cause) => cause,
+        };
+        causes.push(format!(
+            "none delivers the snapshot of epoch {}: {cause}",
+            snapshot.epoch
+        ));
+    }
+    Err(causes.join("; "))
 }
 
 /// Names each peer that does not deliver a complete list, with the reason.

@@ -14,7 +14,7 @@ use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
 use super::facts::{Facts, Rows};
-use super::lookups::Lookups;
+use super::lookups::{Delivery, Lookups};
 use super::record::DigestRecord;
 use crate::input::{HEADER_VARIABLE, location_options};
 use crate::peers::Peers;
@@ -63,7 +63,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         if self.facts.is_certified(epoch) {
             candidates.extend([or_later(Authority::Chain), exactly(Authority::Chain)]);
             // A private network has no aggregator, so the operator must name a mirror.
-            let from = vec![Location::Directory("MIRROR".into())];
+            let from = vec![mirror_to_fill_in()];
             candidates.push(PlanOptions {
                 from,
                 ..or_later(Authority::Chain)
@@ -152,7 +152,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         self.installing(&snapshot, options, witnesses)
     }
 
-    /// The repair, unless it would fail at the lists of `snapshot` after the node was stopped.
+    /// The repair, unless it would fail at `snapshot` or its lists after the node was stopped.
     fn installing(
         &self,
         snapshot: &PlannedSnapshot,
@@ -160,6 +160,11 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         witnesses: Option<usize>,
     ) -> Option<Repair> {
         self.lookups.has_all_marks(snapshot, &self.peers).ok()?;
+        if options.from != [mirror_to_fill_in()]
+            && let Delivery::Failed(_) = self.lookups.delivery(snapshot, &options.from)
+        {
+            return None;
+        }
         Some(Repair {
             options,
             peers: self.peers.named(),
@@ -203,6 +208,11 @@ impl Repair {
         command += &location_options("--peer", &self.peers);
         command + &location_options("--from", &options.from)
     }
+}
+
+/// The placeholder for a mirror that the operator must name.
+fn mirror_to_fill_in() -> Location {
+    Location::Directory("MIRROR".into())
 }
 
 fn as_node_user() -> String {

@@ -8,7 +8,7 @@ use super::args::StatusArgs;
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
 use super::reference::{self, Value};
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{can_be_proof, host_id, read_chain};
+use crate::input::{Endpoint, host_id};
 use crate::output::{Escaped, Output};
 use crate::peers::{NodeId, ask};
 use crate::recovery::plan::ChainView;
@@ -30,14 +30,14 @@ impl Sources {
     ) -> Result<Self> {
         let mut sources = Self::default();
         if let Some(chain) = args.chain.chain()? {
-            let state = read_chain(&chain, out);
-            let trusted = match &state {
-                Ok(state) if can_be_proof(&chain) => Some(state),
+            let answer = args.chain.read(Endpoint::Any, None, out);
+            let trusted = match &answer {
+                Ok(answer) if answer.is_trusted => Some(&answer.state),
                 _ => None,
             };
             facts.chain_for_plan = ChainView::new(trusted, chain.aggregator());
-            match state {
-                Ok(state) => add_chain(&chain, &state, facts),
+            match answer {
+                Ok(answer) => add_chain(&chain, &answer.state, facts),
                 Err(error) => {
                     facts.has_chain_failed = true;
                     sources.errors.push(error);

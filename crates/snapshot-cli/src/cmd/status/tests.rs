@@ -10,7 +10,7 @@ use snapshot_transport::{Catalog, Location};
 use snapshot_trust::ShardCount;
 
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
-use super::lookups::Lookups;
+use super::lookups::{Delivery, Lookups};
 use super::readiness::{Readiness, readiness};
 use super::recall::recall_claims;
 use super::record::DigestRecord;
@@ -101,6 +101,10 @@ impl Lookups for WithoutLists {
 
     fn version(&self, _: &PlannedSnapshot) -> Option<FormatVersion> {
         Some(FormatVersion::V2)
+    }
+
+    fn delivery(&self, _: &PlannedSnapshot, _: &[Location]) -> Delivery {
+        Delivery::Likely
     }
 }
 

@@ -408,6 +408,11 @@ fn bootstrap_offers_a_mark_that_an_absent_peer_would_decide() {
         .exits(0);
     assert!(outcome.stderr.contains(&fleet.dispute(0, "b")));
     assert_eq!(fleet.marks_of_node(), [1]);
+    let text = outcome.text();
+    assert!(
+        text.contains("next: no answer came from gone") && text.contains("try again"),
+        "{text}"
+    );
 
     follow(fleet.dir.path(), &outcome.text()).exits(0);
     assert_eq!(fleet.marks_of_node(), [0, 1]);
@@ -435,7 +440,16 @@ fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
     assert_eq!(fleet.marks_of_node(), [0, 1, 2]);
 
     let repair = format!("bootstrap {options} --peer b --peer c --peer gone");
-    fleet.run(&repair).exits(0);
+    for options in [" --dry-run", ""] {
+        let stderr = fleet.run(&format!("{repair}{options}")).exits(0).stderr;
+        let is_named = |mark: &InvalidBlob| {
+            stderr.contains(&format!(
+                "removes the node's mark of the blob {}",
+                mark.blob_id
+            ))
+        };
+        assert_eq!(fleet.marks.each_ref().map(is_named), [false, false, true]);
+    }
     assert_eq!(fleet.marks_of_node(), [0, 1]);
     assert!(fleet.run(&repair).text().contains("nothing was changed"));
 
@@ -503,5 +517,26 @@ fn bootstrap_warns_of_a_disputed_mark_in_incomplete_lists() {
     let outcome = fleet.run("bootstrap --db db --peer b --peer late").exits(0);
     for expected in ["is incomplete", "may not become active"] {
         assert!(outcome.stderr.contains(expected), "{outcome:?}");
+    }
+}
+
+#[test]
+fn status_is_ready_only_if_a_peer_delivers_the_snapshot() {
+    let fleet = Fleet::new();
+    fleet.node(&[0, 1]);
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("c", &[0, 1]);
+    let is_ready = || {
+        let line = "status --config node.yaml --state state --peer b --peer c --textfile m.prom";
+        fleet.run(line).exits(0);
+        let metrics = fs::read_to_string(fleet.path("m.prom")).expect("written");
+        let mut lines = metrics.lines();
+        let gauge = lines.find(|line| line.starts_with("blob_snapshot_recoverable"));
+        gauge.expect("the gauge").ends_with(" 1")
+    };
+
+    for (peer, expected) in [("b", true), ("c", false)] {
+        fs::remove_file(fleet.path(&format!("{peer}/6/snapshot_epoch_6.bin"))).expect("published");
+        assert_eq!(is_ready(), expected);
     }
 }

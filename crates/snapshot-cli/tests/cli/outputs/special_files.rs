@@ -364,8 +364,12 @@ fn compressed_inputs_are_called_what_they_are() {
     ];
     for (bytes, name) in inputs {
         fs::write(dir.path().join("x"), bytes).expect("write");
-        run_in(dir.path(), &["verify", "x"])
-            .refused(1, &["x is compressed with ", name, " x > x.out`"]);
+        let advice = if name == "zip" {
+            "`unzip -n x`"
+        } else {
+            " x > x.out`"
+        };
+        run_in(dir.path(), &["verify", "x"]).refused(1, &["x is compressed with ", name, advice]);
         for args in [
             &["digest", "x"][..],
             &["dump", "x"],

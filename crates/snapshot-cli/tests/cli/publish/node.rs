@@ -641,3 +641,53 @@ fn publish_config_rejects_a_kept_snapshot_with_another_cursor() {
     node.run(&format!("{PUBLISH} --n-shards 10"))
         .refused(1, &["is not the snapshot"]);
 }
+
+#[test]
+fn publish_config_changes_no_store_while_the_database_is_missing() {
+    let node = Node::new();
+    let publish = format!("{PUBLISH} --n-shards 10");
+    node.writes(&wrong(10));
+    node.restores(&right(11), " --replace-tables");
+    node.run(&publish).exits(0);
+    let before = (node.catalog(), names(&node.path("store/11")));
+
+    for name in ["CURRENT", "TABLES_ORIGIN"] {
+        fs::remove_file(node.path("db").join(name)).expect("removed");
+        node.run(&publish).refused(3, &["has no database"]);
+        assert_eq!((node.catalog(), names(&node.path("store/11"))), before);
+    }
+}
+
+#[test]
+fn publish_config_names_the_unreadable_files_of_a_restore() {
+    let node = Node::new();
+    let publish = format!("{PUBLISH} --n-shards 10");
+    node.restores(&right(11), " --replace-tables");
+    let own = node.path("db/blob_info_snapshots");
+    fs::write(own.join("RESTORED_SNAPSHOT"), "").expect("written");
+    node.run(&publish).refused(3, &["RESTORED_SNAPSHOT"]);
+
+    fs::remove_file(node.path("db/TABLES_ORIGIN")).expect("removed");
+    let copy = names(&own)
+        .into_iter()
+        .find(|name| name.starts_with("TABLES_ORIGIN"));
+    let copy = copy.expect("a copy of the record");
+    fs::write(own.join(&copy), "").expect("written");
+    node.run(&publish).refused(3, &[&copy]);
+}
+
+#[test]
+fn publish_config_replaces_an_oversized_list() {
+    let node = Node::new();
+    let publish = format!("{PUBLISH} --n-shards 10");
+    node.writes(&right(11));
+    node.run(&publish).exits(0);
+    let path = node.path("store/11/snapshot_epoch_11.invalid-blobs");
+    let list = fs::read(&path).expect("published");
+
+    // The file is sparse, and larger than any machine's memory.
+    let file = fs::File::options().write(true).open(&path).expect("opened");
+    file.set_len(1 << 40).expect("extended");
+    node.run(&publish).exits(0);
+    assert_eq!(fs::read(&path).expect("published"), list);
+}

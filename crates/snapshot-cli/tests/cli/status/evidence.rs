@@ -407,6 +407,7 @@ fn status_does_not_differ_by_a_format_version_that_the_catalog_states() {
     let v2 = fs::read(crate::support::fixture("counted-v2.bin")).expect("a fixture");
     fs::write(peer.dir().join("v2.bin"), v2).expect("written");
     peer.has(11, "v2.bin");
+    peer.write("db/CURRENT", "MANIFEST-000005\n");
     let store = node.dir().join("store");
     fs::create_dir(&store).expect("created");
     peer.run(&format!(
@@ -483,4 +484,49 @@ fn watch_rejects_a_state_directory_in_the_database() {
     node.run("restore 11.bin --db db").exits(0);
     node.run("status --as-watch --snapshot-dir db/blob_info_snapshots --state db/state")
         .refused(2, &["--state"]);
+}
+
+#[test]
+fn status_prefers_a_trusted_full_node_to_an_earlier_plain_one() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    let (_trusted, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    let (forged, _) = node.serve(node.chain(11, &[(11, "wrong.bin")]));
+    // This address reaches the same server, but does not count as loopback.
+    let plain = forged.url.replace("127.0.0.1", "0.0.0.0");
+
+    let report = node.is("differs", &format!("--sui-rpc {plain} {chain}"));
+    assert_ne!(report["repair"], json!([]), "{report}");
+}
+
+#[test]
+fn status_plans_no_recovery_on_a_plain_full_node_if_the_trusted_one_fails() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    let (servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    let plain = chain.replace(&servers.url, &servers.url.replace("127.0.0.1", "0.0.0.0"));
+    let failing = Scripted::start(|_| answer(404, ""));
+
+    let report = node.is("differs", &format!("--sui-rpc {} {plain}", failing.url()));
+    assert_eq!(report["repair"], json!([]), "{report}");
+    assert!(text(&report["warnings"]).contains("forged"), "{report}");
+}
+
+#[test]
+fn status_prints_no_repair_after_a_failed_download() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    for peer in ["b", "c"] {
+        node.publish("11.bin", peer);
+        // The header still arrives.
+        let path = node.dir().join(format!("{peer}/11/snapshot_epoch_11.bin"));
+        let mut bytes = fs::read(&path).expect("published");
+        *bytes.last_mut().expect("not empty") ^= 1;
+        fs::write(path, bytes).expect("written");
+    }
+
+    let report = node.is("differs", "--peer b --peer c");
+    assert_eq!(report["repair"], json!([]), "{report}");
+    let report = node.is("differs", "--peer b --peer c --no-diff");
+    assert_ne!(report["repair"], json!([]), "{report}");
 }

@@ -109,6 +109,17 @@ fn configuration(numbers: &mut Numbers, path: &str) -> String {
     format!("{start}{}\n", entries.join("\n"))
 }
 
+/// Whether another YAML parser finds the secret in the storage path of `config`.
+fn has_secret_in_path(config: &[u8]) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Config {
+        storage_path: String,
+    }
+
+    let config = serde_yaml_ng::from_slice::<Config>(config);
+    config.is_ok_and(|config| config.storage_path.contains(SECRET))
+}
+
 #[test]
 fn config_of_any_yaml_style_gives_its_storage_path() {
     let reference = format!("{EPOCH} {}\n", content_digest());
@@ -134,13 +145,12 @@ fn config_of_any_yaml_style_gives_its_storage_path() {
         assert_eq!(outcome.code, Some(0), "seed {seed}: {text}{outcome:?}");
         assert_eq!(outcome.json()["status"], "agrees", "seed {seed}: {text}");
 
-        let outcome = status(&dir, &corrupted(&mut numbers, &text), reference.as_bytes());
-        // A change can make the secret a part of the path, which messages do name.
-        if outcome
-            .stderr
-            .contains("cannot use the node's configuration")
-        {
-            assert!(!outcome.stderr.contains(SECRET), "seed {seed}: {outcome:?}");
+        let corrupted = corrupted(&mut numbers, &text);
+        let outcome = status(&dir, &corrupted, reference.as_bytes());
+        // A change can make the secret a part of the storage path, which messages do name.
+        let printed = format!("{}{}", outcome.text(), outcome.stderr);
+        if !has_secret_in_path(&corrupted) {
+            assert!(!printed.contains(SECRET), "seed {seed}: {outcome:?}");
         }
     }
 }

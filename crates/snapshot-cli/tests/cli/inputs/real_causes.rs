@@ -1,0 +1,159 @@
+//! Messages name the real cause where a simpler one would lead the operator the wrong way.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use crate::support::{TempDir, command, fixture, fixture_bytes, names, temp_dir};
+
+/// A directory with a real node's database at `path`, and the snapshot `s.bin` of its epoch.
+fn node_at(path: &str) -> TempDir {
+    let dir = temp_dir();
+    test_support::unpack(&fixture("../real-node/healthy.tar.zst"), dir.path());
+    let db = dir.path().join(path);
+    fs::create_dir_all(db.parent().expect("a parent")).expect("created");
+    fs::rename(dir.path().join("healthy"), db).expect("moved");
+    fs::copy(
+        fixture("../real-node/counted-v2.bin"),
+        dir.path().join("s.bin"),
+    )
+    .expect("copied");
+    dir
+}
+
+#[test]
+fn corrupt_table_is_reported_with_the_repair_that_keeps_the_slivers() {
+    let overwrite = |path: &Path| {
+        let mut bytes = fs::read(path).expect("read");
+        bytes[100..104].fill(b'X');
+        fs::write(path, bytes).expect("written");
+    };
+    let remove = |path: &Path| fs::remove_file(path).expect("removed");
+    for damage in [&overwrite as &dyn Fn(&Path), &remove] {
+        let dir = node_at("db");
+        damage(&dir.path().join("db/000087.sst"));
+        for line in ["check db", "create db --epoch 6"] {
+            command(dir.path(), line).refused(3, &["--replace-tables", "keeps the slivers"]);
+        }
+
+        command(dir.path(), "restore s.bin --db db --replace-tables").exits(0);
+        command(dir.path(), "check db").exits(0);
+    }
+}
+
+#[test]
+fn database_one_level_down_is_named_by_every_command() {
+    let dir = node_at("db/data");
+    for (line, code) in [
+        ("check db", 3),
+        ("check db --files", 1),
+        ("restore s.bin --db db --replace-tables", 3),
+        ("restore s.bin --db db --dry-run", 0),
+        ("restore s.bin --db db", 0),
+    ] {
+        let outcome = command(dir.path(), line).exits(code);
+        let printed = outcome.text() + &outcome.stderr;
+        assert!(printed.contains("db/data?"), "{line}: {printed}");
+    }
+}
+
+#[test]
+fn database_that_the_manual_sets_aside_causes_no_warning() {
+    let dir = node_at("db/broken-1700000000");
+    let outcome = command(dir.path(), "restore s.bin --db db").exits(0);
+    assert!(!outcome.stderr.contains("broken-"), "{outcome:?}");
+}
+
+#[test]
+fn backup_repository_is_recognized_from_inside() {
+    let dir = node_at("backups/private/2");
+    fs::create_dir(dir.path().join("backups/meta")).expect("created");
+    for db in ["backups", "backups/private", "backups/private/2"] {
+        for line in [
+            format!("check {db}"),
+            format!("restore s.bin --db {db} --replace-tables"),
+        ] {
+            command(dir.path(), &line).refused(3, &["backups is a RocksDB backup repository"]);
+        }
+    }
+}
+
+#[test]
+fn check_files_fails_after_an_unfinished_repair_by_rocksdb() {
+    let dir = node_at("db");
+    let db = dir.path().join("db");
+    fs::create_dir(db.join("lost")).expect("created");
+    fs::rename(db.join("MANIFEST-000113"), db.join("lost/MANIFEST-000113")).expect("moved");
+
+    // The repair starts the manifest of an empty database, and adds the column families first.
+    let empty = dir.path().join("empty");
+    drop(crate::support::databases::make_database(
+        &empty,
+        &node_tables::ColumnFamily::ALL,
+    ));
+    for name in names(&empty) {
+        if name == "CURRENT" || name.starts_with("MANIFEST-") {
+            fs::copy(empty.join(&name), db.join(&name)).expect("copied");
+        }
+    }
+
+    let text = command(dir.path(), "check db --files").exits(1).text();
+    assert!(
+        text.contains("repair of") && text.contains("do not start the node"),
+        "{text}"
+    );
+}
+
+#[test]
+fn directory_that_its_owner_cannot_enter_is_reported_with_its_mode() {
+    if rustix::process::geteuid().is_root() {
+        return test_support::skip("root can enter any directory");
+    }
+    let dir = node_at("db");
+    let set_mode = |mode| fs::set_permissions(dir.path().join("db"), Permissions::from_mode(mode));
+    set_mode(0o644).expect("changed");
+    let outcomes = [
+        "check db",
+        "check db --files",
+        "restore s.bin --db db --replace-tables",
+    ]
+    .map(|line| command(dir.path(), line));
+    set_mode(0o755).expect("changed");
+
+    for outcome in outcomes {
+        outcome.refused(3, &["has mode 644", "chmod -R u+rX"]);
+    }
+}
+
+#[test]
+fn zip_file_is_to_be_unpacked_and_not_piped() {
+    let dir = temp_dir();
+    fs::write(dir.path().join("c.zip"), b"PK\x03\x04\x14\0\0\0").expect("written");
+    command(dir.path(), "create c.zip --epoch 1").refused(3, &["`unzip -n c.zip`"]);
+}
+
+#[test]
+fn unknown_variant_or_version_may_be_corruption() {
+    let dir = temp_dir();
+    let original = fixture_bytes("counted.bin");
+    let mut in_text_mode = Vec::new();
+    for &byte in &original {
+        if byte == b'\n' {
+            in_text_mode.push(b'\r');
+        }
+        in_text_mode.push(byte);
+    }
+    let mut other_version = original;
+    other_version[7] = 0x41;
+
+    for bytes in [in_text_mode, other_version] {
+        fs::write(dir.path().join("s.bin"), bytes).expect("written");
+        for line in ["verify s.bin", "inspect s.bin", "restore s.bin --db db"] {
+            let stderr = command(dir.path(), line).stderr;
+            assert!(
+                stderr.contains("newer software") && stderr.contains("may also be corrupt"),
+                "{stderr}"
+            );
+        }
+    }
+}
