@@ -150,6 +150,9 @@ pub(super) fn steps() -> Vec<Step> {
             .needs(FLEET_PROBE, "user namespaces, and Debian's package `strace`"),
         step("disks", "a recovery works on each kind of file system", Task(disks)).slow()
             .needs("unshare --mount true", "root, and mount namespaces"),
+        step("power-loss", "a power failure leaves the old or the new result", Task(power_loss)).slow()
+            .needs("test \"$(uname -m)\" = x86_64 && unshare --mount losetup --find",
+                "root, mount namespaces and loop devices, on x86-64"),
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
         step("api", "the public API matches api/", Task(|_| api::run(true, "dev"))).slow(),
         step("package", "each release file runs the main job", Task(package)).slow(),
@@ -316,6 +319,13 @@ fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let program = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("fault-injection");
     let bounds = ["--count=400", "--interleavings=100", "--random-kills=20"];
     Ok(cmd!(sh, "{program} {bounds...}").run()?)
+}
+
+/// Cuts the power at a sample of the moments of each command, and after its success.
+fn power_loss(Context { sh, .. }: &Context<'_>) -> Result<()> {
+    let program = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("fault-injection");
+    // The mounts end with the namespace.
+    Ok(cmd!(sh, "unshare --mount {program} power-loss --count=8").run()?)
 }
 
 /// Plays the histories that an earlier release fails, and a few with all faults.

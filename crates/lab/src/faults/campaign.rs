@@ -18,6 +18,7 @@ use rand::seq::SliceRandom as _;
 use super::commands::{self, Command, Fixtures, Kind, Promise};
 use super::interleave::{self, Answers, SCENARIOS, Scenario};
 use super::judge::{Reference, Trial, Violations};
+use super::starting_node;
 use super::supervise::Run;
 use super::worker::Worker;
 use crate::simulation;
@@ -190,6 +191,7 @@ fn cases<'a>(
             let what = Disturbance::Fault(Arc::clone(&reference), kind);
             match (kind, command.promise) {
                 (Kind::Random, Promise::Replaced) => add(&mut random, what, options.random_kills),
+                (Kind::Node, promise) if promise != Promise::Replaced => {}
                 _ => add(&mut faults, what, reference.operations(command, kind)),
             }
         }
@@ -218,6 +220,9 @@ fn attempt(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<Option<(Ru
             return interleave::case(worker, command, answers, *scenario, at);
         }
     };
+    if kind == Kind::Node {
+        return starting_node::case(worker, command, reference, at);
+    }
     worker.begin(command)?;
     let ran = if kind == Kind::Random {
         let share = crate::random(seed, at as u64).random_range(0.0..1.1);

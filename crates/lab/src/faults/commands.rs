@@ -122,7 +122,9 @@ b.bin db
 bootstrap-replace | bootstrap --peer store --db db --replace-tables --allow-other-blobs | \
 b-store=store db stale=db
 restore-replace-v2 | restore b.v2 --db db --replace-tables --allow-other-blobs --without-cursor | \
-b.v2 db stale=db",
+b.v2 db stale=db
+restore-backup | restore b.bin --db db --replace-tables --allow-other-blobs --keep-old | b.bin \
+backup=db",
     ),
     (
         Promise::Answer,
@@ -222,6 +224,7 @@ impl Fixtures {
         };
         let (ours, theirs) = (made(1, 5, "checkpoint")?, made(2, 7, "b-checkpoint")?);
         fs::rename(&ours.database, dir.join("db"))?;
+        copy_as_backup(&dir.join("db"), &dir.join("backup"))?;
         for (made, checkpoint, format, name) in [
             (&ours, "checkpoint", "--framing sealed", "a.bin"),
             (&theirs, "b-checkpoint", "--framing sealed", "b.bin"),
@@ -274,6 +277,20 @@ impl Fixtures {
     }
 }
 
+/// Copies the files of `database` that the node's own backup has. `LOCK` is not among them.
+fn copy_as_backup(database: &Path, backup: &Path) -> Result<()> {
+    fs::create_dir(backup)?;
+    for entry in fs::read_dir(database)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_left_out = name == "LOCK" || name == "IDENTITY" || name.starts_with("LOG");
+        if entry.file_type()?.is_file() && !is_left_out {
+            fs::copy(entry.path(), backup.join(name))?;
+        }
+    }
+    Ok(())
+}
+
 /// Finds a binary in this binary's directory, unless the environment `variable` has its path.
 fn find(variable: &str, name: &str) -> Result<PathBuf> {
     let path = match env::var_os(variable) {
@@ -301,6 +318,8 @@ pub(crate) enum Kind {
     Kill,
     /// SIGKILL at a random moment.
     Random,
+    /// A node starts on the database that is being repaired.
+    Node,
 }
 
 impl Kind {
@@ -314,7 +333,8 @@ impl Kind {
             Self::Full => (&[Write, Change, Make], Fault::DiskFull),
             Self::Read => (&[Read], Fault::Error(Errno::EIO)),
             Self::Torn => (&[Write], Fault::Torn),
-            Self::Kill => (CHANGES, Fault::Kill),
+            // `starting_node` puts its own callback in the place of this fault.
+            Self::Kill | Self::Node => (CHANGES, Fault::Kill),
             // A timer triggers this fault, so no operation is intercepted.
             Self::Random => (&[], Fault::Kill),
         }

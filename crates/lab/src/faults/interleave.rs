@@ -160,14 +160,14 @@ fn answer(worker: &Worker<'_>, reader: &Command, ran: &Run) -> Result<Option<Ans
     Ok(Some(Answer { code, text, file }))
 }
 
-struct Node {
+pub(crate) struct Node {
     child: Child,
     output: BufReader<ChildStdout>,
 }
 
 impl Node {
     /// Starts a node, and returns when it has ended or waits.
-    fn start(worker: &Worker<'_>, actions: &[Action]) -> Result<Self> {
+    pub(crate) fn start(worker: &Worker<'_>, actions: &[Action]) -> Result<Self> {
         let actions = actions.iter().map(|action| format!("{action:?}"));
         let mut child = process::Command::new(ITSELF)
             .args(["node", "db"])
@@ -192,6 +192,10 @@ impl Node {
         Ok(())
     }
 
+    pub(crate) fn is_running(&mut self) -> Result<bool> {
+        Ok(self.child.try_wait()?.is_none())
+    }
+
     /// Resumes a waiting node, and returns when it exits or waits again.
     fn go_on(&mut self) -> Result<()> {
         if let Some(stdin) = &mut self.child.stdin {
@@ -201,7 +205,7 @@ impl Node {
         self.wait_until_ready()
     }
 
-    fn finish(mut self) -> Result<()> {
+    pub(crate) fn finish(mut self) -> Result<()> {
         drop(self.child.stdin.take());
         self.child.wait().context("cannot wait for a node")?;
         Ok(())

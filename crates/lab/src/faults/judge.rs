@@ -28,10 +28,10 @@ pub(crate) struct Reference {
     /// Its file operations, reads included.
     operations: Vec<Operation>,
     /// Digest of a restored database.
-    digest: String,
+    pub(crate) digest: String,
     /// The column families of the old database that are not tables of a snapshot. A restore must
     /// not change them.
-    others: Option<Contents>,
+    pub(crate) others: Option<Contents>,
     /// How long `restore --replace-tables` takes when no system call is intercepted.
     pub(crate) duration: Duration,
 }

@@ -8,6 +8,8 @@ mod campaign;
 mod commands;
 mod interleave;
 mod judge;
+mod power_loss;
+mod starting_node;
 mod supervise;
 mod syscalls;
 mod worker;
@@ -40,6 +42,8 @@ struct Cli {
 /// Parts of the campaign that run as separate processes.
 #[derive(Debug, Subcommand)]
 enum Part {
+    /// Cut the power during commands and after them, on a mounted image; needs root
+    PowerLoss(power_loss::Options),
     /// Run any program, list its file operations below a directory, and inject a fault into one of
     /// them
     Watch {
@@ -78,6 +82,7 @@ pub fn main() -> ExitCode {
 fn run(cli: Cli) -> Result<bool> {
     match cli.command {
         None => return campaign::run(&cli.campaign),
+        Some(Part::PowerLoss(options)) => return power_loss::run(&options),
         Some(Part::Watch {
             below,
             at,

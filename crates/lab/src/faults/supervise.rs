@@ -44,6 +44,8 @@ pub(crate) enum Fault<'a> {
     Torn,
     /// The program is killed before the operation.
     Kill,
+    /// Every sync reports success without being done, whichever operation was chosen.
+    NoSyncs,
     /// The callback runs while the calling thread is stopped, and then the operation proceeds
     /// normally.
     Meanwhile(&'a mut dyn FnMut() -> Result<()>),
@@ -234,11 +236,14 @@ impl Watch<'_, '_> {
         self.operations.push(operation.clone());
         let count = self.operations.len();
         let errno = match &mut self.fault {
+            // A skipped call returns the negated number, which is 0 here.
+            Some((_, Fault::NoSyncs)) => (class == Class::Sync).then_some(Errno::UnknownErrno),
             Some((at, fault)) if *at == count => {
                 self.hit = Some(operation);
                 let halved = class == Class::Write && arguments[2] > 1;
                 match fault {
                     Fault::Error(errno) => Some(*errno),
+                    Fault::NoSyncs => None,
                     Fault::DiskFull => {
                         self.full = true;
                         registers.rdx /= 2;

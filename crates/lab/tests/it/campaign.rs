@@ -64,6 +64,18 @@ fn publishing_leaves_no_file_that_the_next_run_does_not_remove() {
 }
 
 #[test]
+fn repair_and_a_starting_node_exclude_each_other_with_and_without_a_lock_file() {
+    let count = sweep::size("--count=12", "--count=60");
+    let commands = ["--only=restore-replace", "--only=restore-backup"];
+    let output = campaign(&real(), &[commands[0], commands[1], "--kinds=node", count]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    assert!(
+        text(&output).contains("restore-backup         node "),
+        "{output:?}"
+    );
+}
+
+#[test]
 fn a_file_that_is_written_in_place_is_found_and_shown_alone() {
     let dir = tempfile::tempdir().unwrap();
     let program = script(dir.path(), IN_PLACE);

@@ -25,6 +25,8 @@ mod status;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod supervisor;
 mod support;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod syncs;
 #[cfg(target_os = "linux")]
 mod table;
 mod timing;

@@ -1,0 +1,236 @@
+//! Cuts the power during a command and just after it, on a real file system.
+//!
+//! The disk is an image that is mounted through a loop device. The image has only what the kernel
+//! has written, so a copy of it is what a power failure would leave. This needs root.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process;
+
+use anyhow::{Result, ensure};
+use clap::{Args, ValueEnum};
+use rand::seq::SliceRandom as _;
+
+use super::commands::{self, Command, Fixtures, Kind};
+use super::judge::{Reference, Trial, Violations};
+use super::supervise::{Exit, Fault};
+use super::syscalls::Class;
+use super::worker::Worker;
+use crate::simulation;
+
+/// The commands whose power is cut.
+const COMMANDS: [&str; 7] = [
+    "create-force",
+    "publish",
+    "restore",
+    "bootstrap",
+    "restore-replace-v2",
+    "bootstrap-replace",
+    "restore-backup",
+];
+
+/// The power fails before an operation of these classes. Other operations change nothing durably.
+const MOMENTS: &[Class] = &[Class::Sync, Class::Name];
+
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// At most this many moments of each command, chosen by the seed
+    #[arg(long, value_name = "N")]
+    count: Option<usize>,
+    /// Seed that selects the moments
+    #[arg(long, value_name = "S", default_value_t = 1)]
+    seed: u64,
+    /// The file system of the disk
+    #[arg(long, value_name = "KIND", default_value = "ext4")]
+    file_system: FileSystem,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum FileSystem {
+    Ext4,
+    Xfs,
+    Btrfs,
+}
+
+impl FileSystem {
+    /// The command that formats an image, and the mount options. These turn off what would hide a
+    /// missing sync.
+    const fn settings(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Ext4 => (
+                "mkfs.ext4 -q -b 4096 -N 2048 -J size=4 -E lazy_itable_init=0",
+                "loop,data=writeback,noauto_da_alloc,commit=600",
+            ),
+            Self::Xfs => ("mkfs.xfs -q", "loop,nouuid"),
+            Self::Btrfs => ("mkfs.btrfs -q", "loop,commit=300"),
+        }
+    }
+}
+
+/// Runs the commands, and prints the violations. Returns `true` if there are none.
+pub(crate) fn run(options: &Options) -> Result<bool> {
+    let dir = tempfile::TempDir::with_prefix_in("power-loss-", simulation::default_root())?;
+    let fixtures = Fixtures::make(dir.path().join("fixtures"))?;
+    let machine = Machine::new(dir.path(), &fixtures, options.file_system)?;
+    let mut commands = commands::all(&fixtures);
+    commands.retain(|command| COMMANDS.contains(&&*command.name));
+    ensure!(commands.len() == COMMANDS.len(), "a command is unknown");
+
+    let mut violations = 0;
+    for command in &commands {
+        let (tried, mut broken) = machine.cut_during(command, options)?;
+        for file in machine.lost_after_success(command, None)? {
+            broken.push(format!("after its success, {} is lost", file.display()));
+        }
+        if machine
+            .lost_after_success(command, Some(Fault::NoSyncs))?
+            .is_empty()
+        {
+            broken.push("nothing is lost without its syncs, so this disk shows nothing".to_owned());
+        }
+
+        for words in &broken {
+            println!("violation: {}: {words}", command.name);
+        }
+        println!(
+            "{}: {tried} moments, {} violations",
+            command.name,
+            broken.len()
+        );
+        violations += broken.len();
+    }
+    Ok(violations == 0)
+}
+
+/// The images and the mount point.
+struct Machine<'a> {
+    dir: &'a Path,
+    fixtures: &'a Fixtures,
+    mount_options: &'static str,
+}
+
+impl<'a> Machine<'a> {
+    fn new(dir: &'a Path, fixtures: &'a Fixtures, file_system: FileSystem) -> Result<Self> {
+        // XFS needs 300 MiB.
+        const SIZE: u64 = 320 << 20;
+
+        let (format, mount_options) = file_system.settings();
+        File::create(dir.join("empty"))?.set_len(SIZE)?;
+        fs::create_dir(dir.join("disk"))?;
+        let machine = Self {
+            dir,
+            fixtures,
+            mount_options,
+        };
+        machine.execute(&format!("{format} empty"))?;
+        Ok(machine)
+    }
+
+    /// Cuts the power at the chosen moments of `command`. Returns their number and the violations.
+    fn cut_during(&self, command: &Command, options: &Options) -> Result<(usize, Violations)> {
+        let disk = self.boot_with_inputs(command)?;
+        let (reference, mut broken) = Reference::new(&disk.worker, command)?;
+        disk.worker.begin(command)?;
+        let count = disk
+            .worker
+            .command(command, MOMENTS, None)?
+            .operations
+            .len();
+        drop(disk);
+
+        let mut moments: Vec<usize> = (1..=count).collect();
+        moments.shuffle(&mut crate::random(options.seed, 0));
+        moments.truncate(options.count.unwrap_or(count));
+        for &at in &moments {
+            let disk = self.boot_with_inputs(command)?;
+            let ran = disk
+                .worker
+                .command(command, MOMENTS, Some((at, Fault::Kill)))?;
+            // The sync of another file commits the journal, as on a busy machine. Names then reach
+            // the disk before the data that was not synced.
+            File::create(self.dir.join("disk/other"))?.sync_all()?;
+
+            let disk = self.cut_power(disk)?;
+            let trial = Trial {
+                worker: &disk.worker,
+                reference: &reference,
+                command,
+                kind: Kind::Kill,
+                ran: &ran,
+                broken: Violations::new(),
+            };
+            broken.extend(
+                trial
+                    .judge()?
+                    .iter()
+                    .map(|words| format!("moment {at}: {words}")),
+            );
+        }
+        Ok((moments.len(), broken))
+    }
+
+    /// The files that are missing or different if the power fails just after `command` succeeds.
+    fn lost_after_success(
+        &self,
+        command: &Command,
+        fault: Option<Fault<'_>>,
+    ) -> Result<Vec<PathBuf>> {
+        let disk = self.boot_with_inputs(command)?;
+        let ran = disk
+            .worker
+            .command(command, MOMENTS, fault.map(|fault| (0, fault)))?;
+        ensure!(
+            ran.ended == Exit::Code(0),
+            "{}: {}",
+            command.name,
+            ran.last_line()
+        );
+        let reported = disk.worker.tree()?;
+
+        let left = self.cut_power(disk)?.worker.tree()?;
+        Ok(reported.changed(&left).map(Path::to_path_buf).collect())
+    }
+
+    /// Mounts a new disk on which the inputs of `command` are durable.
+    fn boot_with_inputs(&self, command: &Command) -> Result<Disk<'_>> {
+        self.execute("cp --sparse=always empty image")?;
+        let disk = self.mount("image")?;
+        disk.worker.begin(command)?;
+        self.execute("sync --file-system disk")?;
+        Ok(disk)
+    }
+
+    fn cut_power(&self, disk: Disk<'_>) -> Result<Disk<'_>> {
+        self.execute("cp --sparse=always image left")?;
+        drop(disk);
+        self.mount("left")
+    }
+
+    fn mount(&self, image: &str) -> Result<Disk<'_>> {
+        self.execute(&format!("mount -o {} {image} disk", self.mount_options))?;
+        Ok(Disk {
+            worker: Worker::new(self.fixtures, self.dir.join("disk"))?,
+            machine: self,
+        })
+    }
+
+    fn execute(&self, line: &str) -> Result<()> {
+        let mut shell = process::Command::new("sh");
+        crate::output(shell.args(["-c", line]).current_dir(self.dir))?;
+        Ok(())
+    }
+}
+
+/// A disk that is mounted until this is dropped.
+struct Disk<'a> {
+    machine: &'a Machine<'a>,
+    worker: Worker<'a>,
+}
+
+impl Drop for Disk<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = self.machine.execute("umount disk") {
+            eprintln!("error: {error:#}");
+        }
+    }
+}
