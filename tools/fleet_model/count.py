@@ -125,5 +125,9 @@ class Count:
         votes = [peer.marks(epoch) for peer in self.genuine]
         return winners(votes, self.most_voters(epoch) + other_voters)
 
+    def own_marks_that_must_win(self, epoch: int, own: set[Mark]) -> set[Mark]:
+        votes = [peer.marks(epoch) for peer in self.genuine]
+        return own & winners([*votes, own], self.most_voters(epoch) + 1)
+
     def marked_by_any(self, epoch: int) -> set[bytes]:
         return {blob for peer in self.genuine for blob, _ in peer.marks(epoch)}

@@ -16,6 +16,7 @@ from .rules import Rule
 from .truth import Flaw, Kind, of_kind
 
 MARK_WARNING = re.compile(r"warning.*(invalid blob|\bmarks?\b)", re.IGNORECASE)
+REMOVED_MARK = re.compile(r"warning: --replace-marks removes .* the blob ([\w-]{43})")
 READINESS_WARNING = re.compile(r"warning: a lost disk could not be recovered.*(\n .*)*")
 
 
@@ -307,8 +308,11 @@ class Judge:
         has = set(restore.after.marks_before(epoch))
         kept = set(restore.before.marks_before(epoch)) if restore.before else set()
         if advice.replaces_marks(restore.words):
-            # A true mark may stay, where the node's own vote breaks a tie.
-            kept = {blob for blob in kept & has if self.truth.is_invalid(blob)}
+            named = set(map(decode_blob_id, REMOVED_MARK.findall(restore.run.err)))
+            self.require(kept - has <= named, Rule.REMOVAL_UNMENTIONED, who, kept - has - named)
+            # The node votes for its own marks, so only an outvoted one may go.
+            own = restore.before.marks_before(epoch) if restore.before else {}
+            kept = {blob for blob, _ in count.own_marks_that_must_win(epoch, set(own.items()))}
         self.require(kept <= has, Rule.BOOTSTRAP_LOSES_MARK, who, "the node had it")
 
         # The operator has chosen a list, so the peers' lists are not counted.

@@ -32,6 +32,7 @@ class Rule(Enum):
     BOOTSTRAP_WITHOUT_MAJORITY = "`bootstrap` installs rows that do not win"
     BOOTSTRAP_TOO_OLD = "`bootstrap` passes over the present epoch, although a snapshot wins in it"
     BOOTSTRAP_LOSES_MARK = "`bootstrap` omits a mark that wins, or removes one that the node had"
+    REMOVAL_UNMENTIONED = "`--replace-marks` removes a mark that it does not name"
     BOOTSTRAP_ADDS_MARK = "`bootstrap` adds a mark that does not win"
     MADE_WRONG = "a node gets a wrong row, mark or cursor that most of its peers did not have"
     RESUMES_ELSEWHERE = "a restored node does not resume at the event that started the epoch"
