@@ -135,6 +135,15 @@ impl InputPath {
         let message = format!("{name} changed while it was read ({what}): {remedy}");
         CliError::new(FailureKind::Snapshot, message)
     }
+
+    /// The error of a command that has `handled` other rows than the decoder has read. Only code
+    /// that overlooks a section causes it.
+    pub(crate) fn rows_overlooked(&self, handled: &str) -> CliError {
+        let name = self.name();
+        let message =
+            format!("not all rows of {name} were {handled}; this is a bug, please report it");
+        CliError::new(FailureKind::Snapshot, message)
+    }
 }
 
 impl ValueParserFactory for InputPath {

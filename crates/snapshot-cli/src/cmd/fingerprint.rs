@@ -113,7 +113,9 @@ pub(crate) fn fingerprint_of(
     out: &Output,
 ) -> Result<(VersionedFingerprint, Summary)> {
     let mut fingerprinter = VersionedFingerprinter::new(focus);
-    let summary = input.scan(Hashing::File, out, |item| fingerprinter.item(&item))?;
+    let summary = input.scan(Hashing::FileAndContent, out, |item| {
+        fingerprinter.item(&item);
+    })?;
     let kind = match input.source {
         InputPath::Stdin => InputKind::Stdin,
         InputPath::File(_) | InputPath::Special(_) => InputKind::File,
@@ -121,5 +123,10 @@ pub(crate) fn fingerprint_of(
     };
     let rows = fingerprinter.finish();
     let fingerprint = VersionedFingerprint::new(input.source.name(), kind, summary.header, rows);
+
+    // `compare` calls inputs the same if their fingerprints have the same content digest.
+    if Some(fingerprint.content) != summary.content {
+        return Err(input.source.rows_overlooked("fingerprinted"));
+    }
     Ok((fingerprint, summary))
 }

@@ -239,18 +239,25 @@ impl ChunkOutput<'_> {
                     self.output,
                     options,
                 )?;
+                let mut rows = 0;
                 let mut writing = FallibleCallback::of_items(|item| -> Result<()> {
                     match item {
                         Item::Event(Event::Entry(entry)) => writer.entry(&entry)?,
                         Item::Mark(mark) => writer.mark(&mark)?,
-                        _ => {}
+                        _ => return Ok(()),
                     }
+                    rows += 1;
                     Ok(())
                 });
                 let again = input.read(Hashing::File, progress, |item| writing.item(item))?;
                 writing.finish()?;
 
+                // The result names the input's content digest. Rows are copied verbatim, so the
+                // chunks have that digest if the input is unchanged and no row was left out.
                 input.require_same(&plan.summary, &again)?;
+                if rows != SnapshotReport::from(&again).rows {
+                    return Err(input.source.rows_overlooked("written"));
+                }
                 Ok(writer.finish_versioned()?)
             })?;
         warn_of(&warnings, out);

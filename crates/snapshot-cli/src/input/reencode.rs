@@ -28,7 +28,8 @@ impl Input {
     /// Writes the same rows with `header`, of either framing, to `out`. `summary` comes from an
     /// earlier reading.
     ///
-    /// `version` must be the input's version, or 1 to drop the marks of a file.
+    /// `version` must be the input's version, or 1 to drop the marks of a file. If `summary` has a
+    /// content digest, the result has the content digest of the bytes that were written.
     pub(crate) fn write_as(
         &mut self,
         header: &Header,
@@ -37,12 +38,32 @@ impl Input {
         out: &mut dyn Write,
         progress: &Progress,
     ) -> Result<Summary> {
+        let written = self.encode(header, version, summary, out, progress)?;
+        // The content digest depends on the version, but not on the header or the framing.
+        if version == summary.version && written.content != summary.content {
+            return Err(self.source.rows_overlooked("written"));
+        }
+        Ok(written)
+    }
+
+    fn encode(
+        &mut self,
+        header: &Header,
+        version: FormatVersion,
+        summary: &Summary,
+        out: &mut dyn Write,
+        progress: &Progress,
+    ) -> Result<Summary> {
+        let hashes_content = summary.content.is_some();
+
         #[cfg(feature = "database")]
         if let Medium::Database(database, _) = &self.medium {
-            let mut written = database.write(header, out, None, Hashing::File, progress)?;
-            // The rows are the same, so their digest is not computed again.
-            written.base.content = summary.content;
-            return Ok(written);
+            let hashing = if hashes_content {
+                Hashing::FileAndContent
+            } else {
+                Hashing::File
+            };
+            return database.write(header, out, None, hashing, progress);
         }
 
         let marks = if version.has_marks() {
@@ -52,9 +73,7 @@ impl Input {
         };
         let counts = Versioned::new(summary.counts, version, marks);
 
-        // The content digest depends on the version, but not on the header or the framing.
-        let needs_new_content_digest = version != summary.version;
-        let sink = WriteSink(ContentWriter::new(out, needs_new_content_digest));
+        let sink = WriteSink(ContentWriter::new(out, hashes_content));
         let encoder = match header {
             Header::Sealed(header) => Encoder::sealed_versioned(sink, header, version),
             Header::Counted(header) => Encoder::counted_versioned(sink, header, counts),
@@ -72,8 +91,7 @@ impl Input {
         Ok(encoded.map(|encoded| {
             let mut written = SnapshotSummary::encoded(*header, None, &encoded);
             let WriteSink(writer) = encoded.sink;
-            let (_, new_content_digest) = writer.finish();
-            written.content = new_content_digest.or(summary.content);
+            (_, written.content) = writer.finish();
             written
         }))
     }

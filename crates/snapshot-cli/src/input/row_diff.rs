@@ -129,6 +129,11 @@ pub(crate) fn diff_rows(
         Err(error) => return Err(not_comparable(one_line(&error))),
     };
 
+    // The decoders have hashed every row, so their digests expose a row that was not compared.
+    if differences.is_same() && snapshots.a.content != snapshots.b.content {
+        return Err(inputs.a.source.rows_overlooked("compared"));
+    }
+
     Ok(ComparedRows {
         outdated: outdated(&mut inputs, &differences, progress)?,
         snapshots,
