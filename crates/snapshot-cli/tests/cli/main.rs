@@ -52,6 +52,7 @@ mod released;
 mod report;
 #[cfg(feature = "database")]
 mod restore;
+mod sections;
 mod split;
 #[cfg(feature = "transport")]
 mod status;

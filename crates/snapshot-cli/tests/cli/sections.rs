@@ -1,0 +1,370 @@
+//! Every command that handles rows, on the golden vectors of every format version.
+//!
+//! These tests name no version, section or variant. They cover a new one as soon as the decoder
+//! accepts it, and then fail for each command that overlooks it.
+
+mod vector;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+use snapshot_format::{BlobId, FormatVersion, ObjectId, TransactionDigest, VersionedDecoder};
+use snapshot_tools::row::Row;
+
+use self::vector::{Vector, VectorRow};
+use crate::split::chunks;
+use crate::support::ten_shards::command;
+use crate::support::{Outcome, temp_dir};
+
+/// Calls `test` for each vector of each version, in a directory that has the vector as `a.bin`.
+fn for_each_vector(mut test: impl FnMut(&Path, &Vector)) {
+    for vector in FormatVersion::ALL.iter().copied().flat_map(Vector::of) {
+        // The output of a failed test ends with the name of its vector.
+        println!("{}", vector.name);
+        let dir = temp_dir();
+        write(dir.path(), "a.bin", &vector.bytes);
+        test(dir.path(), &vector);
+    }
+}
+
+fn write(dir: &Path, name: &str, bytes: &[u8]) {
+    fs::write(dir.join(name), bytes).expect("written");
+}
+
+fn read(dir: &Path, name: &str) -> Vector {
+    let bytes = fs::read(dir.join(name)).expect("an output");
+    Vector::parse(name.to_owned(), bytes).expect("a valid snapshot")
+}
+
+/// Runs a command that must succeed, and returns its result.
+#[track_caller]
+fn json_of(dir: &Path, line: &str) -> Value {
+    command(dir, &format!("--json {line}")).exits(0).json()
+}
+
+fn json_lines(outcome: &Outcome) -> Vec<Value> {
+    outcome
+        .text()
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .collect()
+}
+
+fn content_of(dir: &Path, name: &str) -> Value {
+    let content = json_of(dir, &format!("digest {name}"))["inputs"][0]["content"].clone();
+    assert!(content.is_string());
+    content
+}
+
+/// The options for an event cursor, if `vector` has none.
+fn missing_cursor(vector: &Vector) -> String {
+    let cursor = vector.header.event_cursor();
+    if cursor.event_id.is_some() {
+        return String::new();
+    }
+    let digest = TransactionDigest::new([7; 32]);
+    let index = cursor.element_index.max(1);
+    format!(" --event-tx-digest {digest} --event-seq 1 --next-event-index {index}")
+}
+
+/// The option that makes `get` look for the key of `row`, which `dump` has printed as `dumped`.
+#[track_caller]
+fn key_option(row: &VectorRow, dumped: &Value) -> String {
+    let object_id = ObjectId::new(row.key).to_string();
+    if dumped["key"] == object_id {
+        return format!("--object-id={object_id}");
+    }
+    let blob_id = BlobId::new(row.key).to_string();
+    assert_eq!(dumped["key"], blob_id);
+    format!("--blob-id={blob_id}")
+}
+
+/// The first row of each variant in each section, with its line from `dump`. The first byte of a
+/// value is its variant.
+fn samples<'a>(dir: &Path, vector: &'a Vector) -> Vec<(&'a VectorRow, Value)> {
+    let dumped = json_lines(&command(dir, "dump a.bin").exits(0));
+    assert_eq!(dumped.len(), vector.rows().count(), "lines of `dump`");
+
+    let mut seen = BTreeSet::new();
+    vector
+        .rows()
+        .zip(dumped)
+        .filter(|(row, dumped)| {
+            seen.insert((dumped["table"].to_string(), vector.bytes[row.value.start]))
+        })
+        .collect()
+}
+
+/// Requires that `get` finds each sample in `input`, and prints it as `dump` does.
+fn assert_gets_samples(dir: &Path, input: &str, vector: &Vector) {
+    for (row, dumped) in samples(dir, vector) {
+        let table = dumped["table"].as_str().expect("a name");
+        let key = key_option(row, &dumped);
+        let found = command(dir, &format!("--json get {input} --table {table} {key}")).exits(0);
+        assert!(json_lines(&found).contains(&dumped), "{dumped}");
+    }
+}
+
+/// Requires that the result of a command has the number of rows in each section of `vector`.
+#[track_caller]
+fn assert_counts(result: &Value, vector: &Vector) {
+    let counts = result["counts"].as_object().expect("counts");
+    let mut got: Vec<Option<u64>> = counts.values().map(Value::as_u64).collect();
+    let mut expected: Vec<Option<u64>> = vector
+        .sections
+        .iter()
+        .map(|rows| Some(rows.len() as u64))
+        .collect();
+    got.sort_unstable();
+    expected.sort_unstable();
+    assert_eq!(got, expected, "{result}");
+    assert_eq!(result["rows"], vector.rows().count());
+}
+
+/// The other tests see only what the vectors contain. They change rows only in counted files.
+#[test]
+fn sections_have_rows_of_every_variant_in_a_counted_vector() {
+    for &version in FormatVersion::ALL {
+        let mut vectors = Vector::of(version);
+        vectors.retain(Vector::is_counted);
+        let first = vectors.first().expect("a counted vector of each version");
+
+        for section in 0..first.sections.len() {
+            let place = format!("section {} of golden-vectors/v{version}", section + 1);
+            let rows: Vec<(&Vector, usize)> = vectors
+                .iter()
+                .flat_map(|vector| {
+                    let rows = vector.sections[section].iter();
+                    rows.map(move |row| (vector, row.value.start))
+                })
+                .collect();
+            let Some(&(vector, offset)) = rows.first() else {
+                panic!("add a counted vector with rows in {place}");
+            };
+
+            for variant in 0..0x80 {
+                let changed = vector.with_byte(offset, variant);
+                let is_unknown =
+                    changed.is_err_and(|error| error.to_string().contains("unknown variant"));
+                let has_row = rows.iter().any(|(vector, at)| vector.bytes[*at] == variant);
+                assert!(
+                    is_unknown || has_row,
+                    "add a counted vector with variant {variant} in {place}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn sections_survive_convert() {
+    for_each_vector(|dir, vector| {
+        let cursor = missing_cursor(vector);
+        let result = json_of(dir, &format!("convert a.bin -o b.bin{cursor}"));
+
+        let converted = read(dir, "b.bin");
+        assert_ne!(converted.is_counted(), vector.is_counted());
+        assert_eq!(converted.version, vector.version);
+        assert_eq!(converted.sorted_rows(), vector.sorted_rows());
+        assert_counts(&result, vector);
+        assert_eq!(result["content"], content_of(dir, "b.bin"));
+        command(dir, "diff a.bin b.bin").exits(0);
+    });
+}
+
+#[test]
+fn sections_of_an_older_version_survive_convert() {
+    for_each_vector(|dir, vector| {
+        let older_versions = FormatVersion::ALL.iter().filter(|it| **it < vector.version);
+        for &older in older_versions {
+            let line = format!("convert a.bin --format-version {older} -f -o b.bin");
+            let result = json_of(dir, &line);
+
+            let converted = read(dir, "b.bin");
+            assert_eq!(converted.version, older);
+            for (kept, original) in converted.sections.iter().zip(&vector.sections) {
+                assert_eq!(kept.len(), original.len());
+            }
+            assert_counts(&result, &converted);
+            assert_eq!(result["content"], content_of(dir, "b.bin"));
+
+            // The versions differ, but no row in the sections that both have.
+            let diff = command(dir, "--json diff a.bin b.bin").exits(1).json();
+            assert_eq!(diff["differences"], 0);
+            command(dir, "compare a.bin b.bin").exits(1);
+            command(dir, "digest a.bin b.bin").refused(1, &["have are equal"]);
+
+            let newer = vector.version;
+            let line = format!("convert b.bin --format-version {newer} -o c.bin");
+            command(dir, &line).refused(2, &["cannot convert"]);
+        }
+    });
+}
+
+#[test]
+fn sections_survive_split_and_join() {
+    for_each_vector(|dir, vector| {
+        if vector.is_counted() {
+            return;
+        }
+        // This leaves room for the longest header and row, and splits most vectors.
+        let limit = 350.max(vector.bytes.len() / 3);
+        let line = format!("split a.bin --max-chunk-size {limit} -o part.bin");
+        let split = json_of(dir, &line);
+        assert_counts(&split, vector);
+
+        let mut rows = 0;
+        for chunk in split["chunks"].as_array().expect("chunks") {
+            let written = read(dir, chunk["output"].as_str().expect("a name"));
+            assert!(written.bytes.len() <= limit);
+            assert_counts(chunk, &written);
+            rows += written.rows().count();
+        }
+        assert_eq!(rows, vector.rows().count());
+
+        let files = chunks(dir).join(" ");
+        if !files.is_empty() {
+            let joined = json_of(dir, &format!("join {files} -o b.bin"));
+            assert!(read(dir, "b.bin").bytes == vector.bytes);
+            assert_counts(&joined, vector);
+            assert_eq!(joined["content"], split["content"]);
+        }
+    });
+}
+
+#[test]
+fn sections_are_printed_by_dump_and_get() {
+    for_each_vector(|dir, vector| assert_gets_samples(dir, "a.bin", vector));
+}
+
+/// A field that `Row` lacks would be missing from `dump`, `get` and the lines of `diff`.
+#[test]
+fn sections_have_every_byte_of_a_value_in_a_printed_field() {
+    let printed = |vector: &Vector| {
+        let mut rows = Vec::new();
+        let pushed = VersionedDecoder::new().push(&vector.bytes, |item| {
+            rows.extend(Row::of(&item).map(|row| (row.fields(), row.cells())));
+        });
+        pushed.expect("a valid snapshot");
+        let (fields, cells): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
+        (fields, cells)
+    };
+
+    for_each_vector(|dir, vector| {
+        let (fields, cells) = printed(vector);
+        for (row, _) in samples(dir, vector) {
+            for changed in vector.changes_of(row) {
+                let (changed_fields, changed_cells) = printed(&changed);
+                assert!(changed_fields != fields, "no field shows {}", changed.name);
+                assert!(changed_cells != cells, "no column shows {}", changed.name);
+            }
+        }
+    });
+}
+
+#[test]
+fn sections_are_counted_by_inspect_and_fingerprint() {
+    for_each_vector(|dir, vector| {
+        let inspected = json_of(dir, "inspect a.bin");
+        let fingerprint = json_of(dir, "fingerprint a.bin");
+        assert_counts(&inspected, vector);
+        assert_eq!(fingerprint["content"], inspected["content"]);
+        assert_eq!(fingerprint["fingerprint"], json!(vector.version));
+
+        for (table, rows) in inspected["counts"].as_object().expect("counts") {
+            let statistics = &inspected["tables"][table];
+            assert_eq!(statistics["rows"], *rows, "{table}");
+            assert_eq!(statistics["bytes"] == 0, *rows == 0, "{table}");
+            assert_eq!(fingerprint["tables"][table]["rows"], *rows, "{table}");
+        }
+    });
+}
+
+#[test]
+fn sections_with_a_changed_row_differ_in_every_comparison() {
+    for_each_vector(|dir, vector| {
+        if !vector.is_counted() {
+            return;
+        }
+        let fingerprint = |name: &str| {
+            let document = command(dir, &format!("fingerprint {name}.bin")).exits(0);
+            write(dir, &format!("{name}.json"), &document.stdout);
+        };
+        fingerprint("a");
+
+        for (row, dumped) in samples(dir, vector) {
+            let changed = vector.changes_of(row).last().expect("a valid change");
+            println!("{}", changed.name);
+            write(dir, "b.bin", &changed.bytes);
+            fingerprint("b");
+            command(dir, "digest a.bin b.bin").exits(1);
+
+            // In the other framing, one side is read in several passes.
+            command(dir, "convert b.bin -f -o sealed.bin").exits(0);
+            for other in ["b.bin", "sealed.bin"] {
+                let diff = command(dir, &format!("--json diff a.bin {other}")).exits(1);
+                let [difference, summary] = &json_lines(&diff)[..] else {
+                    panic!("expected one difference: {}", diff.text());
+                };
+                assert_eq!(difference["table"], dumped["table"]);
+                assert_eq!(difference["key"], dumped["key"]);
+                let table = dumped["table"].as_str().expect("a name");
+                assert_eq!(summary["tables"][table]["differ"], 1);
+                assert_eq!(summary["differences"], 1);
+            }
+
+            let compared = command(dir, "--json compare a.json b.json").exits(1).json();
+            let tables = &compared["epochs"][0]["groups"][1]["tables"];
+            assert_eq!(tables.as_array().map(Vec::len), Some(1), "{compared}");
+            assert_eq!(tables[0]["table"], dumped["table"]);
+        }
+    });
+}
+
+#[cfg(feature = "database")]
+#[test]
+fn sections_survive_restore_and_create() {
+    for_each_vector(|dir, vector| {
+        // With an expected digest, `restore` accepts rows whose epochs contradict each other.
+        let content = content_of(dir, "a.bin");
+        let expected = content.as_str().expect("a digest");
+        let cursor = missing_cursor(vector);
+        let line = format!("restore a.bin --db db --expect-content {expected}{cursor}");
+        let restored = json_of(dir, &line);
+        assert_counts(&restored, vector);
+
+        // No snapshot shows whether an object has reached `aggregate_blob_info`.
+        let mut objects = json_lines(&command(dir, "dump a.bin").exits(0));
+        objects.retain(|row| !row["registered_epoch"].is_null() && row["deleted"] != true);
+        assert_eq!(restored["restored"]["aggregate"]["objects"], objects.len());
+
+        let version = vector.version;
+        let line = format!("create db --epoch 1 --format-version {version} -o b.bin");
+        let created = json_of(dir, &line);
+        assert_eq!(read(dir, "b.bin").sorted_rows(), vector.sorted_rows());
+        assert_counts(&created, vector);
+        assert_eq!(created["content"], content);
+
+        assert_gets_samples(dir, "db", vector);
+    });
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn sections_survive_publish_and_fetch() {
+    for_each_vector(|dir, vector| {
+        if !vector.is_counted() {
+            return;
+        }
+        fs::create_dir(dir.join("store")).expect("created");
+        let published = json_of(dir, "publish a.bin --to store");
+        let blob_id = published["blob_id"].as_str().expect("an ID");
+
+        let line = format!("fetch --from store --expect-blob-id={blob_id} -o b.bin");
+        let fetched = json_of(dir, &line);
+        assert!(read(dir, "b.bin").bytes == vector.bytes);
+        assert_counts(&fetched, vector);
+    });
+}
