@@ -48,6 +48,12 @@ impl Counts {
             .map(|(table, rows)| (table.name(), *rows));
         tables.chain(self.invalid_blobs.map(|marks| (InvalidBlob::TABLE, marks)))
     }
+
+    /// The number of marks; `None` in version 1.
+    #[cfg(feature = "database")]
+    pub(crate) fn marks(&self) -> Option<u64> {
+        self.invalid_blobs
+    }
 }
 
 impl From<&Summary> for SnapshotReport {

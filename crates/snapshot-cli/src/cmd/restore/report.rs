@@ -238,7 +238,7 @@ impl RestoreResult {
 
     fn write_snapshot(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n{}", self.snapshot.one_line(), self.proof)?;
-        if let Some(marks) = self.snapshot.counts.invalid_blobs {
+        if let Some(marks) = self.snapshot.counts.marks() {
             writeln!(f, "the snapshot records {}", counted(marks, "invalid blob"))?;
         }
         Ok(())
